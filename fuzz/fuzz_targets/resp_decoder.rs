@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use quorate_api::{Args, Span};
-use quorate_resp::decode::{Decoded, Decoder, Trust};
+use quorate_resp::decode::{DecodeResult, Decoder, AuthStatus};
 
 /// All commands of `input`, which arrives in steps of `step` bytes, and whether an error ended it.
 fn commands(input: &[u8], step: usize) -> (Vec<Vec<Vec<u8>>>, bool) {
@@ -12,24 +12,24 @@ fn commands(input: &[u8], step: usize) -> (Vec<Vec<Vec<u8>>>, bool) {
     let (mut start, mut end) = (0, 0);
     loop {
         let rest = &input[start..end];
-        let (length, buffer) = match decoder.decode(rest, &mut spans, Trust::Known) {
+        let (length, buffer) = match decoder.decode(rest, &mut spans, AuthStatus::Known) {
             Err(_) => return (found, true),
-            Ok(Decoded::Incomplete { .. }) if end == input.len() => return (found, false),
-            Ok(Decoded::Incomplete { .. }) => {
+            Ok(DecodeResult::Incomplete { .. }) if end == input.len() => return (found, false),
+            Ok(DecodeResult::Incomplete { .. }) => {
                 end = (end + step).min(input.len());
                 continue;
             }
-            Ok(Decoded::Nothing { length } | Decoded::Refusing { length }) => {
+            Ok(DecodeResult::Nothing { length } | DecodeResult::Refusing { length }) => {
                 start += length;
                 continue;
             }
-            Ok(Decoded::Refused { length, why }) => {
+            Ok(DecodeResult::Refused { length, why }) => {
                 start += length;
                 found.push(vec![format!("{why:?}").into_bytes()]);
                 continue;
             }
-            Ok(Decoded::Command { length }) => (length, rest),
-            Ok(Decoded::Inline { length }) => (length, decoder.line()),
+            Ok(DecodeResult::Command { length }) => (length, rest),
+            Ok(DecodeResult::Inline { length }) => (length, decoder.line()),
         };
         let args = Args::new(buffer, &spans).expect("spans lie in the input");
         found.push(args.iter_from(0).map(<[u8]>::to_vec).collect());

@@ -55,12 +55,12 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A reader at the start of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: Bytes) -> Self {
         Self { bytes, at: 0 }
     }
 
-    /// Bytes not read yet.
+    /// Returns the number of unread bytes.
     pub fn left(&self) -> usize {
         self.bytes.len() - self.at
     }
@@ -70,7 +70,7 @@ impl Reader {
         self.at
     }
 
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
     /// [`DecodeError::Short`].
@@ -80,7 +80,7 @@ impl Reader {
         Ok(byte)
     }
 
-    /// A truth value: 0 or 1.
+    /// Reads a boolean, which is encoded as 0 or 1.
     ///
     /// # Errors
     /// [`DecodeError`].
@@ -92,7 +92,7 @@ impl Reader {
         }
     }
 
-    /// A varint.
+    /// Reads a varint.
     ///
     /// # Errors
     /// [`DecodeError`].
@@ -125,7 +125,7 @@ impl Reader {
         Ok(count)
     }
 
-    /// A byte string.
+    /// Reads a length-prefixed byte string.
     ///
     /// # Errors
     /// [`DecodeError`].
@@ -134,7 +134,7 @@ impl Reader {
         self.take(len)
     }
 
-    /// The next `len` bytes.
+    /// Reads the next `len` bytes.
     ///
     /// # Errors
     /// [`DecodeError::Short`].
@@ -147,7 +147,7 @@ impl Reader {
         Ok(slice)
     }
 
-    /// UTF-8 text.
+    /// Reads a length-prefixed UTF-8 string.
     ///
     /// # Errors
     /// [`DecodeError`].
@@ -155,14 +155,14 @@ impl Reader {
         String::from_utf8(self.bytes()?.to_vec()).map_err(|_| DecodeError::Text)
     }
 
-    /// All remaining bytes.
+    /// Reads all remaining bytes.
     pub fn rest(&mut self) -> Bytes {
         let rest = self.bytes.slice(self.at..);
         self.at = self.bytes.len();
         rest
     }
 
-    /// Checks that nothing is left.
+    /// Checks that all bytes have been read.
     ///
     /// # Errors
     /// [`DecodeError::Trailing`].

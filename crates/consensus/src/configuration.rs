@@ -38,7 +38,7 @@ impl Configuration {
         self.voters.contains(&node) || self.voters_outgoing.contains(&node)
     }
 
-    /// Every member.
+    /// Returns the IDs of all voters and learners.
     pub fn members(&self) -> Vec<NodeId> {
         let lists = [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next];
         let mut all: Vec<_> = lists.into_iter().flatten().copied().collect();
@@ -91,7 +91,7 @@ impl Configuration {
     /// Returns the configuration after `change`, as raft-rs computes it. Several steps enter joint
     /// consensus, and an empty change leaves it. A fork keeps only the members that it names.
     #[must_use]
-    pub fn after(&self, change: &Change) -> Self {
+    pub fn after(&self, change: &ConfigurationChange) -> Self {
         let mut next = if change.is_fork() { Self::default() } else { self.clone() };
         if change.steps.is_empty() {
             next.voters_outgoing.clear();
@@ -174,15 +174,15 @@ impl MemberChange {
 /// A membership change whose steps take effect together, through joint consensus if there are
 /// several. A change without steps leaves joint consensus.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Change {
-    /// The steps.
+pub struct ConfigurationChange {
+    /// The additions, promotions, demotions and removals that make up the change.
     pub steps: Vec<MemberChange>,
     /// Bytes that the node crate attaches; they are applied with the change.
     pub context: Bytes,
 }
 
-impl Change {
-    /// True for the first entry of a group that has forked off another one.
+impl ConfigurationChange {
+    /// True if this change is the first entry of a child group that a shard split has created.
     pub fn is_fork(&self) -> bool {
         matches!(self.steps.first(), Some(MemberChange::Fork(_)))
     }
@@ -264,8 +264,8 @@ mod tests {
         assert!(!joint.has_quorum(|node| [1, 2, 3].contains(&node.0)));
     }
 
-    /// The result in raft-rs.
-    fn by_raft(configuration: &Configuration, change: &Change) -> Configuration {
+    /// Returns the configuration that raft-rs computes when it applies `change`.
+    fn by_raft(configuration: &Configuration, change: &ConfigurationChange) -> Configuration {
         let store = raft::storage::MemStorage::new_with_conf_state(configuration.to_raft());
         let config = raft::Config { id: 1, ..raft::Config::default() };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
@@ -292,7 +292,7 @@ mod tests {
             &[Remove(NodeId(5))],
             &[AddLearner(NodeId(4))],
         ] {
-            let change = Change { steps: steps.to_vec(), context: Bytes::new() };
+            let change = ConfigurationChange { steps: steps.to_vec(), context: Bytes::new() };
             let expected = by_raft(&configuration, &change);
             configuration = configuration.after(&change);
             assert_eq!(configuration, expected, "{steps:?}");
@@ -312,11 +312,11 @@ mod tests {
 
     #[test]
     fn the_bytes_of_a_change_are_fixed() {
-        let change = Change {
+        let change = ConfigurationChange {
             steps: vec![MemberChange::AddLearner(NodeId(4)), MemberChange::Remove(NodeId(2))],
             context: Bytes::from_static(b"x"),
         };
         assert_eq!(change.encode().as_ref(), [2, 1, 4, 3, 2, b'x']);
-        assert_eq!(Change::decode(change.encode()), Ok(change));
+        assert_eq!(ConfigurationChange::decode(change.encode()), Ok(change));
     }
 }

@@ -33,18 +33,18 @@ use quorate_env::Mono;
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, RawNode, StateRole};
 
-use crate::configuration::{Change, Configuration};
+use crate::configuration::{Configuration, ConfigurationChange};
 use crate::lease::LeaderLease;
-use crate::log::{HardState, Log, Ticket};
+use crate::log::{HardState, Log, WriteTicket};
 use crate::observer::GroupObserver;
 use crate::planted::{self, Planted};
-use crate::tail::{SharedLog, SnapshotMark, Tail};
+use crate::tail::{CachedRaftStorage, SharedLog, SnapshotMark};
 use crate::{GroupId, Index, NodeId, Term, message};
 
 pub use advance::LogFailed;
-pub use compaction::Fetch;
-pub use guard::{Doubted, HeldBack};
-pub use members::Progress;
+pub use compaction::EntryFetch;
+pub use guard::{CampaignBlocker, PossiblyLostEntry};
+pub use members::ReplicationProgress;
 
 /// The Raft timing parameters of a group. All members must use the same values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +105,7 @@ pub struct GroupStart {
     pub snapshot: Option<SnapshotMark>,
     /// Set if recovery truncated log entries that this member may have acknowledged. The member
     /// then votes only for candidates whose logs reach this entry.
-    pub doubt: Option<Doubted>,
+    pub doubt: Option<PossiblyLostEntry>,
     /// Seed for the election timeouts.
     pub seed: u64,
     /// When this process ensured that no other process runs this member. The member grants no vote
@@ -171,18 +171,18 @@ impl From<raft::Error> for GroupError {
 
 /// A committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
+pub struct CommittedEntry {
     /// The entry's log index.
     pub index: Index,
     /// The entry's term.
     pub term: Term,
     /// The entry's content.
-    pub body: Body,
+    pub body: EntryBody,
 }
 
 /// What a committed entry contains.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Body {
+pub enum EntryBody {
     /// A leader's first entry in its term, or a rejected membership change. Applying it only
     /// advances the applied index.
     Empty,
@@ -191,7 +191,7 @@ pub enum Body {
     /// A membership change, which the group has already applied.
     Change {
         /// The change with its context.
-        change: Change,
+        change: ConfigurationChange,
         /// The group's membership from this entry on.
         configuration: Configuration,
     },
@@ -199,11 +199,11 @@ pub enum Body {
 
 /// The work that [`Group::advance`] returns for the group's owner to perform. Reused across calls.
 #[derive(Debug, Default)]
-pub struct Output {
+pub struct GroupOutput {
     /// Messages to send.
-    pub messages: Vec<Outgoing>,
+    pub messages: Vec<OutgoingMessage>,
     /// Entries to apply, in order.
-    pub committed: Vec<Committed>,
+    pub committed: Vec<CommittedEntry>,
     /// The number and read index of each completed read round (a leadership check with a quorum).
     /// The read index covers every entry that was committed when the round began.
     pub reads: Vec<(u64, Index)>,
@@ -217,7 +217,7 @@ pub struct Output {
 
 /// A message for another member.
 #[derive(Debug)]
-pub struct Outgoing {
+pub struct OutgoingMessage {
     /// The receiver.
     pub to: NodeId,
     /// True for appends, which may be large and must not delay other messages.
@@ -227,7 +227,7 @@ pub struct Outgoing {
     message: Message,
 }
 
-impl Outgoing {
+impl OutgoingMessage {
     /// Returns the total size of the entry data in the message.
     pub fn entry_bytes(&self) -> usize {
         self.message.entries.iter().map(|entry| entry.data.len()).sum()
@@ -260,9 +260,9 @@ impl Outgoing {
     }
 }
 
-/// Messages that must wait for a write to the disk.
+/// Outgoing Raft messages that are held until the log write with `ticket` is durable.
 struct HeldMessages {
-    ticket: Ticket,
+    ticket: WriteTicket,
     number: u64,
     term: Term,
     entries: bool,
@@ -271,7 +271,7 @@ struct HeldMessages {
 
 /// One Raft group on this node.
 pub struct Group {
-    raw: RawNode<Tail>,
+    raw: RawNode<CachedRaftStorage>,
     group: GroupId,
     node: NodeId,
     pace: Pace,
@@ -285,13 +285,13 @@ pub struct Group {
     lease: LeaderLease,
     rounds: VecDeque<reads::ReadRound>,
     next_round: u64,
-    asking: reads::Asking,
+    asking: reads::ReadQuorumSelector,
     /// The followers that commits do not depend on: their latest acknowledgement arrived after a
     /// quorum already had the entries.
     spare: Vec<NodeId>,
     /// How many more log writes must run on the worker thread, to keep the event loop responsive.
     writes_on_lane: u8,
-    guard: guard::Guard,
+    guard: guard::ElectionGuard,
     commit_at_start: Index,
     /// The highest term and commit index that a leader has announced: see [`commits`].
     learned_commit: (Term, Index),
@@ -316,9 +316,9 @@ pub struct Group {
     led_ticks: u32,
     /// The members that responded to this leader during the previous election timeout.
     answered: Vec<NodeId>,
-    followers: followers::Followers,
+    followers: followers::FollowerTracker,
     /// Set only while this member is a learner that waits to fork off in a shard split.
-    fork: Option<Box<fork::AwaitedFork>>,
+    fork: Option<Box<fork::PendingShardFork>>,
     observer: Option<Rc<dyn GroupObserver>>,
 }
 
@@ -346,8 +346,12 @@ impl Group {
     /// The log can't be read, or contradicts the snapshot.
     pub fn start(start: &GroupStart, log: SharedLog) -> Result<Self, GroupError> {
         let hard_state = to_raft(start.hard_state, start.applied);
-        let mut tail =
-            Tail::new(start.group, SharedLog::clone(&log), hard_state, start.configuration.clone());
+        let mut tail = CachedRaftStorage::new(
+            start.group,
+            SharedLog::clone(&log),
+            hard_state,
+            start.configuration.clone(),
+        );
         tail.snapshot.clone_from(&start.snapshot);
         tail.load(start.applied.max(start.hard_state.commit))?;
         let share = log.borrow().share();
@@ -382,10 +386,10 @@ impl Group {
             lease: LeaderLease::new(start.pace.tick, start.pace.election_ticks),
             rounds: VecDeque::new(),
             next_round: 1,
-            asking: reads::Asking::default(),
+            asking: reads::ReadQuorumSelector::default(),
             spare: Vec::new(),
             writes_on_lane: 0,
-            guard: guard::Guard::new(doubt, start.since + start.pace.election_timeout()),
+            guard: guard::ElectionGuard::new(doubt, start.since + start.pace.election_timeout()),
             commit_at_start,
             learned_commit: Default::default(),
             seed: start.seed,
@@ -401,7 +405,7 @@ impl Group {
             starved: Cell::new(false),
             led_ticks: 0,
             answered: Vec::new(),
-            followers: followers::Followers::default(),
+            followers: followers::FollowerTracker::default(),
             fork: None,
             observer: None,
         };
@@ -451,7 +455,7 @@ impl Group {
         self.observer = Some(observer);
     }
 
-    /// The last entry that was known to be committed at the start.
+    /// Returns the commit index that this member knew when it started.
     pub fn committed_at_start(&self) -> Index {
         self.commit_at_start
     }
@@ -573,7 +577,7 @@ impl Group {
         fits
     }
 
-    /// The log, which other groups may share.
+    /// Returns the write-ahead log, which other groups may share.
     pub fn log(&self) -> &SharedLog {
         &self.log
     }
@@ -739,12 +743,12 @@ impl Group {
         self.raw.raft.raft_log.term(index.0).ok().filter(|term| *term != 0).map(Term)
     }
 
-    /// The group's timing.
+    /// Returns the group's Raft timing parameters.
     pub fn pace(&self) -> Pace {
         self.pace
     }
 
-    /// Elections won since the start.
+    /// Returns the number of elections that this member has won since it started.
     pub fn elections_won(&self) -> u64 {
         self.elections_won
     }
@@ -784,7 +788,7 @@ fn whole_ticks(time: Duration, tick: Duration) -> usize {
     usize::try_from(time.as_nanos() / tick.as_nanos().max(1)).unwrap_or(usize::MAX)
 }
 
-/// splitmix64's finalizer.
+/// Scrambles `bits` with the finalizer of the splitmix64 random number generator.
 fn mix(mut bits: u64) -> u64 {
     bits = bits.wrapping_add(0x9e37_79b9_7f4a_7c15);
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

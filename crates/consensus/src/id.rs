@@ -11,22 +11,22 @@ pub struct GroupId(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
-/// A position in a group's log. The first entry has 1; zero is before all entries.
+/// A Raft log index. The first entry has index 1, and index 0 precedes all entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Index(pub u64);
 
-/// A Raft term. The first election has 1; zero is before all terms.
+/// A Raft term. The first election is for term 1, and term 0 precedes all elections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(pub u64);
 
 impl Index {
-    /// The position after this one.
+    /// Returns the next log index.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The position before this one; zero stays zero.
+    /// Returns the previous log index, or 0 if this index is 0.
     #[must_use]
     pub fn prev(self) -> Self {
         Self(self.0.saturating_sub(1))

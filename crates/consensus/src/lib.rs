@@ -20,10 +20,11 @@ pub mod snapshot;
 mod tail;
 pub mod untrusted;
 
-pub use configuration::{Change, Configuration, MemberChange};
+pub use configuration::{Configuration, ConfigurationChange, MemberChange};
 pub use group::{
-    Body, Committed, Doubted, Fetch, Group, GroupError, GroupRole, GroupStart, HeldBack, LogFailed,
-    Outgoing, Output, Pace, Progress, ProposeError,
+    CampaignBlocker, CommittedEntry, EntryBody, EntryFetch, Group, GroupError, GroupOutput,
+    GroupRole, GroupStart, LogFailed, OutgoingMessage, Pace, PossiblyLostEntry, ProposeError,
+    ReplicationProgress,
 };
 pub use id::{GroupId, Index, NodeId, Term};
 pub use lease::RATE_BOUND_PERCENT;

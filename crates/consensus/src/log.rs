@@ -63,22 +63,22 @@ pub use batch::{HardState, LogBatch, LogEntry};
 pub use config::{LogConfig, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
 pub use error::{LogError, SubmitError, WriteFailure};
 pub use reader::LogReader;
-pub use state::Doubt;
-pub use torn_write::CutReason;
+pub use state::PossibleEntryLoss;
+pub use torn_write::TruncationReason;
 
 use crate::id::{GroupId, Index, Term};
-use index::{GroupIndex, LiveCounts};
+use index::{GroupIndex, LiveEntryCountUpdater};
 use queue::WriteQueue;
 
 /// Identifies a submitted batch. Tickets increase in the order of submission.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(pub u64);
+pub struct WriteTicket(pub u64);
 
 /// Reports whether a submitted batch has become durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Done {
+pub struct WriteCompletion {
     /// The ticket that was returned when the batch was submitted.
-    pub ticket: Ticket,
+    pub ticket: WriteTicket,
     /// `Ok` if the batch is durable. After an error the batch may or may not be durable, and the
     /// log is closed.
     pub result: Result<(), WriteFailure>,
@@ -98,27 +98,27 @@ pub struct GroupState {
     /// The index of the last entry, or the compaction index if there are no entries.
     pub last: Index,
     /// Set if this or an earlier recovery has truncated entries that may have been acknowledged.
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<PossibleEntryLoss>,
 }
 
 /// Describes where and why recovery has truncated the end of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct TailTruncation {
     /// The path of the truncated segment.
     pub file: PathBuf,
     /// The file offset of the first discarded byte.
     pub offset: u64,
     /// Why recovery has discarded the bytes.
-    pub reason: CutReason,
+    pub reason: TruncationReason,
 }
 
 /// The result of the recovery that [`Log::open`] performs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Recovered {
+pub struct RecoveryReport {
     /// The state of each group that has ever written to this log.
     pub groups: BTreeMap<GroupId, GroupState>,
     /// The truncations that recovery has made. Usually empty.
-    pub cuts: Vec<Cut>,
+    pub cuts: Vec<TailTruncation>,
 }
 
 /// Statistics about the log's disk usage and fsyncs.
@@ -153,7 +153,11 @@ impl Log {
     /// # Errors
     /// The log is corrupt, has another format version or is open in another process, the settings
     /// are invalid, or the device has failed.
-    pub fn open(env: &Env, dir: &Path, config: LogConfig) -> Result<(Self, Recovered), LogError> {
+    pub fn open(
+        env: &Env,
+        dir: &Path,
+        config: LogConfig,
+    ) -> Result<(Self, RecoveryReport), LogError> {
         config.checked()?;
         let lock = recovery::lock(env, dir)?;
         let opened = recovery::open(env, dir, &config)?;
@@ -168,13 +172,13 @@ impl Log {
             };
             (*id, found)
         });
-        let recovered = Recovered { groups: states.collect(), cuts: opened.cuts };
+        let recovered = RecoveryReport { groups: states.collect(), cuts: opened.cuts };
         let groups = opened.replay.groups;
         let queue = WriteQueue::new(
             env,
             dir,
             config,
-            queue::Start {
+            queue::WriteQueueInit {
                 segments: opened.replay.segments,
                 files: opened.files,
                 active: opened.active,
@@ -194,14 +198,15 @@ impl Log {
     ///
     /// # Errors
     /// The batch was rejected and the log is unchanged; see [`SubmitError`].
-    pub fn submit(&mut self, batch: LogBatch) -> Result<Ticket, SubmitError> {
+    pub fn submit(&mut self, batch: LogBatch) -> Result<WriteTicket, SubmitError> {
         let bytes = batch.bytes();
         self.queue.check(bytes, self.groups.len() + 1)?;
         let known = self.groups.get(&batch.group).map(|group| group.state).unwrap_or_default();
         batch.check(&known)?;
         let ticket = self.queue.next_ticket();
         let group = self.groups.entry(batch.group).or_default();
-        let sink = &mut LiveCounts { segments: &mut self.queue.segments, batch: ticket.0 };
+        let sink =
+            &mut LiveEntryCountUpdater { segments: &mut self.queue.segments, batch: ticket.0 };
         group.submitted(&batch, sink);
         self.queue.push(ticket, batch, bytes);
         while self.queue.step(&mut self.groups) {}
@@ -212,7 +217,7 @@ impl Log {
     ///
     /// # Errors
     /// As [`Log::submit`].
-    pub fn submit_here(&mut self, batch: LogBatch) -> Result<Ticket, SubmitError> {
+    pub fn submit_here(&mut self, batch: LogBatch) -> Result<WriteTicket, SubmitError> {
         self.queue.may_block = true;
         let submitted = self.submit(batch);
         self.queue.may_block = false;
@@ -228,7 +233,7 @@ impl Log {
     /// Returns the result of the next completed batch, in the order of submission. This function
     /// also drives the writer, so call it after every [`Log::submit`] and after every wake-up. It
     /// returns `Pending` even if no batch is outstanding.
-    pub fn poll_done(&mut self, cx: &mut Context<'_>) -> Poll<Done> {
+    pub fn poll_done(&mut self, cx: &mut Context<'_>) -> Poll<WriteCompletion> {
         self.queue.wake_with(cx.waker());
         while self.queue.step(&mut self.groups) {}
         self.queue.take_done().map_or(Poll::Pending, Poll::Ready)
@@ -302,7 +307,7 @@ impl Log {
         self.queue.is_short_of_files()
     }
 
-    /// [`LogStats::disk_full`], for callers that ask often.
+    /// Returns [`LogStats::disk_full`] without computing the other statistics.
     pub fn is_disk_full(&self) -> bool {
         self.queue.is_disk_full()
     }
@@ -406,7 +411,7 @@ impl Log {
     }
 
     /// Returns the highest entry that recovery may have lost, unless that doubt has been resolved.
-    pub fn doubt(&self, group: GroupId) -> Option<Doubt> {
+    pub fn doubt(&self, group: GroupId) -> Option<PossibleEntryLoss> {
         self.groups.get(&group).and_then(|group| group.state.doubt)
     }
 

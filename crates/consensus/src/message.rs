@@ -10,9 +10,9 @@ use protobuf::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
-use crate::configuration::Change;
+use crate::configuration::ConfigurationChange;
 use crate::log::LogEntry;
-use crate::observer::Sent;
+use crate::observer::SentMessage;
 use crate::{Index, NodeId, Term};
 
 /// Entry kinds, as stored in the log and sent to other members.
@@ -20,7 +20,7 @@ pub(crate) mod kind {
     /// An entry with an opaque payload of the node crate. A leader's first entry in its term has an
     /// empty payload.
     pub(crate) const NORMAL: u8 = 0;
-    /// A [`crate::configuration::Change`].
+    /// A [`crate::configuration::ConfigurationChange`].
     pub(crate) const CHANGE: u8 = 1;
 }
 
@@ -54,7 +54,7 @@ fn tag(kind: MessageType) -> Option<u8> {
 
 /// Summarizes `message` for an observer; `None` for a message type that is not sent to peers.
 #[cold]
-pub(crate) fn summary(message: &Message) -> Option<Sent> {
+pub(crate) fn summary(message: &Message) -> Option<SentMessage> {
     let (kind, is_response) = match message.get_msg_type() {
         MessageType::MsgAppend => ("append", false),
         MessageType::MsgAppendResponse => ("append", true),
@@ -67,7 +67,7 @@ pub(crate) fn summary(message: &Message) -> Option<Sent> {
         MessageType::MsgTimeoutNow => ("timeout-now", false),
         _ => return None,
     };
-    Some(Sent {
+    Some(SentMessage {
         kind,
         is_response,
         is_rejection: message.reject,
@@ -198,7 +198,7 @@ pub(crate) fn from_log(entry: &LogEntry) -> Result<Entry, DecodeError> {
     match entry.kind {
         kind::NORMAL => out.data = entry.data.clone(),
         kind::CHANGE => {
-            let change = Change::decode(entry.data.clone())?;
+            let change = ConfigurationChange::decode(entry.data.clone())?;
             out.set_entry_type(EntryType::EntryConfChangeV2);
             // Writing to memory fails only for an uninitialized message, which proto3 does not
             // have.
@@ -236,7 +236,7 @@ mod tests {
         message.set_msg_type(MessageType::MsgAppend);
         (message.from, message.to, message.term) = (1, 2, 7);
         (message.log_term, message.index, message.commit) = (6, 40, 39);
-        let change = Change {
+        let change = ConfigurationChange {
             steps: vec![MemberChange::Promote(NodeId(3))],
             context: Bytes::from_static(b"ctx"),
         };

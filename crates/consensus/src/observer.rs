@@ -5,7 +5,7 @@ use crate::{Index, NodeId, Term};
 
 /// An entry that is appended to a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
+pub struct AppendedEntry {
     /// The entry's index.
     pub index: Index,
     /// The entry's term.
@@ -18,7 +18,7 @@ pub struct Appended {
 
 /// A critical point in the protocol, at which an injected fault does the most harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum CriticalPoint {
     /// A leader tells its successor to start an election.
     HandsOver,
     /// A leader has appended a change of members.
@@ -31,7 +31,7 @@ pub enum Moment {
 
 /// A Raft message that a member sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sent {
+pub struct SentMessage {
     /// `heartbeat`, `append`, `pre-vote`, `vote` or `timeout-now`.
     pub kind: &'static str,
     /// True for the response to a request of this kind.
@@ -55,9 +55,9 @@ pub trait GroupObserver {
     /// `node` now leads in `term`; `term_at` reads its log.
     fn elected(&self, node: NodeId, term: Term, term_at: &dyn Fn(Index) -> Option<Term>);
     /// `node` appends an entry.
-    fn appended(&self, node: NodeId, entry: Appended);
+    fn appended(&self, node: NodeId, entry: AppendedEntry);
     /// `node` has reached the critical point `moment`.
-    fn at(&self, node: NodeId, moment: Moment);
+    fn at(&self, node: NodeId, moment: CriticalPoint);
     /// A member sends a message.
-    fn sent(&self, _: Sent) {}
+    fn sent(&self, _: SentMessage) {}
 }

@@ -37,9 +37,9 @@ use crate::{NodeId, Pace};
 
 pub use cluster_id::ClusterId;
 pub use connection::Connection;
-pub use dial::{DialError, Dialled, all_addrs, dial};
+pub use dial::{DialError, DialledConnection, all_addrs, dial};
 pub use frame::{FRAME_BYTES_MAX, FrameKind};
-pub use handshake::{Hello, Purpose, WIRE_FORMAT, Welcome};
+pub use handshake::{ConnectionPurpose, Hello, WIRE_FORMAT, Welcome};
 pub use inbox::{Event, Inbox};
 pub use incoming::accept;
 pub use node_info::{Formats, NodeInfo};
@@ -61,14 +61,14 @@ pub(crate) fn decode_handshake(bytes: &bytes::Bytes) -> usize {
         + usize::from(Welcome::decode(bytes.clone()).is_ok())
 }
 
-/// How many complete frames `buffer` starts with.
+/// Returns the number of complete frames at the start of `buffer`.
 pub(crate) fn decode_frames(buffer: &mut bytes::BytesMut) -> usize {
     let mut deframer = frame::Deframer::default();
     std::iter::from_fn(|| deframer.take(buffer).ok().flatten()).count()
 }
 
 /// Decides which peers may connect, and describes this node to them. The node crate implements it.
-pub trait Admission {
+pub trait AdmissionPolicy {
     /// Returns this node's current handshake information.
     fn info(&self) -> NodeInfo;
     /// Returns the handshake information to send to the given member. It differs from `info` only
@@ -83,7 +83,7 @@ pub trait Admission {
     /// Decides whether the authenticated peer that sent `hello` may send us messages. An error is
     /// the reason to show in the peer's log. If this node is waiting to be added, it may adopt the
     /// member ID that `hello` names; the future then resolves once that ID is durable. Also handles
-    /// [`Purpose::TakenOver`] notifications.
+    /// [`ConnectionPurpose::TakenOver`] notifications.
     fn admit(&self, hello: Hello) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>>;
     /// Whether an accepted process, known by its `info`, may still send us messages; called
     /// whenever something from it arrives. If not, the connection is closed, and the peer learns
@@ -116,7 +116,7 @@ pub trait Admission {
 pub struct Peers {
     env: Env,
     secret: Secret,
-    admission: Rc<dyn Admission>,
+    admission: Rc<dyn AdmissionPolicy>,
     inbox: Inbox,
     beat_every: Duration,
     links: RefCell<BTreeMap<(NodeId, LinkKind), Rc<link::Link>>>,
@@ -134,7 +134,7 @@ impl Peers {
     pub fn new(
         env: Env,
         secret: Secret,
-        admission: Rc<dyn Admission>,
+        admission: Rc<dyn AdmissionPolicy>,
         inbox: Inbox,
         pace: Pace,
     ) -> Rc<Self> {
@@ -162,7 +162,7 @@ impl Peers {
         for (node, instance, addr) in members {
             for link_kind in [LinkKind::Control, LinkKind::Bulk] {
                 links.entry((*node, link_kind)).or_insert_with(|| {
-                    let to = link::Target {
+                    let to = link::LinkTarget {
                         node: *node,
                         instance: *instance,
                         addr: addr.clone(),
@@ -225,7 +225,8 @@ impl Peers {
         accept(env, secret, &**admission, inbox, *beat_every, stream).await
     }
 
-    /// Opens a connection to the member `to`, for [`Purpose::Relay`] or [`Purpose::Shard`].
+    /// Opens a connection to the member `to`, for [`ConnectionPurpose::Relay`] or
+    /// [`ConnectionPurpose::Shard`].
     ///
     /// # Errors
     /// A human-readable reason why the connection failed.
@@ -233,7 +234,7 @@ impl Peers {
         &self,
         to: NodeId,
         addr: &str,
-        purpose: Purpose,
+        purpose: ConnectionPurpose,
     ) -> Result<Box<dyn Stream>, String> {
         let hello = Hello { to, ..Hello::to_anyone(self.admission.info(), purpose) };
         match dial(&self.env, &self.secret, addr, hello).await {
@@ -247,11 +248,12 @@ impl Peers {
         }
     }
 
-    /// Asks the node at `addr` for its info, or to add us to its cluster (`Purpose::Join`).
+    /// Asks the node at `addr` for its info, or to add us to its cluster
+    /// (`ConnectionPurpose::Join`).
     ///
     /// # Errors
     /// The node can't be reached, or refuses.
-    pub async fn ask(&self, addr: &str, purpose: Purpose) -> Result<Welcome, DialError> {
+    pub async fn ask(&self, addr: &str, purpose: ConnectionPurpose) -> Result<Welcome, DialError> {
         let hello = Hello::to_anyone(self.admission.info(), purpose);
         let dialled = dial(&self.env, &self.secret, addr, hello).await?;
         Ok(dialled.welcome)

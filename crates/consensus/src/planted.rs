@@ -10,14 +10,14 @@ use quorate_env::Mono;
 
 macro_rules! bugs {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
-        /// A bug.
+        /// A deliberate bug that a simulator test can enable, to check that the bug is detected.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Planted {
             $($(#[doc = $doc])+ $name,)+
         }
 
         impl Planted {
-            /// All of them.
+            /// All deliberate bugs.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
         }
     };
@@ -28,9 +28,9 @@ bugs! {
     ReplyBeforeFsync,
     /// A vote is not written to the disk.
     VoteNotPersisted,
-    /// The lease is that of raft-rs, which counts ticks.
+    /// The leader relies on the lease of raft-rs, which counts ticks instead of reading a clock.
     LeaseByTicks,
-    /// The lease is counted from the arrival of a quorum's answers.
+    /// The leader's lease starts when a quorum's responses arrive, not when the heartbeat was sent.
     LeaseFromReceiveTimes,
     /// The lease is kept while leadership is transferred.
     LeaseKeptDuringTransfer,
@@ -46,13 +46,13 @@ bugs! {
     SnapshotWithoutIndex,
     /// The log is compacted before the snapshot is durable.
     LogCutTooEarly,
-    /// A batch is sent again if the leader did not answer in time.
+    /// A member forwards a batch of writes again if the leader does not respond in time.
     ForwardRetried,
     /// A read does not wait until everything up to its index is applied.
     ReadBeforeApplied,
-    /// Keys from a snapshot have no revisions.
+    /// Keys lose their revisions when they are restored from a snapshot.
     WatchNotRestored,
-    /// Several members get their votes at once, without a joint configuration.
+    /// Several members are promoted to voters at once, without joint consensus.
     MembersWithoutJoint,
     /// A record that was torn in the middle counts as complete.
     TornTailAccepted,
@@ -89,7 +89,8 @@ bugs! {
     ProgressBelowStart,
     /// A step of the lease clock counts the time of the steps before it again.
     LeaseClockCountsAgain,
-    /// A leader answers any member's read request at once, even if the two are no quorum.
+    /// A leader answers any member's read index request immediately, even if the two members do not
+    /// form a quorum.
     AnyAskerConfirms,
     /// The answer to a read request also serves the requests that were sent after it.
     AnswerServesLaterReads,
@@ -121,7 +122,7 @@ bugs! {
     KeptVmRunsOldFunction,
     /// A snapshot resumes after the pieces that were sent, not after those that have arrived.
     ResumeSkipsLostPieces,
-    /// A voter gives up its vote in one change of members, and a spare gets it in the next.
+    /// One membership change demotes a voter, and a separate change promotes its replacement.
     SwapInTwoSteps,
     /// An archive file extends to the end of the log, including uncommitted entries.
     UncommittedArchived,
@@ -139,13 +140,13 @@ bugs! {
     MisroutedReadAnswered,
     /// A lost shard directory is recreated with the instance ID of the node's root group member.
     LostShardKeepsInstance,
-    /// The root removes a machine that still votes in a shard.
+    /// The root group removes a node that is still a voter in a shard.
     RemovalIgnoresShards,
     /// The root group removes a node based on a shard member's possibly stale view.
     RemovalOnStaleShard,
     /// A shard's leader changes its membership based on a possibly stale view of the root group.
     RemovalOnStaleRoot,
-    /// A machine that has lost its vote in the root keeps it in the shards.
+    /// A node that the root group has demoted remains a voter in its shards.
     ShardsKeepVotes,
     /// A node deletes its voting replica as soon as the root group assigns the replica elsewhere.
     DropsOnRootsWish,
@@ -155,10 +156,10 @@ bugs! {
     HealsOnOwnWord,
     /// No node transfers the leadership of a shard.
     LeadsStay,
-    /// Only the node whose client changed a user copies the change to the shards, not their
-    /// leaders.
+    /// The shards' leaders do not copy ACL user changes to their shards. Only the node whose client
+    /// made the change copies it.
     LeaderCopiesNothing,
-    /// A change of a user is answered before the shards have it.
+    /// The router acknowledges an ACL user change before it has been copied to the shards.
     AnsweredBeforeCopy,
     /// The router returns responses from different shards out of request order.
     AnswersOvertake,
@@ -170,7 +171,7 @@ bugs! {
     PartIsNotApplied,
     /// A group applies writes without checking that it owns their slots, even after SPLIT.
     NoCheckAtApply,
-    /// A read overtakes a change of members, and so a split.
+    /// A read does not wait for an earlier membership change, which may be a shard split.
     ReadOvertakesSplit,
     /// The learners of a split take one more entry of the parent before they fork.
     ForkOneEntryLate,
@@ -233,14 +234,14 @@ pub fn is(bug: Planted) -> bool {
     cfg!(feature = "planted-bugs") && PLANTED.get() == Some(bug)
 }
 
-/// Notes the time of the last message.
+/// Records when the latest Raft message arrived, for the bug `LeaseFromReceiveTimes`.
 pub(crate) fn note_time(now: Mono) {
     if is(Planted::LeaseFromReceiveTimes) {
         NOW.set(now);
     }
 }
 
-/// The time of the last message.
+/// Returns when the latest Raft message arrived, for the bug `LeaseFromReceiveTimes`.
 pub(crate) fn noted_time() -> Mono {
     NOW.get()
 }

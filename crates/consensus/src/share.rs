@@ -28,7 +28,7 @@ impl Share {
         Self { members: shards.saturating_add(1) }
     }
 
-    /// How many members the process has.
+    /// Returns the number of Raft members among which the node's limits are divided.
     pub fn members(self) -> u16 {
         self.members
     }
@@ -42,7 +42,7 @@ impl Share {
         (bytes / usize::from(self.members)).max(bytes.min(BYTES_MIN))
     }
 
-    /// As [`Share::of`].
+    /// Returns one member's share of the node-wide limit `bytes`, like [`Share::of`] for a `u64`.
     #[inline]
     pub fn of_u64(self, bytes: u64) -> u64 {
         usize::try_from(bytes).map_or(bytes, |bytes| self.of(bytes) as u64)

@@ -12,5 +12,5 @@ mod send;
 pub use file::{
     PieceReader, SnapshotEncoder, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter,
 };
-pub use receive::{Arrival, Receiver, Sink};
+pub use receive::{CompletedTransfer, Receiver, Sink};
 pub use send::{PIECE_BYTES, Piece, PieceSource, decode_done, encode_done};

@@ -3,9 +3,9 @@
 //!
 //! raft-rs reads its log synchronously. Recent entries are answered from memory. Older ones that a
 //! slow follower needs are read on another thread (`LogTemporarilyUnavailable`). After a restart,
-//! the entries to apply are read in parts, each just before raft asks for it ([`Tail::prepare`]).
-//! So a log of gigabytes does not need gigabytes of memory, and a failed read is an error instead
-//! of a panic in raft-rs.
+//! the entries to apply are read in parts, each just before raft asks for it
+//! ([`CachedRaftStorage::prepare`]). So a log of gigabytes does not need gigabytes of memory, and a
+//! failed read is an error instead of a panic in raft-rs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,7 +14,7 @@ use std::rc::Rc;
 use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
 
-use crate::configuration::{Change, Configuration, MemberChange};
+use crate::configuration::{Configuration, ConfigurationChange, MemberChange};
 use crate::group::GroupError;
 use crate::log::Log;
 use crate::message;
@@ -23,7 +23,7 @@ use crate::{GroupId, Index, NodeId, Term};
 /// A node's log, shared by its groups on one thread.
 pub type SharedLog = Rc<RefCell<Log>>;
 
-/// A snapshot that exists as a durable file.
+/// The metadata of a snapshot that exists as a durable file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotMark {
     /// The index of the last entry that the snapshot includes.
@@ -34,9 +34,9 @@ pub struct SnapshotMark {
     pub configuration: Configuration,
 }
 
-/// Entries for one peer that must be read from the disk.
+/// A request to read the entries `low..high` from disk for one follower.
 #[derive(Debug)]
-pub(crate) struct Fetch {
+pub(crate) struct PendingEntryFetch {
     pub(crate) low: u64,
     pub(crate) high: u64,
     pub(crate) bytes_max: u64,
@@ -52,7 +52,8 @@ const SPARE_BYTES: usize = 1024 * 1024;
 /// How many bytes of old entries are read at once.
 const PIECE_BYTES: u64 = 8 * 1024 * 1024;
 
-pub(crate) struct Tail {
+/// The `Storage` of raft-rs for one group: the log, with its newest entries cached in memory.
+pub(crate) struct CachedRaftStorage {
     group: GroupId,
     log: SharedLog,
     /// The cache: the newest entries of the log, without gaps.
@@ -70,7 +71,7 @@ pub(crate) struct Tail {
     pub(crate) snapshot: Option<SnapshotMark>,
     /// True when raft has asked for a snapshot that does not exist.
     pub(crate) snapshot_wanted: Cell<bool>,
-    fetches: RefCell<Vec<Fetch>>,
+    fetches: RefCell<Vec<PendingEntryFetch>>,
     /// The first index of each fetch in progress. Prevents duplicate fetches, because raft-rs
     /// repeats its request on every heartbeat response.
     fetching: RefCell<BTreeSet<u64>>,
@@ -78,7 +79,7 @@ pub(crate) struct Tail {
     fetched: RefCell<Vec<Entry>>,
 }
 
-impl Tail {
+impl CachedRaftStorage {
     pub(crate) fn keep_to(&mut self, share: crate::Share) {
         self.bytes_max = share.of(TAIL_BYTES);
     }
@@ -213,7 +214,7 @@ impl Tail {
         }
     }
 
-    /// Nodes that would become voters by changes after `applied`.
+    /// Returns the nodes that membership changes after index `applied` would promote to voters.
     pub(crate) fn voters_to_come(&self, applied: u64) -> Vec<NodeId> {
         self.promotions.range(applied + 1..).flat_map(|(_, nodes)| nodes.iter().copied()).collect()
     }
@@ -255,7 +256,7 @@ impl Tail {
     }
 
     /// Removes and returns the pending fetches whose first index satisfies `is_due`.
-    pub(crate) fn take_fetches(&self, is_due: impl Fn(u64) -> bool) -> Vec<Fetch> {
+    pub(crate) fn take_fetches(&self, is_due: impl Fn(u64) -> bool) -> Vec<PendingEntryFetch> {
         self.fetches.borrow_mut().extract_if(.., |fetch| is_due(fetch.low)).collect()
     }
 
@@ -305,7 +306,8 @@ fn promoted_by(entry: &Entry) -> Vec<NodeId> {
     if entry.get_entry_type() == EntryType::EntryNormal {
         return Vec::new();
     }
-    let steps = Change::decode(entry.context.clone()).map_or_else(|_| Vec::new(), |it| it.steps);
+    let steps = ConfigurationChange::decode(entry.context.clone())
+        .map_or_else(|_| Vec::new(), |it| it.steps);
     let promoted = steps.into_iter().filter_map(|step| match step {
         MemberChange::Promote(node) | MemberChange::Fork(node) => Some(node),
         MemberChange::AddLearner(_) | MemberChange::Remove(_) => None,
@@ -331,7 +333,7 @@ fn first_of(
     out
 }
 
-impl raft::Storage for Tail {
+impl raft::Storage for CachedRaftStorage {
     fn initial_state(&self) -> raft::Result<RaftState> {
         Ok(RaftState::new(self.hard_state.clone(), self.configuration.to_raft()))
     }
@@ -362,7 +364,7 @@ impl raft::Storage for Tail {
             return Ok(entries);
         }
         if self.fetching.borrow_mut().insert(low) {
-            self.fetches.borrow_mut().push(Fetch { low, high, bytes_max, context });
+            self.fetches.borrow_mut().push(PendingEntryFetch { low, high, bytes_max, context });
         }
         Err(raft::Error::Store(StorageError::LogTemporarilyUnavailable))
     }

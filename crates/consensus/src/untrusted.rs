@@ -7,7 +7,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::codec::Reader;
-use crate::configuration::{Change, Configuration};
+use crate::configuration::{Configuration, ConfigurationChange};
 use crate::message;
 use crate::peers;
 use crate::snapshot::{Piece, decode_done, encode_done};
@@ -39,7 +39,7 @@ pub fn decode_everything(bytes: &[u8]) -> usize {
         message::encode(message, &mut out);
         out
     });
-    taken += come_back(&shared, Change::decode, |change| change.encode().to_vec());
+    taken += come_back(&shared, ConfigurationChange::decode, |change| change.encode().to_vec());
     taken += come_back(&shared, Configuration::decode, Configuration::encode);
     taken += come_back(&shared, Piece::decode, |piece| {
         let mut out = Vec::new();

@@ -57,14 +57,14 @@ impl AuditLog {
     /// # Errors
     /// Fails if the file cannot be opened.
     pub fn open(self, env: &Env, node: &str) -> io::Result<Audit> {
-        let log = Arc::new(Log::open(self, Arc::clone(&env.clock), node)?);
+        let log = Arc::new(AuditLogWriter::open(self, Arc::clone(&env.clock), node)?);
         env.tasks.spawn(Box::pin(keep_writing(Arc::clone(&log), env.tasks.lane("audit"))));
         Ok(Audit::new(log))
     }
 }
 
 /// An open audit log.
-struct Log {
+struct AuditLogWriter {
     settings: AuditLog,
     node: String,
     clock: Arc<dyn Clock>,
@@ -75,7 +75,7 @@ struct Log {
     failing: Complaint,
 }
 
-impl std::fmt::Debug for Log {
+impl std::fmt::Debug for AuditLogWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.settings.fmt(f)
     }
@@ -85,7 +85,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Log {
+impl AuditLogWriter {
     fn open(settings: AuditLog, clock: Arc<dyn Clock>, node: &str) -> io::Result<Self> {
         let file = RotatingFile::open(settings.clone()).map_err(|error| {
             let path = settings.path.display();
@@ -128,7 +128,7 @@ impl Log {
     }
 }
 
-impl Sink for Log {
+impl Sink for AuditLogWriter {
     fn put(&self, record: &Record, outcome: Outcome) {
         locked(&self.queue).push(record.subject, self.clock.now(), |lines| {
             line::put(lines, self.clock.wall_ms(), &self.node, record, outcome);
@@ -149,14 +149,14 @@ impl Sink for Log {
     }
 }
 
-impl Drop for Log {
+impl Drop for AuditLogWriter {
     /// Writes the remaining lines. The node has stopped, so blocking here delays no client.
     fn drop(&mut self) {
         self.flush();
     }
 }
 
-async fn keep_writing(log: Arc<Log>, lane: Box<dyn Lane>) {
+async fn keep_writing(log: Arc<AuditLogWriter>, lane: Box<dyn Lane>) {
     loop {
         log.has_lines.notified().await;
         let ((done, outcome), writing) = (oneshot::channel(), Arc::clone(&log));

@@ -26,9 +26,9 @@ use crate::error::Error;
 use crate::kv::{Entry, Expected, Put, Revision, Swap};
 use crate::transaction::{Transaction, Watched};
 
-struct Unpark(Thread);
+struct ThreadWaker(Thread);
 
-impl Wake for Unpark {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
     }
@@ -37,7 +37,7 @@ impl Wake for Unpark {
 /// Blocks the current thread until `future` completes, and returns its output. Works with every
 /// future of this crate, and with any other future that does not require an async runtime.
 pub fn run<F: Future>(future: F) -> F::Output {
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let waker = Waker::from(Arc::new(ThreadWaker(thread::current())));
     let mut future = pin!(future);
     loop {
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {

@@ -21,7 +21,7 @@ use crate::error::OpenError;
 use crate::guard::{self, Advertised, Exposure, Guards, Words};
 use crate::listen::Listen;
 use crate::node::Node;
-use crate::plan::Plan;
+use crate::plan::NodeStartConfig;
 use crate::server::ServerConfig;
 
 /// The storage engine that holds a node's keys.
@@ -101,27 +101,27 @@ pub struct Builder {
     tls: Option<Tls>,
     members: Option<MemberFiles>,
     audit: Option<AuditLog>,
-    changes: Vec<Change>,
+    changes: Vec<ConfigOverride>,
 }
 
 /// A closure passed to [`Builder::configure`], which runs after all other settings are applied.
 #[derive(Clone)]
-struct Change(Arc<dyn Fn(&mut ServerConfig) + Send + Sync>);
+struct ConfigOverride(Arc<dyn Fn(&mut ServerConfig) + Send + Sync>);
 
-impl std::fmt::Debug for Change {
+impl std::fmt::Debug for ConfigOverride {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Change")
     }
 }
 
 /// A network that reaches other members in-process, and listens for clients on real sockets.
-struct HybridNet {
+struct InProcessPeersRealClientsNet {
     local: Host,
     name: String,
     real: Arc<dyn Net>,
 }
 
-impl Net for HybridNet {
+impl Net for InProcessPeersRealClientsNet {
     fn listen(&self, addr: &str) -> std::io::Result<Box<dyn Listener>> {
         let ours = addr.rsplit_once(':').is_some_and(|(host, _)| host == self.name);
         if ours { self.local.listen(addr) } else { self.real.listen(addr) }
@@ -453,7 +453,7 @@ impl Builder {
     /// ```
     #[must_use]
     pub fn configure(mut self, change: impl Fn(&mut ServerConfig) + Send + Sync + 'static) -> Self {
-        self.changes.push(Change(Arc::new(change)));
+        self.changes.push(ConfigOverride(Arc::new(change)));
         self
     }
 
@@ -483,7 +483,7 @@ impl Builder {
         blocking::run(self.start()).map(blocking::Node::new)
     }
 
-    pub(crate) fn plan(self) -> Result<Plan, OpenError> {
+    pub(crate) fn plan(self) -> Result<NodeStartConfig, OpenError> {
         let (mut config, disk) = self.settings()?;
         let Self { network, exactly_once, join_time, is_open, tls, members, audit, .. } = self;
         let mut env = quorate_env::real::env();
@@ -510,7 +510,7 @@ impl Builder {
             let local = network.host(name.clone());
             let addr = format!("{name}:{LOCAL_PORT}");
             config.listeners.insert(0, Listen::only(addr, [Protocol::Peer]));
-            env.net = Arc::new(HybridNet { local, name, real: env.net });
+            env.net = Arc::new(InProcessPeersRealClientsNet { local, name, real: env.net });
             if let JoinMode::Join(addrs) = &mut config.node.entrance {
                 for addr in addrs.iter_mut().filter(|addr| !addr.contains(':')) {
                     addr.push_str(&format!(":{LOCAL_PORT}"));
@@ -538,7 +538,7 @@ impl Builder {
         if members.is_some() && config.node.secret.is_empty() {
             return Err(invalid("member_certificates requires a cluster_secret"));
         }
-        Ok(Plan {
+        Ok(NodeStartConfig {
             env,
             config,
             exactly_once,
@@ -576,7 +576,7 @@ impl Builder {
         let usual = config.node.patience;
         config.node.patience = usual.min(PATIENCE);
         let brief = config.node.patience;
-        for Change(change) in &self.changes {
+        for ConfigOverride(change) in &self.changes {
             change(&mut config);
         }
         // Network clients do not retry automatically, so restore the default wait for a leader.

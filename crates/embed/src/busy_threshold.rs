@@ -6,10 +6,10 @@ use std::time::Duration;
 use quorate_node::Config;
 use quorate_resp::Setting;
 
-use crate::member::Member;
+use crate::member::NodeApiProxy;
 
 /// Returns the `busy-reply-threshold` setting, in milliseconds, initialized from `config`.
-pub(crate) fn setting(member: &Member, config: &Config) -> Setting {
+pub(crate) fn setting(member: &NodeApiProxy, config: &Config) -> Setting {
     let (member, shown) = (member.clone(), config.busy_reply_threshold.as_millis().to_string());
     Setting::changeable("busy-reply-threshold", shown, move |text| {
         let ms: u64 = text.parse().map_err(|_| "argument couldn't be parsed into an integer")?;

@@ -42,7 +42,7 @@ impl Command {
     }
 }
 
-/// The result of a typed method.
+/// Converts a command's reply to the result of a typed method such as `hget`.
 trait FromReply: Sized {
     /// Returns `None` if the reply has a different shape.
     fn from_reply(reply: &Reply) -> Option<Self>;
@@ -103,7 +103,7 @@ impl<T: FromReply> FromReply for Vec<T> {
     }
 }
 
-/// Fields with their values, or members with their scores.
+/// Decodes hash fields with their values, or sorted set members with their scores.
 impl<T: FromReply> FromReply for Vec<(Bytes, T)> {
     fn from_reply(reply: &Reply) -> Option<Self> {
         let Reply::Map(pairs) = reply else { return None };
@@ -114,7 +114,7 @@ impl<T: FromReply> FromReply for Vec<(Bytes, T)> {
     }
 }
 
-/// The key and the element of a blocking pop.
+/// Decodes the key and the element in the reply to a blocking pop.
 impl FromReply for [Bytes; 2] {
     fn from_reply(reply: &Reply) -> Option<Self> {
         Vec::<Bytes>::from_reply(reply)?.try_into().ok()

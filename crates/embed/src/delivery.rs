@@ -8,31 +8,31 @@ use quorate_api::{Reply, Session};
 use quorate_env::Env;
 use tokio::sync::{Notify, watch};
 
-/// The caller's end of a delivery. Dropping the receipt without [`Receipt::confirm`] means that the
-/// caller will never see the reply.
-pub(crate) struct Receipt(watch::Sender<bool>);
+/// The caller's handle for confirming that it has received a blocking command's reply. Dropping the
+/// receipt without [`DeliveryReceipt::confirm`] means that the caller will never see the reply.
+pub(crate) struct DeliveryReceipt(watch::Sender<bool>);
 
-impl Receipt {
+impl DeliveryReceipt {
     /// Reports that the caller has taken the reply.
     pub(crate) fn confirm(self) {
         self.0.send_replace(true);
     }
 }
 
-/// The node's end of a delivery.
+/// Tracks, on the node's thread, whether the caller of a blocking command has received the reply.
 #[derive(Debug)]
-pub(crate) struct Caller {
+pub(crate) struct PopDeliveryTracker {
     pop: Option<Pop>,
     has_received: watch::Receiver<bool>,
     /// Notified when the node gives up on confirming the command's outcome, which fails the call.
     pub(crate) timed_out: Notify,
 }
 
-impl Caller {
-    /// Creates both ends of the delivery for a blocking command.
-    pub(crate) fn new(pop: Option<Pop>) -> (Arc<Self>, Receipt) {
+impl PopDeliveryTracker {
+    /// Creates the node's recipient and the caller's receipt for one blocking command.
+    pub(crate) fn new(pop: Option<Pop>) -> (Arc<Self>, DeliveryReceipt) {
         let (receipt, has_received) = watch::channel(false);
-        (Arc::new(Self { pop, has_received, timed_out: Notify::new() }), Receipt(receipt))
+        (Arc::new(Self { pop, has_received, timed_out: Notify::new() }), DeliveryReceipt(receipt))
     }
 
     /// Pushes popped elements back to their key unless the caller confirms that it received
@@ -50,7 +50,7 @@ impl Caller {
     }
 }
 
-impl Recipient for Caller {
+impl Recipient for PopDeliveryTracker {
     fn check(&self) -> Presence {
         Presence::Known(self.has_received.has_changed().is_ok())
     }

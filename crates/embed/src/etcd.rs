@@ -12,7 +12,7 @@ use quorate_http::{BodyError, Mount, Mounted};
 use quorate_node::Config;
 use tokio::sync::mpsc;
 
-use crate::listen::Fronts;
+use crate::listen::ProtocolServers;
 
 /// The capacity of the JSON gateway's request queue. HTTP connections wait while it is full.
 const REQUESTS_MAX: usize = 1024;
@@ -49,7 +49,11 @@ pub(crate) fn mount() -> (Mount, mpsc::Receiver<Mounted>) {
 }
 
 /// Returns a task that serves each request to the etcd JSON gateway in a separate task.
-pub(crate) fn serve_gateway(env: &Env, mut all: mpsc::Receiver<Mounted>, fronts: &Fronts) -> Task {
+pub(crate) fn serve_gateway(
+    env: &Env,
+    mut all: mpsc::Receiver<Mounted>,
+    fronts: &ProtocolServers,
+) -> Task {
     let (tasks, etcd) = (Arc::clone(&env.tasks), Rc::clone(&fronts.etcd));
     let pacer = Rc::clone(&fronts.pacer);
     Box::pin(async move {

@@ -7,17 +7,18 @@ use quorate_api::versioned::first;
 use quorate_api::{Api as _, Session};
 use quorate_env::Env;
 use quorate_env::tasks::Task;
-use quorate_resp::{Front, FrontApi};
+use quorate_resp::{FrontThreadApi, FrontThreadContext};
 use quorate_shards::{FrontRouter, MainThread};
 
-use crate::member::Member;
+use crate::member::NodeApiProxy;
 
 /// How often a starting node checks whether its router is ready.
 const READY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Lets a front thread's Redis server open sessions on that thread's shard router.
 struct RouterApi(FrontRouter);
 
-impl FrontApi for RouterApi {
+impl FrontThreadApi for RouterApi {
     fn open(&self) -> Box<dyn Session> {
         self.0.open()
     }
@@ -29,7 +30,12 @@ impl FrontApi for RouterApi {
 
 /// Waits until the node serves shards, which may never happen, and then runs `count` front threads.
 /// Dropping the future stops the threads.
-pub(crate) async fn run(env: Env, member: Member, resp: Rc<quorate_resp::Server>, count: usize) {
+pub(crate) async fn run(
+    env: Env,
+    member: NodeApiProxy,
+    resp: Rc<quorate_resp::Server>,
+    count: usize,
+) {
     let machine = member.with_shards().await;
     let mut changes = machine.changes();
     while machine.layout().is_none_or(|layout| layout.map.count() == 0) {
@@ -61,8 +67,9 @@ pub(crate) async fn run(env: Env, member: Member, resp: Rc<quorate_resp::Server>
     serving.await;
 }
 
-async fn run_front(env: Env, front: Front, main_thread: MainThread) {
-    let connect =
-        || -> Box<dyn FrontApi> { Box::new(RouterApi(FrontRouter::start(main_thread.clone()))) };
+async fn run_front(env: Env, front: FrontThreadContext, main_thread: MainThread) {
+    let connect = || -> Box<dyn FrontThreadApi> {
+        Box::new(RouterApi(FrontRouter::start(main_thread.clone())))
+    };
     first(main_thread.stopped(), front.run(env, connect)).await;
 }

@@ -17,18 +17,18 @@ const IDLE_SECONDS_MAX: u64 = 32_767;
 
 /// The TCP keepalive time for new connections. `CONFIG SET tcp-keepalive` changes it.
 #[derive(Clone, Debug)]
-pub(crate) struct KeepAlive {
+pub(crate) struct TcpKeepAliveSetting {
     /// The idle time before the first probe. 0 disables keepalive probes.
     idle_seconds: Rc<Cell<u64>>,
 }
 
-impl Default for KeepAlive {
+impl Default for TcpKeepAliveSetting {
     fn default() -> Self {
         Self { idle_seconds: Rc::new(Cell::new(IDLE_SECONDS)) }
     }
 }
 
-impl KeepAlive {
+impl TcpKeepAliveSetting {
     /// Returns the idle time for [`quorate_env::Stream::keep_alive`], or `None` if disabled.
     pub(crate) fn idle(&self) -> Option<Duration> {
         Some(self.idle_seconds.get()).filter(|seconds| *seconds > 0).map(Duration::from_secs)
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn config_set_changes_what_the_next_connection_gets() {
-        let keep_alive = KeepAlive::default();
+        let keep_alive = TcpKeepAliveSetting::default();
         let setting = keep_alive.setting();
         let change = setting.change.unwrap();
         assert_eq!(

@@ -19,10 +19,10 @@ use quorate_http::{Pipe, Refusal};
 use quorate_node::Node;
 use tokio::sync::mpsc;
 
-use crate::keep_alive::KeepAlive;
-use crate::member::Member;
-use crate::pacer::Pacer;
-use crate::places::{CROWDED_TIME, Capacity};
+use crate::keep_alive::TcpKeepAliveSetting;
+use crate::member::NodeApiProxy;
+use crate::pacer::ConnectionTaskThrottle;
+use crate::places::{CROWDED_TIME, ConnectionLimits};
 
 /// The configuration of a listener: its address and the protocols that it accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,16 +53,16 @@ impl Listen {
 
 /// The protocol servers (front-ends), and the state that their connections share.
 #[derive(Clone)]
-pub(crate) struct Fronts {
-    pub(crate) member: Member,
+pub(crate) struct ProtocolServers {
+    pub(crate) member: NodeApiProxy,
     pub(crate) resp: Rc<quorate_resp::Server>,
     pub(crate) http: Arc<quorate_http::Server>,
     pub(crate) etcd: Rc<quorate_etcd::Server>,
     /// The number of open HTTP connections, including gRPC connections.
     pub(crate) http_open: Rc<Cell<usize>>,
-    pub(crate) keep_alive: KeepAlive,
-    pub(crate) capacity: Rc<Capacity>,
-    pub(crate) pacer: Rc<Pacer>,
+    pub(crate) keep_alive: TcpKeepAliveSetting,
+    pub(crate) capacity: Rc<ConnectionLimits>,
+    pub(crate) pacer: Rc<ConnectionTaskThrottle>,
     pub(crate) io_threads: Rc<IoThreads>,
     pub(crate) audit: Audit,
     /// True for the listener that serves only health checks and metrics.
@@ -89,7 +89,7 @@ pub(crate) async fn accept(
     env: Env,
     listen: Listen,
     mut listener: Box<dyn Listener>,
-    fronts: Fronts,
+    fronts: ProtocolServers,
 ) {
     loop {
         match poll_fn(|cx| listener.poll_accept(cx)).await {
@@ -116,7 +116,7 @@ pub(crate) async fn accept(
     }
 }
 
-async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts) {
+async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: ProtocolServers) {
     let pacer = Rc::clone(&fronts.pacer);
     let Some(place) = fronts.capacity.take(env.clock.now()) else {
         // Box this rarely needed future, so that it does not enlarge every connection's task.
@@ -137,7 +137,7 @@ async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts
     pacer.pace(pin!(serve_client(env, client, fronts))).await;
 }
 
-async fn serve_client(env: Env, client: Detected, fronts: Fronts) {
+async fn serve_client(env: Env, client: Detected, fronts: ProtocolServers) {
     let Detected { protocol, is_http2, stream } = client;
     node_within(&env, &fronts.member, START_TIME).await;
     if fronts.is_for_probes {
@@ -165,12 +165,16 @@ async fn serve_client(env: Env, client: Detected, fronts: Fronts) {
     open.set(open.get() - 1);
 }
 
-async fn serve_probe(fronts: Fronts, stream: Box<dyn Stream>) {
+async fn serve_probe(fronts: ProtocolServers, stream: Box<dyn Stream>) {
     quorate_http::serve_probe(fronts.http, stream, fronts.member.is_loading()).await;
 }
 
 /// Serves the in-process Redis connections (pipes) on which HTTP requests execute their commands.
-pub(crate) fn accept_pipes(env: &Env, mut pipes: mpsc::Receiver<Pipe>, fronts: &Fronts) -> Task {
+pub(crate) fn accept_pipes(
+    env: &Env,
+    mut pipes: mpsc::Receiver<Pipe>,
+    fronts: &ProtocolServers,
+) -> Task {
     let (tasks, resp) = (Arc::clone(&env.tasks), Rc::clone(&fronts.resp));
     let pacer = Rc::clone(&fronts.pacer);
     Box::pin(async move {
@@ -183,7 +187,7 @@ pub(crate) fn accept_pipes(env: &Env, mut pipes: mpsc::Receiver<Pipe>, fronts: &
 }
 
 /// Opens connections to other members when the HTTP server needs to forward a request.
-pub(crate) fn dial_members(env: &Env, fronts: &Fronts) -> Task {
+pub(crate) fn dial_members(env: &Env, fronts: &ProtocolServers) -> Task {
     let (tasks, member) = (Arc::clone(&env.tasks), fronts.member.clone());
     let mut dials = fronts.http.dials();
     Box::pin(async move {
@@ -196,7 +200,7 @@ pub(crate) fn dial_members(env: &Env, fronts: &Fronts) -> Task {
 }
 
 /// Copies the HTTP server's permission denials into the Redis server's `ACL LOG`.
-pub(crate) fn note_denials(fronts: &Fronts) -> Task {
+pub(crate) fn note_denials(fronts: &ProtocolServers) -> Task {
     let (resp, mut denials) = (Rc::clone(&fronts.resp), fronts.http.denials());
     Box::pin(async move {
         while let Some(record) = denials.recv().await {
@@ -231,7 +235,7 @@ async fn open(listen: &Listen, mut stream: Box<dyn Stream>, audit: &Audit) -> Op
 /// request, returns the connection for the caller to serve.
 async fn serve_peer(
     env: &Env,
-    member: &Member,
+    member: &NodeApiProxy,
     stream: Box<dyn Stream>,
 ) -> Option<Box<dyn Stream>> {
     let node = node_within(env, member, MEMBER_TIME).await?;
@@ -242,7 +246,7 @@ async fn serve_peer(
 }
 
 /// Waits up to `time` for the node to load its data. Returns `None` if the node is still loading.
-async fn node_within<'a>(env: &Env, member: &'a Member, time: Duration) -> Option<&'a Node> {
+async fn node_within<'a>(env: &Env, member: &'a NodeApiProxy, time: Duration) -> Option<&'a Node> {
     if member.node().is_none() {
         timeout(env, time, member.started()).await;
     }
@@ -251,7 +255,7 @@ async fn node_within<'a>(env: &Env, member: &'a Member, time: Duration) -> Optio
 
 /// Handles a connection above the limit. Members use reserved permits, the probe listener serves
 /// health checks, HTTP/2 clients are disconnected, and all other clients receive an error.
-async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts) {
+async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: ProtocolServers) {
     let capacity = &fronts.capacity;
     if let Some(times) = capacity.refused.due(env.clock.now()) {
         tracing::warn!(

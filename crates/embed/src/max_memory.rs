@@ -7,13 +7,13 @@ use quorate_api::size;
 use quorate_node::Config;
 use quorate_resp::Setting;
 
-use crate::member::Member;
+use crate::member::NodeApiProxy;
 
 /// The value that means no memory limit. `CONFIG` represents it as 0, like Redis.
 const NONE: u64 = u64::MAX;
 
 /// Returns the `maxmemory` setting, initialized from `config`.
-pub(crate) fn setting(member: &Member, config: &Config) -> Setting {
+pub(crate) fn setting(member: &NodeApiProxy, config: &Config) -> Setting {
     let member = member.clone();
     let on_disk = config.keeps_on_disk();
     let bytes = if on_disk { NONE } else { config.max_memory_bytes };

@@ -30,14 +30,14 @@ use quorate_node::{Config, Node};
 use quorate_shards::{Clients, Machine, Router};
 use tokio::sync::watch;
 
-use crate::listen::Fronts;
+use crate::listen::ProtocolServers;
 
 /// The `Api` that the protocol servers use. It forwards requests to the node or the shard router,
 /// and rejects them while the node is loading its data.
 #[derive(Clone)]
-pub(crate) struct Member(Rc<State>);
+pub(crate) struct NodeApiProxy(Rc<ApiProxyState>);
 
-struct State {
+struct ApiProxyState {
     env: Env,
     node: OnceCell<Node>,
     /// Opens sessions that a router can take over. Set only if the node supports sharding.
@@ -54,13 +54,13 @@ struct State {
     early: Status,
     version: &'static str,
     /// A callback that adds the protocol servers' metrics to the node's metrics.
-    front_ends: OnceCell<Box<Describe>>,
+    front_ends: OnceCell<Box<MetricsCallback>>,
 }
 
-type Describe = dyn Fn(&mut Figures);
+type MetricsCallback = dyn Fn(&mut Figures);
 
-impl Member {
-    /// Creates the `Member` for a node that will start with `config` but has not loaded its data.
+impl NodeApiProxy {
+    /// Creates the proxy for a node that will start with `config` but has not loaded its data.
     pub(crate) fn new(env: &Env, config: &Config) -> Self {
         let early = Status {
             id: config.id.clone(),
@@ -74,7 +74,7 @@ impl Member {
             ..Status::default()
         };
         let (node, is_there) = (OnceCell::new(), watch::Sender::new(false));
-        Self(Rc::new(State {
+        Self(Rc::new(ApiProxyState {
             env: env.clone(),
             node,
             clients: OnceCell::new(),
@@ -101,7 +101,7 @@ impl Member {
 
     /// Includes the metrics of the protocol servers in this member's metrics. The references to the
     /// servers are weak, because the servers hold this member.
-    pub(crate) fn count_in(&self, fronts: &Fronts) {
+    pub(crate) fn count_in(&self, fronts: &ProtocolServers) {
         let (resp, http) = (Rc::downgrade(&fronts.resp), Arc::downgrade(&fronts.http));
         let etcd = Rc::downgrade(&fronts.etcd);
         let describe = move |figures: &mut Figures| {
@@ -184,11 +184,11 @@ impl Member {
     }
 }
 
-impl Api for Member {
+impl Api for NodeApiProxy {
     fn open(&self) -> Box<dyn Session> {
         match self.is_settled().then(|| self.open_session()).flatten() {
             Some(session) => session,
-            None => Box::new(EarlySession {
+            None => Box::new(DeferredClientSession {
                 member: self.clone(),
                 refused: 0,
                 why: Error::loading(),
@@ -299,8 +299,8 @@ impl Api for Member {
 
 /// A session opened before the node has loaded its data or knows whether its cluster is sharded.
 /// The session rejects requests until then, and afterwards forwards them to an inner session.
-struct EarlySession {
-    member: Member,
+struct DeferredClientSession {
+    member: NodeApiProxy,
     /// The number of rejected requests whose errors the caller has not polled yet. These errors are
     /// returned before any reply from the inner session.
     refused: usize,
@@ -311,7 +311,7 @@ struct EarlySession {
     session: Option<Box<dyn Session>>,
 }
 
-impl EarlySession {
+impl DeferredClientSession {
     /// Returns the inner session, opening it if necessary, or `None` while the node is loading.
     fn opened(&mut self) -> Option<&mut Box<dyn Session>> {
         if self.session.is_none() {
@@ -336,7 +336,7 @@ impl EarlySession {
     }
 }
 
-impl Session for EarlySession {
+impl Session for DeferredClientSession {
     fn submit(&mut self, call: Call<'_>) {
         match self.session() {
             Some(session) => session.submit(call),

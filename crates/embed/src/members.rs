@@ -7,7 +7,7 @@ use quorate_api::{AdminReply, AdminRequest, Caution, MemberPolicy, Place, Reply,
 
 use crate::builder::LOCAL_PORT;
 use crate::error::Error;
-use crate::requests::{Condition, MembershipChange, Request};
+use crate::requests::{MembershipChange, Request, StatusPredicate};
 use crate::store::Store;
 
 fn find<'a>(status: &'a Status, name: &str) -> Option<&'a MemberStatus> {
@@ -16,7 +16,7 @@ fn find<'a>(status: &'a Status, name: &str) -> Option<&'a MemberStatus> {
 
 /// Returns a condition that holds when this node sees `name` as a spare, or as a voter that is not
 /// in the middle of replacing another member.
-fn votes(name: &str) -> Condition {
+fn votes(name: &str) -> StatusPredicate {
     let name = name.to_owned();
     Box::new(move |status| {
         find(status, &name)
@@ -244,7 +244,7 @@ impl Store {
         name: &str,
         addr: &str,
         place: Place,
-        until: Condition,
+        until: StatusPredicate,
     ) -> Result<(), Error> {
         let mut addr = addr.to_owned();
         if self.finds_by_name() && !addr.contains(':') {
@@ -253,7 +253,7 @@ impl Store {
         self.change(AdminRequest::Join { id: Some(name.to_owned()), addr, place }, until).await
     }
 
-    async fn change(&self, request: AdminRequest, until: Condition) -> Result<(), Error> {
+    async fn change(&self, request: AdminRequest, until: StatusPredicate) -> Result<(), Error> {
         let change = MembershipChange { request, until };
         let timeout = self.request_timeout();
         match self.ask(|answer| Request::Administer(change, timeout, answer)).await?? {

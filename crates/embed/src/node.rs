@@ -19,11 +19,11 @@ use tokio::sync::{oneshot, watch};
 use crate::end::StopReason;
 use crate::error::{ErrorKind, OpenError};
 use crate::guard::Words;
-use crate::plan::Plan;
+use crate::plan::NodeStartConfig;
 use crate::requests;
 use crate::server::{End, Server};
 use crate::store::Store;
-use crate::versioned::local::Local;
+use crate::versioned::local::InProcessClient;
 
 /// Tells the node's thread to keep running, to shut down gracefully, or to stop immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,8 +52,8 @@ pub struct Node {
 type StartResult = Result<Vec<String>, OpenError>;
 
 /// Starts the server. Fails if a listener would expose the data without authentication.
-async fn begin(plan: Plan) -> Result<(Env, Server), OpenError> {
-    let Plan { env, mut config, tls, members, audit, exposures, guards, .. } = plan;
+async fn begin(plan: NodeStartConfig) -> Result<(Env, Server), OpenError> {
+    let NodeStartConfig { env, mut config, tls, members, audit, exposures, guards, .. } = plan;
     let allowed = exposures.iter().try_for_each(|exposure| exposure.check(guards, &Words::BUILDER));
     allowed.map_err(|text| OpenError::Invalid(text.into()))?;
     let unusable = |error: TlsError| OpenError::Invalid(error.to_string().into());
@@ -73,7 +73,7 @@ async fn begin(plan: Plan) -> Result<(Env, Server), OpenError> {
 }
 
 impl Node {
-    pub(crate) async fn start(plan: Plan) -> Result<Self, OpenError> {
+    pub(crate) async fn start(plan: NodeStartConfig) -> Result<Self, OpenError> {
         let (requests, asked) = requests::channel();
         let random = [plan.env.rng.next_u64(), plan.env.rng.next_u64()];
         let client: Bytes = random.map(u64::to_be_bytes).concat().into();
@@ -93,7 +93,7 @@ impl Node {
                     return None;
                 }
             };
-            let local = Local { env: env.clone(), handle: server.handle() };
+            let local = InProcessClient { env: env.clone(), handle: server.handle() };
             let pops = std::rc::Rc::downgrade(&server.library_pops);
             let serving = requests::serve(local, server.api(), pops, patience, asked);
             env.tasks.spawn(Box::pin(serving));

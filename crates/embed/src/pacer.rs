@@ -41,7 +41,8 @@ const SLOW_BUDGET_US: u64 = 5_000;
 /// The total duration of timed polls after which all connections are parked until the probe runs.
 const TOTAL_BUDGET_US: u64 = 20_000;
 
-pub(crate) struct Pacer {
+/// Parks connection tasks while the executor is overloaded, and wakes them in small batches.
+pub(crate) struct ConnectionTaskThrottle {
     tasks: Arc<dyn Tasks>,
     clock: Arc<dyn Clock>,
     pool: Pool,
@@ -56,7 +57,7 @@ pub(crate) struct Pacer {
     first_ticket: Cell<u64>,
 }
 
-impl Pacer {
+impl ConnectionTaskThrottle {
     pub(crate) fn new(tasks: Arc<dyn Tasks>, clock: Arc<dyn Clock>, pool: Pool) -> Rc<Self> {
         let (turns, spent_us, is_measuring, waiting, first_ticket) = Default::default();
         Rc::new(Self { tasks, clock, pool, turns, spent_us, is_measuring, waiting, first_ticket })
@@ -180,7 +181,8 @@ mod tests {
     fn run(clients: usize, turns: usize) -> (usize, u64) {
         Executor::new().unwrap().run(async {
             let tasks = env().tasks;
-            let pacer = Pacer::new(Arc::clone(&tasks), env().clock, Pool::default());
+            let pacer =
+                ConnectionTaskThrottle::new(Arc::clone(&tasks), env().clock, Pool::default());
             let done = Rc::new(Cell::new(0));
             for _ in 0..clients {
                 let (pacer, done) = (Rc::clone(&pacer), Rc::clone(&done));
@@ -234,8 +236,11 @@ mod tests {
         let longest_ms = Executor::new().unwrap().run(async {
             let (tasks, pool) = (env().tasks, Pool::default());
             let clock = Arc::new(ManualClock::default());
-            let pacer =
-                Pacer::new(Arc::clone(&tasks), Arc::<ManualClock>::clone(&clock), pool.clone());
+            let pacer = ConnectionTaskThrottle::new(
+                Arc::clone(&tasks),
+                Arc::<ManualClock>::clone(&clock),
+                pool.clone(),
+            );
             let _requests = pool.account().charge(TIMED_POOL_BYTES);
             let (result, longest_ms) = oneshot::channel();
             let (light_pacer, spawner) = (Rc::clone(&pacer), Arc::clone(&tasks));

@@ -154,7 +154,7 @@ impl PendingHandshakes {
 }
 
 /// A server's connection limits, which depend on the process's file descriptor limit.
-pub(crate) struct Capacity {
+pub(crate) struct ConnectionLimits {
     net: Arc<dyn Net>,
     /// The number of file descriptors reserved for the storage engine.
     engine_files: usize,
@@ -179,7 +179,7 @@ pub(crate) struct Capacity {
     pub(crate) refused: Complaint,
 }
 
-impl Capacity {
+impl ConnectionLimits {
     /// Creates the limits, with `engine_files` descriptors reserved for the storage engine.
     pub(crate) fn new(env: &Env, engine_files: usize) -> Rc<Self> {
         Rc::new(Self {
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_connection_that_stays_silent_loses_its_place_when_it_is_needed() {
-        let capacity = Capacity::new(&quorate_env::real::env(), 0);
+        let capacity = ConnectionLimits::new(&quorate_env::real::env(), 0);
         capacity.all.most.set(1);
         let (start, mut cx) =
             (Mono::default(), std::task::Context::from_waker(std::task::Waker::noop()));
@@ -280,7 +280,7 @@ mod tests {
 
     #[test]
     fn the_places_for_members_follow_the_shards_of_the_machine() {
-        let capacity = Capacity::new(&quorate_env::real::env(), 0);
+        let capacity = ConnectionLimits::new(&quorate_env::real::env(), 0);
         for shards in [0, 3, 1] {
             capacity.make_for_shards(shards);
             let of_shards = shards * (MEMBER_LINKS_MAX + SHARD_LINKS_MAX);

@@ -10,7 +10,7 @@ use crate::guard::{Exposure, Guards};
 use crate::server::ServerConfig;
 
 /// Everything that a node's thread needs to start.
-pub(crate) struct Plan {
+pub(crate) struct NodeStartConfig {
     pub(crate) env: Env,
     pub(crate) config: ServerConfig,
     pub(crate) exactly_once: bool,

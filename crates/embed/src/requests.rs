@@ -22,9 +22,9 @@ use quorate_env::{Env, Mono};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::channels::{Message, relay, subscribe};
-use crate::delivery::Caller;
+use crate::delivery::PopDeliveryTracker;
 use crate::error::Error;
-use crate::versioned::local::Local;
+use crate::versioned::local::InProcessClient;
 
 /// The capacity of the request channel to the node's thread. Callers wait while it is full.
 const QUEUE_MAX: usize = 1024;
@@ -38,12 +38,12 @@ const TIMED_OUT: &str = "the request timed out before a reply arrived";
 
 /// A command or a transaction.
 #[derive(Debug)]
-pub(crate) enum Submission {
+pub(crate) enum CommandOrTransaction {
     Call(OwnedCall),
     Transact(Transaction),
 }
 
-impl Submission {
+impl CommandOrTransaction {
     fn operation(&self) -> Operation {
         let writes = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_write();
         let (is_write, idempotency) = match self {
@@ -61,26 +61,31 @@ impl Submission {
 }
 
 /// A predicate on the node's status that a caller can wait for.
-pub(crate) type Condition = Box<dyn Fn(&Status) -> bool + Send>;
+pub(crate) type StatusPredicate = Box<dyn Fn(&Status) -> bool + Send>;
 
 /// A request that changes the membership or the leadership.
 pub(crate) struct MembershipChange {
     pub(crate) request: AdminRequest,
     /// The condition that this node's status must meet before the change is reported as complete.
-    pub(crate) until: Condition,
+    pub(crate) until: StatusPredicate,
 }
 
-/// A message to the node's thread.
+/// A request that a `Store` handle sends to the node's thread.
 pub(crate) enum Request {
-    Execute(Submission, Duration, oneshot::Sender<Result<Reply, Error>>),
+    Execute(CommandOrTransaction, Duration, oneshot::Sender<Result<Reply, Error>>),
     /// Executes a blocking command that consumes data, and undoes its pop if the caller is gone.
-    Consume(Submission, Arc<Caller>, Duration, oneshot::Sender<Result<Reply, Error>>),
+    Consume(
+        CommandOrTransaction,
+        Arc<PopDeliveryTracker>,
+        Duration,
+        oneshot::Sender<Result<Reply, Error>>,
+    ),
     Administer(MembershipChange, Duration, oneshot::Sender<Result<AdminReply, Error>>),
     /// Replies with the first status that meets the condition, or fails with the latest status if
     /// the timeout expires or the node stops.
-    Await(Condition, Duration, oneshot::Sender<Result<Status, Status>>),
+    Await(StatusPredicate, Duration, oneshot::Sender<Result<Status, Status>>),
     /// Spawns the task that the closure returns on the node's thread.
-    Run(Box<dyn FnOnce(Local) -> Task + Send>),
+    Run(Box<dyn FnOnce(InProcessClient) -> Task + Send>),
     /// Publishes a message, and replies with the number of subscribers.
     Publish(quorate_api::Message, Duration, oneshot::Sender<Result<usize, Error>>),
     /// Subscribes to the topics, confirms the subscription, and then forwards their messages.
@@ -93,10 +98,10 @@ pub(crate) enum Request {
 }
 
 /// The sender through which `Store` handles reach the node's thread.
-pub(crate) type Requests = mpsc::Sender<Request>;
+pub(crate) type RequestSender = mpsc::Sender<Request>;
 
 /// Creates the channel between the `Store` handles and [`serve`].
-pub(crate) fn channel() -> (Requests, mpsc::Receiver<Request>) {
+pub(crate) fn channel() -> (RequestSender, mpsc::Receiver<Request>) {
     mpsc::channel(QUEUE_MAX)
 }
 
@@ -105,7 +110,7 @@ pub(crate) fn channel() -> (Requests, mpsc::Receiver<Request>) {
 /// `leader_wait` is how long the node waits for a leader before it rejects a command. Each blocking
 /// pop holds a strong reference to `pops`, so that a graceful shutdown waits for the pop.
 pub(crate) async fn serve(
-    local: Local,
+    local: InProcessClient,
     api: Rc<dyn Api>,
     pops: Weak<()>,
     leader_wait: Duration,
@@ -238,7 +243,7 @@ async fn administer(
 async fn await_status(
     env: &Env,
     api: &dyn Api,
-    condition: &Condition,
+    condition: &StatusPredicate,
     timeout: Duration,
 ) -> Result<Status, Status> {
     let deadline = env.clock.now() + timeout;
@@ -275,12 +280,12 @@ impl Timeouts {
 async fn consume(
     env: Env,
     mut session: Box<dyn Session>,
-    (submission, timeouts): (Submission, Timeouts),
-    caller: Arc<Caller>,
+    (submission, timeouts): (CommandOrTransaction, Timeouts),
+    caller: Arc<PopDeliveryTracker>,
     mut answer: oneshot::Sender<Result<Reply, Error>>,
     _delays_shutdown: Option<Rc<()>>,
 ) {
-    session.set_recipient(Arc::<Caller>::clone(&caller));
+    session.set_recipient(Arc::<PopDeliveryTracker>::clone(&caller));
     let expiry = async {
         caller.timed_out.notified().await;
         Err(Error::unknown("no majority confirmed the outcome of this blocking command in time"))
@@ -297,7 +302,7 @@ async fn consume(
 async fn execute(
     env: &Env,
     session: &mut dyn Session,
-    submission: &Submission,
+    submission: &CommandOrTransaction,
     timeouts: Timeouts,
 ) -> Result<Reply, Error> {
     let deadline = env.clock.now() + timeouts.timeout;
@@ -323,12 +328,12 @@ async fn execute(
 async fn submit(
     env: &Env,
     session: &mut dyn Session,
-    submission: &Submission,
+    submission: &CommandOrTransaction,
     deadline: Mono,
 ) -> Option<Answer> {
     match submission {
-        Submission::Call(call) => session.submit(call.as_call()),
-        Submission::Transact(multi) => session.transact(multi.clone()),
+        CommandOrTransaction::Call(call) => session.submit(call.as_call()),
+        CommandOrTransaction::Transact(multi) => session.transact(multi.clone()),
     }
     let mut timer = env.clock.sleep_until(deadline);
     poll_fn(|cx| match session.poll_answer(cx) {

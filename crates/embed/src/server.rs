@@ -30,11 +30,11 @@ use quorate_tls::Members;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::audit::members;
-use crate::keep_alive::KeepAlive;
-use crate::listen::{self, Fronts, Listen};
-use crate::member::Member;
-use crate::pacer::Pacer;
-use crate::places::Capacity;
+use crate::keep_alive::TcpKeepAliveSetting;
+use crate::listen::{self, Listen, ProtocolServers};
+use crate::member::NodeApiProxy;
+use crate::pacer::ConnectionTaskThrottle;
+use crate::places::ConnectionLimits;
 use crate::{busy_threshold, etcd, front_threads, max_memory, warnings};
 
 /// The configuration of a [`Server`].
@@ -140,9 +140,9 @@ pub enum End {
 pub struct Server {
     env: Env,
     node: Node,
-    member: Member,
+    member: NodeApiProxy,
     resp: Rc<quorate_resp::Server>,
-    http: Http,
+    http: HttpServerHandle,
     handle: Handle,
     addrs: Vec<String>,
     /// Each blocking pop of the library holds a clone until its element is delivered or returned.
@@ -154,7 +154,7 @@ pub struct Server {
 }
 
 /// The HTTP server, and the state needed to shut it down gracefully.
-struct Http {
+struct HttpServerHandle {
     server: Arc<quorate_http::Server>,
     shutdown: watch::Sender<bool>,
     /// The number of open HTTP connections, including gRPC connections.
@@ -184,20 +184,20 @@ const PIPES_MAX: usize = quorate_api::limits::CONNECTIONS_MAX;
 /// Whether the server runs in the simulator. The simulator has no HTTP clients, so the server omits
 /// the HTTP background tasks there to keep simulations fast.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum World {
+enum SimulationMode {
     Real,
     Simulated,
 }
 
 /// A listener's configuration, and the open listener.
-type Bound = (Listen, Box<dyn Listener>);
+type BoundListener = (Listen, Box<dyn Listener>);
 
 /// Opens `listeners`, the Unix socket, and the port for health checks and metrics.
 fn bind(
     env: &Env,
     listeners: Vec<Listen>,
     node: &Config,
-) -> Result<(Vec<Bound>, Option<Bound>), ServeError> {
+) -> Result<(Vec<BoundListener>, Option<BoundListener>), ServeError> {
     let bound = |opened, listen: Listen| match opened {
         Ok(listener) => Ok((listen, listener)),
         Err(source) => Err(ServeError::Listen { addr: listen.addr, source }),
@@ -215,8 +215,8 @@ fn bind(
 
 /// Opens a listener on `::1` for each listener on 127.0.0.1, because some clients try only `::1`
 /// for `localhost`. A failure is ignored, because the host may not have that address.
-fn beside(env: &Env, bound: &[Bound]) -> Vec<Bound> {
-    let listen = |(listen, listener): &Bound| {
+fn beside(env: &Env, bound: &[BoundListener]) -> Vec<BoundListener> {
+    let listen = |(listen, listener): &BoundListener| {
         let addr = format!("[::1]:{}", listener.local_addr().strip_prefix("127.0.0.1:")?);
         match env.net.listen(&addr) {
             Ok(listener) => Some((Listen { addr, protocols: listen.protocols.clone() }, listener)),
@@ -230,21 +230,25 @@ fn beside(env: &Env, bound: &[Bound]) -> Vec<Bound> {
 }
 
 /// The address of the first TCP listener that accepts `protocol`.
-fn addr_for(bound: &[Bound], protocol: Protocol) -> String {
+fn addr_for(bound: &[BoundListener], protocol: Protocol) -> String {
     let mut ports = bound.iter().filter(|(listen, _)| !listen.addr.starts_with(UNIX_SCHEME));
     let found = ports.find(|(listen, _)| listen.takes(protocol));
     found.map(|(_, listener)| listener.local_addr()).unwrap_or_default()
 }
 
 /// Returns the HTTP port if the Redis listener, whose address is advertised, does not accept HTTP.
-fn separate_http_port(bound: &[Bound]) -> Option<u16> {
+fn separate_http_port(bound: &[BoundListener]) -> Option<u16> {
     let (told, _) = bound.iter().find(|(listen, _)| listen.takes(Protocol::Resp))?;
     let port = addr_for(bound, Protocol::Http).rsplit(':').next()?.parse().ok();
     port.filter(|_| !told.takes(Protocol::Http))
 }
 
 /// Adds everything to the node's configuration that the server derives or creates.
-fn complete_config(env: &Env, node: &mut Config, bound: &[Bound]) -> Result<(), ServeError> {
+fn complete_config(
+    env: &Env,
+    node: &mut Config,
+    bound: &[BoundListener],
+) -> Result<(), ServeError> {
     find_addrs(node, bound);
     node.secret = encrypting(env, node.secret.clone())?;
     // The caller may have cloned one configuration for several nodes.
@@ -265,7 +269,7 @@ fn supervise_buffers(env: &Env, node: &Config) -> Task {
 }
 
 /// Sets the advertised peer and client addresses from the listeners, unless they are configured.
-fn find_addrs(node: &mut Config, bound: &[Bound]) {
+fn find_addrs(node: &mut Config, bound: &[BoundListener]) {
     if node.peer_addr.is_empty() {
         node.peer_addr = addr_for(bound, Protocol::Peer);
     }
@@ -284,7 +288,7 @@ impl Server {
     /// # Errors
     /// Returns a [`ServeError`] if a listener cannot be opened or the node fails to start.
     pub fn start(env: &Env, config: ServerConfig) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, Audit::default(), World::Real)?;
+        let (node, server) = Self::listen(env, config, Audit::default(), SimulationMode::Real)?;
         Ok(server(Node::start(env, node)?))
     }
 
@@ -299,7 +303,8 @@ impl Server {
         config: ServerConfig,
         start: impl FnOnce(Config) -> Result<Node, StartError>,
     ) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, Audit::default(), World::Simulated)?;
+        let (node, server) =
+            Self::listen(env, config, Audit::default(), SimulationMode::Simulated)?;
         Ok(server(start(node)?))
     }
 
@@ -322,7 +327,7 @@ impl Server {
         config: ServerConfig,
         audit: Audit,
     ) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, audit, World::Real)?;
+        let (node, server) = Self::listen(env, config, audit, SimulationMode::Real)?;
         Ok(server(Node::start_async(env, node).await?))
     }
 
@@ -332,7 +337,7 @@ impl Server {
         env: &Env,
         config: ServerConfig,
         audit: Audit,
-        world: World,
+        mode: SimulationMode,
     ) -> Result<(Config, impl FnOnce(Node) -> Self), ServeError> {
         let ServerConfig { mut node, listeners, password, connections_max, mut http_hosts } =
             config;
@@ -340,7 +345,7 @@ impl Server {
         complete_config(env, &mut node, &bound)?;
         http_hosts.extend([node.client_addr.clone(), node.peer_addr.clone()]);
         let (capacity, clients) = capacity_for(env, &node, connections_max);
-        let (member, keep_alive) = (Member::new(env, &node), KeepAlive::default());
+        let (member, keep_alive) = (NodeApiProxy::new(env, &node), TcpKeepAliveSetting::default());
         let api: Rc<dyn Api> = Rc::new(member.clone());
         let (handle, for_clients) = (handle_for(env, &api), Rc::clone(&capacity));
         let options = quorate_resp::Options {
@@ -369,7 +374,7 @@ impl Server {
         let mut tasks = warnings::of(&options, &handle, env);
         tasks.push(supervise_buffers(env, &node));
         let io_threads = IoThreads::start(&env.tasks, node.io_threads).map_err(StartError::Io)?;
-        let fronts = Fronts {
+        let fronts = ProtocolServers {
             member: member.clone(),
             resp: Rc::clone(&resp),
             etcd: etcd::server(api, env, &node, &options, separate_http_port(&bound)),
@@ -377,22 +382,22 @@ impl Server {
             http_open: Rc::default(),
             keep_alive,
             capacity,
-            pacer: Pacer::new(Arc::clone(&env.tasks), Arc::clone(&env.clock), node.buffers.clone()),
+            pacer: pacer_for(env, &node),
             io_threads: io_threads.into(),
             audit: audit.clone(),
             is_for_probes: false,
         };
         member.count_in(&fronts);
         let ports = || bound.iter().chain(&for_probes);
-        if world == World::Real && ports().any(|(listen, _)| listen.takes(Protocol::Http)) {
+        if mode == SimulationMode::Real && ports().any(|(listen, _)| listen.takes(Protocol::Http)) {
             tasks.extend(tasks_for_http(env, &fronts, opened, mounted));
         }
         let addrs = ports().map(|(_, listener)| listener.local_addr()).collect();
         let listening = accept_all(env, bound, for_probes, &fronts);
         let (env, start) = (env.clone(), start_record(&node));
         tasks.extend(task_for_shards(&env, &node, &fronts));
-        let Fronts { http, http_open, etcd, .. } = fronts;
-        let http = Http { server: http, shutdown: http_shutdown, open: http_open };
+        let ProtocolServers { http, http_open, etcd, .. } = fronts;
+        let http = HttpServerHandle { server: http, shutdown: http_shutdown, open: http_open };
         let server = move |node: Node| {
             show_users(&node, password, http_users);
             member.starts(node.clone());
@@ -570,7 +575,7 @@ fn handle_for(env: &Env, api: &Rc<dyn Api>) -> Handle {
 
 fn tasks_for_http(
     env: &Env,
-    fronts: &Fronts,
+    fronts: &ProtocolServers,
     pipes: mpsc::Receiver<Pipe>,
     mounted: mpsc::Receiver<Mounted>,
 ) -> [Task; 5] {
@@ -586,15 +591,15 @@ fn tasks_for_http(
 /// Accepts connections on all listeners, until the returned sender sends or is dropped.
 fn accept_all(
     env: &Env,
-    bound: Vec<Bound>,
-    for_probes: Option<Bound>,
-    fronts: &Fronts,
+    bound: Vec<BoundListener>,
+    for_probes: Option<BoundListener>,
+    fronts: &ProtocolServers,
 ) -> watch::Sender<()> {
     let listening = watch::Sender::new(());
     let beside = beside(env, &bound);
     let for_clients = bound.into_iter().chain(beside).map(|port| (port, false));
     for ((listen, listener), is_for_probes) in for_clients.chain(for_probes.map(|it| (it, true))) {
-        let fronts = Fronts { is_for_probes, ..fronts.clone() };
+        let fronts = ProtocolServers { is_for_probes, ..fronts.clone() };
         let accepting = listen::accept(env.clone(), listen, listener, fronts);
         env.tasks.spawn(Box::pin(while_held(listening.subscribe(), accepting)));
     }
@@ -676,7 +681,7 @@ async fn follow_topology(
 
 /// Returns a task that waits until the node is sharded, and then tracks shard changes and runs the
 /// front threads. Returns `None` if the node does not support sharding.
-fn task_for_shards(env: &Env, node: &Config, fronts: &Fronts) -> Option<Task> {
+fn task_for_shards(env: &Env, node: &Config, fronts: &ProtocolServers) -> Option<Task> {
     if node.sharding == Sharding::Unsupported {
         return None;
     }
@@ -692,8 +697,8 @@ fn task_for_shards(env: &Env, node: &Config, fronts: &Fronts) -> Option<Task> {
 
 /// Returns a task that, once the node is sharded, reserves file descriptors for the shards and
 /// notifies the Redis server of shard leader changes.
-fn follow_shards(fronts: &Fronts, front_threads: usize) -> Task {
-    let Fronts { member, capacity, resp, .. } = fronts.clone();
+fn follow_shards(fronts: &ProtocolServers, front_threads: usize) -> Task {
+    let ProtocolServers { member, capacity, resp, .. } = fronts.clone();
     Box::pin(async move {
         let machine = member.with_shards().await;
         capacity.make_for_shards(machine.members().len());
@@ -744,9 +749,10 @@ fn certificates(env: &Env, node: &Config) -> Certificates {
 
 /// Computes the connection limits, reserving descriptors for the storage engine. Also returns the
 /// limit for Redis clients, which is `wanted` unless the descriptor limit is too low.
-fn capacity_for(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usize) {
+fn capacity_for(env: &Env, config: &Config, wanted: usize) -> (Rc<ConnectionLimits>, usize) {
     let files = env.net.files_max(0);
-    let capacity = Capacity::new(env, files.map_or(0, |files| config.cellar.claim_files(files)));
+    let capacity =
+        ConnectionLimits::new(env, files.map_or(0, |files| config.cellar.claim_files(files)));
     let clients = capacity.make_for(wanted, false);
     if clients < wanted {
         tracing::warn!(
@@ -757,8 +763,21 @@ fn capacity_for(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usi
     (capacity, clients)
 }
 
+/// Creates the pacer that keeps client connections from delaying the traffic between members.
+fn pacer_for(env: &Env, config: &Config) -> Rc<ConnectionTaskThrottle> {
+    ConnectionTaskThrottle::new(
+        Arc::clone(&env.tasks),
+        Arc::clone(&env.clock),
+        config.buffers.clone(),
+    )
+}
+
 /// Returns the `CONFIG GET` settings that apply only to this node.
-fn settings(config: &Config, member: &Member, keep_alive: &KeepAlive) -> Vec<Setting> {
+fn settings(
+    config: &Config,
+    member: &NodeApiProxy,
+    keep_alive: &TcpKeepAliveSetting,
+) -> Vec<Setting> {
     let port = config.client_addr.rsplit(':').next().unwrap_or_default();
     let host = config.client_addr.rsplit_once(':').map_or("", |(host, _)| host);
     let socket = config.unix_socket.as_ref().map(|path| path.display().to_string());

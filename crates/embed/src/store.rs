@@ -12,11 +12,11 @@ use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
 use tokio::sync::oneshot;
 
-use crate::delivery::Caller;
+use crate::delivery::PopDeliveryTracker;
 use crate::end::StopReason;
 use crate::error::Error;
-use crate::plan::Plan;
-use crate::requests::{Request, Requests, Submission};
+use crate::plan::NodeStartConfig;
+use crate::requests::{CommandOrTransaction, Request, RequestSender};
 
 /// The default timeout of an operation, including its retries.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 /// The connection to the node's thread, shared by all handles.
 #[derive(Debug)]
 pub(crate) struct NodeLink {
-    requests: Requests,
+    requests: RequestSender,
     /// The client ID in automatic idempotency keys. It is chosen randomly when the node starts, so
     /// that it is unique in the cluster.
     client: Bytes,
@@ -37,7 +37,7 @@ pub(crate) struct NodeLink {
     by_name: bool,
 }
 
-/// The options of a handle.
+/// The options that a `Store` handle applies to each of its requests.
 #[derive(Clone, Debug)]
 struct Options {
     consistency: Consistency,
@@ -66,7 +66,12 @@ pub struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(requests: Requests, client: Bytes, ending: StopReason, plan: &Plan) -> Self {
+    pub(crate) fn new(
+        requests: RequestSender,
+        client: Bytes,
+        ending: StopReason,
+        plan: &NodeStartConfig,
+    ) -> Self {
         let (sequence, by_name) = (AtomicU64::new(0), plan.by_name);
         let link = NodeLink { requests, client, sequence, ending, by_name };
         let options = Options {
@@ -189,7 +194,7 @@ impl Store {
         // A blocking command with an idempotency key returns immediately instead of waiting.
         let waits = self.options.key.is_none() && call.spec.may_wait(call.args.as_args());
         let idempotency = if call.spec.is_write() && !waits { self.name()? } else { None };
-        self.execute(Submission::Call(OwnedCall { idempotency, ..call })).await
+        self.execute(CommandOrTransaction::Call(OwnedCall { idempotency, ..call })).await
     }
 
     /// Validates the database, command name and argument count, and builds a call from `args`.
@@ -231,12 +236,12 @@ impl Store {
         }))
     }
 
-    pub(crate) async fn execute(&self, submission: Submission) -> Result<Reply, Error> {
+    pub(crate) async fn execute(&self, submission: CommandOrTransaction) -> Result<Reply, Error> {
         let timeout = self.options.timeout;
         let reply = match &submission {
-            Submission::Call(call) if consumes(&call.as_call()) => {
+            CommandOrTransaction::Call(call) if consumes(&call.as_call()) => {
                 let (caller, receipt) =
-                    Caller::new(Pop::of(call.db, call.spec, call.args.as_args()));
+                    PopDeliveryTracker::new(Pop::of(call.db, call.spec, call.args.as_args()));
                 let reply =
                     self.ask(|answer| Request::Consume(submission, caller, timeout, answer)).await;
                 receipt.confirm();

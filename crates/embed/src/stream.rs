@@ -22,14 +22,14 @@ use crate::{Error, ErrorKind, Message, Scan, Subscription};
 #[must_use = "streams do nothing unless polled"]
 pub struct ResultStream<T>(Fuse<BoxStream<'static, Result<T, Error>>>);
 
-/// The errors that end a stream.
+/// Selects which errors end a `ResultStream`.
 #[derive(Clone, Copy)]
-enum EndsAfter {
+enum StreamErrorPolicy {
     AnyError,
     PermanentError,
 }
 
-impl EndsAfter {
+impl StreamErrorPolicy {
     fn includes(self, error: &Error) -> bool {
         match self {
             Self::AnyError => true,
@@ -40,7 +40,7 @@ impl EndsAfter {
 
 impl<T: Send + 'static> ResultStream<T> {
     /// Calls `next` for each item. `next` returns the item together with the source.
-    fn new<S, F>(source: S, ends_after: EndsAfter, next: fn(S) -> F) -> Self
+    fn new<S, F>(source: S, ends_after: StreamErrorPolicy, next: fn(S) -> F) -> Self
     where
         S: Send + 'static,
         F: Future<Output = (Option<Result<T, Error>>, S)> + Send + 'static,
@@ -80,7 +80,7 @@ impl Scan {
     /// Converts the scan into a [`Stream`] of the remaining keys. The stream ends after the last
     /// key or the first error. To resume a scan after an error, use [`Scan::next`] instead.
     pub fn into_stream(self) -> ResultStream<Bytes> {
-        ResultStream::new(self, EndsAfter::AnyError, |mut scan: Self| async move {
+        ResultStream::new(self, StreamErrorPolicy::AnyError, |mut scan: Self| async move {
             (scan.next().await.transpose(), scan)
         })
     }
@@ -90,7 +90,7 @@ impl Subscription {
     /// Converts the subscription into a [`Stream`] of messages. The stream ends after the first
     /// error, which [`Subscription::next`] describes. Drop the stream to unsubscribe.
     pub fn into_stream(self) -> ResultStream<Message> {
-        ResultStream::new(self, EndsAfter::AnyError, |mut subscription: Self| async move {
+        ResultStream::new(self, StreamErrorPolicy::AnyError, |mut subscription: Self| async move {
             (Some(subscription.next().await), subscription)
         })
     }
@@ -101,7 +101,7 @@ impl Watch {
     /// [`Error::NotApplied`], which reports that the node has no leader, and ends after any other
     /// error. Drop the stream to cancel the watch.
     pub fn into_stream(self) -> ResultStream<Batch> {
-        ResultStream::new(self, EndsAfter::PermanentError, |mut watch: Self| async move {
+        ResultStream::new(self, StreamErrorPolicy::PermanentError, |mut watch: Self| async move {
             (Some(watch.next().await), watch)
         })
     }
@@ -112,8 +112,10 @@ impl Observer {
     /// after [`Error::NotApplied`], [`Error::Overloaded`] and [`Error::Unknown`], and ends after
     /// any other error.
     pub fn into_stream(self) -> ResultStream<Observed> {
-        ResultStream::new(self, EndsAfter::PermanentError, |mut observer: Self| async move {
-            (Some(observer.next().await), observer)
-        })
+        ResultStream::new(
+            self,
+            StreamErrorPolicy::PermanentError,
+            |mut observer: Self| async move { (Some(observer.next().await), observer) },
+        )
     }
 }

@@ -7,7 +7,7 @@ use quorate_api::{OwnedArgs, Reply, Watch};
 
 use crate::error::Error;
 use crate::kv::{Revision, odd, ttl_ms};
-use crate::requests::Submission;
+use crate::requests::CommandOrTransaction;
 use crate::store::Store;
 
 /// A list of commands that execute atomically if all of the transaction's conditions hold. If any
@@ -32,13 +32,14 @@ use crate::store::Store;
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Transaction {
-    watches: Vec<Requirement>,
+    watches: Vec<WatchCondition>,
     commands: Vec<OwnedArgs>,
     error: Option<Error>,
 }
 
+/// A condition on the revisions of keys, which must hold for a transaction to execute.
 #[derive(Clone, Debug)]
-enum Requirement {
+enum WatchCondition {
     Key { key: Bytes, revision: u64, seen: u64 },
     Watched(Watched),
 }
@@ -78,13 +79,13 @@ impl Transaction {
     /// [`Store::watch`]. A key counts as modified even if its old value was later restored.
     #[must_use]
     pub fn require_unchanged(mut self, watched: &Watched) -> Self {
-        self.watches.push(Requirement::Watched(watched.clone()));
+        self.watches.push(WatchCondition::Watched(watched.clone()));
         self
     }
 
     fn requiring(mut self, key: &[u8], revision: u64, seen: u64) -> Self {
         let key = Bytes::copy_from_slice(key);
-        self.watches.push(Requirement::Key { key, revision, seen });
+        self.watches.push(WatchCondition::Key { key, revision, seen });
         self
     }
 
@@ -139,16 +140,16 @@ impl Transaction {
         let mut watches = Vec::new();
         for requirement in &self.watches {
             match requirement {
-                Requirement::Key { key, revision, seen } => {
+                WatchCondition::Key { key, revision, seen } => {
                     watches.push(Watch { db, key: key.clone(), revision: *revision, seen: *seen });
                 }
-                Requirement::Watched(watched) if watched.db != db => {
+                WatchCondition::Watched(watched) if watched.db != db => {
                     return Err(Error::invalid(
                         "the keys were watched in another database; use the same database for \
                          the watch and the transaction",
                     ));
                 }
-                Requirement::Watched(watched) => {
+                WatchCondition::Watched(watched) => {
                     let watch = |(key, revision): &(Bytes, u64)| Watch {
                         db,
                         key: key.clone(),
@@ -188,7 +189,7 @@ impl Store {
             return Err(Error::invalid(text));
         }
         let multi = quorate_api::Transaction { watches, calls, idempotency: self.name()? };
-        match self.execute(Submission::Transact(multi)).await? {
+        match self.execute(CommandOrTransaction::Transact(multi)).await? {
             Reply::Array(replies) => Ok(Some(replies)),
             Reply::NilArray => Ok(None),
             other => Err(odd(&other)),

@@ -42,7 +42,7 @@ pub use quorate_api::versioned::{
 use quorate_api::{ErrorCode, Reply, ReplyError};
 
 pub use self::lease::Lease;
-use self::local::Local;
+use self::local::InProcessClient;
 pub use self::lock::{Lock, Observer};
 pub use self::watch::{Batch, Watch};
 use crate::requests;
@@ -141,7 +141,7 @@ impl Versioned {
     /// Runs `work` on the node's thread, and cancels it if the caller drops the returned future.
     async fn on_node<T: Send + 'static, F: Future<Output = Result<T, Error>> + 'static>(
         &self,
-        work: impl FnOnce(Local, Duration) -> F + Send + 'static,
+        work: impl FnOnce(InProcessClient, Duration) -> F + Send + 'static,
     ) -> Result<T, Error> {
         let timeout = self.store.request_timeout();
         let request = |mut answer| {

@@ -7,7 +7,9 @@ use std::rc::{Rc, Weak};
 
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::NodeId;
-use quorate_consensus::peers::{Admission, ClusterId, DialError, Hello, NodeInfo, Purpose, dial};
+use quorate_consensus::peers::{
+    AdmissionPolicy, ClusterId, ConnectionPurpose, DialError, Hello, NodeInfo, dial,
+};
 use tokio::sync::oneshot;
 
 use crate::driver::Driver;
@@ -22,7 +24,7 @@ use crate::{join_memory, take_over};
 /// The callbacks through which the peer transport asks this node to validate handshakes.
 pub(crate) struct PeerAdmission(pub(crate) Weak<RefCell<Driver>>);
 
-impl Admission for PeerAdmission {
+impl AdmissionPolicy for PeerAdmission {
     fn info(&self) -> NodeInfo {
         self.0
             .upgrade()
@@ -178,7 +180,7 @@ fn check_take_over(driver: &mut Driver, hello: &Hello) -> Option<Result<(), Stri
     if let Some(by) = driver.take_over.on_handshake(&driver.local, hello) {
         fence_node(driver, by);
     }
-    if matches!(hello.purpose, Purpose::TakenOver { .. }) {
+    if matches!(hello.purpose, ConnectionPurpose::TakenOver { .. }) {
         return Some(Ok(()));
     }
     take_over::refusal(&driver.local, &driver.replica, hello.info.cluster).map(Err)
@@ -240,7 +242,7 @@ async fn admit_or_forward(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outco
         }
     };
     if let Some((addr, env, secret)) = forward_to {
-        let hello = Hello { purpose: Purpose::Join, info, to: NodeId(0), to_instance: 0 };
+        let hello = Hello { purpose: ConnectionPurpose::Join, info, to: NodeId(0), to_instance: 0 };
         return match dial(&env, &secret, &addr, hello).await {
             Ok(_) => Ok(AdminReply::Done),
             Err(DialError::Refused(reason)) => parse_refusal(reason),

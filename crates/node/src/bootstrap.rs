@@ -29,9 +29,9 @@
 use std::time::Duration;
 
 use quorate_consensus::NodeId;
-use quorate_consensus::peers::{ClusterId, NodeInfo, Purpose, all_addrs};
+use quorate_consensus::peers::{ClusterId, ConnectionPurpose, NodeInfo, all_addrs};
 use quorate_replica::members::{DesiredRole, Member};
-use quorate_replica::{Replica, Stop};
+use quorate_replica::{FatalError, Replica};
 
 use crate::joining::request_join;
 use crate::local::LocalNode;
@@ -306,7 +306,7 @@ async fn probe_seeds(node: &Node, seeds: &[String]) -> Vec<Responder> {
     };
     let mut found: Vec<Responder> = Vec::new();
     for addr in all_addrs(&env, seeds).await {
-        let Ok(welcome) = node.peers.ask(&addr, Purpose::Probe).await else { continue };
+        let Ok(welcome) = node.peers.ask(&addr, ConnectionPurpose::Probe).await else { continue };
         let mut info = welcome.info;
         if info.instance == own || found.iter().any(|peer| peer.info.instance == info.instance) {
             continue;
@@ -326,7 +326,7 @@ fn start_plan(
     registration: &Registration,
     addresses: &mut AddressBook,
     plan: &Plan,
-) -> Result<(), Stop> {
+) -> Result<(), FatalError> {
     let own = local.identity.instance;
     let Some((node, _)) = plan.numbered().find(|(_, member)| member.instance == own) else {
         return Ok(());
@@ -340,7 +340,7 @@ fn start_plan(
     let initial_members = plan.members();
     let first = FirstState::of(local, plan.cluster(), &initial_members, plan.format);
     let bootstrapped = bootstrap_cluster(local, replica, addresses, first, node);
-    bootstrapped.map_err(|error| Stop(error.to_string()))
+    bootstrapped.map_err(|error| FatalError(error.to_string()))
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ pub use crate::config::{ENGINE_DIR, GROUP, factory_of};
 pub use crate::open::{clear_away, clear_engine, stand};
 pub use quorate_replica::describe::{entry as describe, logged};
 pub use quorate_replica::members::{DesiredRole, Member, Members};
-pub use quorate_replica::snapshots::{Restored, note_of, read_telling};
+pub use quorate_replica::snapshots::{RestoredState, note_of, read_telling};
 pub use quorate_replica::split::SplitRecord;
 pub use quorate_replica::taken_over::OldCluster;
-pub use quorate_replica::{ApplyError, Machine};
+pub use quorate_replica::{ApplyError, StateMachine};
 
 /// The subdirectory in which `quorate recover` builds the new state. The state is complete once the
 /// subdirectory contains an identity file.

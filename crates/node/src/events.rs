@@ -13,10 +13,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_api::{AdminReply, Event, EventKind, EventPlace};
-use quorate_consensus::{Body, Committed, Configuration, Index, NodeId};
+use quorate_consensus::{CommittedEntry, Configuration, EntryBody, Index, NodeId};
 use quorate_env::Mono;
-use quorate_replica::effects::Flushed;
-use quorate_replica::members::{DesiredRole, Member, Members, Note};
+use quorate_replica::effects::DatabaseFlush;
+use quorate_replica::members::{DesiredRole, Member, Members, MetadataChange};
 use quorate_replica::{ClusterState, Replica};
 use tokio::sync::oneshot;
 
@@ -182,10 +182,16 @@ impl Events {
 
     /// If the member policy has caused the membership change in `entry`, emits an event with the
     /// policy's reason.
-    pub(crate) fn tell_of_step(&mut self, local: &LocalNode, before: &Members, entry: &Committed) {
-        if let Body::Change { change, .. } = &entry.body
-            && let Ok(Note::Reason(node, reason) | Note::Forgotten(node, reason)) =
-                Note::decode(change.context.clone())
+    pub(crate) fn tell_of_step(
+        &mut self,
+        local: &LocalNode,
+        before: &Members,
+        entry: &CommittedEntry,
+    ) {
+        if let EntryBody::Change { change, .. } = &entry.body
+            && let Ok(
+                MetadataChange::Reason(node, reason) | MetadataChange::Forgotten(node, reason),
+            ) = MetadataChange::decode(change.context.clone())
         {
             let name = before.get(node).map_or("", |member| &member.name);
             self.tell(local, EventKind::PolicyStep, entry.index, name, reason);
@@ -207,7 +213,7 @@ impl Events {
 
     /// Emits an event for a FLUSHALL, FLUSHDB or SWAPDB. Above the rate limit, the event is
     /// delayed, and only the largest of the delayed flushes is reported.
-    pub(crate) fn tell_of_flush(&mut self, local: &LocalNode, flushed: Flushed) {
+    pub(crate) fn tell_of_flush(&mut self, local: &LocalNode, flushed: DatabaseFlush) {
         self.flushes.add(flushed, local.identity.shard);
         self.emit_due_flush(local, local.now());
     }
@@ -377,7 +383,7 @@ mod tests {
     fn state(rows: &[(u64, Member)], voters: &[u64]) -> (Members, Configuration) {
         let mut members = Members::default();
         for (node, member) in rows {
-            members.apply(&Note::Put(NodeId(*node), member.clone()));
+            members.apply(&MetadataChange::Put(NodeId(*node), member.clone()));
         }
         let voters = voters.iter().copied().map(NodeId).collect();
         (members, Configuration { voters, ..Configuration::default() })

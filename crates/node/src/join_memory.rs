@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 
 use quorate_api::{Error, size};
-use quorate_consensus::peers::{DialError, Hello, NodeInfo, Purpose, Sharding, dial};
+use quorate_consensus::peers::{ConnectionPurpose, DialError, Hello, NodeInfo, Sharding, dial};
 
 use crate::driver::Driver;
 use crate::shards::has_placement;
@@ -176,7 +176,8 @@ async fn ask_capacity(driver: &RefCell<Driver>, addr: &str) -> Result<u64, Error
         let Driver { local, replica, .. } = &*driver.borrow();
         (local.env.clone(), local.config.secret.clone(), local.info(replica))
     };
-    match dial(&env, &secret, addr, Hello::to_anyone(own, Purpose::MemoryCapacity)).await {
+    match dial(&env, &secret, addr, Hello::to_anyone(own, ConnectionPurpose::MemoryCapacity)).await
+    {
         Ok(dialled) => Ok(dialled.welcome.info.max_memory_bytes),
         // Releases up to 0.4.0 reject this query as malformed, and never adopt cluster-wide
         // settings.

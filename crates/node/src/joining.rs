@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_api::limits::MEMBERS_MAX;
 use quorate_consensus::peers::{
-    DialError, Hello, NodeInfo, PASSING_REFUSAL, Purpose, Welcome, all_addrs, dial,
+    ConnectionPurpose, DialError, Hello, NodeInfo, PASSING_REFUSAL, Welcome, all_addrs, dial,
 };
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::Env;
@@ -65,7 +65,7 @@ fn info_for_open_split(driver: &mut Driver) -> Option<NodeInfo> {
 }
 
 async fn request_join_own_group(node: &Node, addr: &str) -> Result<(), DialError> {
-    let result = node.peers.ask(addr, Purpose::Join).await.map(drop);
+    let result = node.peers.ask(addr, ConnectionPurpose::Join).await.map(drop);
     if matches!(rejection(&result), Some((PeerRejection::NameTaken, _)))
         && node.with(|driver| driver.local.config.replace_lost)
     {
@@ -115,7 +115,7 @@ async fn request_replacement(node: &Node, addr: &str) -> Result<(), DialError> {
 
 async fn request_join_as(node: &Node, addr: &str, info: NodeInfo) -> Result<(), DialError> {
     let (env, secret) = node.with(|it| (it.local.env.clone(), it.local.config.secret.clone()));
-    dial(&env, &secret, addr, Hello::to_anyone(info, Purpose::Join)).await.map(drop)
+    dial(&env, &secret, addr, Hello::to_anyone(info, ConnectionPurpose::Join)).await.map(drop)
 }
 
 /// Sends join requests to the known peers and seeds until a member has added this node.
@@ -294,7 +294,7 @@ fn finish_probes(node: &Node, addrs: &[String]) {
 
 /// Probes the node at `addr`. Returns true if that node belongs to this node's cluster.
 async fn probe(node: &Node, addr: &str) -> bool {
-    let Ok(Welcome { info, .. }) = node.peers.ask(addr, Purpose::Probe).await else {
+    let Ok(Welcome { info, .. }) = node.peers.ask(addr, ConnectionPurpose::Probe).await else {
         node.with(|driver| driver.health.split_brain.record_failed_probe(&driver.replica, addr));
         return false;
     };

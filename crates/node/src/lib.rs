@@ -62,5 +62,5 @@ pub use quorate_engine::DiskFactory;
 #[cfg(feature = "failpoints")]
 pub use quorate_engine::point;
 pub use quorate_replica::format::FORMATS;
-pub use quorate_replica::{Stop, observer};
+pub use quorate_replica::{FatalError, observer};
 pub use start_error::StartError;

@@ -11,7 +11,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use quorate_consensus::snapshot::{SnapshotError, SnapshotReader};
 use quorate_env::{Env, Lane};
-use quorate_replica::snapshots::{Loading, Restored};
+use quorate_replica::snapshots::{RestoredState, SnapshotLoader};
 use tokio::sync::oneshot;
 
 use crate::config::Config;
@@ -42,8 +42,8 @@ async fn load(
     env: &Env,
     lane: &dyn Lane,
     file: SnapshotReader,
-    mut loading: Loading,
-) -> io::Result<Result<Restored, SnapshotError>> {
+    mut loading: SnapshotLoader,
+) -> io::Result<Result<RestoredState, SnapshotError>> {
     let read_next = |file| run(lane, move || read_chunks(file));
     let mut next = read_next(file);
     loop {

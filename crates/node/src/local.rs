@@ -6,7 +6,7 @@ use quorate_consensus::{Group, NodeId};
 use quorate_env::disk::DirLock;
 use quorate_env::{Env, Mono};
 use quorate_replica::format::mismatch;
-use quorate_replica::{Replica, Stop};
+use quorate_replica::{FatalError, Replica};
 use tokio::sync::watch;
 
 use crate::config::{Config, JoinMode};
@@ -110,9 +110,9 @@ impl LocalNode {
         self.identity_changed.send_replace(());
     }
 
-    /// Returns `Stop` if this node does not support the cluster format, which a log entry or a
-    /// snapshot may have raised.
-    pub(crate) fn stop_unless_format_known(&self, replica: &Replica) -> Result<(), Stop> {
-        mismatch(replica.format(), self.config.formats).map_or(Ok(()), |why| Err(Stop(why)))
+    /// Returns `FatalError` if this node does not support the cluster format, which a log entry or
+    /// a snapshot may have raised.
+    pub(crate) fn stop_unless_format_known(&self, replica: &Replica) -> Result<(), FatalError> {
+        mismatch(replica.format(), self.config.formats).map_or(Ok(()), |why| Err(FatalError(why)))
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use quorate_env::Lane;
-use quorate_replica::snapshots::Measured;
-use quorate_replica::{Jobs, Report};
+use quorate_replica::snapshots::DiskUsage;
+use quorate_replica::{JobReport, JobRunner};
 use tokio::sync::mpsc;
 
 use crate::identity::Identity;
@@ -14,12 +14,12 @@ use crate::identity::Identity;
 /// The result of a job that ran on a worker thread.
 pub(crate) enum Finished {
     /// The result of a job that the replica submitted.
-    Replica(Report),
+    Replica(JobReport),
     IdentitySaved(Box<Identity>, io::Result<()>),
     /// The result of saving or clearing the verdict that this node's state has diverged.
     VerdictSaved(io::Result<()>),
     /// The result of measuring the free and used space on the data volume.
-    Measured(io::Result<Measured>),
+    Measured(io::Result<DiskUsage>),
 }
 
 pub(crate) struct Mailbox {
@@ -36,10 +36,10 @@ impl Default for Mailbox {
 
 impl Mailbox {
     /// Returns the handle through which the replica's jobs send their results to this mailbox.
-    pub(crate) fn replica_jobs(&self) -> Jobs {
+    pub(crate) fn replica_jobs(&self) -> JobRunner {
         let sender = self.sender.clone();
         // Sending fails only after the node has been dropped, when the result is no longer needed.
-        Jobs::new(Arc::new(move |report| drop(sender.send(Finished::Replica(report)))))
+        JobRunner::new(Arc::new(move |report| drop(sender.send(Finished::Replica(report)))))
     }
 
     /// Returns the handle through which the node's own jobs send their results to this mailbox.

@@ -17,11 +17,13 @@ mod zones;
 use quorate_api::error::cause::Cause;
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{Body, Change, Committed, Index, MemberChange, NodeId, ProposeError, Term};
+use quorate_consensus::{
+    CommittedEntry, ConfigurationChange, EntryBody, Index, MemberChange, NodeId, ProposeError, Term,
+};
 use quorate_env::Mono;
 use quorate_replica::frames::Frame;
-use quorate_replica::members::Note;
-use quorate_replica::{ClusterState, Replica, Stop};
+use quorate_replica::members::MetadataChange;
+use quorate_replica::{ClusterState, FatalError, Replica};
 use tokio::sync::oneshot;
 
 use crate::events::Events;
@@ -95,7 +97,7 @@ impl Membership {
     pub(crate) fn propose_change(
         &mut self,
         replica: &mut Replica,
-        change: &Change,
+        change: &ConfigurationChange,
         reply_to: oneshot::Sender<Outcome>,
     ) {
         if !replica.is_leading() {
@@ -129,7 +131,7 @@ impl Membership {
         local: &mut LocalNode,
         replica: &mut Replica,
         registration: &mut Registration,
-        entry: Option<&Committed>,
+        entry: Option<&CommittedEntry>,
     ) {
         if let Some(entry) = entry {
             self.settle_departure(local, replica, registration, entry);
@@ -150,8 +152,8 @@ impl Membership {
                 continue;
             }
             let outcome = match body {
-                Some(Body::Change { .. }) => Ok(AdminReply::Done),
-                Some(Body::Empty | Body::Normal(_)) => Err(Error::not_applied(
+                Some(EntryBody::Change { .. }) => Ok(AdminReply::Done),
+                Some(EntryBody::Empty | EntryBody::Normal(_)) => Err(Error::not_applied(
                     "another membership change was applied first; check the member list and retry",
                 )),
                 None if entry.is_some() => Err(Error::not_applied(
@@ -175,7 +177,7 @@ impl Membership {
         registration: &Registration,
         events: &mut Events,
         before: &ClusterState,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), FatalError> {
         // During a shard split, this learner applies the parent group's membership changes. Events
         // and removal notices for those changes are left to the parent's own members.
         if before.members.is_forking(replica.node()) {
@@ -305,7 +307,7 @@ impl Membership {
         let change = if configuration.is_joint() {
             // Leave the joint configuration explicitly. After a leader change, raft-rs may never do
             // so automatically.
-            Some(Change { steps: Vec::new(), context: Note::None.encode() })
+            Some(ConfigurationChange { steps: Vec::new(), context: MetadataChange::None.encode() })
         } else {
             promotion(replica, gossip)
                 .or_else(|| self.addresses.new_address(local, replica))
@@ -321,7 +323,7 @@ impl Membership {
 }
 
 /// True if the log entry is a membership change that removes a member.
-fn removes_member(body: &Body) -> bool {
-    let Body::Change { change, .. } = body else { return false };
+fn removes_member(body: &EntryBody) -> bool {
+    let EntryBody::Change { change, .. } = body else { return false };
     change.steps.iter().any(|step| matches!(step, MemberChange::Remove(_)))
 }

@@ -20,10 +20,10 @@ use quorate_api::{
     AdminReply, AdminRequest, Api, Channels, Consistency, Error, Place, Session, Status,
 };
 use quorate_api::{OwnedCall, Topology};
-use quorate_consensus::peers::{Admission, Peers, Purpose};
+use quorate_consensus::peers::{AdmissionPolicy, ConnectionPurpose, Peers};
 use quorate_consensus::{Group, Index};
 use quorate_env::{Env, Stream};
-use quorate_replica::Stop;
+use quorate_replica::FatalError;
 use quorate_replica::observer::Observer;
 use tokio::sync::oneshot;
 
@@ -114,7 +114,7 @@ impl Node {
             let driver = driver.borrow();
             (driver.local.config.secret.clone(), driver.local.config.pace)
         };
-        let admission: Rc<dyn Admission> = Rc::new(PeerAdmission(Rc::downgrade(&driver)));
+        let admission: Rc<dyn AdmissionPolicy> = Rc::new(PeerAdmission(Rc::downgrade(&driver)));
         let inbox = driver.borrow().inbox.clone();
         let peers = Peers::new(env.clone(), secret, admission, inbox, pace);
         {
@@ -127,7 +127,7 @@ impl Node {
     }
 
     /// Runs the event loop until the node stops permanently, and returns the reason.
-    pub async fn run(&self) -> Stop {
+    pub async fn run(&self) -> FatalError {
         if !self.has_started.replace(true) {
             let env = self.driver.borrow().local.env.clone();
             let expected = self.driver.borrow().local.expected();
@@ -155,7 +155,7 @@ impl Node {
     /// to forward an HTTP request, returns the connection for the caller to serve.
     pub async fn serve_peer(&self, stream: Box<dyn Stream>) -> Option<Box<dyn Stream>> {
         let (hello, stream) = self.peers.serve(stream).await?;
-        (hello.purpose == Purpose::Relay).then_some(stream)
+        (hello.purpose == ConnectionPurpose::Relay).then_some(stream)
     }
 
     /// Opens a connection for forwarding an HTTP request to the member `name`.
@@ -163,13 +163,13 @@ impl Node {
     /// # Errors
     /// A human-readable reason why the connection failed.
     pub async fn relay_to(&self, name: &str) -> Result<Box<dyn Stream>, String> {
-        self.dial_member(name, Purpose::Relay).await
+        self.dial_member(name, ConnectionPurpose::Relay).await
     }
 
     pub(crate) async fn dial_member(
         &self,
         name: &str,
-        purpose: Purpose,
+        purpose: ConnectionPurpose,
     ) -> Result<Box<dyn Stream>, String> {
         let found = self.with(|Driver { replica, membership, .. }| {
             let node = replica.members().find(name)?;
@@ -256,7 +256,7 @@ impl Node {
                 }
             },
         };
-        let welcome = match self.peers.ask(addr, Purpose::Probe).await {
+        let welcome = match self.peers.ask(addr, ConnectionPurpose::Probe).await {
             Ok(welcome) => welcome,
             Err(error) => {
                 return Ok(AdminReply::Refused(format!(

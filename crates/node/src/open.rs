@@ -9,17 +9,19 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use quorate_api::shards::ShardId;
-use quorate_consensus::log::{Log, LogConfig, LogError, Recovered};
+use quorate_consensus::log::{Log, LogConfig, LogError, RecoveryReport};
 use quorate_consensus::peers::Inbox;
 use quorate_consensus::snapshot::{SnapshotError, SnapshotReader, SnapshotStore};
-use quorate_consensus::{Doubted, Index, NodeId, SnapshotMark};
+use quorate_consensus::{Index, NodeId, PossiblyLostEntry, SnapshotMark};
 use quorate_engine::{Engine, EngineError, EngineKind};
 use quorate_env::disk::DirLock;
 use quorate_env::{Env, Mono};
-use quorate_replica::divergence::{OUTVOTED, Verdict};
+use quorate_replica::divergence::{DivergenceVerdict, OUTVOTED};
 use quorate_replica::observer::Observer;
-use quorate_replica::snapshots::{self, Loading, Measured, Restored};
-use quorate_replica::{ApplyError, Lanes, Machine, Replica, Start, fit_log, format};
+use quorate_replica::snapshots::{self, DiskUsage, RestoredState, SnapshotLoader};
+use quorate_replica::{
+    ApplyError, Replica, ReplicaInit, StateMachine, WorkerThreads, fit_log, format,
+};
 
 use crate::compaction::Compaction;
 use crate::config::{Config, ENGINE_DIR, GROUP, factory_of};
@@ -47,11 +49,11 @@ use crate::watchers::Watchers;
 /// The Raft log and the state machine data found in the data directory.
 struct DiskContents {
     log: Log,
-    recovered: Recovered,
-    restored: Option<Restored>,
+    recovered: RecoveryReport,
+    restored: Option<RestoredState>,
     /// A snapshot whose header has been read, but whose data has not been loaded yet.
-    unread: Option<(SnapshotReader, Loading)>,
-    volume: Measured,
+    unread: Option<(SnapshotReader, SnapshotLoader)>,
+    volume: DiskUsage,
 }
 
 /// A data directory that has been locked and read, which is the slow phase of startup.
@@ -61,7 +63,7 @@ pub(crate) struct Opened {
     lock: Box<dyn DirLock>,
     found: DiskContents,
     store: SnapshotStore,
-    verdict: Option<Verdict>,
+    verdict: Option<DivergenceVerdict>,
     since: Mono,
     /// The resident memory of the process before any data was loaded.
     resident_bytes: Option<u64>,
@@ -77,7 +79,7 @@ pub(crate) enum Loaded {
 
 impl Opened {
     /// Takes the snapshot, if any, that the caller must load before building the node.
-    pub(crate) fn take_snapshot(&mut self) -> Option<(SnapshotReader, Loading)> {
+    pub(crate) fn take_snapshot(&mut self) -> Option<(SnapshotReader, SnapshotLoader)> {
         self.found.unread.take()
     }
 
@@ -85,7 +87,7 @@ impl Opened {
     /// corrupt.
     pub(crate) fn with_snapshot(
         mut self,
-        restored: Result<Restored, SnapshotError>,
+        restored: Result<RestoredState, SnapshotError>,
     ) -> Result<Loaded, StartError> {
         assert!(self.found.restored.is_none(), "a snapshot must not replace a restored state");
         match restored.map_err(|error| snapshot_failed(&error)) {
@@ -145,16 +147,16 @@ pub(crate) fn open_directory(
     if identity.removed {
         return Err(IdentityError::Removed { dir: dir.display().to_string() }.into());
     }
-    let mut verdict = Verdict::noted(&*env.disk, &dir)?;
+    let mut verdict = DivergenceVerdict::noted(&*env.disk, &dir)?;
     if identity.node.0 == 0 {
         clear_away(env, &dir, &identity)?;
         clear_engine(env, &config)?;
-        Verdict::forget(&*env.disk, &dir)?;
+        DivergenceVerdict::forget(&*env.disk, &dir)?;
         verdict = None;
     }
     let found = match (damage, verdict) {
         (Some(what), _) => Err(ReadError::Corrupt(what)),
-        (None, Some(Verdict::Outvoted)) if !identity.peers.is_empty() => {
+        (None, Some(DivergenceVerdict::Outvoted)) if !identity.peers.is_empty() => {
             Err(ReadError::Corrupt(OUTVOTED.to_owned()))
         }
         _ => read_contents(env, &config, &identity),
@@ -164,7 +166,7 @@ pub(crate) fn open_directory(
         Err(ReadError::Other(error)) => return Err(error),
         Err(ReadError::Corrupt(what)) => {
             set_aside(env, &dir, &mut identity, &what)?;
-            Verdict::forget(&*env.disk, &dir)?;
+            DivergenceVerdict::forget(&*env.disk, &dir)?;
             verdict = None;
             read_contents(env, &config, &identity).map_err(|error| match error {
                 ReadError::Other(error) => error,
@@ -229,7 +231,7 @@ fn read_contents(
     let settings = LogConfig { segment_bytes, share, ..LogConfig::default() };
     let volume =
         volume::measure(&*env.disk, dir).map_err(|error| ReadError::Other(error.into()))?;
-    let volume = Measured { free: volume.free / u64::from(share.members()), ..volume };
+    let volume = DiskUsage { free: volume.free / u64::from(share.members()), ..volume };
     let settings = LogConfig {
         reserve_bytes: settings.reserve_bytes.min(config.segment_bytes / 8),
         ..settings
@@ -260,7 +262,10 @@ fn read_contents(
         let path = store.path(index);
         let file = store.reader(&path).map_err(|error| snapshot_failed(&error))?;
         let engine = config.cellar.fresh(&dir.join(ENGINE_DIR));
-        unread = Some((file, Loading::new(&path, engine.map_err(|error| engine_failed(&error))?)));
+        unread = Some((
+            file,
+            SnapshotLoader::new(&path, engine.map_err(|error| engine_failed(&error))?),
+        ));
     }
     let restored_mark = restored.as_ref().map(|state| &state.mark);
     let snapshot_mark = unread.as_ref().map(|(file, _)| file.mark());
@@ -281,7 +286,7 @@ fn open_log(
     config: &Config,
     identity: &Identity,
     settings: LogConfig,
-) -> Result<(Log, Recovered), LogError> {
+) -> Result<(Log, RecoveryReport), LogError> {
     let engine = config.data_dir.join(ENGINE_DIR);
     let opens_in_background = identity.node.0 != 0 && config.cellar.kind() == EngineKind::Disk;
     if opens_in_background {
@@ -317,7 +322,7 @@ fn engine_failed(error: &EngineError) -> ReadError {
 }
 
 /// Opens the disk engine, and returns its persisted state, if any.
-fn find_state(config: &Config, log: &Log) -> Result<Option<Restored>, ReadError> {
+fn find_state(config: &Config, log: &Log) -> Result<Option<RestoredState>, ReadError> {
     let opened = config
         .cellar
         .open(&config.data_dir.join(ENGINE_DIR))
@@ -329,11 +334,11 @@ fn find_state(config: &Config, log: &Log) -> Result<Option<Restored>, ReadError>
 ///
 /// # Errors
 /// The engine failed, or its state is inconsistent with the log, which is reported as corruption.
-pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<Restored, EngineError> {
+pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<RestoredState, EngineError> {
     let sealed = snapshots::place_of(engine.note()).map_err(|_| {
         EngineError::Damage("the log position stored with the data is malformed".to_owned())
     })?;
-    let machine = Machine::open(engine).map_err(|error| match error {
+    let machine = StateMachine::open(engine).map_err(|error| match error {
         ApplyError::Engine(error) => error,
         error => EngineError::Damage(error.to_string()),
     })?;
@@ -350,7 +355,7 @@ pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<Restored, EngineError
         )));
     };
     let mark = SnapshotMark { index, term, configuration: machine.configuration().clone() };
-    Ok(Restored { mark, keyspace: machine.into_keyspace(), bytes: 0 })
+    Ok(RestoredState { mark, keyspace: machine.into_keyspace(), bytes: 0 })
 }
 
 /// Moves corrupt data files aside for investigation. The node gives up its node ID, because it may
@@ -444,15 +449,15 @@ pub fn clear_engine(env: &Env, config: &Config) -> Result<(), StartError> {
 /// was restored.
 fn machine(
     config: &Config,
-    restored: Option<Restored>,
-) -> Result<(Machine, Option<SnapshotMark>), StartError> {
+    restored: Option<RestoredState>,
+) -> Result<(StateMachine, Option<SnapshotMark>), StartError> {
     let failed = |error: ApplyError| StartError::Snapshot(error.to_string());
-    if let Some(Restored { mark, keyspace, .. }) = restored {
-        return Ok((Machine::of(keyspace).map_err(failed)?, Some(mark)));
+    if let Some(RestoredState { mark, keyspace, .. }) = restored {
+        return Ok((StateMachine::of(keyspace).map_err(failed)?, Some(mark)));
     }
     let engine = config.cellar.fresh(&config.data_dir.join(ENGINE_DIR));
     let engine = engine.map_err(|error| StartError::Snapshot(error.to_string()))?;
-    Ok((Machine::open(engine).map_err(failed)?, None))
+    Ok((StateMachine::open(engine).map_err(failed)?, None))
 }
 
 /// Creates the node's health monitors, and passes their initial settings to `replica`.
@@ -469,7 +474,7 @@ fn assemble(
     (identity, lock): (Identity, Box<dyn DirLock>),
     found: DiskContents,
     store: SnapshotStore,
-    verdict: Option<Verdict>,
+    verdict: Option<DivergenceVerdict>,
 ) -> Result<Driver, StartError> {
     let DiskContents { mut log, recovered, restored, unread, volume } = found;
     assert!(unread.is_none(), "an empty state in place of the snapshot would lose its keys");
@@ -482,7 +487,7 @@ fn assemble(
     let doubt = recovered.and_then(|group| group.doubt);
     let (mailbox, channels) = (Mailbox::default(), Hub::new(&config.buffers));
     let log = Rc::new(RefCell::new(log));
-    let start = Start {
+    let start = ReplicaInit {
         id: GROUP,
         settings: config.replica_settings(),
         cluster: identity.cluster,
@@ -491,9 +496,9 @@ fn assemble(
         waits_for: at_first(&config),
         listeners: Rc::new(channels.clone()),
         log: Rc::clone(&log),
-        lanes: Rc::new(Lanes::start(&*env.tasks, machine.keyspace().engine())),
+        lanes: Rc::new(WorkerThreads::start(&*env.tasks, machine.keyspace().engine())),
         hard_state: recovered.map(|group| group.hard_state).unwrap_or_default(),
-        doubt: doubt.map(|doubt| Doubted { index: doubt.index, term: doubt.term }),
+        doubt: doubt.map(|doubt| PossiblyLostEntry { index: doubt.index, term: doubt.term }),
         machine,
         mark,
         store,

@@ -10,8 +10,8 @@ use std::time::Duration;
 use quorate_consensus::NodeId;
 use quorate_consensus::peers::{ClusterId, Hello, Sharding};
 use quorate_env::{Lane, Mono, Tasks};
-use quorate_replica::divergence::Verdict;
-use quorate_replica::{Replica, Stop};
+use quorate_replica::divergence::DivergenceVerdict;
+use quorate_replica::{FatalError, Replica};
 use tokio::sync::oneshot;
 
 use crate::identity::Identity;
@@ -141,13 +141,13 @@ impl Registration {
 
     /// Saves or clears the verdict that this node's state has diverged, after all earlier writes of
     /// the identity file.
-    pub(crate) fn save_verdict(&self, local: &LocalNode, verdict: Option<Verdict>) {
+    pub(crate) fn save_verdict(&self, local: &LocalNode, verdict: Option<DivergenceVerdict>) {
         let disk = local.env.disk.clone();
         let dir = local.config.data_dir.clone();
         self.results.run(&*self.lane, move || {
             Finished::VerdictSaved(match verdict {
                 Some(verdict) => verdict.note(&*disk, &dir),
-                None => Verdict::forget(&*disk, &dir),
+                None => DivergenceVerdict::forget(&*disk, &dir),
             })
         });
     }
@@ -268,11 +268,11 @@ impl Registration {
         }
     }
 
-    /// Returns `Stop` shortly after this node's removal. The delay lets the other members learn
-    /// that the removal is committed.
-    pub(crate) fn stop_if_removed(&self, local: &LocalNode) -> Result<(), Stop> {
+    /// Returns `FatalError` shortly after this node's removal. The delay lets the other members
+    /// learn that the removal is committed.
+    pub(crate) fn stop_if_removed(&self, local: &LocalNode) -> Result<(), FatalError> {
         if self.removed_at.is_some_and(|at| self.may_end(local.now().since(at))) {
-            return Err(Stop("this node was removed from the cluster".to_owned()));
+            return Err(FatalError("this node was removed from the cluster".to_owned()));
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_api::{AdminReply, AdminRequest, Error};
 use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::{Body, Committed, MemberChange, NodeId, Term};
+use quorate_consensus::{CommittedEntry, EntryBody, MemberChange, NodeId, Term};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
@@ -344,11 +344,11 @@ impl Requests {
     /// Completes forwarded requests to remove the leader, given the `entry` that was just applied.
     /// The removed leader may stop before responding, so this node responds to the caller itself
     /// when it applies the entry that confirms the removal.
-    pub(crate) fn confirm_removals(&mut self, entry: &Committed) {
+    pub(crate) fn confirm_removals(&mut self, entry: &CommittedEntry) {
         let forwarded = &mut self.forwarded;
         let unconfirmed_removals = &mut self.unconfirmed_removals;
         match &entry.body {
-            Body::Change { change, .. } if !forwarded.is_empty() => {
+            EntryBody::Change { change, .. } if !forwarded.is_empty() => {
                 let is_applied = |request: &ForwardedRequest| {
                     let is_removed = |node| change.steps.contains(&MemberChange::Remove(node));
                     request.removed_leader.is_some_and(is_removed)
@@ -358,14 +358,14 @@ impl Requests {
                 let requests = numbers.iter().filter_map(|number| forwarded.remove(number));
                 unconfirmed_removals.extend(requests.map(|request| (entry.term, request.reply_to)));
             }
-            Body::Empty => {
+            EntryBody::Empty => {
                 for (term, reply_to) in unconfirmed_removals.drain(..) {
                     let is_confirmed = term == entry.term;
                     let confirmed = is_confirmed.then_some(AdminReply::Done);
                     respond(reply_to, confirmed.ok_or_else(|| Error::unknown(UNCONFIRMED)));
                 }
             }
-            Body::Change { .. } | Body::Normal(_) => {}
+            EntryBody::Change { .. } | EntryBody::Normal(_) => {}
         }
     }
 }

@@ -13,7 +13,7 @@ use quorate_api::delivery::Recipient;
 use quorate_api::scope::{FullScope, Resubmission, ScopedSession};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Error, OwnedArgs, Session, Transaction};
-use quorate_replica::{Follow, Pipeline};
+use quorate_replica::{BlockingStreamRead, Pipeline};
 
 use crate::driver::Driver;
 use crate::node::Node;
@@ -24,7 +24,7 @@ pub(crate) struct NodeSession {
     driver: Rc<RefCell<Driver>>,
     pipeline: Pipeline,
     /// The client's blocking read command, such as XREAD BLOCK, if one is in progress.
-    blocked_read: Option<Follow>,
+    blocked_read: Option<BlockingStreamRead>,
 }
 
 impl NodeSession {
@@ -38,7 +38,8 @@ impl Session for NodeSession {
     fn submit(&mut self, call: Call<'_>) {
         let mut driver = self.driver.borrow_mut();
         if call.spec.may_wait(call.args) && self.blocked_read.is_none() {
-            self.blocked_read = Follow::begin(&mut driver.replica, &self.pipeline, &call);
+            self.blocked_read =
+                BlockingStreamRead::begin(&mut driver.replica, &self.pipeline, &call);
             if self.blocked_read.is_some() {
                 return;
             }
@@ -71,7 +72,7 @@ impl Session for NodeSession {
     }
 
     fn outstanding(&self) -> usize {
-        let waiting = self.blocked_read.as_ref().is_some_and(Follow::is_at_rest);
+        let waiting = self.blocked_read.as_ref().is_some_and(BlockingStreamRead::is_at_rest);
         self.pipeline.outstanding() + usize::from(waiting)
     }
 
@@ -100,7 +101,8 @@ impl Session for NodeSession {
     }
 
     fn is_waiting(&self) -> bool {
-        self.pipeline.is_waiting() || self.blocked_read.as_ref().is_some_and(Follow::is_waiting)
+        self.pipeline.is_waiting()
+            || self.blocked_read.as_ref().is_some_and(BlockingStreamRead::is_waiting)
     }
 
     fn may_be_served(&self) -> bool {

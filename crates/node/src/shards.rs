@@ -23,7 +23,7 @@ use quorate_consensus::NodeId;
 use quorate_env::Env;
 use quorate_replica::members::DesiredRole;
 use quorate_replica::shards::ShardRecord;
-use quorate_replica::{Replica, Stop};
+use quorate_replica::{FatalError, Replica};
 use tokio::sync::mpsc;
 
 use crate::backup::barrier;
@@ -44,8 +44,8 @@ pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
 pub use directories::{delete, finish_deleting, shards_in};
 pub use quorate_consensus::Share;
 pub use quorate_consensus::peers::{Sharding, named_shard};
-pub use quorate_replica::Neighbours;
-pub use quorate_replica::shards::{Layout, SplitWish};
+pub use quorate_replica::NodeUsageCounters;
+pub use quorate_replica::shards::{Layout, RequestedSplitOutcome};
 pub use quorate_replica::split::Stage;
 pub use reports::{ArchiveRow, Row, Table};
 pub use splits::{LearnerReport, SplitReport};
@@ -401,7 +401,7 @@ impl Node {
 /// Bootstraps the shard if this directory has never belonged to a member, and has the instance ID
 /// of one of the cluster's initial members. [`directories`] creates such a directory only once, so
 /// a node cannot bootstrap a shard twice.
-fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
+fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), FatalError> {
     let Driver { local, replica, registration, membership, .. } = driver;
     let is_new = local.identity.cluster.0 == 0 && replica.is_waiting();
     let Some(layout) = &root.layout else { return Ok(()) };
@@ -435,5 +435,5 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
         presentation: None,
     };
     bootstrap_cluster(local, replica, &mut membership.addresses, first, *own)
-        .map_err(|error| Stop(error.to_string()))
+        .map_err(|error| FatalError(error.to_string()))
 }

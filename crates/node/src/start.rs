@@ -4,9 +4,9 @@ use quorate_consensus::NodeId;
 use quorate_consensus::peers::ClusterId;
 use quorate_env::Mono;
 use quorate_replica::members::{DesiredRole, Member};
-use quorate_replica::presentation::{PRESENTATION_FORMAT, Presentation};
+use quorate_replica::presentation::{PRESENTATION_FORMAT, TopologySettings};
 use quorate_replica::shards::ShardRecord;
-use quorate_replica::{Replica, Stop};
+use quorate_replica::{FatalError, Replica};
 
 use crate::config::JoinMode;
 use crate::local::LocalNode;
@@ -20,7 +20,7 @@ pub(crate) struct FirstState<'a> {
     pub(crate) members: &'a [(NodeId, Member)],
     pub(crate) format: u64,
     pub(crate) shards: Option<ShardRecord>,
-    pub(crate) presentation: Option<Presentation>,
+    pub(crate) presentation: Option<TopologySettings>,
 }
 
 impl<'a> FirstState<'a> {
@@ -98,7 +98,7 @@ pub(crate) fn start_group(
     replica: &mut Replica,
     addresses: &mut AddressBook,
     since: Mono,
-) -> Result<(), Stop> {
+) -> Result<(), FatalError> {
     replica.join(local.identity.instance, since)?;
     addresses.link_members(replica);
     replica.wake();

@@ -20,11 +20,11 @@ mod calls;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_consensus::peers::{ClusterId, Hello, Purpose};
+use quorate_consensus::peers::{ClusterId, ConnectionPurpose, Hello};
 use quorate_consensus::{Group, NodeId};
 use quorate_env::Mono;
 use quorate_replica::members::{DesiredRole, Member};
-use quorate_replica::{Replica, Stop};
+use quorate_replica::{FatalError, Replica};
 
 use self::calls::Calls;
 use crate::local::LocalNode;
@@ -125,7 +125,7 @@ impl TakeOver {
     /// Returns the new cluster's ID if the handshake announces that this node's cluster was taken
     /// over, and records that the sender is aware of the take-over.
     pub(crate) fn on_handshake(&mut self, local: &LocalNode, hello: &Hello) -> Option<ClusterId> {
-        let Purpose::TakenOver { old, by } = hello.purpose else { return None };
+        let ConnectionPurpose::TakenOver { old, by } = hello.purpose else { return None };
         if old.0 == 0 || old != local.identity.cluster {
             return None;
         }
@@ -145,7 +145,7 @@ impl TakeOver {
         replica: &mut Replica,
         addresses: &AddressBook,
         registration: &Registration,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), FatalError> {
         if local.is_shard() {
             return Ok(());
         }
@@ -178,7 +178,7 @@ impl TakeOver {
         let is_saved =
             self.notified_at.is_some_and(|at| registration.may_end(local.now().since(at)));
         if has_tried_all && is_saved && !may_serve {
-            return Err(Stop(way_out(by)));
+            return Err(FatalError(way_out(by)));
         }
         for addr in &peers {
             self.calls.notify(local, replica, addr, own, by);

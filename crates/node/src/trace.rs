@@ -9,13 +9,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use quorate_api::{Api as _, Status};
-pub use quorate_consensus::observer::Sent;
-use quorate_consensus::observer::{Appended, GroupObserver, Moment};
+pub use quorate_consensus::observer::SentMessage;
+use quorate_consensus::observer::{AppendedEntry, CriticalPoint, GroupObserver};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Clock;
 use quorate_keyspace::{Keyspace, Spent};
-use quorate_replica::observer::{Applied, Observer};
+use quorate_replica::observer::{AppliedEntryId, Observer};
 
 use crate::Node;
 
@@ -33,7 +33,7 @@ pub struct Message {
     /// When the message was sent, in Unix microseconds.
     pub at_us: u64,
     /// A description of the message, including its kind and its receiver.
-    pub sent: Sent,
+    pub sent: SentMessage,
     /// True if the link to the receiver was down when the sample was taken.
     pub is_lost: bool,
 }
@@ -110,7 +110,7 @@ struct Recorder {
 }
 
 impl GroupObserver for Recorder {
-    fn sent(&self, sent: Sent) {
+    fn sent(&self, sent: SentMessage) {
         let messages = &mut self.next_sample.borrow_mut().messages;
         let is_routine = matches!(sent.kind, "heartbeat" | "append");
         let limit = if is_routine { ROUTINE_MAX } else { MESSAGES_MAX };
@@ -124,13 +124,13 @@ impl GroupObserver for Recorder {
     }
 
     fn voted(&self, _: NodeId, _: Term, _: NodeId) {}
-    fn appended(&self, _: NodeId, _: Appended) {}
-    fn at(&self, _: NodeId, _: Moment) {}
+    fn appended(&self, _: NodeId, _: AppendedEntry) {}
+    fn at(&self, _: NodeId, _: CriticalPoint) {}
 }
 
 impl Observer for Recorder {
     fn stood(&self, _: NodeId, _: &Keyspace) {}
     fn leased(&self, _: NodeId) {}
-    fn applied(&self, _: NodeId, _: Applied, _: &Keyspace) {}
+    fn applied(&self, _: NodeId, _: AppliedEntryId, _: &Keyspace) {}
     fn turned(&self, _: NodeId, _: Spent) {}
 }

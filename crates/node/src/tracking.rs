@@ -23,7 +23,7 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 use quorate_keyspace::{Change, KeyChange};
 use quorate_replica::Replica;
-use quorate_replica::effects::Changed;
+use quorate_replica::effects::KeyChanges;
 
 use self::freshness::Freshness;
 use self::prefixes::Prefixes;
@@ -174,7 +174,7 @@ impl Tracking {
     }
 
     /// Sends the invalidations for the changes made by an applied log entry or a snapshot.
-    pub(crate) fn changed(&mut self, changed: &Changed) {
+    pub(crate) fn changed(&mut self, changed: &KeyChanges) {
         if self.clients.is_empty() || self.iteration.has_invalidated_all {
             return;
         }
@@ -188,7 +188,7 @@ impl Tracking {
         }
     }
 
-    fn invalidate_keys(&mut self, changed: &Changed) -> Result<(), LimitExceeded> {
+    fn invalidate_keys(&mut self, changed: &KeyChanges) -> Result<(), LimitExceeded> {
         let mut steps = self.iteration.steps;
         let mut matches = prefixes::Matches::default();
         for change in &changed.changes {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use quorate_api::Histogram;
 use quorate_consensus::SharedLog;
 use quorate_env::{Disk, Lane, Mono, Tasks};
-use quorate_replica::snapshots::Measured;
-use quorate_replica::{Replica, Stop};
+use quorate_replica::snapshots::DiskUsage;
+use quorate_replica::{FatalError, Replica};
 
 use crate::local::LocalNode;
 use crate::mailbox::{Finished, ResultSender};
@@ -31,7 +31,7 @@ pub(crate) struct Volume {
 
 /// Measures the free disk space, and the space used by the log and snapshots in `data_dir`.
 /// Performs blocking I/O.
-pub(crate) fn measure(disk: &dyn Disk, data_dir: &Path) -> io::Result<Measured> {
+pub(crate) fn measure(disk: &dyn Disk, data_dir: &Path) -> io::Result<DiskUsage> {
     let mut used = 0;
     for name in ["log", "snapshots"] {
         let dir = data_dir.join(name);
@@ -39,7 +39,7 @@ pub(crate) fn measure(disk: &dyn Disk, data_dir: &Path) -> io::Result<Measured> 
             used += disk.used_bytes(&dir)?;
         }
     }
-    Ok(Measured { free: disk.free_bytes(data_dir)?, used })
+    Ok(DiskUsage { free: disk.free_bytes(data_dir)?, used })
 }
 
 impl Volume {
@@ -61,7 +61,7 @@ impl Volume {
         &self,
         replica: &mut Replica,
         cx: &mut Context<'_>,
-    ) -> Result<bool, Stop> {
+    ) -> Result<bool, FatalError> {
         if replica.divide_volume_if_grown() {
             self.log.borrow_mut().keep_within(replica.log_bytes_max());
         }
@@ -103,7 +103,7 @@ impl Volume {
     }
 
     /// Handles the result of a disk space measurement.
-    pub(crate) fn measured(&mut self, replica: &mut Replica, measured: io::Result<Measured>) {
+    pub(crate) fn measured(&mut self, replica: &mut Replica, measured: io::Result<DiskUsage>) {
         assert!(self.is_measuring, "each disk space measurement completes exactly once");
         self.is_measuring = false;
         self.free_bytes = measured.as_ref().ok().map(|measured| measured.free);

@@ -16,7 +16,7 @@ use quorate_node::FORMATS;
 pub use quorate_node::backup::EntryReader;
 use quorate_node::backup::{Unpacker, write_backup};
 pub use quorate_node::directory::logged;
-use quorate_node::directory::{ApplyError, Machine, factory_of};
+use quorate_node::directory::{ApplyError, StateMachine, factory_of};
 use quorate_node::shards::{Stage, cluster_of_shard};
 
 use crate::backup::{
@@ -33,7 +33,7 @@ const RDB_PART_BYTES: usize = 256 * 1024;
 /// The state of a Raft group at one entry, outside of any node.
 #[derive(Debug)]
 pub struct Replay {
-    machine: Machine,
+    machine: StateMachine,
     header: Header,
     /// Applied since the engine's last background work.
     unworked_bytes: usize,
@@ -57,7 +57,7 @@ impl Replay {
             restore.feed(&raw).map_err(told)?;
             progress(unpacker.file_bytes());
         }
-        let machine = Machine::of(restore.finish().map_err(told)?);
+        let machine = StateMachine::of(restore.finish().map_err(told)?);
         let (machine, header) = (machine.map_err(|it| told(unusable(it)))?, unpacker.header());
         if machine.applied() != header.index {
             return Err(BackupError::Damage(

@@ -23,7 +23,7 @@ use quorate_keyspace::Keyspace;
 pub use quorate_keyspace::snapshot::{DatabaseCensus, KeyCounts};
 use quorate_keyspace::snapshot::{RestoreError as Stream, Sieve, Sifted, StreamWriter, TakeSifted};
 pub use quorate_node::backup::{BackupError, Contents, Header, Part, START_BYTES, Unpacker};
-use quorate_node::directory::{ApplyError, Machine, Member, clear_away, clear_engine};
+use quorate_node::directory::{ApplyError, Member, StateMachine, clear_away, clear_engine};
 use quorate_node::identity::{self, Identity};
 pub use quorate_node::shards::cluster_of_shard;
 use quorate_node::shards::{delete, directory_of, shards_in};
@@ -213,8 +213,8 @@ pub fn verify(input: &mut dyn Read, progress: Progress<'_>) -> Result<Verified, 
 }
 
 /// The state of the system records `keyspace`, if it may be that of `shard`.
-fn admitted(keyspace: Keyspace, shard: ShardId, map: &ShardMap) -> Result<Machine, Stream> {
-    let machine = Machine::of(keyspace).map_err(unusable)?;
+fn admitted(keyspace: Keyspace, shard: ShardId, map: &ShardMap) -> Result<StateMachine, Stream> {
+    let machine = StateMachine::of(keyspace).map_err(unusable)?;
     owners::check(map, shard, &machine).map_err(EngineError::Damage)?;
     Ok(machine)
 }

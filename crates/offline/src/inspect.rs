@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use quorate_api::AdminReply;
 use quorate_api::shards::ShardId;
-use quorate_consensus::log::{Log, LogConfig, Recovered};
+use quorate_consensus::log::{Log, LogConfig, RecoveryReport};
 use quorate_consensus::{Index, Term};
 use quorate_engine::{EngineKind, MemoryEngine};
 use quorate_env::Env;
 use quorate_env::disk::DirLock;
 use quorate_env::overlay::Overlay;
-use quorate_node::directory::{GROUP, Machine, describe};
+use quorate_node::directory::{GROUP, StateMachine, describe};
 use quorate_node::identity::{self, Identity};
 use quorate_node::shards::shards_in;
 
@@ -192,7 +192,7 @@ pub fn owner(env: &Env, dir: &Path) -> Result<Option<Owner>, InspectError> {
 }
 
 impl LockedDirectory {
-    fn log(&self, dir: &Path) -> Result<(Log, Recovered), InspectError> {
+    fn log(&self, dir: &Path) -> Result<(Log, RecoveryReport), InspectError> {
         Log::open(&self.env, &dir.join("log"), LogConfig::default()).map_err(unreadable)
     }
 
@@ -201,7 +201,7 @@ impl LockedDirectory {
     }
 }
 
-fn members(machine: &Machine) -> Vec<Member> {
+fn members(machine: &StateMachine) -> Vec<Member> {
     let configuration = machine.configuration();
     let all = machine.catalog().members().iter();
     all.map(|(node, member)| Member {
@@ -290,7 +290,7 @@ pub fn engine(env: &Env, dir: &Path) -> Result<EngineView, InspectError> {
     let (mut machine, kept) = match held.newest(dir, &log)? {
         Some(kept) => (kept.machine, (kept.mark.index, kept.mark.term)),
         None => {
-            let empty = Machine::open(Box::new(MemoryEngine::new())).map_err(unreadable)?;
+            let empty = StateMachine::open(Box::new(MemoryEngine::new())).map_err(unreadable)?;
             (empty, (Index(0), Term(0)))
         }
     };

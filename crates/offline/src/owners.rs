@@ -2,13 +2,13 @@
 //! and the shards.
 
 use quorate_api::shards::{Ownership, ShardId, ShardMap};
-use quorate_node::directory::Machine;
+use quorate_node::directory::StateMachine;
 
 /// Checks that `state` has the keys of `shard` in `map`. The root has all if there are no shards.
 ///
 /// # Errors
 /// Why it has not.
-pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &Machine) -> Result<(), String> {
+pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &StateMachine) -> Result<(), String> {
     let (catalog, count) = (state.catalog(), map.count());
     let slots = catalog.slots();
     let has_listed_keys =

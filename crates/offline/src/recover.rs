@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_consensus::log::{HardState, Log, LogConfig, Recovered};
+use quorate_consensus::log::{HardState, Log, LogConfig, RecoveryReport};
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{Configuration, Index, NodeId, SnapshotMark, Term};
 use quorate_engine::EngineKind;
@@ -31,7 +31,7 @@ use quorate_env::Env;
 use quorate_env::disk::{DirLock, read_file};
 use quorate_env::overlay::Overlay;
 use quorate_node::directory::{
-    ENGINE_DIR, GROUP, Machine, Member, OldCluster, WORKSHOP, factory_of, is_recovering,
+    ENGINE_DIR, GROUP, Member, OldCluster, StateMachine, WORKSHOP, factory_of, is_recovering,
 };
 use quorate_node::identity::{self, FILE, Identity};
 
@@ -156,7 +156,7 @@ pub type Tell<'a> = &'a mut dyn FnMut(Step);
 /// A survivor's state.
 struct StoredState {
     identity: Identity,
-    machine: Machine,
+    machine: StateMachine,
     mark: SnapshotMark,
     hard_state: HardState,
     last: (Index, Term),
@@ -286,7 +286,7 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
     let applied = (mark.index, mark.term);
     let last = stored::replay(&log, &mut machine, applied, Index(u64::MAX - 1), &mut replayed);
     let last = last.map_err(unusable)?;
-    let Recovered { groups, .. } = recovered;
+    let RecoveryReport { groups, .. } = recovered;
     let group = groups.get(&GROUP);
     let stored = StoredState {
         identity,

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use quorate_consensus::log::{Log, LogEntry};
 use quorate_consensus::snapshot::SnapshotStore;
-use quorate_consensus::{Body, Committed, Group, Index, SnapshotMark, Term};
+use quorate_consensus::{CommittedEntry, EntryBody, Group, Index, SnapshotMark, Term};
 use quorate_engine::{EngineError, EngineKind, MemoryEngine, Reader as _};
 use quorate_env::Env;
 use quorate_node::directory::{
-    ENGINE_DIR, GROUP, Machine, Restored, factory_of, read_telling, stand,
+    ENGINE_DIR, GROUP, RestoredState, StateMachine, factory_of, read_telling, stand,
 };
 
 /// Is told how far it is, and of how much.
@@ -31,7 +31,7 @@ pub(crate) struct Kept {
     /// Where it lies.
     pub(crate) path: PathBuf,
     pub(crate) mark: SnapshotMark,
-    pub(crate) machine: Machine,
+    pub(crate) machine: StateMachine,
 }
 
 /// The newest state in `dir`, whose log is `log`; `None` where there is none. `above` is an
@@ -66,8 +66,8 @@ pub(crate) fn newest(
         };
         path.map(read).transpose().map_err(|error| text(&error))?
     };
-    let Some((path, Restored { mark, keyspace, .. })) = found else { return Ok(None) };
-    let machine = Machine::of(keyspace).map_err(|error| text(&error))?;
+    let Some((path, RestoredState { mark, keyspace, .. })) = found else { return Ok(None) };
+    let machine = StateMachine::of(keyspace).map_err(|error| text(&error))?;
     Ok(Some(Kept { path, mark, machine }))
 }
 
@@ -76,7 +76,10 @@ pub(crate) fn newest(
 ///
 /// # Errors
 /// It is damaged, or can't be read.
-pub(crate) fn read_all(machine: &Machine, tell: &mut dyn FnMut(u64)) -> Result<u64, EngineError> {
+pub(crate) fn read_all(
+    machine: &StateMachine,
+    tell: &mut dyn FnMut(u64),
+) -> Result<u64, EngineError> {
     let mut records = 0;
     machine.keyspace().view().visit(&[], &[], &mut |_, _| {
         records += 1;
@@ -115,7 +118,7 @@ pub(crate) fn each_entry(
 /// The log does not reach back so far, or an entry can't be applied.
 pub(crate) fn replay(
     log: &Log,
-    machine: &mut Machine,
+    machine: &mut StateMachine,
     applied: (Index, Term),
     to: Index,
     tell: Far<'_>,
@@ -144,7 +147,7 @@ pub(crate) fn replay(
 ///
 /// # Errors
 /// It is malformed.
-pub(crate) fn committed(entry: LogEntry, machine: &Machine) -> Result<Committed, String> {
+pub(crate) fn committed(entry: LogEntry, machine: &StateMachine) -> Result<CommittedEntry, String> {
     let (index, term, before) = (entry.index, entry.term, machine.configuration());
     let body = if Group::is_change(entry.kind) {
         let change =
@@ -153,11 +156,11 @@ pub(crate) fn committed(entry: LogEntry, machine: &Machine) -> Result<Committed,
         // Raft gives such a change no effect, on any member.
         let is_refused =
             change.steps.is_empty() != before.is_joint() || configuration.voters.is_empty();
-        if is_refused { Body::Empty } else { Body::Change { change, configuration } }
+        if is_refused { EntryBody::Empty } else { EntryBody::Change { change, configuration } }
     } else if entry.data.is_empty() {
-        Body::Empty
+        EntryBody::Empty
     } else {
-        Body::Normal(entry.data)
+        EntryBody::Normal(entry.data)
     };
-    Ok(Committed { index, term, body })
+    Ok(CommittedEntry { index, term, body })
 }

@@ -1,10 +1,10 @@
 //! Decides when a client's write may enter a batch (`docs/design/overload.md`).
 //!
-//! The [`Window`] limits the [cost](demand) of the writes that are admitted but not yet answered.
-//! While the window is full, a write stays among its session's held commands, and the session waits
-//! for its [turn](turns). Later commands of the session wait behind that write, so admission never
-//! reorders a session's commands. The front-end stops reading from a connection with too many
-//! unanswered commands, and TCP then slows the client down.
+//! The [`AdmissionWindow`] limits the [cost](demand) of the writes that are admitted but not yet
+//! answered. While the window is full, a write stays among its session's held commands, and the
+//! session waits for its [turn](turns). Later commands of the session wait behind that write, so
+//! admission never reorders a session's commands. The front-end stops reading from a connection
+//! with too many unanswered commands, and TCP then slows the client down.
 
 pub(crate) mod demand;
 mod fair_queue;
@@ -22,11 +22,11 @@ use quorate_api::Error;
 use quorate_api::acl::{AclVersion, DEFAULT_USER};
 use quorate_api::load::Load;
 
-use self::sizing::Sizing;
-pub(crate) use self::turns::Flow;
-use self::turns::Turns;
-use self::window::Window;
-use crate::local::Local;
+use self::sizing::WindowSizer;
+use self::turns::AdmissionQueue;
+pub(crate) use self::turns::FlowKey;
+use self::window::AdmissionWindow;
+use crate::local::ReplicaContext;
 use crate::replica::Replica;
 use crate::rights::has_moved;
 use crate::session::Pipeline;
@@ -38,28 +38,33 @@ const TURN_COST: u64 = 16 * 1024;
 /// leave the network idle for a whole round trip.
 const ENTRIES_PER_WINDOW: u64 = 4;
 
-/// An ACL user whose sessions use this replica.
+/// Counts the write cost of one ACL user whose sessions use this replica.
 #[derive(Debug)]
-pub(crate) struct User {
+pub(crate) struct UserCostCounter {
     pub(crate) name: Bytes,
     /// The cost of the user's writes that have completed since the last tick.
     pub(crate) cost: Cell<u64>,
 }
 
 #[derive(Default)]
-pub(crate) struct Admission {
-    pub(crate) window: Rc<Window>,
-    sizing: Sizing,
-    turns: Turns,
-    users: BTreeMap<Bytes, Rc<User>>,
+pub(crate) struct AdmissionControl {
+    pub(crate) window: Rc<AdmissionWindow>,
+    sizing: WindowSizer,
+    turns: AdmissionQueue,
+    users: BTreeMap<Bytes, Rc<UserCostCounter>>,
 }
 
-impl Admission {
+impl AdmissionControl {
     /// Returns the user whose permissions `acl_version` identifies.
-    pub(crate) fn user(&mut self, on: &Local, acl_version: AclVersion) -> Rc<User> {
+    pub(crate) fn user(
+        &mut self,
+        on: &ReplicaContext,
+        acl_version: AclVersion,
+    ) -> Rc<UserCostCounter> {
         let known = on.keyspace().users().of_acl_version(acl_version);
         let name = known.map_or(Bytes::from_static(DEFAULT_USER), |known| known.name.clone());
-        let new = |name: &Bytes| Rc::new(User { name: name.clone(), cost: Cell::new(0) });
+        let new =
+            |name: &Bytes| Rc::new(UserCostCounter { name: name.clone(), cost: Cell::new(0) });
         Rc::clone(self.users.entry(name).or_insert_with_key(new))
     }
 
@@ -77,7 +82,7 @@ impl Admission {
     }
 
     /// Reports each user's load to the node's ledger, and lets unused capacity expire.
-    pub(crate) fn on_tick(&mut self, on: &Local) {
+    pub(crate) fn on_tick(&mut self, on: &ReplicaContext) {
         let now = on.now();
         self.sizing.on_tick(&self.window, now);
         self.users.retain(|name, user| {
@@ -92,7 +97,7 @@ impl Admission {
     }
 }
 
-impl Drop for Admission {
+impl Drop for AdmissionControl {
     fn drop(&mut self) {
         self.refuse_all(&crate::availability::shutting_down());
     }
@@ -113,7 +118,7 @@ impl Replica {
     /// Adapts the window, and fills it with waiting writes. Returns whether any session had a turn.
     #[inline]
     pub(crate) fn admit_waiting(&mut self) -> bool {
-        let Admission { window, sizing, turns, .. } = &mut self.admission;
+        let AdmissionControl { window, sizing, turns, .. } = &mut self.admission;
         sizing.observe(window, || self.local.now());
         let has_turns = !turns.is_empty() && window.has_space();
         if has_turns {
@@ -155,7 +160,7 @@ impl Replica {
     /// Implements [`quorate_api::Session::withdraw`].
     pub fn withdraw(&mut self, pipeline: &Pipeline) {
         pipeline.mark_withdrawn();
-        // The client may only have half-closed, and its writes keep nobody else waiting.
+        // Keep a lone session queued: it delays nobody, and its client may only have half-closed.
         if self.admission.turns.has_single_session() {
             return;
         }

@@ -13,22 +13,22 @@ pub(crate) mod queue;
 use quorate_keyspace::{Change, KeyChange, VERSIONED_KEYS};
 use std::ops::Range;
 
-use quorate_consensus::log::Done;
+use quorate_consensus::log::WriteCompletion;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Body, Committed, LogFailed, SnapshotMark};
+use quorate_consensus::{CommittedEntry, EntryBody, LogFailed, SnapshotMark};
 use quorate_engine::Background;
 use quorate_env::Mono;
 
-use crate::apply::addressees::Addressees;
+use crate::apply::addressees::ReplyRecipients;
 use crate::apply::error::ApplyError;
-use crate::apply::long_entries::{Returned, apply_on_lane};
-use crate::apply::machine::{Answers, ClusterState, Machine, Output, Owner};
+use crate::apply::long_entries::{LongEntryResult, apply_on_lane};
+use crate::apply::machine::{ApplyOutput, ClusterState, ReplyOwner, ReplySink, StateMachine};
 use crate::apply::queue::{ApplyQueue, bytes_of};
-use crate::effects::{self, Changed, Effect, Stop};
+use crate::effects::{self, Effect, FatalError, KeyChanges};
 use crate::entry;
 use crate::entry::EntryCost;
-use crate::local::Local;
-use crate::observer::{Applied, Observer};
+use crate::local::ReplicaContext;
+use crate::observer::{AppliedEntryId, Observer};
 use crate::replica::Replica;
 
 /// How many steps of freeing memory run between two reads of the clock.
@@ -36,15 +36,15 @@ const MAINTAIN_STEPS: usize = 64;
 
 impl Replica {
     /// Passes a completed log write to Raft. The write may contain this group's entries and votes.
-    pub fn log_done(&mut self, done: &Done) -> Result<(), Stop> {
+    pub fn log_done(&mut self, done: &WriteCompletion) -> Result<(), FatalError> {
         let taken =
             self.local.group.as_mut().map_or(Ok(()), |group| group.log_done(done, &mut self.out));
         taken.map_err(|failed| stop_for_log(&failed))
     }
 
-    /// Advances Raft by one step, and applies entries until the node has to act. False if there was
-    /// nothing to do.
-    pub fn advance(&mut self) -> Result<bool, Stop> {
+    /// Advances Raft by one step, and applies entries until the node has to act. Returns false if
+    /// there was nothing to do.
+    pub fn advance(&mut self) -> Result<bool, FatalError> {
         if self.apply_queue.is_replay_ahead(self.found_state.0.commit) {
             return Ok(false);
         }
@@ -60,13 +60,14 @@ impl Replica {
         self.apply_queued().map(|_| true)
     }
 
-    /// The next effect for the node. See [`Replica::proceed`].
+    /// Removes the next action that the node must perform. After the last action, the node calls
+    /// [`Replica::proceed`].
     pub fn next_effect(&mut self) -> Option<Effect> {
         self.local.effects.next()
     }
 
-    /// Continues after the node has carried out all effects.
-    pub fn proceed(&mut self) -> Result<(), Stop> {
+    /// Resumes applying entries after the node has performed all effects.
+    pub fn proceed(&mut self) -> Result<(), FatalError> {
         if !self.local.effects.end_pause() {
             return Ok(());
         }
@@ -74,7 +75,7 @@ impl Replica {
         self.carry_out()
     }
 
-    fn carry_out(&mut self) -> Result<(), Stop> {
+    fn carry_out(&mut self) -> Result<(), FatalError> {
         self.send_messages();
         if !self.local.effects.are_pausing()
             && let Some(mark) = self.out.install.take()
@@ -114,7 +115,7 @@ impl Replica {
 
     /// Applies a limited amount of the queued entries that are ready. Returns whether it applied
     /// any.
-    pub fn apply_queued(&mut self) -> Result<bool, Stop> {
+    pub fn apply_queued(&mut self) -> Result<bool, FatalError> {
         if self.apply_queue.is_empty() {
             return Ok(false);
         }
@@ -133,7 +134,7 @@ impl Replica {
 
     /// Applies the next entry on the event loop, or on a worker thread if it is
     /// [long](long_entries).
-    fn apply_next(&mut self, entry: Committed) -> Result<(), Stop> {
+    fn apply_next(&mut self, entry: CommittedEntry) -> Result<(), FatalError> {
         debug_assert!(
             !self.local.effects.are_pausing(),
             "the node may not know this entry's format"
@@ -141,7 +142,7 @@ impl Replica {
         let placed = self.writes.placed_in(self.local.node, entry.index, entry.term);
         self.local.machine.held_bytes_max = self.local.views_bytes_max;
         let mut is_long = false;
-        if let Body::Normal(bytes) = &entry.body {
+        if let EntryBody::Normal(bytes) = &entry.body {
             let cost =
                 placed.iter().map(|(_, reads)| reads.cost).fold(entry::cost(bytes), Ord::max);
             is_long = entry::is_long(bytes);
@@ -174,8 +175,8 @@ impl Replica {
     }
 
     /// Takes the state machine back from the worker thread, and delivers the long entry's replies.
-    pub(crate) fn applied_on_lane(&mut self, returned: Returned) -> Result<(), Stop> {
-        let Returned { mut machine, entry, answers, applied } = returned;
+    pub(crate) fn applied_on_lane(&mut self, returned: LongEntryResult) -> Result<(), FatalError> {
+        let LongEntryResult { mut machine, entry, answers, applied } = returned;
         if self.apply_queue.on_lane.take_if(|it| it.index == entry.index).is_none() {
             // Freeing a large state is slow, so drop it on a worker thread.
             self.local.lanes.long_entries.submit(Box::new(move || drop(machine)));
@@ -198,7 +199,7 @@ impl Replica {
     }
 
     /// Collects the results of the engine's finished background jobs, and starts new jobs.
-    pub(crate) fn engine_worked(&mut self) -> Result<(), Stop> {
+    pub(crate) fn engine_worked(&mut self) -> Result<(), FatalError> {
         self.local.machine.background().map_or(Ok(()), Background::settle)?;
         self.durability.engine_worked(&mut self.local)?;
         self.local.start_engine_work();
@@ -209,53 +210,53 @@ impl Replica {
     /// Applies `entry` by calling `by`, delivers the replies, and notifies the other components.
     fn apply_by(
         &mut self,
-        entry: &Committed,
-        by: impl FnOnce(&mut Machine, Answers<'_>) -> Result<(), ApplyError>,
-    ) -> Result<(), Stop> {
+        entry: &CommittedEntry,
+        by: impl FnOnce(&mut StateMachine, ReplySink<'_>) -> Result<(), ApplyError>,
+    ) -> Result<(), FatalError> {
         let was_leading = self.is_leading();
         if entry.term != self.local.machine.applied_term() {
             self.writes.settle_older_than(&mut self.local, entry.term);
         }
         let before = match entry.body {
-            Body::Change { .. } => Some(self.local.machine.cluster_state()),
-            Body::Empty | Body::Normal(_) => None,
+            EntryBody::Change { .. } => Some(self.local.machine.cluster_state()),
+            EntryBody::Empty | EntryBody::Normal(_) => None,
         };
         let (own, before_ms) = (self.local.node, self.keyspace().timestamp_ms());
         let Self { local, writes, reads, cleanup, .. } = self;
-        let Local { env, machine, released, links, .. } = local;
+        let ReplicaContext { env, machine, released, links, .. } = local;
         let began = env.clock.now();
         // Housekeeping comes last in its entry, so it is timed from the last answer.
         let mut cleaned_since = cleanup.are_at(entry.index).then_some(began);
-        let mut addressees = Addressees::new(own, writes, entry);
+        let mut addressees = ReplyRecipients::new(own, writes, entry);
         let index = entry.index.0;
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
         let (mut changes, mut views) = (None, Vec::new());
         let applied = by(machine, &mut |owner, told| {
             let waiter = match told {
-                Output::Batch(count) => return addressees.begin(writes, owner, count, began),
-                Output::Flushed(them) => return addressees.note_flushes(owner, entry.index, them),
-                Output::Wrote(revisions) => return addressees.note_author(owner, revisions),
-                Output::Took(took) => return addressees.note_time(owner, took),
+                ApplyOutput::Batch(count) => return addressees.begin(writes, owner, count, began),
+                ApplyOutput::Flushed(it) => return addressees.note_flushes(owner, entry.index, it),
+                ApplyOutput::Wrote(revisions) => return addressees.note_author(owner, revisions),
+                ApplyOutput::Took(took) => return addressees.note_time(owner, took),
                 _ => addressees.next(owner),
             };
             match (owner, told) {
-                (Owner::Ticket(ticket), Output::Answer(answer)) => attempted.push((ticket, answer)),
-                (_, Output::Answer(answer)) => {
+                (ReplyOwner::Ticket(id), ApplyOutput::Answer(it)) => attempted.push((id, it)),
+                (_, ApplyOutput::Answer(answer)) => {
                     if let Some(waiter) = waiter {
                         reads.served += u64::from(waiter.is_placed());
                         released.extend(waiter.answer(answer, index));
                     }
                 }
-                (_, Output::Everywhere(reply)) => {
+                (_, ApplyOutput::Everywhere(reply)) => {
                     changes.get_or_insert_with(Vec::new).extend(waiter.map(|it| (it, reply)));
                 }
-                (_, Output::Waits { ticket, part }) => {
+                (_, ApplyOutput::Waits { ticket, part }) => {
                     waiting.extend(waiter.map(|waiter| (waiter, ticket, part)));
                 }
-                (_, Output::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
+                (_, ApplyOutput::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
                 _ => unreachable!("it is no answer"),
             }
-            if let Owner::Origin { node, .. } = owner
+            if let ReplyOwner::Origin { node, .. } = owner
                 && (was_leading && node != own)
             {
                 links.owe_commit(node, entry.index);
@@ -287,18 +288,24 @@ impl Replica {
     /// Reports an applied entry to the observer `to`. `before` is set only for a membership change,
     /// the only kind of entry that can change the catalog.
     #[inline(never)]
-    fn show_applied(&self, to: &dyn Observer, entry: &Committed, before: Option<&ClusterState>) {
-        let Local { node, machine, .. } = &self.local;
+    fn show_applied(
+        &self,
+        to: &dyn Observer,
+        entry: &CommittedEntry,
+        before: Option<&ClusterState>,
+    ) {
+        let ReplicaContext { node, machine, .. } = &self.local;
         if before.is_some() {
             to.has_catalog(*node, machine.catalog(), machine.configuration());
         }
-        let applied = Applied { index: entry.index, term: entry.term, known_in: self.term() };
+        let applied =
+            AppliedEntryId { index: entry.index, term: entry.term, known_in: self.term() };
         to.applied(*node, applied, machine.keyspace());
     }
 
     /// Runs after each entry and snapshot. Reports the data size to the process's other replicas,
     /// and passes the key changes to blocked clients and then to the node. For `authors`, see
-    /// [`Changed::authors`].
+    /// [`KeyChanges::authors`].
     fn spread_changes(&mut self, authors: Vec<(Range<u64>, u64)>) {
         self.local.tell_neighbours();
         let mut changes = self.local.machine.keyspace_mut().take_changes();
@@ -317,13 +324,13 @@ impl Replica {
             _ => wants_all,
         });
         if !changes.is_empty() {
-            let changed = Changed { index: self.applied(), changes, authors };
+            let changed = KeyChanges { index: self.applied(), changes, authors };
             self.local.effects.push(Effect::Changed(Box::new(changed)));
         }
     }
 
     /// Records the timings of an entry whose applying started at `began`. `answered` comes from
-    /// [`Addressees::answered`].
+    /// [`ReplyRecipients::answered`].
     #[inline]
     fn note_times(
         &mut self,
@@ -346,31 +353,31 @@ impl Replica {
     /// Pauses applying and reports the applied entry to the node, if the node must react to it.
     fn hand_back(
         &mut self,
-        entry: &Committed,
+        entry: &CommittedEntry,
         before: Option<ClusterState>,
         leads: bool,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), FatalError> {
         if before.is_some() || planted::is(Planted::ForkOneEntryLate) {
             self.follow_split(self.has_just_split())?;
         }
         if before.is_some() {
-            // A new voter asks for no votes until it knows that it is one.
+            // A new voter does not campaign until it knows that it is a voter.
             self.local.tell_commit_to_all(entry.index);
             let commit = self.local.group.as_ref().map(quorate_consensus::Group::commit);
             self.local.leavers.others_know = commit.unwrap_or_default();
         }
         let is_awaited = self.awaited.is_some_and(|index| index <= entry.index);
-        if before.is_some() || entry.body == Body::Empty || is_awaited || leads {
-            let applied = effects::Applied { entry: entry.clone(), before, leads };
+        if before.is_some() || entry.body == EntryBody::Empty || is_awaited || leads {
+            let applied = effects::AppliedEntry { entry: entry.clone(), before, leads };
             self.local.effects.pause_for(Effect::Applied(Box::new(applied)));
         }
         Ok(())
     }
 
     /// Atomically replaces the state with the snapshot that Raft has accepted.
-    fn install(&mut self, mark: &SnapshotMark) -> Result<(), Stop> {
-        let mut machine = Machine::of(self.receiver.take_accepted(&self.local, mark)?)
-            .map_err(|error| Stop(format!("the snapshot's state can't be used: {error}")))?;
+    fn install(&mut self, mark: &SnapshotMark) -> Result<(), FatalError> {
+        let mut machine = StateMachine::of(self.receiver.take_accepted(&self.local, mark)?)
+            .map_err(|error| FatalError(format!("the snapshot's state can't be used: {error}")))?;
         (machine.writes, machine.entries) = (self.local.machine.writes, self.local.machine.entries);
         let before = self.local.machine.cluster_state();
         let mut old = std::mem::replace(&mut self.local.machine, machine);
@@ -416,7 +423,7 @@ impl Replica {
         self.admit_waiting() || any
     }
 
-    /// Frees some unused memory. If there is much, it frees as much as the time allows.
+    /// Frees some unused memory. With a large backlog, continues while the time budget allows.
     pub fn free_memory(&mut self) {
         let engine = self.local.machine.keyspace_mut().engine_mut();
         if !engine.maintain(MAINTAIN_STEPS) {
@@ -434,12 +441,12 @@ impl Replica {
     }
 }
 
-fn stop_for_entry(entry: &Committed, error: &ApplyError) -> Stop {
-    Stop(format!("entry {} can't be applied: {error}", entry.index.0))
+fn stop_for_entry(entry: &CommittedEntry, error: &ApplyError) -> FatalError {
+    FatalError(format!("entry {} can't be applied: {error}", entry.index.0))
 }
 
-fn stop_for_log(failed: &LogFailed) -> Stop {
-    Stop(format!(
+fn stop_for_log(failed: &LogFailed) -> FatalError {
+    FatalError(format!(
         "{failed}. Fix the disk, then restart the node: it recovers the data that was synced to \
          disk"
     ))

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_api::Error;
-use quorate_consensus::{Group, GroupRole, HeldBack, NodeId};
+use quorate_consensus::{CampaignBlocker, Group, GroupRole, NodeId};
 use quorate_env::Mono;
 
 /// How long a peer's rejection counts as recent. A rejected node reconnects much sooner.
@@ -33,7 +33,7 @@ pub(crate) struct Availability {
     /// Ticks of the current outage in which stalled disks explained the missing leader.
     stalled_ticks: u32,
     /// Why this node starts no election, although it reaches a majority.
-    held_back: Option<HeldBack>,
+    held_back: Option<CampaignBlocker>,
 }
 
 impl Availability {
@@ -87,13 +87,13 @@ impl Availability {
     }
 }
 
-fn explain(cause: HeldBack) -> &'static str {
+fn explain(cause: CampaignBlocker) -> &'static str {
     match cause {
-        HeldBack::InDoubt => {
+        CampaignBlocker::InDoubt => {
             "no leader is known, and this node does not start an election because it may have \
              lost the end of its log. Start all other voters"
         }
-        HeldBack::MayNotLead => {
+        CampaignBlocker::MayNotLead => {
             "no leader is known, and this node does not start an election because no majority of \
              the voters has reported a wall clock close to its own. Correct the clocks, or start \
              the missing voters"

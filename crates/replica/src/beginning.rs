@@ -7,10 +7,10 @@ use quorate_consensus::log::{HardState, Log, LogBatch, SubmitError};
 use quorate_consensus::{Group, GroupId, GroupStart, Index, NodeId, SnapshotMark, Term};
 use quorate_env::Mono;
 
-use crate::effects::Stop;
+use crate::effects::FatalError;
 use crate::members::Member;
 use crate::observer::Observer;
-use crate::presentation::Presentation;
+use crate::presentation::TopologySettings;
 use crate::replica::Replica;
 use crate::shards::ShardRecord;
 
@@ -41,7 +41,7 @@ impl Replica {
         initial_members: &[(NodeId, Member)],
         format: u64,
         shards: Option<ShardRecord>,
-        presentation: Option<Presentation>,
+        presentation: Option<TopologySettings>,
     ) -> Result<(), String> {
         let made = self.local.machine.bootstrap(initial_members, format, shards, presentation);
         made.map_err(|error| error.to_string())?;
@@ -65,7 +65,7 @@ impl Replica {
     ///
     /// # Errors
     /// The log can't be used.
-    pub fn join(&mut self, seed: u64, since: Mono) -> Result<(), Stop> {
+    pub fn join(&mut self, seed: u64, since: Mono) -> Result<(), FatalError> {
         let (hard_state, doubt) = self.found_state;
         let start = GroupStart {
             group: self.local.id,
@@ -81,7 +81,7 @@ impl Replica {
             now: self.now(),
         };
         let group = Group::start(&start, Rc::clone(&self.local.log));
-        let group = self.local.group.insert(group.map_err(|error| Stop(error.to_string()))?);
+        let group = self.local.group.insert(group.map_err(|error| FatalError(error.to_string()))?);
         if let Some(observer) = &self.local.observer {
             group.observe(Rc::<dyn Observer>::clone(observer));
             let machine = &self.local.machine;

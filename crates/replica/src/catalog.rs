@@ -18,11 +18,11 @@ use quorate_keyspace::Keyspace;
 
 use crate::apply::error::ApplyError;
 use crate::format;
-use crate::members::{self, Members, Note};
-use crate::presentation::{self, PRESENTATION_FORMAT, Presentation};
+use crate::members::{self, Members, MetadataChange};
+use crate::presentation::{self, PRESENTATION_FORMAT, TopologySettings};
 use crate::shards::{self, Layout, Ownership, ShardRecord};
 use crate::split::{self, SplitRecord};
-use crate::taken_over::{self, TakenOver};
+use crate::taken_over::{self, ReplacedClusters};
 
 /// A group's replicated metadata: its members, cluster format, shards and past take-overs.
 #[derive(Clone, Debug)]
@@ -32,8 +32,8 @@ pub struct Catalog {
     forked_at: Index,
     members: Members,
     format: u64,
-    presentation: Option<Presentation>,
-    taken_over: TakenOver,
+    presentation: Option<TopologySettings>,
+    taken_over: ReplacedClusters,
 }
 
 impl Catalog {
@@ -44,9 +44,10 @@ impl Catalog {
         let split = keyspace.system_get(split::RECORD)?.map(SplitRecord::decode).transpose();
         let members = keyspace.system_get(members::RECORD)?.map(Members::decode).transpose();
         let format = keyspace.system_get(format::RECORD)?.map(format::decode).transpose();
-        let old = keyspace.system_get(taken_over::RECORD)?.map(TakenOver::decode).transpose();
+        let old =
+            keyspace.system_get(taken_over::RECORD)?.map(ReplacedClusters::decode).transpose();
         let forked = keyspace.system_get(split::FORKED)?.map(|it| Reader::new(it).varint());
-        let presentation = keyspace.system_get(presentation::RECORD)?.map(Presentation::decode);
+        let presentation = keyspace.system_get(presentation::RECORD)?.map(TopologySettings::decode);
         Ok(Self {
             presentation: presentation.transpose().map_err(wrong("presentation"))?,
             forked_at: Index(forked.transpose().map_err(wrong("forked"))?.unwrap_or(0)),
@@ -108,7 +109,7 @@ impl Catalog {
     }
 
     /// Returns how the cluster presents itself to Redis clients, if that has been stored.
-    pub fn presentation(&self) -> Option<Presentation> {
+    pub fn presentation(&self) -> Option<TopologySettings> {
         self.presentation
     }
 
@@ -117,7 +118,7 @@ impl Catalog {
     pub(crate) fn store_presentation(
         &mut self,
         keyspace: &mut Keyspace,
-        presentation: Presentation,
+        presentation: TopologySettings,
     ) -> Result<(), EngineError> {
         self.raise_format(keyspace, PRESENTATION_FORMAT)?;
         let stored = self.presentation.get_or_insert(presentation);
@@ -125,7 +126,7 @@ impl Catalog {
     }
 
     /// The old clusters that this cluster has replaced through a take-over.
-    pub fn taken_over(&self) -> &TakenOver {
+    pub fn taken_over(&self) -> &ReplacedClusters {
         &self.taken_over
     }
 
@@ -137,7 +138,7 @@ impl Catalog {
     ) -> Result<(), EngineError> {
         self.members = self.members.of_new_cluster();
         for (node, member) in initial_members {
-            self.members.apply(&Note::Put(*node, member.clone()));
+            self.members.apply(&MetadataChange::Put(*node, member.clone()));
         }
         self.save_members(keyspace)
     }
@@ -146,9 +147,9 @@ impl Catalog {
     pub(crate) fn apply(
         &mut self,
         keyspace: &mut Keyspace,
-        note: &Note,
+        note: &MetadataChange,
     ) -> Result<(), EngineError> {
-        if let Note::OfSplit(step) = note {
+        if let MetadataChange::OfSplit(step) = note {
             self.take_step(keyspace, step)?;
         }
         self.members.apply(note);
@@ -157,9 +158,11 @@ impl Catalog {
         }
         self.save_members(keyspace)?;
         match note {
-            Note::Format(format) => self.raise_format(keyspace, *format),
-            Note::Presentation(presentation) => self.store_presentation(keyspace, *presentation),
-            Note::Layout(layout) if self.is_next(layout) => {
+            MetadataChange::Format(format) => self.raise_format(keyspace, *format),
+            MetadataChange::Presentation(presentation) => {
+                self.store_presentation(keyspace, *presentation)
+            }
+            MetadataChange::Layout(layout) if self.is_next(layout) => {
                 self.set_shards(keyspace, ShardRecord::Root(Arc::clone(layout)))
             }
             _ => Ok(()),
@@ -177,7 +180,7 @@ impl Catalog {
         &mut self,
         keyspace: &mut Keyspace,
         node: (NodeId, &members::Member),
-        taken_over: Option<TakenOver>,
+        taken_over: Option<ReplacedClusters>,
     ) -> Result<Option<NodeId>, EngineError> {
         if let Some(record) = taken_over {
             keyspace.system_put(taken_over::RECORD, record.encode())?;

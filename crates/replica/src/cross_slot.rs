@@ -17,9 +17,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) use self::history::example;
 pub use self::history::{CrossSlotHistory, CrossSlotKind};
-use crate::entry::{Part, Parts};
+use crate::entry::{Part, PartDecoder};
 use crate::replica::Replica;
-use crate::scripts::code::Wanted;
+use crate::scripts::code::CodeRef;
 use crate::session::Pipeline;
 
 /// Sampling checks this many requests of each kind, and then one in `JUDGED_EVERY`. That interval
@@ -33,24 +33,28 @@ const HASHED_BYTES: usize = 256;
 
 /// A replica's statistics on cross-slot requests. Worker threads share them through clones.
 #[derive(Clone, Debug)]
-pub(crate) struct CrossSlots(Arc<Tally>);
+pub(crate) struct CrossSlotStats(Arc<CrossSlotCounters>);
 
 #[derive(Debug)]
-struct Tally {
+struct CrossSlotCounters {
     seen: [AtomicU32; 2 * KINDS],
     /// The estimated number of cross-slot requests since this node started.
     count: AtomicU64,
     history: Mutex<CrossSlotHistory>,
 }
 
-impl Default for CrossSlots {
+impl Default for CrossSlotStats {
     fn default() -> Self {
         let seen = [const { AtomicU32::new(0) }; 2 * KINDS];
-        Self(Arc::new(Tally { seen, count: AtomicU64::new(0), history: Mutex::default() }))
+        Self(Arc::new(CrossSlotCounters {
+            seen,
+            count: AtomicU64::new(0),
+            history: Mutex::default(),
+        }))
     }
 }
 
-impl CrossSlots {
+impl CrossSlotStats {
     pub(crate) fn history(&self) -> MutexGuard<'_, CrossSlotHistory> {
         self.0.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -76,7 +80,7 @@ impl CrossSlots {
         seen.is_multiple_of(JUDGED_EVERY).then_some(JUDGED_EVERY.into())
     }
 
-    /// As [`CrossSlots::sample`], for a run of the script or function `name`.
+    /// As [`CrossSlotStats::sample`], for a run of the script or function `name`.
     #[inline]
     pub(crate) fn sample_script(&self, name: &[u8]) -> Option<u64> {
         let end = name.get(name.len().saturating_sub(HASHED_BYTES)..).unwrap_or_default();
@@ -111,9 +115,9 @@ fn watched_keys(watches: &[Watch]) -> impl Iterator<Item = &[u8]> {
 
 /// The name of a script (its SHA-1) or function, for display to operators.
 pub(crate) fn name_of_script(spec: &Spec, args: Args<'_>) -> String {
-    match Wanted::of(spec, args) {
-        Some(Wanted::Text(body)) => format!("script {}", sha1_hex(body).escape_ascii()),
-        Some(Wanted::Sha(sha)) => format!("script {}", sha.escape_ascii()).to_lowercase(),
+    match CodeRef::of(spec, args) {
+        Some(CodeRef::Text(body)) => format!("script {}", sha1_hex(body).escape_ascii()),
+        Some(CodeRef::Sha(sha)) => format!("script {}", sha.escape_ascii()).to_lowercase(),
         _ => format!("function {}", args.at(1).escape_ascii()),
     }
 }
@@ -151,7 +155,7 @@ impl Replica {
     /// Records a command that crosses slots. Scripts are skipped, and checked when they run.
     #[inline(never)]
     pub(crate) fn judge_slots(&self, pipeline: &Pipeline, &Call { db, spec, args, .. }: &Call<'_>) {
-        if Wanted::of(spec, args).is_none()
+        if CodeRef::of(spec, args).is_none()
             && self.is_without_shards()
             && self.scripts.shared.cross_slots.judge(spec.id, || scope::refuses(db, spec, args))
         {
@@ -191,7 +195,7 @@ impl Replica {
     /// writes of a script can be checked, because the entry does not contain its reads.
     #[cold]
     pub(crate) fn judge_slots_of_entry(&self, bytes: &[u8]) {
-        let entry = self.is_without_shards().then(|| Parts::of_entry(bytes, Vec::new()));
+        let entry = self.is_without_shards().then(|| PartDecoder::of_entry(bytes, Vec::new()));
         // A malformed entry is reported when it is applied.
         let Some(Ok((at_ms, _, mut parts))) = entry else { return };
         while let Ok(Some(part)) = parts.next() {
@@ -232,7 +236,7 @@ mod tests {
 
     #[test]
     fn a_frequent_request_is_seldom_judged_and_a_rare_one_is_found_among_good_ones() {
-        let (found, judged) = (CrossSlots::default(), Cell::new(0));
+        let (found, judged) = (CrossSlotStats::default(), Cell::new(0));
         for _ in 0..100_000 {
             found.judge(CommandId::Mset, || judged.replace(judged.get() + 1) < u32::MAX);
             assert!(!found.judge(CrossSlot::TRANSACTION, || false));

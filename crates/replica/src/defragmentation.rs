@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_env::Mono;
 
-use crate::local::Local;
+use crate::local::ReplicaContext;
 use crate::memory_share::MemoryShare;
 use crate::replica::Replica;
 
@@ -39,7 +39,7 @@ impl Replica {
 }
 
 impl Defragmentation {
-    pub(crate) fn on_tick(&mut self, on: &mut Local) {
+    pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
         let now = on.now();
         if let Some(from) = self.next.take() {
             self.next = on.machine.keyspace_mut().engine_mut().defragment(&from, STEP_BYTES);

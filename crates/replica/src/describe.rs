@@ -7,10 +7,10 @@ use std::fmt::Write as _;
 
 use quorate_api::AdminReply;
 use quorate_consensus::log::LogEntry;
-use quorate_consensus::{Change, Group, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, Group, MemberChange, NodeId};
 
-use crate::entry::{Part, Parts};
-use crate::members::Note;
+use crate::entry::{Part, PartDecoder};
+use crate::members::MetadataChange;
 
 /// The maximum number of commands shown per entry.
 const SHOWN_MAX: usize = 64;
@@ -33,8 +33,8 @@ fn number(node: NodeId) -> String {
 }
 
 /// Describes a configuration change, including its change to the member table.
-fn change(change: &Change, name: impl Fn(NodeId) -> String) -> Option<String> {
-    let note = Note::decode(change.context.clone()).ok()?;
+fn change(change: &ConfigurationChange, name: impl Fn(NodeId) -> String) -> Option<String> {
+    let note = MetadataChange::decode(change.context.clone()).ok()?;
     let mut said: Vec<_> = change
         .steps
         .iter()
@@ -49,38 +49,42 @@ fn change(change: &Change, name: impl Fn(NodeId) -> String) -> Option<String> {
         said.push("the change is complete".to_owned());
     }
     match note {
-        Note::Put(node, member) => {
+        MetadataChange::Put(node, member) => {
             said.push(format!("number {node} is {} at {}", member.name, member.peer_addr));
         }
-        Note::Gone(node) => said.push(format!("number {node} is gone for good")),
-        Note::Replace(old, new, member) => {
+        MetadataChange::Gone(node) => said.push(format!("number {node} is gone for good")),
+        MetadataChange::Replace(old, new, member) => {
             said.push(format!("number {new} is {}, which was number {old}", member.name));
         }
-        Note::Succeed(old, new) => said.push(format!("number {new} takes the place of {old}")),
-        Note::Format(format) => said.push(format!("the cluster writes format {format}")),
-        Note::Presentation(presentation) => said.push(format!(
+        MetadataChange::Succeed(old, new) => {
+            said.push(format!("number {new} takes the place of {old}"));
+        }
+        MetadataChange::Format(format) => said.push(format!("the cluster writes format {format}")),
+        MetadataChange::Presentation(presentation) => said.push(format!(
             "the cluster writes format {}, with always-primary={} and cluster-direct-routing={}",
             crate::presentation::PRESENTATION_FORMAT,
             presentation.is_always_primary,
             presentation.has_direct_routing
         )),
-        Note::Zone(node, zone) => said.push(format!("number {node} is in zone {zone:?}")),
-        Note::Policy(Some(policy), _) => said.push(format!("the policy is: {policy}")),
-        Note::Policy(None, _) => said.push("there is no policy".to_owned()),
-        Note::Reason(_, reason) | Note::Forgotten(_, reason) => said.push(reason),
-        Note::Layout(layout) => said.push(format!(
+        MetadataChange::Zone(node, zone) => said.push(format!("number {node} is in zone {zone:?}")),
+        MetadataChange::Policy(Some(policy), _) => said.push(format!("the policy is: {policy}")),
+        MetadataChange::Policy(None, _) => said.push("there is no policy".to_owned()),
+        MetadataChange::Reason(_, reason) | MetadataChange::Forgotten(_, reason) => {
+            said.push(reason);
+        }
+        MetadataChange::Layout(layout) => said.push(format!(
             "the map of shards has version {} and {} shards",
             layout.version,
             layout.map.count()
         )),
-        Note::OfSplit(step) => said.push(step.describe()),
-        Note::None => {}
+        MetadataChange::OfSplit(step) => said.push(step.describe()),
+        MetadataChange::None => {}
     }
     Some(said.join("; "))
 }
 
 fn parts(bytes: &[u8]) -> String {
-    let Ok((timestamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else {
+    let Ok((timestamp_ms, _, mut parts)) = PartDecoder::of_entry(bytes, Vec::new()) else {
         return "unreadable".to_owned();
     };
     let mut out = format!("at {timestamp_ms}");
@@ -116,7 +120,7 @@ fn parts(bytes: &[u8]) -> String {
     out
 }
 
-fn words(parts: &Parts<'_>, command: &crate::entry::Command) -> String {
+fn words(parts: &PartDecoder<'_>, command: &crate::entry::Command) -> String {
     let args = parts.args(command);
     if command.spec.id == quorate_api::CommandId::AclPut {
         // The password hashes must stay secret.

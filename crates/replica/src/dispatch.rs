@@ -17,15 +17,16 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::{Read, reads_only_named_keys};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::admission::demand::Demand;
+use crate::admission::demand::WriteDemand;
 use crate::entry;
 use crate::propose::free_space::memory_refusal;
 use crate::replica::Replica;
 use crate::session::{
-    CommandKind, HeldCommand, Pipeline, ReadCost, Released, Turn, Waiter, bytes_of,
+    CommandKind, HeldCommand, Pipeline, ReadCost, ReleasedCommand, ReplyHandle, StartDecision,
+    bytes_of,
 };
-use crate::users::Mark;
-use crate::write::batch::Side;
+use crate::users::UserAndConditions;
+use crate::write::batch::ReadPlacement;
 use crate::write::staging;
 
 /// The maximum argument count of a read that runs while an entry is applied, if the read's keys may
@@ -71,9 +72,9 @@ impl Replica {
             return;
         }
         let asked = call.spec.asked_for(call.args);
-        let mut demand = Demand::default();
+        let mut demand = WriteDemand::default();
         let kind = if asked.is_write() {
-            demand = Demand::of_command(asked, call.args);
+            demand = WriteDemand::of_command(asked, call.args);
             self.local.count_arguments(call.args.len());
             let is_staged = staging::may_be_staged(self.local.machine.keyspace_mut(), call);
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
@@ -163,7 +164,8 @@ impl Replica {
         let mark = self.identify(pipeline);
         let name = transaction.idempotency.as_ref().filter(|_| kind.is_write());
         let put = |out: &mut Vec<u8>| entry::put_transaction(out, transaction);
-        let demand = if reads { Demand::default() } else { Demand::of_transaction(transaction) };
+        let demand =
+            if reads { WriteDemand::default() } else { WriteDemand::of_transaction(transaction) };
         self.take_in(pipeline, (kind, demand), calls.len() + 1, |out| {
             encode(out, &mark, name, put);
         });
@@ -172,8 +174,8 @@ impl Replica {
     /// Attributes the session's next command to its user, and returns the user ID and the
     /// conditions (ACL version and scope) to log with the command.
     #[inline]
-    fn identify(&mut self, pipeline: &Pipeline) -> Mark {
-        let mark = Mark::of(self.keyspace(), pipeline);
+    fn identify(&mut self, pipeline: &Pipeline) -> UserAndConditions {
+        let mark = UserAndConditions::of(self.keyspace(), pipeline);
         let acl_version = mark.conditions.acl_version;
         pipeline.identify(acl_version, || self.admission.user(&self.local, acl_version));
         mark
@@ -183,7 +185,7 @@ impl Replica {
     fn take_in(
         &mut self,
         pipeline: &Pipeline,
-        (kind, demand): (CommandKind, Demand),
+        (kind, demand): (CommandKind, WriteDemand),
         commands: usize,
         encode: impl Fn(&mut Vec<u8>),
     ) {
@@ -194,8 +196,8 @@ impl Replica {
             None => encode(out),
         };
         match pipeline.enter_with(kind, demand) {
-            Turn::Go(waiter) => self.route(waiter, commands, encode),
-            Turn::Hold(number) => {
+            StartDecision::Go(waiter) => self.route(waiter, commands, encode),
+            StartDecision::Hold(number) => {
                 let mut part = Vec::new();
                 encode(&mut part);
                 pipeline.hold(HeldCommand { number, kind, part, demand });
@@ -216,7 +218,7 @@ impl Replica {
     fn save_copy(
         &self,
         pipeline: &Pipeline,
-        kind_and_demand: (CommandKind, Demand),
+        kind_and_demand: (CommandKind, WriteDemand),
         encode: &dyn Fn(&mut Vec<u8>),
     ) -> Rc<Vec<u8>> {
         let mut part = Vec::new();
@@ -230,7 +232,7 @@ impl Replica {
     pub(crate) fn release_writes(&mut self, pipeline: &Pipeline) {
         while let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views) {
             self.execute(write);
-            reads.into_iter().for_each(|read| self.place_read(Side::Before, read));
+            reads.into_iter().for_each(|read| self.place_read(ReadPlacement::Before, read));
             self.go_on(pipeline);
         }
     }
@@ -273,7 +275,7 @@ impl Replica {
     }
 
     /// Adds a read to the write batch, before or after the most recent write.
-    fn place_read(&mut self, side: Side, (waiter, part): Released) {
+    fn place_read(&mut self, side: ReadPlacement, (waiter, part): ReleasedCommand) {
         self.keep_if_split_is_planned(&waiter, &part);
         let keyspace = Some(self.local.keyspace()).filter(|keyspace| keyspace.may_be_cold());
         self.writes.place(side, waiter, &part, keyspace);
@@ -387,10 +389,10 @@ impl Replica {
     }
 
     /// Starts a command that its session no longer holds, or adds it to a write batch as a read.
-    fn execute_held(&mut self, released: Released) {
+    fn execute_held(&mut self, released: ReleasedCommand) {
         let waiter = &released.0;
         if waiter.is_placed() {
-            return self.place_read(Side::Behind, released);
+            return self.place_read(ReadPlacement::Behind, released);
         }
         let (stopped, group) = (&self.availability.stopped, &self.group);
         let needs_leader = !matches!(waiter.kind(),
@@ -408,13 +410,13 @@ impl Replica {
     /// Saves a copy of a released command for resubmission, because the cluster's first split may
     /// reject the command. Only the root group has a layout, and only once that split is planned.
     #[inline]
-    fn keep_if_split_is_planned(&self, waiter: &Waiter, part: &[u8]) {
+    fn keep_if_split_is_planned(&self, waiter: &ReplyHandle, part: &[u8]) {
         if self.layout().is_some() {
             waiter.keep_for_resubmission(part);
         }
     }
 
-    fn execute(&mut self, (waiter, part): Released) {
+    fn execute(&mut self, (waiter, part): ReleasedCommand) {
         self.keep_if_split_is_planned(&waiter, &part);
         let commands = if waiter.kind().is_write() { entry::commands_in(&part) } else { 0 };
         self.route(waiter, commands, |out| out.extend_from_slice(&part));
@@ -424,7 +426,7 @@ impl Replica {
     /// Passes a command that may start to the write batch, to staging or to the read path. A write
     /// counts as `commands` commands in its batch.
     #[inline]
-    fn route(&mut self, waiter: Waiter, commands: usize, encode: impl FnOnce(&mut Vec<u8>)) {
+    fn route(&mut self, waiter: ReplyHandle, commands: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         let on = &mut self.local;
         match waiter.kind() {
             CommandKind::Write => self.writes.push(|| on.now(), commands, waiter, encode),
@@ -447,7 +449,7 @@ fn makes_values(spec: &Spec) -> bool {
 
 fn encode(
     out: &mut Vec<u8>,
-    mark: &Mark,
+    mark: &UserAndConditions,
     name: Option<&Idempotency>,
     put: impl FnOnce(&mut Vec<u8>),
 ) {

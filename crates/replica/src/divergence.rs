@@ -18,7 +18,7 @@
 
 pub(crate) mod state;
 
-pub use self::state::{FRESH, Verdict};
+pub use self::state::{DivergenceVerdict, FRESH};
 
 use std::io;
 use std::time::Duration;
@@ -32,7 +32,8 @@ use crate::replica::Replica;
 
 /// How long a diverging node waits for missing reports before it declares a dispute.
 const VERDICT: Duration = Duration::from_secs(10);
-/// How long it waits instead once all voters have reported, for two reports about the same entry.
+/// Replaces the wait for missing reports once all voters have reported: how long a diverging node
+/// waits for two reports about the same log index.
 const SETTLED: Duration = Duration::from_secs(4);
 /// The number of recent digests that are kept per member.
 const DIGESTS: usize = 8;
@@ -117,7 +118,7 @@ impl Replica {
             let text = "this node's state differs from that of a majority at the same index, so \
                 the node stops instead of serving data that may be wrong. Restart the node: it \
                 then moves its state aside and fetches the majority's state";
-            return self.end_over_state(Verdict::Outvoted, text);
+            return self.end_over_state(DivergenceVerdict::Outvoted, text);
         }
         let verdicts = self.divergence.verdicts(own, &configuration, self.scrub.finding(), now);
         if self.divergence.disputed {
@@ -136,7 +137,7 @@ impl Replica {
         let is_complete = verdicts.len() + 1 >= configuration.voters.len();
         let patience = if is_complete { SETTLED } else { VERDICT };
         if self.divergence.is_odd && now.since(since) >= patience {
-            self.end_over_state(Verdict::Disputed, DISPUTED);
+            self.end_over_state(DivergenceVerdict::Disputed, DISPUTED);
         }
     }
 
@@ -163,9 +164,9 @@ impl Replica {
 
     /// Saves the verdict and stops this node. A difference that only the scrub has found is not
     /// saved as a dispute: the next start reloads the data, and the next scrub compares them.
-    fn end_over_state(&mut self, verdict: Verdict, why: &str) {
+    fn end_over_state(&mut self, verdict: DivergenceVerdict, why: &str) {
         let by_digest = self.divergence.told.values().any(|told| told.agrees == Some(false));
-        if verdict == Verdict::Outvoted || by_digest {
+        if verdict == DivergenceVerdict::Outvoted || by_digest {
             self.divergence.noting = Some(self.now());
             self.local.effects.push(Effect::Note(Some(verdict)));
         }

@@ -11,18 +11,18 @@ use std::rc::Rc;
 
 use quorate_api::Message;
 use quorate_api::audit::Sender;
-use quorate_consensus::{Committed, Index, SnapshotMark};
+use quorate_consensus::{CommittedEntry, Index, SnapshotMark};
 use quorate_engine::EngineError;
 use quorate_keyspace::{Change, Flush};
 
 use crate::apply::machine::ClusterState;
-use crate::divergence::state::Verdict;
+use crate::divergence::state::DivergenceVerdict;
 
 /// An action that the node must perform for its replica.
 #[derive(Debug)]
 pub enum Effect {
     /// The replica has applied an entry that changed the members, or that the node waits for.
-    Applied(Box<Applied>),
+    Applied(Box<AppliedEntry>),
     /// A snapshot was installed. Holds the previous cluster state and the snapshot's log position.
     Installed(Box<(ClusterState, SnapshotMark)>),
     /// A received snapshot chunk of this many bytes was written or dropped, which frees buffer
@@ -31,22 +31,22 @@ pub enum Effect {
     /// Role, term or leader have changed.
     RoleChanged,
     /// Keys have changed.
-    Changed(Box<Changed>),
+    Changed(Box<KeyChanges>),
     /// FLUSHALL, FLUSHDB or SWAPDB was applied.
-    Flushed(Box<Flushed>),
+    Flushed(Box<DatabaseFlush>),
     /// A script has published a message.
     Publish(Message),
     /// Save this result of the divergence check, or delete the saved result if `None`.
-    Note(Option<Verdict>),
+    Note(Option<DivergenceVerdict>),
     /// The node must stop, for this reason.
     Stop(String),
 }
 
 /// Describes an applied log entry.
 #[derive(Debug)]
-pub struct Applied {
+pub struct AppliedEntry {
     /// The entry.
-    pub entry: Committed,
+    pub entry: CommittedEntry,
     /// The cluster state before the entry, if the entry changed the members.
     pub before: Option<ClusterState>,
     /// True if applying this entry has made the replica the active leader.
@@ -55,7 +55,7 @@ pub struct Applied {
 
 /// Describes an applied FLUSHALL, FLUSHDB or SWAPDB.
 #[derive(Debug)]
-pub struct Flushed {
+pub struct DatabaseFlush {
     /// The index of the log entry.
     pub index: Index,
     /// The operation that was applied.
@@ -66,7 +66,7 @@ pub struct Flushed {
 
 /// The key changes caused by an entry or a snapshot.
 #[derive(Debug, Default)]
-pub struct Changed {
+pub struct KeyChanges {
     /// The log index of the entry or snapshot.
     pub index: Index,
     /// The changes, in their order.
@@ -76,7 +76,7 @@ pub struct Changed {
     pub authors: Vec<(Range<u64>, u64)>,
 }
 
-impl Changed {
+impl KeyChanges {
     /// The signature of the session that wrote `revision`, if that session signs its writes.
     pub fn author_of(&self, revision: u64) -> Option<u64> {
         let next = self.authors.partition_point(|(revisions, _)| revisions.end <= revision);
@@ -87,12 +87,12 @@ impl Changed {
 
 /// The queue of effects that the node has not performed yet.
 #[derive(Debug, Default)]
-pub(crate) struct Effects {
+pub(crate) struct EffectQueue {
     waiting: VecDeque<Effect>,
     is_paused: bool,
 }
 
-impl Effects {
+impl EffectQueue {
     pub(crate) fn push(&mut self, effect: Effect) {
         self.waiting.push_back(effect);
     }
@@ -100,7 +100,7 @@ impl Effects {
     /// Queues the flushes of an entry. Flushes up to `told_to` are replays after a restart, so they
     /// are skipped unless a client waits for them.
     #[inline]
-    pub(crate) fn push_flushes(&mut self, flushes: Vec<Flushed>, told_to: Index) {
+    pub(crate) fn push_flushes(&mut self, flushes: Vec<DatabaseFlush>, told_to: Index) {
         for flushed in flushes {
             if flushed.index > told_to || flushed.sender.is_some() {
                 self.push(Effect::Flushed(Box::new(flushed)));
@@ -132,15 +132,15 @@ impl Effects {
 /// A fatal error that stops this node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Stop(pub String);
+pub struct FatalError(pub String);
 
-impl From<EngineError> for Stop {
+impl From<EngineError> for FatalError {
     fn from(error: EngineError) -> Self {
         Self::from(&error)
     }
 }
 
-impl From<&EngineError> for Stop {
+impl From<&EngineError> for FatalError {
     fn from(error: &EngineError) -> Self {
         match error {
             EngineError::Damage(_) => Self(format!(

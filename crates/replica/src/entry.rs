@@ -6,13 +6,13 @@
 //!
 //! 1  command      db u8 | command id u16 LE | argument count | { length | bytes } ...
 //! 2  transaction  watches | { db u8 | key | revision | seen } ... | calls | { command } ...
-//! 3  once         client | sequence | fingerprint u64 LE       (names the part behind it)
-//! 4  origin       node | forward | parts                       (whose the next parts are)
+//! 3  once         client | sequence | fingerprint u64 LE       (identifies the next part)
+//! 4  origin       node | forward | parts                       (sender of the next parts)
 //! 5  housekeep    expire max | clear max
-//! 6  tried        reply | calls | { command } ...              (what a script has answered and written)
-//! 7  attempt      ticket | command                             (again, for a client that waits)
-//! 8  ACL version  revision                                     (the rights for the part behind it)
-//! 9  scope        first u16 LE | last u16 LE                   (what the part behind it needs)
+//! 6  tried        reply | calls | { command } ...              (reply and writes of a script)
+//! 7  attempt      ticket | command                             (retry of a blocked command)
+//! 8  ACL version  revision                                     (permissions of the next part)
+//! 9  scope        first u16 LE | last u16 LE                   (slots that the next part needs)
 //! ```
 //!
 //! Numbers without a width are varints, and byte strings are prefixed with their length. A command
@@ -36,8 +36,8 @@ use quorate_keyspace::keyspace::EXPECTED_MAX;
 
 use quorate_keyspace::{Upcoming, reply_codec};
 
-pub(crate) use conditions::Conditions;
-pub(crate) use cost::{EntryCost, LONG_ARGS, Work, cost, is_long, mark};
+pub(crate) use conditions::Preconditions;
+pub(crate) use cost::{EntryCost, LONG_ARGS, WorkEstimate, cost, is_long, mark};
 
 /// The version of the entry encoding, stored in an entry's first byte.
 const FORMAT: u8 = 1;
@@ -88,7 +88,7 @@ pub(crate) fn put_tried(out: &mut Vec<u8>, reply: &[u8], count: usize, calls: &[
 /// Appends a retry (*attempt*) of the blocked command that `ticket` identifies. `part` is that
 /// command as encoded by [`put_command`].
 pub(crate) fn put_attempt(out: &mut Vec<u8>, ticket: u64, part: &[u8]) {
-    let (conditions, part) = part.split_at(Conditions::length_in(part));
+    let (conditions, part) = part.split_at(Preconditions::length_in(part));
     out.extend_from_slice(conditions);
     out.push(ATTEMPT);
     put_varint(out, ticket);
@@ -174,7 +174,7 @@ pub(crate) fn put_origin(out: &mut Vec<u8>, node: NodeId, forward: u64, parts: u
 
 /// The limits of one housekeeping step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CleanupBatch {
+pub(crate) struct CleanupLimits {
     pub(crate) expire_max: usize,
     pub(crate) clear_max: usize,
     /// The limits for updating search indexes. Any such update requires cluster format 5.
@@ -182,7 +182,7 @@ pub(crate) struct CleanupBatch {
 }
 
 /// Appends a housekeeping step.
-pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: CleanupBatch) {
+pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: CleanupLimits) {
     out.push(if limits.indexing.records_max > 0 { HOUSEKEEP_INDEXES } else { HOUSEKEEP });
     put_varint(out, limits.expire_max as u64);
     put_varint(out, limits.clear_max as u64);
@@ -237,14 +237,15 @@ impl Command {
     }
 }
 
-/// One item of an entry.
+/// One item of a log entry: a client request, a marker for the following requests, or a
+/// housekeeping step.
 #[derive(Debug)]
 pub(crate) enum Part {
     Command(Command),
     Transaction { watches: Vec<Watch>, commands: Vec<Command> },
     Once { client: Span, sequence: u64, fingerprint: u64 },
     Origin { node: NodeId, forward: u64, parts: u64 },
-    Housekeep(CleanupBatch),
+    Housekeep(CleanupLimits),
     Tried { reply: Span, commands: Vec<Command> },
     Attempt { ticket: u64, command: Command },
 }
@@ -290,23 +291,23 @@ impl Part {
 }
 
 /// A decoder that iterates over the parts of an entry.
-pub(crate) struct Parts<'a> {
+pub(crate) struct PartDecoder<'a> {
     bytes: &'a [u8],
     /// The offset of the next byte to decode.
     at: usize,
     /// The byte ranges of the arguments of the current part and of the parts in `ahead`.
     spans: Vec<Span>,
     /// Parts that are decoded but not yet returned, each with its preconditions and end offset.
-    ahead: VecDeque<(Part, Conditions, usize)>,
+    ahead: VecDeque<(Part, Preconditions, usize)>,
     /// A decoding error, which is returned once all parts in `ahead` have been returned.
     failed: Option<EntryError>,
     /// The end of the last part that was returned.
     given: usize,
     /// The preconditions of the part that was returned last.
-    conditions: Conditions,
+    conditions: Preconditions,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> PartDecoder<'a> {
     /// Decodes the header, and returns the timestamp, the seed and a decoder for the parts. `spans`
     /// is a buffer to reuse.
     pub(crate) fn of_entry(
@@ -324,7 +325,7 @@ impl<'a> Parts<'a> {
 
     /// Creates a decoder for parts that have no entry header, such as a forwarded batch.
     pub(crate) fn bare(bytes: &'a [u8], spans: Vec<Span>) -> Self {
-        let (ahead, conditions) = (VecDeque::new(), Conditions::NONE);
+        let (ahead, conditions) = (VecDeque::new(), Preconditions::NONE);
         Self { bytes, at: 0, spans, ahead, failed: None, given: 0, conditions }
     }
 
@@ -344,7 +345,7 @@ impl<'a> Parts<'a> {
     }
 
     /// Returns the preconditions that must hold for the current part to take effect.
-    pub(crate) fn conditions(&self) -> Conditions {
+    pub(crate) fn conditions(&self) -> Preconditions {
         self.conditions
     }
 
@@ -465,7 +466,7 @@ impl<'a> Parts<'a> {
         Ok(commands)
     }
 
-    /// Returns the next part. [`Parts::args`] can access its arguments until the next call.
+    /// Returns the next part. [`PartDecoder::args`] can access its arguments until the next call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         self.read_ahead();
         match self.ahead.pop_front() {
@@ -477,8 +478,8 @@ impl<'a> Parts<'a> {
         }
     }
 
-    fn read(&mut self) -> Result<(Part, Conditions), EntryError> {
-        let (mut kind, mut conditions) = (self.u8()?, Conditions::NONE);
+    fn read(&mut self) -> Result<(Part, Preconditions), EntryError> {
+        let (mut kind, mut conditions) = (self.u8()?, Preconditions::NONE);
         if kind >= ACL_VERSION {
             (conditions, kind) = self.read_conditions(kind)?;
         }
@@ -495,7 +496,7 @@ impl<'a> Parts<'a> {
                 forward: self.varint()?,
                 parts: self.varint()?,
             },
-            tag @ (HOUSEKEEP | HOUSEKEEP_INDEXES) => Part::Housekeep(CleanupBatch {
+            tag @ (HOUSEKEEP | HOUSEKEEP_INDEXES) => Part::Housekeep(CleanupLimits {
                 expire_max: self.count(usize::MAX)?,
                 clear_max: self.count(usize::MAX)?,
                 indexing: match tag {
@@ -569,7 +570,7 @@ impl<'a> Parts<'a> {
 /// Iterates over the requests in `bytes`, which must be well-formed parts. Each request's bytes
 /// include any idempotency key or origin marker that precedes the request.
 pub(crate) fn requests(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Part)> {
-    let (mut parts, mut start) = (Parts::bare(bytes, Vec::new()), 0);
+    let (mut parts, mut start) = (PartDecoder::bare(bytes, Vec::new()), 0);
     std::iter::from_fn(move || {
         let is_request = |part: &Part| !matches!(part, Part::Once { .. } | Part::Origin { .. });
         let part = std::iter::from_fn(|| parts.next().ok()?).find(is_request)?;
@@ -586,12 +587,13 @@ pub(crate) fn commands_in(bytes: &[u8]) -> usize {
 
 /// Checks a peer's parts before they enter the log, because an entry that can't be applied would
 /// stop every replica. Returns the number of requests and their estimated work.
-pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, Work), EntryError> {
-    let mut parts = Parts::bare(bytes, Vec::new());
-    let (mut answers, mut work) = (0, Work { bytes: bytes.len(), ..Work::default() });
+pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, WorkEstimate), EntryError> {
+    let mut parts = PartDecoder::bare(bytes, Vec::new());
+    let (mut answers, mut work) =
+        (0, WorkEstimate { bytes: bytes.len(), ..WorkEstimate::default() });
     let mut named = false;
     while let Some(part) = parts.next()? {
-        work.add(Work::of(&part, 0));
+        work.add(WorkEstimate::of(&part, 0));
         let once = matches!(part, Part::Once { .. });
         if named && once {
             return Err(parts.wrong("two consecutive idempotency keys"));
@@ -622,8 +624,8 @@ pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, Work), EntryError>
 }
 
 /// Checks a blocked command from a member, and returns it with the spans of its arguments.
-pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(Parts<'_>, Command), EntryError> {
-    let mut parts = Parts::bare(bytes, Vec::new());
+pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(PartDecoder<'_>, Command), EntryError> {
+    let mut parts = PartDecoder::bare(bytes, Vec::new());
     match parts.next()? {
         Some(Part::Command(command))
             if command.fits()
@@ -639,7 +641,7 @@ pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(Parts<'_>, Command), EntryE
 
 /// Checks that a forwarded read is one read. A write would change only this replica.
 pub(crate) fn check_passed(bytes: &[u8]) -> Result<(), EntryError> {
-    let mut parts = Parts::bare(bytes, Vec::new());
+    let mut parts = PartDecoder::bare(bytes, Vec::new());
     let reads =
         |command: &Command| command.fits() && command.spec.is_read() && command.db < DATABASES;
     match parts.next()? {

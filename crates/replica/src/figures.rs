@@ -8,7 +8,7 @@ use quorate_api::status::Role;
 use quorate_consensus::{Group, GroupRole};
 
 use crate::replica::Replica;
-use crate::snapshots::Durability;
+use crate::snapshots::PersistenceMode;
 use crate::timings::Timings;
 
 impl Replica {
@@ -188,7 +188,7 @@ impl Replica {
         status.keyspace_misses = counters.misses;
         let mark = self.group.as_ref().and_then(Group::snapshot);
         status.snapshot_index = mark.map_or(0, |mark| mark.index.0);
-        if let Durability::Files(files) = &self.durability {
+        if let PersistenceMode::Files(files) = &self.durability {
             (status.snapshot_bytes, status.snapshots_made) = (files.bytes, files.made);
         }
         status.snapshots_sent = self.sender.begun;

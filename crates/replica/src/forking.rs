@@ -4,19 +4,21 @@
 use bytes::Bytes;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{Body, Committed, GroupError, Index, NodeId};
+use quorate_consensus::{CommittedEntry, EntryBody, GroupError, Index, NodeId};
 
-use crate::effects::Stop;
+use crate::effects::FatalError;
 use crate::frames::Frame;
-use crate::local::Local;
+use crate::local::ReplicaContext;
 use crate::replica::Replica;
 use crate::split::{SPLIT_NOTE, Stage};
 
-fn stop_for_fork(error: &GroupError) -> Stop {
-    Stop(format!("this replica failed to become a member of the new shard during a split: {error}"))
+fn stop_for_fork(error: &GroupError) -> FatalError {
+    FatalError(format!(
+        "this replica failed to become a member of the new shard during a split: {error}"
+    ))
 }
 
-impl Local {
+impl ReplicaContext {
     fn stage(&self) -> Option<Stage> {
         self.catalog().split().map(|record| record.stage)
     }
@@ -79,8 +81,8 @@ impl Replica {
     }
 
     /// Makes the newly started Raft instance of a split learner wait for the SPLIT entry.
-    pub(crate) fn await_fork(&mut self) -> Result<(), Stop> {
-        let Local { forks_into: Some(_), group: Some(group), .. } = &mut self.local else {
+    pub(crate) fn await_fork(&mut self) -> Result<(), FatalError> {
+        let ReplicaContext { forks_into: Some(_), group: Some(group), .. } = &mut self.local else {
             return Ok(());
         };
         group.await_fork(Bytes::from_static(SPLIT_NOTE)).map_err(|error| stop_for_fork(&error))?;
@@ -88,7 +90,7 @@ impl Replica {
     }
 
     /// Advances a split after a configuration change or a snapshot was applied.
-    pub(crate) fn follow_split(&mut self, may_have_split: bool) -> Result<(), Stop> {
+    pub(crate) fn follow_split(&mut self, may_have_split: bool) -> Result<(), FatalError> {
         if may_have_split {
             self.tickets.end_foreign_waits(&mut self.local);
         }
@@ -97,9 +99,9 @@ impl Replica {
 
     /// In a split learner: appends the FORK entry once SPLIT is applied, and completes the fork
     /// once the state belongs to the new shard.
-    fn fork_if_due(&mut self) -> Result<(), Stop> {
+    fn fork_if_due(&mut self) -> Result<(), FatalError> {
         let now = self.now();
-        let Local { forks_into, group, machine, observer, node, .. } = &mut self.local;
+        let ReplicaContext { forks_into, group, machine, observer, node, .. } = &mut self.local;
         let (Some(child), Some(group)) = (*forks_into, group) else { return Ok(()) };
         let catalog = machine.catalog();
         if catalog.ownership().is_some_and(|owner| owner.shard == child) {
@@ -115,8 +117,10 @@ impl Replica {
         // The learner of a plan that was cancelled may still get entries.
         let record = catalog.split().filter(|_| catalog.members().is_forking(*node));
         let fork = group.term_at(machine.applied()).and_then(|term| machine.fork_entry(term));
-        let (Some(record), Some(Committed { index, term, body: Body::Change { change, .. } })) =
-            (record, fork)
+        let (
+            Some(record),
+            Some(CommittedEntry { index, term, body: EntryBody::Change { change, .. } }),
+        ) = (record, fork)
         else {
             return Ok(());
         };

@@ -18,7 +18,7 @@ pub enum Frame {
     /// A batch of writes for the leader of `term`. A leader of another term rejects the batch.
     Forward { term: Term, number: u64, parts: Bytes },
     /// A forwarded batch was certainly not proposed.
-    Refused { number: u64, why: Refusal },
+    Refused { number: u64, why: ForwardRefusal },
     /// Requests a read index. If `lease` is set, the leader may rely on its lease instead of a
     /// quorum round. The sender has voted in no term after `term`; 0 makes no such promise.
     ReadAsk { number: u64, lease: bool, term: Term },
@@ -103,7 +103,7 @@ pub enum Frame {
 
 /// Why a forwarded batch was not proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum ForwardRefusal {
     /// The receiver is not the leader of the batch's term. The next leader may accept the batch.
     NotLeader,
     /// The leader's disk is full.
@@ -118,7 +118,7 @@ pub enum Refusal {
     Script,
 }
 
-impl Refusal {
+impl ForwardRefusal {
     const ALL: [(u8, Self); 6] = [
         (1, Self::NotLeader),
         (2, Self::Full),
@@ -216,7 +216,7 @@ impl Frame {
         self.encode_tail(out);
     }
 
-    /// Appends what follows the tag and the numbers.
+    /// Appends the frame's remaining fields, which follow its tag and its numeric fields.
     fn encode_tail(&self, out: &mut Vec<u8>) {
         match self {
             Self::Forward { parts: rest, .. }
@@ -255,7 +255,10 @@ impl Frame {
                 number: reader.varint()?,
                 parts: reader.rest(),
             },
-            2 => Self::Refused { number: reader.varint()?, why: Refusal::from_tag(reader.u8()?)? },
+            2 => Self::Refused {
+                number: reader.varint()?,
+                why: ForwardRefusal::from_tag(reader.u8()?)?,
+            },
             3 => Self::ReadAsk {
                 number: reader.varint()?,
                 lease: reader.bool()?,
@@ -368,8 +371,8 @@ mod tests {
     fn every_frame_comes_back_as_it_was_sent() {
         let frames = [
             Frame::Forward { term: Term(3), number: 9, parts: Bytes::from_static(b"parts") },
-            Frame::Refused { number: 300, why: Refusal::Busy },
-            Frame::Refused { number: 301, why: Refusal::Script },
+            Frame::Refused { number: 300, why: ForwardRefusal::Busy },
+            Frame::Refused { number: 301, why: ForwardRefusal::Script },
             Frame::Trying { number: 300 },
             Frame::Executed { number: 300, us: 25_000 },
             Frame::ReadAsk { number: 1, lease: true, term: Term(4) },

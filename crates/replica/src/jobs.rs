@@ -3,37 +3,37 @@
 use std::sync::Arc;
 
 use quorate_consensus::log::{LogEntry, LogError};
-use quorate_consensus::snapshot::{Arrival, SnapshotError};
-use quorate_consensus::{Fetch, Index, NodeId, SnapshotMark};
+use quorate_consensus::snapshot::{CompletedTransfer, SnapshotError};
+use quorate_consensus::{EntryFetch, Index, NodeId, SnapshotMark};
 use quorate_engine::EngineError;
 use quorate_env::Lane;
 use quorate_keyspace::{FetchedRecords, Planned, Usage, Victims};
 
 use crate::apply::error::ApplyError;
-use crate::apply::long_entries::Returned;
-use crate::propose::trial::Made;
-use crate::read::deferred::Answered;
+use crate::apply::long_entries::LongEntryResult;
+use crate::propose::trial::BuiltEntry;
+use crate::read::deferred::ReadJobResult;
 use crate::read::overtaking::WriteSet;
 use crate::scrub::HashPass;
-use crate::snapshots::file::Restored;
-use crate::snapshots::receiving::landing::NotTaken;
-use crate::snapshots::source::{ReadPiece, Unreadable};
+use crate::snapshots::file::RestoredState;
+use crate::snapshots::receiving::landing::ReceiveError;
+use crate::snapshots::source::{PieceReadError, SnapshotPiece};
 
 /// The reason why a worker thread fetches an entry's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum For {
+pub(crate) enum FetchPurpose {
     /// To prefetch the keys for an entry that will be applied later.
     Later,
     /// The entry is next to be applied, so the fetched records must be kept in memory.
     Now,
 }
 
-/// The result of a job.
-pub(crate) enum Job {
+/// The result of a background job, which a worker thread sends to the replica.
+pub(crate) enum JobResult {
     Made(SnapshotMark, Result<u64, SnapshotError>),
     Piece {
         transfer: u64,
-        piece: Result<Option<ReadPiece>, Unreadable>,
+        piece: Result<Option<SnapshotPiece>, PieceReadError>,
     },
     /// This node's own snapshot file of this index was read again, to check it for damage.
     Checked(Index, Result<(), SnapshotError>),
@@ -49,15 +49,15 @@ pub(crate) enum Job {
     Received {
         from: NodeId,
         transfer: u64,
-        restored: Result<(Arrival, Box<Restored>), NotTaken>,
+        restored: Result<(CompletedTransfer, Box<RestoredState>), ReceiveError>,
     },
     /// Old log entries that were read for a lagging follower.
-    Fetched(Fetch, Result<Vec<LogEntry>, LogError>),
+    Fetched(EntryFetch, Result<Vec<LogEntry>, LogError>),
     EngineWorked,
     /// The fetched records that the entry at this index reads.
-    KeysRead(Index, FetchedRecords, For),
+    KeysRead(Index, FetchedRecords, FetchPurpose),
     /// The replies of the batch of deferred reads with this number.
-    Read(u64, Result<Answered, EngineError>),
+    Read(u64, Result<ReadJobResult, EngineError>),
     HousekeepingDue(Result<bool, EngineError>, FetchedRecords),
     /// The fetched records for a trial execution that has not run yet.
     FetchedForTrial {
@@ -67,17 +67,17 @@ pub(crate) enum Job {
     /// A trial execution has finished on a worker thread.
     Tried {
         number: u64,
-        made: Box<Result<Made, ApplyError>>,
+        made: Box<Result<BuiltEntry, ApplyError>>,
         fetched: FetchedRecords,
     },
     /// A sample of how cold the evictable keys are.
-    ColdnessSampled(Result<crate::memory_share::Profile, EngineError>),
+    ColdnessSampled(Result<crate::memory_share::ColdnessHistogram, EngineError>),
     /// The keys to evict.
     Victims(Result<Victims, EngineError>),
     /// The enlarged key usage table, and the old table that it was built from.
     UsageGrown(Box<Usage>, Arc<Usage>),
     /// A worker thread has applied a long entry.
-    AppliedOnLane(Box<Returned>),
+    AppliedOnLane(Box<LongEntryResult>),
     /// The keys that the committed but unapplied entries write.
     WriteSet(Result<Box<WriteSet>, EngineError>),
     /// The fetched source keys of a command that may have to be staged as many short writes.
@@ -91,9 +91,9 @@ pub(crate) enum Job {
 }
 
 /// The result of a job, which the node passes to [`crate::Replica::take_report`].
-pub struct Report(pub(crate) Job);
+pub struct JobReport(pub(crate) JobResult);
 
-impl std::fmt::Debug for Report {
+impl std::fmt::Debug for JobReport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Report")
     }
@@ -101,28 +101,28 @@ impl std::fmt::Debug for Report {
 
 /// Runs jobs, and sends their results to the node's mailbox.
 #[derive(Clone)]
-pub struct Jobs(Arc<dyn Fn(Report) + Send + Sync>);
+pub struct JobRunner(Arc<dyn Fn(JobReport) + Send + Sync>);
 
-impl std::fmt::Debug for Jobs {
+impl std::fmt::Debug for JobRunner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Jobs")
     }
 }
 
-impl Jobs {
+impl JobRunner {
     /// Creates a job runner. Worker threads call `tell` with each result.
-    pub fn new(tell: Arc<dyn Fn(Report) + Send + Sync>) -> Self {
+    pub fn new(tell: Arc<dyn Fn(JobReport) + Send + Sync>) -> Self {
         Self(tell)
     }
 
     /// Runs `job` on the worker thread `lane`, and sends its result to the node.
-    pub(crate) fn run(&self, lane: &dyn Lane, job: impl FnOnce() -> Job + Send + 'static) {
+    pub(crate) fn run(&self, lane: &dyn Lane, job: impl FnOnce() -> JobResult + Send + 'static) {
         let jobs = self.clone();
         lane.submit(Box::new(move || jobs.tell(job())));
     }
 
     /// Sends the result of a job to the node. Called on a worker thread.
-    pub(crate) fn tell(&self, job: Job) {
-        (self.0)(Report(job));
+    pub(crate) fn tell(&self, job: JobResult) {
+        (self.0)(JobReport(job));
     }
 }

@@ -10,9 +10,9 @@ use quorate_env::{Lane, Tasks};
 const DEVICE_READERS: usize = 4;
 
 /// One worker thread per kind of work, so that a long job delays only jobs of its own kind.
-pub struct Lanes {
+pub struct WorkerThreads {
     /// The flush and compaction threads. Only disk engines have them.
-    pub(crate) engine: Option<EngineLanes>,
+    pub(crate) engine: Option<DiskEngineThreads>,
     readers: Vec<Box<dyn Lane>>,
     /// The number of read jobs so far, for round-robin scheduling.
     reader_jobs: Cell<usize>,
@@ -29,14 +29,14 @@ pub struct Lanes {
 }
 
 /// The worker threads for the background work of disk engines.
-pub(crate) struct EngineLanes {
+pub(crate) struct DiskEngineThreads {
     flush: Box<dyn Lane>,
     compact: Box<dyn Lane>,
     /// A separate thread, because a background thread can't get back the priority it has given up.
     compact_urgently: Box<dyn Lane>,
 }
 
-impl EngineLanes {
+impl DiskEngineThreads {
     fn start(tasks: &dyn Tasks) -> Self {
         Self {
             flush: tasks.lane("engine-flush"),
@@ -54,16 +54,16 @@ impl EngineLanes {
     }
 }
 
-impl std::fmt::Debug for Lanes {
+impl std::fmt::Debug for WorkerThreads {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Lanes").finish_non_exhaustive()
     }
 }
 
-impl Lanes {
+impl WorkerThreads {
     /// Starts the threads for replicas whose engines are of the same kind as `engine`.
     pub fn start(tasks: &dyn Tasks, engine: &dyn Engine) -> Self {
-        let engine = engine.background().map(|_| EngineLanes::start(tasks));
+        let engine = engine.background().map(|_| DiskEngineThreads::start(tasks));
         let readers = if engine.is_some() {
             (1..=DEVICE_READERS).map(|n| tasks.lane(&format!("engine-read-{n}"))).collect()
         } else {
@@ -105,14 +105,15 @@ mod tests {
 
     use super::*;
 
-    /// Its lanes of the normal priority run a job at once; the others starve.
-    struct Busy;
+    /// Simulates an overloaded machine: worker threads with normal priority run a job immediately,
+    /// and background threads never run.
+    struct OverloadedTasks;
 
-    struct Priority {
+    struct FakeLane {
         is_low: bool,
     }
 
-    impl Lane for Priority {
+    impl Lane for FakeLane {
         fn submit(&self, job: Job) {
             if !self.is_low {
                 job();
@@ -120,23 +121,23 @@ mod tests {
         }
     }
 
-    impl Tasks for Busy {
+    impl Tasks for OverloadedTasks {
         fn spawn(&self, _: Task) {
             unreachable!("lanes need no tasks");
         }
 
         fn lane(&self, _: &str) -> Box<dyn Lane> {
-            Box::new(Priority { is_low: false })
+            Box::new(FakeLane { is_low: false })
         }
 
         fn background_lane(&self, _: &str) -> Box<dyn Lane> {
-            Box::new(Priority { is_low: true })
+            Box::new(FakeLane { is_low: true })
         }
     }
 
     #[test]
     fn on_a_busy_machine_only_compaction_that_is_not_urgent_waits() {
-        let lanes = EngineLanes::start(&Busy);
+        let lanes = DiskEngineThreads::start(&OverloadedTasks);
         let runs = |(kind, is_urgent)| {
             let (done, was_done) = std::sync::mpsc::channel();
             let mut work = Work::new(kind, move || done.send(()).unwrap());

@@ -3,39 +3,39 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A FIFO queue of [`Place`] numbers. Clones share the queue across threads.
+/// A FIFO queue of [`QueuePosition`] numbers. Clones share the queue across threads.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Line(Arc<Mutex<BTreeSet<u64>>>);
+pub(crate) struct ExclusiveWorkQueue(Arc<Mutex<BTreeSet<u64>>>);
 
-impl Line {
+impl ExclusiveWorkQueue {
     fn lock(&self) -> MutexGuard<'_, BTreeSet<u64>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Joins the end of the queue.
-    pub(crate) fn join(&self) -> Place {
+    pub(crate) fn join(&self) -> QueuePosition {
         let mut numbers = self.lock();
         let number = numbers.last().map_or(0, |last| last + 1);
         numbers.insert(number);
-        Place { line: self.clone(), number }
+        QueuePosition { line: self.clone(), number }
     }
 }
 
 /// A position in the queue, held until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
-    line: Line,
+pub(crate) struct QueuePosition {
+    line: ExclusiveWorkQueue,
     number: u64,
 }
 
-impl Place {
+impl QueuePosition {
     /// True if this position is first. It then stays first.
     pub(crate) fn is_first(&self) -> bool {
         self.line.lock().first() == Some(&self.number)
     }
 }
 
-impl Drop for Place {
+impl Drop for QueuePosition {
     fn drop(&mut self) {
         self.line.lock().remove(&self.number);
     }
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn one_who_comes_again_is_behind_those_who_wait_and_nobody_waits_for_one_who_has_left() {
-        let line = Line::default();
+        let line = ExclusiveWorkQueue::default();
         let (busy, leaving, waiting) = (line.join(), line.join(), line.join());
         drop(leaving);
         assert!(busy.is_first() && !waiting.is_first());

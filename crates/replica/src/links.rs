@@ -9,12 +9,12 @@ use std::task::Context;
 
 use quorate_consensus::codec::put_varint;
 use quorate_consensus::peers::{FrameKind, LinkKind, Peers};
-use quorate_consensus::{Group, GroupId, GroupRole, Index, NodeId, Outgoing};
+use quorate_consensus::{Group, GroupId, GroupRole, Index, NodeId, OutgoingMessage};
 use quorate_env::{Clock, Mono};
 
-use self::commits::Commits;
+use self::commits::CommitNotifier;
 use crate::frames::Frame;
-use crate::write::bundles::Bundles;
+use crate::write::bundles::DelayedAppends;
 
 /// The cluster format from which all members know [`Frame::Committed`] and [`Frame::Watching`].
 pub(crate) const COMMITTED_FORMAT: u64 = 3;
@@ -30,14 +30,14 @@ pub trait Transport {
     ///
     /// Must: keep the order of the frames on one link, and return false only if the member will
     /// never get this one.
-    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: Payload<'_>) -> bool;
+    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: PayloadWriter<'_>) -> bool;
     /// Like `send`, for a payload that ends with `tail`. An implementation need not copy `tail`.
     fn send_with_tail(
         &self,
         to: NodeId,
         link: LinkKind,
         kind: FrameKind,
-        write: Payload<'_>,
+        write: PayloadWriter<'_>,
         tail: Option<&bytes::Bytes>,
     ) -> bool {
         self.send(to, link, kind, &|out| {
@@ -52,10 +52,10 @@ pub trait Transport {
 }
 
 /// Appends the payload of a frame.
-pub type Payload<'a> = &'a dyn Fn(&mut Vec<u8>);
+pub type PayloadWriter<'a> = &'a dyn Fn(&mut Vec<u8>);
 
 impl Transport for Peers {
-    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: Payload<'_>) -> bool {
+    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: PayloadWriter<'_>) -> bool {
         self.send(to, link, kind, write)
     }
 
@@ -64,7 +64,7 @@ impl Transport for Peers {
         to: NodeId,
         link: LinkKind,
         kind: FrameKind,
-        write: Payload<'_>,
+        write: PayloadWriter<'_>,
         tail: Option<&bytes::Bytes>,
     ) -> bool {
         self.send_with_tail(to, link, kind, write, tail)
@@ -79,19 +79,19 @@ impl Transport for Peers {
     }
 }
 
-pub(crate) struct Links {
+pub(crate) struct PeerLinks {
     group: GroupId,
     transport: Option<Rc<dyn Transport>>,
-    bundles: Bundles<Outgoing>,
+    bundles: DelayedAppends<OutgoingMessage>,
     /// The first index of the last large append that was sent to each member.
     last_large: BTreeMap<NodeId, Option<Index>>,
-    pub(crate) commits: Commits,
+    pub(crate) commits: CommitNotifier,
 }
 
-impl Links {
+impl PeerLinks {
     pub(crate) fn new(group: GroupId) -> Self {
         let (last_large, commits) = Default::default();
-        Self { group, transport: None, bundles: Bundles::new(), last_large, commits }
+        Self { group, transport: None, bundles: DelayedAppends::new(), last_large, commits }
     }
 
     pub(crate) fn connect(&mut self, transport: Rc<dyn Transport>) {
@@ -117,7 +117,7 @@ impl Links {
         to: NodeId,
         link: LinkKind,
         kind: FrameKind,
-        write: Payload<'_>,
+        write: PayloadWriter<'_>,
     ) -> bool {
         self.transport.as_ref().is_some_and(|it| it.send(to, link, kind, write))
     }
@@ -131,7 +131,7 @@ impl Links {
     /// bundle.
     pub(crate) fn send_raft(
         &mut self,
-        messages: &mut Vec<Outgoing>,
+        messages: &mut Vec<OutgoingMessage>,
         clock: &dyn Clock,
         group: &mut Option<Group>,
     ) {
@@ -161,7 +161,7 @@ impl Links {
     /// a member has acknowledged its first append, Raft repeats it after each heartbeat, and on a
     /// slow link the copies would take far longer than the entries that the member is missing.
     #[cold]
-    fn is_repeated_too_soon(&mut self, append: &Outgoing) -> bool {
+    fn is_repeated_too_soon(&mut self, append: &OutgoingMessage) -> bool {
         let first = append.first_entry();
         self.last_large.insert(append.to, first) == Some(first) && self.queued_bytes(append.to) > 0
     }
@@ -203,7 +203,7 @@ impl Links {
         self.send_now(due, group);
     }
 
-    fn send_now(&self, messages: Vec<Outgoing>, group: &mut Option<Group>) {
+    fn send_now(&self, messages: Vec<OutgoingMessage>, group: &mut Option<Group>) {
         for mut message in messages {
             if let Some(group) = group.as_ref().filter(|_| message.may_wait) {
                 group.renew_commit(&mut message);

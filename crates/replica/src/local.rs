@@ -19,21 +19,24 @@ use quorate_engine::Background;
 use quorate_env::{Env, Mono};
 use quorate_keyspace::{Counters, Keyspace, Spent};
 
-use crate::apply::machine::{HELD_BYTES_MAX, Machine};
+use crate::apply::machine::{HELD_BYTES_MAX, StateMachine};
 use crate::availability::Availability;
-use crate::effects::Effects;
+use crate::effects::EffectQueue;
 use crate::frames::Frame;
-use crate::jobs::{Job, Jobs};
-use crate::lanes::Lanes;
-use crate::links::{COMMITTED_FORMAT, Links};
-use crate::listeners::Listeners;
+use crate::jobs::{JobResult, JobRunner};
+use crate::lanes::WorkerThreads;
+use crate::links::{COMMITTED_FORMAT, PeerLinks};
+use crate::listeners::SubscriberCounts;
 use crate::members::Members;
-use crate::memory_share::{Data, KeyKinds, Level, MemoryPressure, MemoryShare, Neighbours};
+use crate::memory_share::{
+    KeyspaceUsage, MemoryPressure, MemoryShare, NodeUsageCounters, RedisOrVersionedKeyPresence,
+    UsageAndLimit,
+};
 use crate::observer::Observer;
-use crate::session::{Pipeline, Waiter};
+use crate::session::{Pipeline, ReplyHandle};
 use crate::settings::Settings;
 use crate::shards::Layout;
-use crate::snapshots::disk_share::DiskShare;
+use crate::snapshots::disk_share::DiskSpaceAllocator;
 use crate::taken_over::OldCluster;
 use crate::timestamp::TimestampClock;
 
@@ -50,7 +53,7 @@ const WAIT_MAX_TIMES: u32 = 10;
 const CHANGE_TIMEOUTS: u32 = 3;
 
 /// The context that all components of a replica share.
-pub struct Local {
+pub struct ReplicaContext {
     /// The ID of the replica's Raft group.
     pub(crate) id: GroupId,
     pub(crate) env: Env,
@@ -73,42 +76,42 @@ pub struct Local {
     /// The keyspace counters at the fork. The parent shard's replica already reports these counts.
     pub(crate) counted_for_parent: Counters,
     /// Bookkeeping for the removal of members.
-    pub(crate) leavers: Removals,
+    pub(crate) leavers: MemberRemovalProgress,
     /// The smallest memory limit of all members; with shards, this replica's share of it.
     pub(crate) memory_limit: u64,
-    /// The number of bytes by which the data may exceed the limit in [`Level`].
+    /// The number of bytes by which the data may exceed the limit in [`UsageAndLimit`].
     pub(crate) memory_reserve: u64,
     /// The maximum bytes of old values that the keyspace views of pipelined reads may pin.
     pub(crate) views_bytes_max: u64,
     /// This replica's share of the node's memory. Only set in a sharded cluster.
     pub(crate) memory_share: Option<MemoryShare>,
-    pub(crate) key_kinds: KeyKinds,
-    pub(crate) disk_share: DiskShare,
+    pub(crate) key_kinds: RedisOrVersionedKeyPresence,
+    pub(crate) disk_share: DiskSpaceAllocator,
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
     pub(crate) group: Option<Group>,
     /// The state machine.
-    pub(crate) machine: Machine,
+    pub(crate) machine: StateMachine,
     /// The work that this event loop iteration did on state machines that were replaced since.
     pub(crate) spent_before_swap: Spent,
     pub(crate) timestamp: TimestampClock,
     /// The highest timestamp that a read needs to have committed, or 0 if no read needs one.
     pub(crate) timestamp_wanted_ms: u64,
     pub(crate) availability: Availability,
-    pub(crate) links: Links,
+    pub(crate) links: PeerLinks,
     /// The sessions whose held commands may now start.
     pub(crate) released: Vec<Pipeline>,
-    pub(crate) listeners: Rc<dyn Listeners>,
-    pub(crate) jobs: Jobs,
-    pub(crate) lanes: Rc<Lanes>,
-    pub(crate) effects: Effects,
+    pub(crate) listeners: Rc<dyn SubscriberCounts>,
+    pub(crate) jobs: JobRunner,
+    pub(crate) lanes: Rc<WorkerThreads>,
+    pub(crate) effects: EffectQueue,
     /// Wakes the node's loop.
     pub(crate) waker: Option<Waker>,
 }
 
 /// Bookkeeping for the removal of members.
 #[derive(Debug, Default)]
-pub(crate) struct Removals {
+pub(crate) struct MemberRemovalProgress {
     /// Removed members may know of commits up to this index.
     pub(crate) others_know: Index,
     /// True if a removed member may have missed the entry that confirms its removal, for example
@@ -118,13 +121,13 @@ pub(crate) struct Removals {
     pub(crate) released: Vec<NodeId>,
 }
 
-impl std::fmt::Debug for Local {
+impl std::fmt::Debug for ReplicaContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Local").field("node", &self.node).finish_non_exhaustive()
     }
 }
 
-impl Local {
+impl ReplicaContext {
     /// The Raft instance, or `None` while the node waits to be added to a cluster.
     pub fn group(&self) -> Option<&Group> {
         self.group.as_ref()
@@ -315,7 +318,7 @@ impl Local {
         self.env.clock.now()
     }
 
-    /// As [`Local::now`], including the time that the machine has slept.
+    /// As [`ReplicaContext::now`], including the time that the machine has slept.
     pub fn boottime(&self) -> Mono {
         self.env.clock.boottime()
     }
@@ -385,7 +388,7 @@ impl Local {
         self.log.borrow().last_write()
     }
 
-    /// The error of a follower whose disk is full.
+    /// Returns the error with which a follower rejects a request because its disk is full.
     pub fn no_space(&self, what: &str) -> Error {
         let reason = format!(
             "the disk of this node is full, so {what}; free disk space, or use another node"
@@ -412,7 +415,7 @@ impl Local {
 }
 
 /// Methods for the replica's components, not for the node.
-impl Local {
+impl ReplicaContext {
     /// Wakes the node's event loop for another iteration.
     pub(crate) fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
@@ -467,12 +470,12 @@ impl Local {
     }
 
     /// Completes the command of `waiter`, and queues its session if held commands may now start.
-    pub(crate) fn answer(&mut self, waiter: Waiter, answer: quorate_api::Answer) {
+    pub(crate) fn answer(&mut self, waiter: ReplyHandle, answer: quorate_api::Answer) {
         let index = self.machine.applied().0;
         self.released.extend(waiter.answer(answer, index));
     }
 
-    pub(crate) fn answer_all(&mut self, waiters: Vec<Waiter>, error: &Error) {
+    pub(crate) fn answer_all(&mut self, waiters: Vec<ReplyHandle>, error: &Error) {
         for waiter in waiters {
             self.answer(waiter, Err(error.clone()));
         }
@@ -488,7 +491,7 @@ impl Local {
         }
     }
 
-    /// Gets a timestamp of at least `timestamp_ms` committed. A follower asks the leader.
+    /// Requests that the leader commit an entry with a timestamp of at least `timestamp_ms`.
     pub(crate) fn want_timestamp(&mut self, timestamp_ms: u64) {
         if self.is_leading() {
             self.timestamp_wanted_ms = self.timestamp_wanted_ms.max(timestamp_ms);
@@ -506,7 +509,7 @@ impl Local {
     }
 
     /// Runs `job` on one of the reader threads.
-    pub(crate) fn read_elsewhere(&self, job: impl FnOnce() -> Job + Send + 'static) {
+    pub(crate) fn read_elsewhere(&self, job: impl FnOnce() -> JobResult + Send + 'static) {
         self.jobs.run(self.lanes.reader(), job);
     }
 
@@ -516,7 +519,7 @@ impl Local {
         while let Some(work) = self.machine.background().and_then(Background::take_work) {
             self.jobs.run(lanes.lane_for(&work), move || {
                 work.run();
-                Job::EngineWorked
+                JobResult::EngineWorked
             });
         }
     }
@@ -550,7 +553,7 @@ impl Local {
 }
 
 /// Memory limits.
-impl Local {
+impl ReplicaContext {
     /// Recomputes this replica's limits from the smallest memory limit of all members.
     pub(crate) fn take_smallest_limit(&mut self, smallest_bytes: u64) {
         let views_bytes = (reserve(self.settings.max_memory_bytes) / 2).min(HELD_BYTES_MAX);
@@ -580,7 +583,7 @@ impl Local {
         let (can_evict, policy) = (keyspace.can_evict(), keyspace.eviction_policy());
         let spares_keys =
             policy.is_volatile() || (policy.evicts() && !keyspace.caches().is_empty());
-        let data = Data { used_bytes, own_bytes, can_evict, spares_keys };
+        let data = KeyspaceUsage { used_bytes, own_bytes, can_evict, spares_keys };
         share.resize_profile(|| keyspace.evictable_bytes());
         share.tell(data, keyspace.engine().stats().memory_bytes);
         let (evicts, whole) = (policy.evicts(), reserve(share.smallest_bytes));
@@ -594,7 +597,7 @@ impl Local {
     }
 
     /// The counters that all replicas on this node share, in a sharded cluster.
-    pub fn neighbours(&self) -> Option<&Neighbours> {
+    pub fn neighbours(&self) -> Option<&NodeUsageCounters> {
         self.memory_share.as_ref().map(|share| &share.neighbours)
     }
 
@@ -632,20 +635,20 @@ impl Local {
     /// The data size and its limit. With shards, both refer to the fullest node, unless an eviction
     /// policy makes each shard evict within its own share.
     #[inline]
-    pub(crate) fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> UsageAndLimit {
         let keyspace = self.keyspace();
         match &self.memory_share {
             Some(share) if !keyspace.eviction_policy().evicts() => {
                 share.level(keyspace.used_bytes())
             }
             Some(share) => share.level_of_part(keyspace.own_bytes(), self.memory_limit),
-            None => Level::own(keyspace.own_bytes(), self.memory_limit),
+            None => UsageAndLimit::own(keyspace.own_bytes(), self.memory_limit),
         }
     }
 
     /// True when the data takes more than the member with the least memory may use.
     pub(crate) fn is_over_memory(&self) -> bool {
-        let Level { used, limit, .. } = self.level();
+        let UsageAndLimit { used, limit, .. } = self.level();
         used > limit
     }
 
@@ -663,9 +666,9 @@ impl Local {
     /// reserve.
     pub fn holds_too_much(&self) -> bool {
         let (keyspace, own) = (self.keyspace(), self.settings.max_memory_bytes);
-        let (Level { used, limit, .. }, beyond) = match self.memory_share {
+        let (UsageAndLimit { used, limit, .. }, beyond) = match self.memory_share {
             Some(_) => (self.level(), self.memory_reserve),
-            None => (Level::own(keyspace.used_bytes(), own), reserve(own)),
+            None => (UsageAndLimit::own(keyspace.used_bytes(), own), reserve(own)),
         };
         keyspace.engine().stats().held_bytes > self.settings.share.of_u64(reserve(own))
             && used > keyspace.data_limit(limit).saturating_add(beyond)

@@ -3,8 +3,8 @@
 //!
 //! The table is part of the replicated state (in the system space) and only configuration entries
 //! change it, so all members agree on it at every index. IDs are never reused. A name is reused
-//! only by a node that replaces the member with that name ([`Note::Replace`]), unless a member
-//! policy has released the name.
+//! only by a node that replaces the member with that name ([`MetadataChange::Replace`]), unless a
+//! member policy has released the name.
 
 pub mod policy;
 
@@ -17,7 +17,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 
 use self::policy::{put_policy, read_policy};
-use crate::presentation::Presentation;
+use crate::presentation::TopologySettings;
 use crate::shards::Layout;
 use crate::split::{self, Step};
 
@@ -66,7 +66,7 @@ pub struct Member {
 
 /// The metadata change that a configuration entry carries in addition to its change of voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Note {
+pub enum MetadataChange {
     /// A node has joined, or has new addresses.
     Put(NodeId, Member),
     /// A node has left permanently.
@@ -78,7 +78,7 @@ pub enum Note {
     /// The cluster uses this format from this entry on.
     Format(u64),
     /// Stores the presentation unless the cluster has one, and raises the format to at least 6.
-    Presentation(Presentation),
+    Presentation(TopologySettings),
     /// Sets a member's zone. An empty string clears the zone.
     Zone(NodeId, String),
     /// Sets or clears the member policy. The listed members become permanent learners.
@@ -168,7 +168,7 @@ fn read_member_without_desired_role(reader: &mut Reader) -> Result<Member, Decod
     })
 }
 
-impl Note {
+impl MetadataChange {
     /// Encodes this change as the context field of a Raft configuration entry.
     pub fn encode(&self) -> Bytes {
         let (tag, numbers, member): (u8, &[u64], _) = match self {
@@ -206,7 +206,7 @@ impl Note {
         out.into()
     }
 
-    /// Reads what [`Note::encode`] wrote.
+    /// Reads what [`MetadataChange::encode`] wrote.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let node = |reader: &mut Reader| reader.varint().map(NodeId);
@@ -232,7 +232,7 @@ impl Note {
             11 => Self::Forgotten(node(reader)?, reader.text()?),
             12 => Self::Layout(Layout::decode(reader.bytes()?)?),
             split::NOTE => Self::OfSplit(Step::read(reader)?),
-            14 => Self::Presentation(Presentation::decode(reader.bytes()?)?),
+            14 => Self::Presentation(TopologySettings::decode(reader.bytes()?)?),
             other => return Err(DecodeError::Tag(other.into())),
         };
         reader.end()?;
@@ -343,21 +343,21 @@ impl Members {
     }
 
     /// Applies the change from a configuration entry to the table.
-    pub fn apply(&mut self, note: &Note) {
+    pub fn apply(&mut self, note: &MetadataChange) {
         match note {
-            Note::Put(node, member) => {
+            MetadataChange::Put(node, member) => {
                 let rows =
                     if self.is_forking(*node) { &mut self.forking } else { &mut self.present };
                 rows.insert(*node, member.clone());
             }
-            Note::Gone(node) => {
+            MetadataChange::Gone(node) => {
                 if let Some(member) = self.present.remove(node) {
                     self.gone.insert(*node, member.name);
                 }
                 self.zones.remove(node);
                 self.forking.remove(node);
             }
-            Note::Replace(old, new, member) => {
+            MetadataChange::Replace(old, new, member) => {
                 self.present.remove(old);
                 // The name passes to the new ID.
                 self.gone.insert(*old, String::new());
@@ -366,33 +366,35 @@ impl Members {
                     self.zones.insert(*new, zone);
                 }
             }
-            Note::Succeed(old, new) => {
-                self.apply(&Note::Gone(*old));
+            MetadataChange::Succeed(old, new) => {
+                self.apply(&MetadataChange::Gone(*old));
                 self.free_name(*old);
                 if let Some(member) = self.present.get_mut(new) {
                     member.desired_role = DesiredRole::Vote;
                 }
             }
-            Note::Zone(node, zone) if !zone.is_empty() && self.present.contains_key(node) => {
+            MetadataChange::Zone(node, zone)
+                if !zone.is_empty() && self.present.contains_key(node) =>
+            {
                 self.zones.insert(*node, zone.clone());
             }
-            Note::Zone(node, _) => drop(self.zones.remove(node)),
-            Note::Policy(policy, learners) => {
+            MetadataChange::Zone(node, _) => drop(self.zones.remove(node)),
+            MetadataChange::Policy(policy, learners) => {
                 self.policy.clone_from(policy);
                 for (_, member) in self.present.iter_mut().filter(|it| learners.contains(it.0)) {
                     member.desired_role = DesiredRole::StaysLearner;
                 }
             }
-            Note::Forgotten(node, _) => {
-                self.apply(&Note::Gone(*node));
+            MetadataChange::Forgotten(node, _) => {
+                self.apply(&MetadataChange::Gone(*node));
                 self.free_name(*node);
             }
-            Note::Format(_)
-            | Note::Presentation(_)
-            | Note::Reason(..)
-            | Note::Layout(_)
-            | Note::OfSplit(_)
-            | Note::None => {}
+            MetadataChange::Format(_)
+            | MetadataChange::Presentation(_)
+            | MetadataChange::Reason(..)
+            | MetadataChange::Layout(_)
+            | MetadataChange::OfSplit(_)
+            | MetadataChange::None => {}
         }
     }
 
@@ -491,9 +493,9 @@ mod tests {
     #[test]
     fn numbers_and_names_are_never_given_twice() {
         let mut members = Members::default();
-        members.apply(&Note::Put(NodeId(1), member("n1")));
-        members.apply(&Note::Put(NodeId(2), member("n2")));
-        members.apply(&Note::Gone(NodeId(2)));
+        members.apply(&MetadataChange::Put(NodeId(1), member("n1")));
+        members.apply(&MetadataChange::Put(NodeId(2), member("n2")));
+        members.apply(&MetadataChange::Gone(NodeId(2)));
         assert_eq!(members.next_node(), NodeId(3));
         assert!(members.name_was_used("n2"));
         assert!(members.has_left(NodeId(2)));
@@ -503,11 +505,11 @@ mod tests {
     #[test]
     fn a_table_that_forgets_its_leavers_stays_small_and_still_knows_their_numbers() {
         let mut members = Members::default();
-        members.apply(&Note::Put(NodeId(1), member("stays")));
+        members.apply(&MetadataChange::Put(NodeId(1), member("stays")));
         for node in (2..1000).map(NodeId) {
             assert_eq!(members.next_node(), node);
-            members.apply(&Note::Put(node, member("moves")));
-            members.apply(&Note::Gone(node));
+            members.apply(&MetadataChange::Put(node, member("moves")));
+            members.apply(&MetadataChange::Gone(node));
             members.forget_leavers();
         }
         let left = [0, 1, 2, 999, 1000].map(|node| members.has_left(NodeId(node)));
@@ -518,9 +520,9 @@ mod tests {
     #[test]
     fn the_bytes_of_the_table_are_fixed_and_come_back() {
         let mut members = Members::default();
-        members.apply(&Note::Put(NodeId(1), member("a")));
-        members.apply(&Note::Put(NodeId(2), member("b")));
-        members.apply(&Note::Gone(NodeId(2)));
+        members.apply(&MetadataChange::Put(NodeId(1), member("a")));
+        members.apply(&MetadataChange::Put(NodeId(2), member("b")));
+        members.apply(&MetadataChange::Gone(NodeId(2)));
         let bytes = members.encode();
         assert_eq!(bytes.as_ref(), [2, 1, 1, 1, b'a', 7, 1, b'p', 1, b'c', 0, 1, 2, 1, b'b']);
         assert_eq!(Members::decode(bytes), Ok(members.clone()));
@@ -531,10 +533,10 @@ mod tests {
     #[test]
     fn who_succeeds_another_takes_its_place() {
         let mut members = Members::default();
-        members.apply(&Note::Put(NodeId(1), member("a")));
+        members.apply(&MetadataChange::Put(NodeId(1), member("a")));
         let desired_role = DesiredRole::Replaces(NodeId(1));
-        members.apply(&Note::Put(NodeId(2), Member { desired_role, ..member("b") }));
-        members.apply(&Note::Succeed(NodeId(1), NodeId(2)));
+        members.apply(&MetadataChange::Put(NodeId(2), Member { desired_role, ..member("b") }));
+        members.apply(&MetadataChange::Succeed(NodeId(1), NodeId(2)));
         assert!(members.has_left(NodeId(1)) && members.name_was_used("a"));
         assert_eq!(members.get(NodeId(2)), Some(&member("b")));
     }
@@ -543,9 +545,9 @@ mod tests {
     fn a_recovered_cluster_has_one_member_and_gives_names_again_but_no_numbers() {
         let mut members = Members::default();
         for (node, name) in [(1, "a"), (2, "b"), (3, "c")] {
-            members.apply(&Note::Put(NodeId(node), member(name)));
+            members.apply(&MetadataChange::Put(NodeId(node), member(name)));
         }
-        members.apply(&Note::Gone(NodeId(3)));
+        members.apply(&MetadataChange::Gone(NodeId(3)));
         assert_eq!(members.recover((NodeId(2), &Member::default())), Some(NodeId(4)));
         assert_eq!(members.iter().map(|(node, _)| node).collect::<Vec<_>>(), [NodeId(4)]);
         assert!(!members.name_was_used("a") && !members.name_was_used("c"));
@@ -556,14 +558,14 @@ mod tests {
     #[test]
     fn the_learner_of_a_split_is_no_machine_and_its_number_is_not_given_again() {
         let mut parent = Members::default();
-        parent.apply(&Note::Put(NodeId(1), member("a")));
+        parent.apply(&MetadataChange::Put(NodeId(1), member("a")));
         parent.add_forking(NodeId(2), member("a"));
         let row = [1, b'a', 7, 1, b'p', 1, b'c', 0];
         assert_eq!(parent.encode(), [&[4, 1, 1][..], &row, &[0, 0, 0, 1, 2], &row, &[2]].concat());
         assert_eq!(Members::decode(parent.encode()), Ok(parent.clone()));
         let mut child = parent.clone();
         child.fork();
-        parent.apply(&Note::Gone(NodeId(2)));
+        parent.apply(&MetadataChange::Gone(NodeId(2)));
         for (table, own) in [(parent, 1), (child, 2)] {
             assert_eq!((table.find("a"), table.len()), (Some(NodeId(own)), 1));
             assert_eq!((table.next_node(), table.has_leavers()), (NodeId(3), false));
@@ -582,9 +584,9 @@ mod tests {
 
     fn under_a_policy() -> Members {
         let mut members = Members::default();
-        members.apply(&Note::Put(NodeId(1), member("a")));
-        members.apply(&Note::Zone(NodeId(1), "z".to_owned()));
-        members.apply(&Note::Policy(Some(policy()), Vec::new()));
+        members.apply(&MetadataChange::Put(NodeId(1), member("a")));
+        members.apply(&MetadataChange::Zone(NodeId(1), "z".to_owned()));
+        members.apply(&MetadataChange::Policy(Some(policy()), Vec::new()));
         members
     }
 
@@ -595,15 +597,15 @@ mod tests {
         let rest = b"\x01\x01\x01z\x01\x03\x64\x65\x01y\x02\x01y\x01z";
         assert_eq!(members.encode(), [&[3][..], table, rest].concat());
         assert_eq!(Members::decode(members.encode()), Ok(members.clone()));
-        members.apply(&Note::Zone(NodeId(1), String::new()));
-        members.apply(&Note::Policy(None, Vec::new()));
+        members.apply(&MetadataChange::Zone(NodeId(1), String::new()));
+        members.apply(&MetadataChange::Policy(None, Vec::new()));
         assert_eq!(members.encode(), [&[2][..], table].concat());
     }
 
     #[test]
     fn a_forgotten_member_frees_its_name_but_not_its_number() {
         let mut members = under_a_policy();
-        members.apply(&Note::Forgotten(NodeId(1), String::new()));
+        members.apply(&MetadataChange::Forgotten(NodeId(1), String::new()));
         assert!(members.has_left(NodeId(1)) && !members.name_was_used("a"));
         assert_eq!((members.next_node(), members.zone(NodeId(1))), (NodeId(2), ""));
     }
@@ -618,25 +620,25 @@ mod tests {
 
     #[test]
     fn a_note_comes_back_as_it_was_written() {
-        let replace = Note::Replace(NodeId(1), NodeId(5), member("y"));
+        let replace = MetadataChange::Replace(NodeId(1), NodeId(5), member("y"));
         let learner = Member { desired_role: DesiredRole::StaysLearner, ..member("x") };
         let heir = Member { desired_role: DesiredRole::Replaces(NodeId(300)), ..member("x") };
         for note in [
-            Note::None,
-            Note::Put(NodeId(3), member("x")),
-            Note::Put(NodeId(3), learner),
-            Note::Put(NodeId(3), heir),
-            Note::Gone(NodeId(4)),
+            MetadataChange::None,
+            MetadataChange::Put(NodeId(3), member("x")),
+            MetadataChange::Put(NodeId(3), learner),
+            MetadataChange::Put(NodeId(3), heir),
+            MetadataChange::Gone(NodeId(4)),
             replace,
-            Note::Succeed(NodeId(1), NodeId(2)),
-            Note::Format(9),
-            Note::Zone(NodeId(3), "a".to_owned()),
-            Note::Policy(Some(policy()), Vec::new()),
-            Note::Policy(None, vec![NodeId(4), NodeId(300)]),
-            Note::Reason(NodeId(3), "why".to_owned()),
-            Note::Forgotten(NodeId(3), "why".to_owned()),
+            MetadataChange::Succeed(NodeId(1), NodeId(2)),
+            MetadataChange::Format(9),
+            MetadataChange::Zone(NodeId(3), "a".to_owned()),
+            MetadataChange::Policy(Some(policy()), Vec::new()),
+            MetadataChange::Policy(None, vec![NodeId(4), NodeId(300)]),
+            MetadataChange::Reason(NodeId(3), "why".to_owned()),
+            MetadataChange::Forgotten(NodeId(3), "why".to_owned()),
         ] {
-            assert_eq!(Note::decode(note.encode()), Ok(note));
+            assert_eq!(MetadataChange::decode(note.encode()), Ok(note));
         }
     }
 }

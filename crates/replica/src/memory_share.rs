@@ -22,14 +22,14 @@ use std::time::Duration;
 use quorate_consensus::Share;
 use quorate_env::Mono;
 
-use self::parts::{Claims, Holding, Part};
-pub(crate) use self::profile::Profile;
-use self::sampling::Sampling;
-pub(crate) use self::versioned::KeyKinds;
-use crate::line::Line;
+use self::parts::{ClaimHandle, ClaimTable, ReplicaUsage};
+pub(crate) use self::profile::ColdnessHistogram;
+use self::sampling::SamplingState;
+pub(crate) use self::versioned::RedisOrVersionedKeyPresence;
+use crate::line::ExclusiveWorkQueue;
 use crate::local::reserve;
 use crate::scale::{SharedLoad, SharedSum};
-use crate::snapshots::disk_share::Measured;
+use crate::snapshots::disk_share::DiskUsage;
 
 /// Two snapshots and a minimal log need twice the data size, plus the data size divided by this.
 const LOG_PART: u64 = 4;
@@ -50,7 +50,7 @@ const RETURN_TIME: Duration = Duration::from_secs(30);
 
 /// How current a replica's copy of its shard is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum ReplicaFreshness {
     /// The replica is up to date.
     Recent,
     /// The replica is catching up. Its data may be deleted already, so no key is evicted for it.
@@ -61,22 +61,22 @@ pub(crate) enum Standing {
 
 /// The counters that all replicas on a node share. Each replica has a clone.
 #[derive(Clone, Debug, Default)]
-pub struct Neighbours {
+pub struct NodeUsageCounters {
     /// The number of shard replicas, counted from before they open their directories until dropped.
     shards: SharedSum,
     /// The total data size, which counts against the memory limit.
     data: SharedSum,
     /// With eviction: the share of the memory limit that each replica claims.
-    claims: Claims,
+    claims: ClaimTable,
     /// The memory of the engines.
     memory: SharedSum,
     /// The total size of the logs, snapshots and engine files.
     files: SharedSum,
     /// The queue of commands that wait to be staged, because a node stages one at a time.
-    pub(crate) staged: Line,
+    pub(crate) staged: ExclusiveWorkQueue,
 }
 
-impl Neighbours {
+impl NodeUsageCounters {
     /// Counts one shard replica until the returned value is dropped.
     pub fn count_member(&self) -> SharedLoad {
         self.shards.put(1)
@@ -137,7 +137,7 @@ impl MemoryPressure {
 
 /// The size and eviction state of a replica's keyspace.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Data {
+pub(crate) struct KeyspaceUsage {
     /// The data size including keys that now belong to another shard. `own_bytes` excludes them.
     pub(crate) used_bytes: u64,
     pub(crate) own_bytes: u64,
@@ -148,15 +148,15 @@ pub(crate) struct Data {
 
 /// A data size and the limit that applies to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Level {
+pub(crate) struct UsageAndLimit {
     pub(crate) used: u64,
     pub(crate) limit: u64,
     /// The bytes that this replica's entries may add before it checks the limit again.
     pub(crate) free: u64,
 }
 
-impl Level {
-    /// The level of a replica that does not share `limit` with other replicas.
+impl UsageAndLimit {
+    /// Returns the usage and limit of a replica that does not share `limit` with other replicas.
     #[inline]
     pub(crate) fn own(used: u64, limit: u64) -> Self {
         Self { used, limit, free: limit.saturating_sub(used) }
@@ -166,10 +166,10 @@ impl Level {
 /// One replica's share of its node's memory and disk space.
 #[derive(Debug)]
 pub(crate) struct MemoryShare {
-    pub(crate) neighbours: Neighbours,
+    pub(crate) neighbours: NodeUsageCounters,
     data: SharedLoad,
-    part: Part,
-    sampling: Sampling,
+    part: ClaimHandle,
+    sampling: SamplingState,
     /// The size above which this replica evicts. Its write limit is lower until the others evict.
     pub(crate) eviction_bytes: u64,
     /// True for a shard that has no key to evict, while other shards can evict keys for it.
@@ -191,7 +191,7 @@ pub(crate) struct MemoryShare {
     /// The peak of `arriving_bytes`, kept until the replica has caught up. A snapshot that did not
     /// fit is sent again, and the other replicas must continue to evict meanwhile.
     fetched_bytes: u64,
-    standing: Standing,
+    standing: ReplicaFreshness,
     /// When the replica first became up to date after startup, or after a period without a leader.
     returned_at: Option<Mono>,
     /// False if the replica has no evictable key.
@@ -209,11 +209,11 @@ pub(crate) struct MemoryShare {
 }
 
 impl MemoryShare {
-    pub(crate) fn new(neighbours: Neighbours, is_root: bool, limit_bytes: u64) -> Self {
+    pub(crate) fn new(neighbours: NodeUsageCounters, is_root: bool, limit_bytes: u64) -> Self {
         Self {
             data: neighbours.data.put(0),
             part: neighbours.claims.join(),
-            sampling: Sampling::NotStarted,
+            sampling: SamplingState::NotStarted,
             eviction_bytes: limit_bytes,
             relies_on_neighbours: false,
             quota_bytes: None,
@@ -226,7 +226,7 @@ impl MemoryShare {
             volume_bytes: None,
             arriving_bytes: 0,
             fetched_bytes: 0,
-            standing: Standing::Behind,
+            standing: ReplicaFreshness::Behind,
             returned_at: None,
             can_evict: false,
             kept_bytes: 0,
@@ -238,13 +238,13 @@ impl MemoryShare {
         }
     }
 
-    /// Updates the replica's standing and timers. Call on each tick, before [`MemoryShare::tell`].
-    pub(crate) fn on_tick(&mut self, now: Mono, standing: Standing) {
+    /// Updates the replica's freshness and timers. Call on each tick, before [`MemoryShare::tell`].
+    pub(crate) fn on_tick(&mut self, now: Mono, standing: ReplicaFreshness) {
         self.standing = standing;
         self.returned_at = match standing {
-            Standing::Recent => self.returned_at.or(Some(now)),
-            Standing::Behind => self.returned_at,
-            Standing::CutOff => None,
+            ReplicaFreshness::Recent => self.returned_at.or(Some(now)),
+            ReplicaFreshness::Behind => self.returned_at,
+            ReplicaFreshness::CutOff => None,
         };
         self.part.heeds_cut_off = self.returned_at.is_some_and(|at| now.since(at) >= RETURN_TIME);
         if now >= *self.kept_until.get_or_insert(now + KEPT_LIFETIME) {
@@ -253,33 +253,33 @@ impl MemoryShare {
     }
 
     /// Publishes this replica's data size and engine memory to the node's other replicas.
-    pub(crate) fn tell(&mut self, data: Data, memory_bytes: u64) {
+    pub(crate) fn tell(&mut self, data: KeyspaceUsage, memory_bytes: u64) {
         // The snapshot is installed before the next tick resets `arriving_bytes`, so do not add.
         let used_bytes = data.used_bytes.max(self.arriving_bytes);
         self.data.set(used_bytes);
         self.memory.set(memory_bytes);
-        let is_behind = self.standing != Standing::Recent;
+        let is_behind = self.standing != ReplicaFreshness::Recent;
         self.fetched_bytes =
             if is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
         self.can_evict = data.can_evict;
         // All replicas of a shard restart this timer at the same entry, so it expires together.
         self.kept_until = self.kept_until.filter(|_| data.can_evict);
         self.kept_bytes = match data {
-            Data { spares_keys: false, .. } => 0,
-            Data { can_evict: false, .. } => data.own_bytes,
+            KeyspaceUsage { spares_keys: false, .. } => 0,
+            KeyspaceUsage { can_evict: false, .. } => data.own_bytes,
             _ => data.own_bytes.min(self.kept_bytes),
         };
-        let is_cut_off = self.standing == Standing::CutOff && self.fetched_bytes == 0;
+        let is_cut_off = self.standing == ReplicaFreshness::CutOff && self.fetched_bytes == 0;
         let evicts = data.can_evict || !self.is_root;
         let kept_bytes = if evicts && !is_cut_off { self.kept_bytes } else { data.own_bytes };
         let used_bytes = used_bytes.max(self.fetched_bytes);
         let holding =
-            Holding { used_bytes, kept_bytes, evicts, can_evict: data.can_evict, is_cut_off };
+            ReplicaUsage { used_bytes, kept_bytes, evicts, can_evict: data.can_evict, is_cut_off };
         self.part.tell(holding, self.is_recent() || is_cut_off, self.machine_bytes, self.members());
     }
 
     fn is_recent(&self) -> bool {
-        self.standing == Standing::Recent || self.fetched_bytes > 0
+        self.standing == ReplicaFreshness::Recent || self.fetched_bytes > 0
     }
 
     /// Records the memory pressure that the group's other nodes have reported.
@@ -372,35 +372,37 @@ impl MemoryShare {
         *self.granted_bytes.insert(limit.min(granted))
     }
 
-    /// True if other shards can evict: another node reports a share above its free memory only
-    /// then.
+    /// True if other shards can evict keys. Another node reports a share above its free memory only
+    /// in that case.
     fn can_neighbours_evict(&self) -> bool {
         self.part.can_others_evict() || self.fullest.room(true) > self.fullest.room(false).max(1)
     }
 
-    /// With eviction: the level of a replica that has `own_bytes` of data and may have `limit`.
-    pub(crate) fn level_of_part(&self, own_bytes: u64, limit: u64) -> Level {
-        let whole = Level::own(self.told_bytes.unwrap_or(own_bytes), limit);
-        Level { free: whole.free.div_ceil(self.members()), ..whole }
+    /// With eviction: the usage and limit of a replica that has `own_bytes` of data and may grow to
+    /// `limit`.
+    pub(crate) fn level_of_part(&self, own_bytes: u64, limit: u64) -> UsageAndLimit {
+        let whole = UsageAndLimit::own(self.told_bytes.unwrap_or(own_bytes), limit);
+        UsageAndLimit { free: whole.free.div_ceil(self.members()), ..whole }
     }
 
-    /// The level of the fullest node, for a replica with `own_bytes` of data. All leaders may fill
-    /// that node's free memory concurrently, so each uses only an equal share of it at a time.
-    pub(crate) fn level(&self, own_bytes: u64) -> Level {
+    /// The usage and limit of the fullest node, for a replica with `own_bytes` of data. All leaders
+    /// may fill that node's free memory concurrently, so each uses only an equal share of it at a
+    /// time.
+    pub(crate) fn level(&self, own_bytes: u64) -> UsageAndLimit {
         let MemoryPressure { limit_bytes, others_bytes, shards, .. } = self.fullest();
-        let whole = Level::own(own_bytes.saturating_add(others_bytes), limit_bytes);
-        Level { free: whole.free.div_ceil(shards.saturating_add(1)), ..whole }
+        let whole = UsageAndLimit::own(own_bytes.saturating_add(others_bytes), limit_bytes);
+        UsageAndLimit { free: whole.free.div_ceil(shards.saturating_add(1)), ..whole }
     }
 
     /// This replica's share of the volume: the space that its data needs, plus an equal share of
     /// the rest. `None` until the volume is measured.
-    pub(crate) fn volume(&self) -> Option<Measured> {
+    pub(crate) fn volume(&self) -> Option<DiskUsage> {
         let (whole, own) = (self.volume_bytes?, self.data.bytes());
         let all = own + self.others_data();
         let needed = (2 * all + all / LOG_PART).min(whole - whole / EQUAL_PART);
         let of_data = u128::from(needed) * u128::from(own) / u128::from(all.max(1));
         let part = u64::try_from(of_data).unwrap_or(needed) + (whole - needed) / self.members();
         let used = self.files.bytes().min(part);
-        Some(Measured { free: part - used, used })
+        Some(DiskUsage { free: part - used, used })
     }
 }

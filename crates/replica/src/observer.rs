@@ -11,7 +11,7 @@ pub use crate::turn::TURN_MAX;
 
 /// Identifies an applied log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Applied {
+pub struct AppliedEntryId {
     /// The entry's index.
     pub index: Index,
     /// The entry's term.
@@ -31,7 +31,7 @@ pub trait Observer: GroupObserver {
     /// `node` serves reads on its leader lease, without asking a quorum.
     fn leased(&self, node: NodeId);
     /// `node` has applied an entry.
-    fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace);
+    fn applied(&self, node: NodeId, entry: AppliedEntryId, state: &Keyspace);
     /// A split learner forks from this state of the parent shard.
     fn forks(&self, _: NodeId, _parent: ShardId, _: &Keyspace) {}
     /// `node` has finished an event loop iteration, in which it did the work `spent`.

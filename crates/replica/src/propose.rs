@@ -18,28 +18,28 @@ use std::task::Context;
 use quorate_api::Error;
 use quorate_consensus::ProposeError;
 
-use self::carried::{CARRIED_FORMAT, Carried};
-use self::draft::Source;
-use self::free_space::{Bounds, FreeSpace};
-use self::trial::{Blocked, Made, Served};
-use self::trying::{Outcome, Plan};
-use crate::apply::machine::Owner;
-use crate::effects::Stop;
-use crate::entry::{self, EntryCost, Work};
-use crate::frames::Refusal;
-use crate::local::Local;
+use self::carried::{BlockedCommandRetries, CARRIED_FORMAT};
+use self::draft::DraftBuildMethod;
+use self::free_space::{FreeSpace, GrowthBounds};
+use self::trial::{BlockedClientsView, BuiltEntry, ServedClients};
+use self::trying::{TrialEntryInput, TrialResult};
+use crate::apply::machine::ReplyOwner;
+use crate::effects::FatalError;
+use crate::entry::{self, EntryCost, WorkEstimate};
+use crate::frames::ForwardRefusal;
+use crate::local::ReplicaContext;
 use crate::replica::Replica;
 use crate::tickets::queue::ATTEMPTS_MAX;
-use crate::tickets::queue::Attempts;
-use crate::tickets::waiting::Waiting;
-use crate::write::batch::Writes;
-use crate::write::batch::{Lost, Proposed, Retained, Taken};
+use crate::tickets::queue::RetryBatch;
+use crate::tickets::waiting::BlockedCommandIndex;
+use crate::write::batch::PendingWrites;
+use crate::write::batch::{EntryBatches, LostBatch, ProposedEntry, RetainedBatch};
 use crate::write::cleaning::indexing_step;
 use crate::write::writes::{FULL, answer_lost, refuse};
 
 impl Replica {
     /// Proposes or forwards the waiting writes, if possible.
-    pub fn send_writes(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+    pub fn send_writes(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
         if !self.staging.is_idle() {
             self.staging.advance(&mut self.local, &mut self.writes, cx);
         }
@@ -49,7 +49,7 @@ impl Replica {
         Ok(self.writes.has_open() && self.writes.forward(&mut self.local, cx))
     }
 
-    fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+    fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
         if self.draft.is_some() {
             return Ok(self.poll_draft(cx));
         }
@@ -120,7 +120,7 @@ impl Replica {
     }
 
     /// Builds the next entry, or starts its trial execution. Returns false if the entry must wait.
-    fn propose_next(&mut self, is_applied: bool, cleans: bool) -> Result<bool, Stop> {
+    fn propose_next(&mut self, is_applied: bool, cleans: bool) -> Result<bool, FatalError> {
         // Check again: the log may just have found its disk short of space, and a trial would
         // answer that with `OOM`.
         if self.writes.refuse_growth(&mut self.local) {
@@ -175,9 +175,9 @@ impl Replica {
 
     fn propose_untried(
         &mut self,
-        mut taken: Taken,
-        carried: Carried,
-        bounds: Bounds,
+        mut taken: EntryBatches,
+        carried: BlockedCommandRetries,
+        bounds: GrowthBounds,
         cleans: bool,
     ) -> bool {
         if taken.attempts.is_empty() && carried.tickets.is_empty() {
@@ -186,51 +186,51 @@ impl Replica {
             self.tickets.queue.has_left_clients = false;
             self.propose_taken(
                 taken,
-                Made { entry, bounds, ..Made::default() },
-                Source::Arguments { cleans },
+                BuiltEntry { entry, bounds, ..BuiltEntry::default() },
+                DraftBuildMethod::Arguments { cleans },
             );
             return true;
         }
         let mut entry = taken.encode(carried.work.cost);
         self.seal(&mut entry);
         let entry = carried.put_into(entry);
-        let served = Served { carried: carried.tickets, ..Served::default() };
-        let made = Made { entry, bounds, served, ..Made::default() };
-        self.submit_draft(taken, made, Source::Arguments { cleans })
+        let served = ServedClients { carried: carried.tickets, ..ServedClients::default() };
+        let made = BuiltEntry { entry, bounds, served, ..BuiltEntry::default() };
+        self.submit_draft(taken, made, DraftBuildMethod::Arguments { cleans })
     }
 
     /// Starts the trial execution of `taken`. `has_clients` is true if it may unblock clients.
     fn try_out(
         &mut self,
-        taken: Taken,
+        taken: EntryBatches,
         space: FreeSpace,
-        known: Option<Bounds>,
+        known: Option<GrowthBounds>,
         has_clients: bool,
-    ) -> Result<bool, Stop> {
+    ) -> Result<bool, FatalError> {
         // Mark the entry's cost now, because the cost of retrying blocked commands depends on the
         // state, and the trial can't add this mark later.
         let mut entry =
             taken.encode(if has_clients { EntryCost::ByState } else { EntryCost::Short });
         self.seal(&mut entry);
         let queue = &self.tickets.queue;
-        let clients = has_clients.then(|| Blocked {
+        let clients = has_clients.then(|| BlockedClientsView {
             waiting: Arc::clone(&queue.waiting),
             supplied: if taken.attempts.is_empty() { Vec::new() } else { queue.supplied() },
             may_carry: !queue.carries_none,
         });
-        let plan = Plan { bytes: entry.into(), space, known, clients };
+        let plan = TrialEntryInput { bytes: entry.into(), space, known, clients };
         let tried = self.scripts.try_entry(&mut self.local, taken, plan);
         tried.map_or(Ok(true), |outcome| self.end_trial(outcome))
     }
 
-    /// Submits the entry that a trial has made, or puts its batches back and returns false.
-    pub(crate) fn end_trial(&mut self, outcome: Outcome) -> Result<bool, Stop> {
-        let Outcome { taken, made, is_killed } = outcome;
+    /// Submits the entry that a trial has built, or requeues its batches and returns false.
+    pub(crate) fn end_trial(&mut self, outcome: TrialResult) -> Result<bool, FatalError> {
+        let TrialResult { taken, made, is_killed } = outcome;
         if let Ok(Some(made)) = made {
-            return Ok(self.submit_draft(taken, made, Source::Trial { is_killed }));
+            return Ok(self.submit_draft(taken, made, DraftBuildMethod::Trial { is_killed }));
         }
         self.give_back(taken, is_killed);
-        made.map(|_| false).map_err(|error| Stop(error.to_string()))
+        made.map(|_| false).map_err(|error| FatalError(error.to_string()))
     }
 
     /// Abandons the running trial or the draft, because this node has lost leadership or is
@@ -239,14 +239,14 @@ impl Replica {
         if let Some(draft) = self.draft.take() {
             self.discard_draft(draft);
         }
-        if let Some(Outcome { taken, is_killed, .. }) = self.scripts.give_up() {
+        if let Some(TrialResult { taken, is_killed, .. }) = self.scripts.give_up() {
             self.give_back(taken, is_killed);
         }
     }
 
     /// Requeues batches that were certainly not proposed. If one of their scripts was killed,
     /// rejects the writes instead, because the script would restart here or on the next leader.
-    fn give_back(&mut self, taken: Taken, is_killed: bool) {
+    fn give_back(&mut self, taken: EntryBatches, is_killed: bool) {
         self.tickets.queue.give_back(&taken.attempts);
         self.writes.give_back(taken);
         if is_killed {
@@ -275,9 +275,9 @@ impl Replica {
                 let mut entry = self.eviction.entry_of_victims(&self.local, next);
                 self.seal(&mut entry);
                 self.propose_taken(
-                    Taken::default(),
-                    Made { entry, ..Made::default() },
-                    Source::Arguments { cleans },
+                    EntryBatches::default(),
+                    BuiltEntry { entry, ..BuiltEntry::default() },
+                    DraftBuildMethod::Arguments { cleans },
                 );
                 Some(true)
             }
@@ -287,22 +287,24 @@ impl Replica {
 
     /// Gives an entry its timestamp and its seed.
     fn seal(&mut self, entry: &mut [u8]) {
-        let Local { timestamp, timestamp_wanted_ms, env, .. } = &mut self.local;
+        let ReplicaContext { timestamp, timestamp_wanted_ms, env, .. } = &mut self.local;
         let timestamp_ms = timestamp.now_ms(&*env.clock).max(std::mem::take(timestamp_wanted_ms));
         entry::seal(entry, timestamp_ms, env.rng.next_u64());
     }
 
     /// Proposes the entry `made`, which was built from the batches `taken` and has its timestamp.
-    fn propose_taken(&mut self, taken: Taken, made: Made, source: Source) {
+    fn propose_taken(&mut self, taken: EntryBatches, made: BuiltEntry, source: DraftBuildMethod) {
         assert!(!self.scripts.is_trying(), "an entry would change what the trial has read");
-        let Made { entry: mut bytes, messages, bounds, .. } = made;
-        let Taken { attempts, mut batch, inbound } = taken;
+        let BuiltEntry { entry: mut bytes, messages, bounds, .. } = made;
+        let EntryBatches { attempts, mut batch, inbound } = taken;
         let waiters = std::mem::take(&mut batch.waiters);
         let placed = batch.placed.take();
         let Self { local: on, writes, cleanup, .. } = self;
         let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
         let since = on.now();
-        if cleanup.go_with(bytes.len()) || matches!(source, Source::Arguments { cleans: true }) {
+        if cleanup.go_with(bytes.len())
+            || matches!(source, DraftBuildMethod::Arguments { cleans: true })
+        {
             let mut round = cleanup.begin(next, since, on.keyspace().records_put());
             round.indexing = indexing_step(on, round.clear_max).unwrap_or_default();
             entry::put_housekeep(&mut bytes, round);
@@ -311,19 +313,19 @@ impl Replica {
         if answers > 0 {
             writes.group_commit.start_over();
         }
-        let ours = placed.clone().map(|placed| (Owner::Proposer, placed));
+        let ours = placed.clone().map(|placed| (ReplyOwner::Proposer, placed));
         self.apply_queue.fetch_early(on, next, &bytes, ours.as_slice());
         let Some(group) = &mut on.group else { return };
         match group.propose(bytes) {
             Ok((index, term)) => {
                 // A killed script must not start again on the next leader.
-                let is_killed = source == Source::Trial { is_killed: true };
-                let proposed = Proposed {
+                let is_killed = source == DraftBuildMethod::Trial { is_killed: true };
+                let proposed = ProposedEntry {
                     index,
                     term,
                     waiters,
                     placed,
-                    retained: if is_killed { None } else { Retained::new(batch, group) },
+                    retained: if is_killed { None } else { RetainedBatch::new(batch, group) },
                     answers,
                     messages,
                     bounds,
@@ -336,13 +338,13 @@ impl Replica {
                 cleanup.forget();
                 self.tickets.queue.give_back(&attempts);
                 let (reason, why) = match error {
-                    ProposeError::Full => (FULL.into(), Refusal::Full),
-                    ProposeError::TooLarge => (error.to_string(), Refusal::TooLarge),
+                    ProposeError::Full => (FULL.into(), ForwardRefusal::Full),
+                    ProposeError::TooLarge => (error.to_string(), ForwardRefusal::TooLarge),
                     ProposeError::Busy | ProposeError::NotLeader => {
-                        (error.to_string(), Refusal::Busy)
+                        (error.to_string(), ForwardRefusal::Busy)
                     }
                 };
-                answer_lost(on, [Lost { waiters, placed }], &Error::not_applied(reason));
+                answer_lost(on, [LostBatch { waiters, placed }], &Error::not_applied(reason));
                 refuse(on, inbound, why);
                 // A member applies a rejection to its whole batch, so any remainder of that batch
                 // that is still queued here must not execute.
@@ -355,19 +357,19 @@ impl Replica {
 /// Predicts which blocked clients the next entry serves and how much it adds to the data; `None` if
 /// only a trial can tell. The entry has `attempts` and, if `with_writes`, the next writes.
 fn foresee(
-    (on, writes): (&Local, &Writes),
-    waiting: Option<&Waiting>,
+    (on, writes): (&ReplicaContext, &PendingWrites),
+    waiting: Option<&BlockedCommandIndex>,
     space: FreeSpace,
-    attempts: &Attempts,
+    attempts: &RetryBatch,
     with_writes: bool,
-) -> Option<(Carried, Bounds)> {
-    let mut carried = Carried::default();
+) -> Option<(BlockedCommandRetries, GrowthBounds)> {
+    let mut carried = BlockedCommandRetries::default();
     if let Some(waiting) = waiting {
-        let mut work = if with_writes { writes.next_work() } else { Work::default() };
+        let mut work = if with_writes { writes.next_work() } else { WorkEstimate::default() };
         work.add(attempts.work);
         let batches = writes.next_parts().filter(|_| with_writes);
         let batches = &mut std::iter::once(&*attempts.parts).chain(batches);
-        carried = Carried::of_plain_pushes(waiting, on.keyspace(), batches, work)?;
+        carried = BlockedCommandRetries::of_plain_pushes(waiting, on.keyspace(), batches, work)?;
     }
     let bounds = space.bounds(on, writes, attempts, with_writes.then_some(&carried))?;
     Some((carried, bounds))

@@ -26,31 +26,31 @@ use quorate_env::Mono;
 use quorate_keyspace::Read;
 
 use crate::apply::queue::ApplyQueue;
-use crate::effects::Stop;
-use crate::entry::Parts;
-use crate::local::Local;
+use crate::effects::FatalError;
+use crate::entry::PartDecoder;
+use crate::local::ReplicaContext;
 use crate::read::outcome::outcome_of;
-use crate::read::reads::{Indexed, ReadBatch, Reads};
+use crate::read::reads::{ReadBatch, ReadQueues, ReadsAwaitingApply};
 use crate::rights;
-use crate::scripts::Scripts;
-use crate::session::{Retracted, Waiter};
+use crate::scripts::ScriptRuntime;
+use crate::session::{ReplyHandle, RetractedRead};
 
 /// A read that is ready to execute.
-struct PendingRead<'a> {
-    waiter: Waiter,
+struct ExecutableRead<'a> {
+    waiter: ReplyHandle,
     part: &'a [u8],
     /// The leader's time at which the read evaluates expiry.
     now_ms: u64,
 }
 
-impl Reads {
+impl ReadQueues {
     /// Executes all reads that no longer have to wait. Returns true if there were any.
     pub(crate) fn serve(
         &mut self,
-        on: &mut Local,
-        scripts: &mut Scripts,
+        on: &mut ReplicaContext,
+        scripts: &mut ScriptRuntime,
         queue: &ApplyQueue,
-    ) -> Result<bool, Stop> {
+    ) -> Result<bool, FatalError> {
         let mut any = false;
         if let Some((term, batch)) = self.take_leased() {
             any = true;
@@ -81,7 +81,7 @@ impl Reads {
     }
 
     /// Takes the reads that need no read index, unless they are waiting for recent entries.
-    fn take_due_immediate(&mut self, on: &mut Local) -> Option<ReadBatch> {
+    fn take_due_immediate(&mut self, on: &mut ReplicaContext) -> Option<ReadBatch> {
         let reads = self.immediate.waiters.len();
         if reads > 0 && self.freshness.should_wait(on, reads) && !self.may_overtake_immediate() {
             return None;
@@ -95,7 +95,8 @@ impl Reads {
     fn may_overtake_immediate(&self) -> bool {
         let mut indexed = self.indexed.iter().flat_map(|it| &it.batch.waiters).peekable();
         indexed.peek().is_some() && {
-            let sessions = BTreeSet::from_iter(self.immediate.waiters.iter().map(Waiter::session));
+            let sessions =
+                BTreeSet::from_iter(self.immediate.waiters.iter().map(ReplyHandle::session));
             indexed.any(|waiter| sessions.contains(&waiter.session()))
         }
     }
@@ -103,18 +104,18 @@ impl Reads {
     /// Executes `batch` on the applied state. Expiry is judged at `now_ms`.
     fn execute(
         &mut self,
-        on: &mut Local,
-        scripts: &mut Scripts,
+        on: &mut ReplicaContext,
+        scripts: &mut ScriptRuntime,
         mut batch: ReadBatch,
         now_ms: u64,
-    ) -> Result<(), Stop> {
-        let mut parts = Parts::bare(&batch.parts, std::mem::take(&mut self.spans));
+    ) -> Result<(), FatalError> {
+        let mut parts = PartDecoder::bare(&batch.parts, std::mem::take(&mut self.spans));
         let (budget, mut scripts_since) = (on.read_budget(), None);
         for waiter in batch.waiters.drain(..) {
             let start = parts.position();
             on.machine.hint(&mut parts);
             let part = parts.next().map_err(|error| {
-                Stop(format!("can't decode a read that this node encoded: {error}"))
+                FatalError(format!("can't decode a read that this node encoded: {error}"))
             })?;
             let Some(part) = part else { break };
             let (keyspace, has_scripts) = (on.keyspace(), part.has_scripts());
@@ -126,7 +127,7 @@ impl Reads {
                 continue;
             }
             let encoded = batch.parts.get(start..parts.position()).unwrap_or_default();
-            let read = PendingRead { waiter, part: encoded, now_ms };
+            let read = ExecutableRead { waiter, part: encoded, now_ms };
             if let Some(timestamp_ms) = read.waiter.must_wait() {
                 self.park_read(on, read, timestamp_ms);
                 continue;
@@ -170,7 +171,7 @@ impl Reads {
     /// Such a read waits until the expiry time is committed, because a new leader with a slower
     /// clock would otherwise make the key reappear.
     #[inline]
-    fn finish(&mut self, on: &mut Local, read: PendingRead<'_>, outcome: Read) {
+    fn finish(&mut self, on: &mut ReplicaContext, read: ExecutableRead<'_>, outcome: Read) {
         match outcome {
             Read::Reply(reply) => self.answer_read(on, read, Ok(reply)),
             Read::NeedsTimestamp(timestamp_ms) => {
@@ -181,7 +182,7 @@ impl Reads {
     }
 
     #[inline]
-    fn answer_read(&mut self, on: &mut Local, read: PendingRead<'_>, answer: Answer) {
+    fn answer_read(&mut self, on: &mut ReplicaContext, read: ExecutableRead<'_>, answer: Answer) {
         self.served += 1;
         read.waiter.keep_part(read.now_ms, read.part);
         on.answer(read.waiter, answer);
@@ -189,18 +190,18 @@ impl Reads {
 
     /// Queues a read, and the later reads of its session, to run again once `timestamp_ms` is
     /// applied.
-    fn park_read(&mut self, on: &Local, read: PendingRead<'_>, timestamp_ms: u64) {
-        let PendingRead { waiter, part, now_ms } = read;
+    fn park_read(&mut self, on: &ReplicaContext, read: ExecutableRead<'_>, timestamp_ms: u64) {
+        let ExecutableRead { waiter, part, now_ms } = read;
         let (later, index, now_ms) =
             (waiter.park(timestamp_ms), Index(0), now_ms.max(timestamp_ms));
-        let is_same = |last: &&mut Indexed| {
+        let is_same = |last: &&mut ReadsAwaitingApply| {
             (last.index, last.timestamp_ms, last.now_ms) == (index, timestamp_ms, now_ms)
         };
         if let Some(last) = self.indexed.back_mut().filter(is_same) {
             last.batch.push(|| on.now(), waiter, |out| out.extend_from_slice(part));
         } else {
             let batch = ReadBatch::of(waiter, part, on.now());
-            self.indexed.push_back(Indexed {
+            self.indexed.push_back(ReadsAwaitingApply {
                 index,
                 timestamp_ms,
                 now_ms,
@@ -208,14 +209,14 @@ impl Reads {
                 is_judged: false,
             });
         }
-        for Retracted { waiter, now_ms, part, answer } in later {
+        for RetractedRead { waiter, now_ms, part, answer } in later {
             on.free(Box::new(answer.0));
-            self.park_read(on, PendingRead { waiter, part: &part, now_ms }, timestamp_ms);
+            self.park_read(on, ExecutableRead { waiter, part: &part, now_ms }, timestamp_ms);
         }
     }
 
     /// On each tick: fails overdue reads, and repeats requests to the leader that may be lost.
-    pub(crate) fn on_tick(&mut self, on: &mut Local) {
+    pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
         if let Some(limit) = on.now().0.checked_sub(on.patience()) {
             for batch in self.take_overdue(Mono(limit)) {
                 on.answer_all(batch.waiters, &on.no_leader());
@@ -233,7 +234,7 @@ impl Reads {
     }
 
     /// Fails all waiting reads with `error`, because this node has stopped.
-    pub(crate) fn fail_all(&mut self, on: &mut Local, error: &Error) {
+    pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, error: &Error) {
         let waiting = self.take_overdue(Mono(Duration::MAX));
         for batch in waiting.into_iter().chain(self.deferred.take_all()) {
             on.answer_all(batch.waiters, error);

@@ -3,8 +3,8 @@
 //!
 //! A replica has a member ID, a log, worker threads, and links to other members. It does not manage
 //! the links, and is unaware of the rest of the node. It returns work that concerns more than its
-//! own state to the node as [`Effects`]. The node inspects the replica through [`Local`], and
-//! controls it through [`requests`].
+//! own state to the node through an [`EffectQueue`]. The node inspects the replica through
+//! [`ReplicaContext`], and controls it through [`requests`].
 //!
 //! Components hold no reference to the replica, so a method's arguments show which other components
 //! it reads or modifies. The replica's own methods pass commands, ticks, frames and entries between
@@ -22,72 +22,74 @@ use quorate_api::{Args, Error, Spec};
 use quorate_consensus::log::HardState;
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::snapshot::SnapshotStore;
-use quorate_consensus::{Doubted, GroupId, Index, NodeId, Output, Pace, SharedLog, SnapshotMark};
+use quorate_consensus::{
+    GroupId, GroupOutput, Index, NodeId, Pace, PossiblyLostEntry, SharedLog, SnapshotMark,
+};
 use quorate_env::Env;
 use quorate_keyspace::Spent;
 
-use crate::admission::Admission;
-use crate::apply::machine::Machine;
+use crate::admission::AdmissionControl;
+use crate::apply::machine::StateMachine;
 use crate::apply::queue::ApplyQueue;
 use crate::availability::Availability;
 use crate::defragmentation::Defragmentation;
-use crate::divergence::state::{Divergence, Verdict};
-use crate::effects::Effects;
-use crate::jobs::Jobs;
-use crate::lanes::Lanes;
-use crate::links::Links;
-use crate::listeners::Listeners;
-use crate::local::{Local, Removals};
-use crate::memory_share::KeyKinds;
-use crate::propose::draft::Draft;
-use crate::propose::free_space::DataLimit;
-use crate::read::reads::Reads;
-use crate::scripts::Scripts;
-use crate::scrub::Scrub;
+use crate::divergence::state::{DivergenceDetector, DivergenceVerdict};
+use crate::effects::EffectQueue;
+use crate::jobs::JobRunner;
+use crate::lanes::WorkerThreads;
+use crate::links::PeerLinks;
+use crate::listeners::SubscriberCounts;
+use crate::local::{MemberRemovalProgress, ReplicaContext};
+use crate::memory_share::RedisOrVersionedKeyPresence;
+use crate::propose::draft::DraftEntry;
+use crate::propose::free_space::DataLimitTracker;
+use crate::read::reads::ReadQueues;
+use crate::scripts::ScriptRuntime;
+use crate::scrub::Scrubber;
 use crate::settings::Settings;
-use crate::snapshots::Durability;
-use crate::snapshots::catching_up::CatchingUp;
-use crate::snapshots::disk_share::{DiskShare, Measured};
+use crate::snapshots::PersistenceMode;
+use crate::snapshots::catching_up::CatchUpTracker;
+use crate::snapshots::disk_share::{DiskSpaceAllocator, DiskUsage};
 use crate::snapshots::receiving::SnapshotReceiver;
 use crate::snapshots::sending::SnapshotSender;
-use crate::tickets::Tickets;
+use crate::tickets::BlockedCommandTracker;
 use crate::timestamp::TimestampClock;
 use crate::timings::Timings;
-use crate::users::UserChanges;
-use crate::write::batch::Writes;
-use crate::write::cleaning::{Allowance, CleanupPace};
+use crate::users::AclChangeTracker;
+use crate::write::batch::PendingWrites;
+use crate::write::cleaning::{CleanupScheduler, TimeBudget};
 use crate::write::eviction::Eviction;
-use crate::write::staging::Staging;
+use crate::write::staging::StagingQueue;
 
 /// This node's copy of one Raft group: its Raft instance, its state machine, and the components
 /// that move commands between them.
 pub struct Replica {
-    pub(crate) local: Local,
-    pub(crate) admission: Admission,
-    pub(crate) writes: Writes,
-    pub(crate) reads: Reads,
+    pub(crate) local: ReplicaContext,
+    pub(crate) admission: AdmissionControl,
+    pub(crate) writes: PendingWrites,
+    pub(crate) reads: ReadQueues,
     pub(crate) apply_queue: ApplyQueue,
-    pub(crate) scripts: Scripts,
-    pub(crate) staging: Staging,
-    pub(crate) tickets: Tickets,
+    pub(crate) scripts: ScriptRuntime,
+    pub(crate) staging: StagingQueue,
+    pub(crate) tickets: BlockedCommandTracker,
     /// The next entry, which the leader proposes once it has confirmed that the blocked clients
     /// served by that entry are still connected.
-    pub(crate) draft: Option<Draft>,
-    pub(crate) cleanup: CleanupPace,
-    pub(crate) freeing: Allowance,
+    pub(crate) draft: Option<DraftEntry>,
+    pub(crate) cleanup: CleanupScheduler,
+    pub(crate) freeing: TimeBudget,
     pub(crate) defragmentation: Defragmentation,
-    pub(crate) limit: DataLimit,
+    pub(crate) limit: DataLimitTracker,
     pub(crate) eviction: Eviction,
-    pub(crate) durability: Durability,
+    pub(crate) durability: PersistenceMode,
     pub(crate) sender: SnapshotSender,
     pub(crate) receiver: SnapshotReceiver,
-    pub(crate) catching_up: CatchingUp,
-    pub(crate) scrub: Scrub,
-    pub(crate) users: UserChanges,
-    pub(crate) divergence: Divergence,
+    pub(crate) catching_up: CatchUpTracker,
+    pub(crate) scrub: Scrubber,
+    pub(crate) users: AclChangeTracker,
+    pub(crate) divergence: DivergenceDetector,
     pub(crate) timings: Timings,
     /// The output of Raft that the replica has not processed yet.
-    pub(crate) out: Output,
+    pub(crate) out: GroupOutput,
     /// The last log index at startup. Entries up to this index may have been applied before the
     /// restart, so they emit no keyspace events.
     pub(crate) told_to: Index,
@@ -100,14 +102,14 @@ pub struct Replica {
     /// True if, at the last tick, the other reachable voters did not form a quorum.
     pub(crate) is_needed_for_quorum: bool,
     /// The hard state at startup, and the highest entry that log recovery may have truncated.
-    pub(crate) found_state: (HardState, Option<Doubted>),
+    pub(crate) found_state: (HardState, Option<PossiblyLostEntry>),
     pub(crate) found_snapshot: Option<SnapshotMark>,
 }
 
 impl Deref for Replica {
-    type Target = Local;
+    type Target = ReplicaContext;
 
-    fn deref(&self) -> &Local {
+    fn deref(&self) -> &ReplicaContext {
         &self.local
     }
 }
@@ -119,7 +121,7 @@ impl std::fmt::Debug for Replica {
 }
 
 /// Everything that a replica needs to start.
-pub struct Start {
+pub struct ReplicaInit {
     /// The ID of the replica's Raft group.
     pub id: GroupId,
     /// The replica's settings.
@@ -133,17 +135,17 @@ pub struct Start {
     /// Describes what the node is waiting for until it joins a cluster.
     pub waits_for: String,
     /// The Pub/Sub subscriber counts, for scripts.
-    pub listeners: Rc<dyn Listeners>,
+    pub listeners: Rc<dyn SubscriberCounts>,
     /// The log, which all groups of a node share.
     pub log: SharedLog,
     /// The worker threads, which all groups of a node share.
-    pub lanes: Rc<Lanes>,
+    pub lanes: Rc<WorkerThreads>,
     /// Raft's hard state, as found in the log.
     pub hard_state: HardState,
     /// The highest entry that log recovery may have truncated, if any.
-    pub doubt: Option<Doubted>,
+    pub doubt: Option<PossiblyLostEntry>,
     /// The state machine.
-    pub machine: Machine,
+    pub machine: StateMachine,
     /// The log position of the state in `machine`, or `None` if that state is empty.
     pub mark: Option<SnapshotMark>,
     /// Where snapshots are kept.
@@ -151,12 +153,12 @@ pub struct Start {
     /// The size of the newest snapshot file.
     pub snapshot_bytes: u64,
     /// The replica's share of the disk space.
-    pub volume: Measured,
+    pub volume: DiskUsage,
     /// The result of the divergence check, if an earlier run saved one.
-    pub verdict: Option<Verdict>,
+    pub verdict: Option<DivergenceVerdict>,
 }
 
-impl std::fmt::Debug for Start {
+impl std::fmt::Debug for ReplicaInit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Start").field("node", &self.node).finish_non_exhaustive()
     }
@@ -164,12 +166,12 @@ impl std::fmt::Debug for Start {
 
 impl Replica {
     /// Creates a replica. It does not take part in Raft until [`Replica::join`] is called.
-    pub fn new(env: &Env, start: Start, jobs: Jobs) -> Self {
-        let Start { id, settings, cluster, node, name, listeners, log, lanes, machine, .. } = start;
+    pub fn new(env: &Env, start: ReplicaInit, jobs: JobRunner) -> Self {
+        let ReplicaInit { id, settings, cluster, node, name, log, lanes, machine, .. } = start;
         let (now, told_to) = (env.clock.now(), log.borrow().last_index(id));
         let engine = machine.keyspace().engine();
-        let durability = Durability::new(engine, start.store.clone(), start.snapshot_bytes);
-        let local = Local {
+        let durability = PersistenceMode::new(engine, start.store.clone(), start.snapshot_bytes);
+        let local = ReplicaContext {
             id,
             env: env.clone(),
             observer: None,
@@ -181,13 +183,13 @@ impl Replica {
             forks_into: None,
             knows_clocks: false,
             counted_for_parent: quorate_keyspace::Counters::default(),
-            leavers: Removals::default(),
+            leavers: MemberRemovalProgress::default(),
             memory_limit: 0,
             memory_reserve: 0,
             views_bytes_max: 0,
             memory_share: None,
-            key_kinds: KeyKinds::default(),
-            disk_share: DiskShare::new(start.volume, engine.stats().disk_bytes, now),
+            key_kinds: RedisOrVersionedKeyPresence::default(),
+            disk_share: DiskSpaceAllocator::new(start.volume, engine.stats().disk_bytes, now),
             log,
             group: None,
             machine,
@@ -195,37 +197,37 @@ impl Replica {
             timestamp: TimestampClock::default(),
             timestamp_wanted_ms: 0,
             availability: Availability::new(start.waits_for, now),
-            links: Links::new(id),
+            links: PeerLinks::new(id),
             released: Vec::new(),
-            listeners,
+            listeners: start.listeners,
             jobs,
             lanes,
-            effects: Effects::default(),
+            effects: EffectQueue::default(),
             waker: None,
         };
         Self {
-            admission: Admission::default(),
-            writes: Writes::default(),
+            admission: AdmissionControl::default(),
+            writes: PendingWrites::default(),
             draft: None,
-            reads: Reads::default(),
+            reads: ReadQueues::default(),
             apply_queue: ApplyQueue::new(local.settings.share),
-            scripts: Scripts::default(),
-            staging: Staging::default(),
-            tickets: Tickets::new(&local.settings.buffers),
-            cleanup: CleanupPace::new(local.keyspace().may_be_cold()),
-            freeing: Allowance::for_freeing(),
+            scripts: ScriptRuntime::default(),
+            staging: StagingQueue::default(),
+            tickets: BlockedCommandTracker::new(&local.settings.buffers),
+            cleanup: CleanupScheduler::new(local.keyspace().may_be_cold()),
+            freeing: TimeBudget::for_freeing(),
             defragmentation: Defragmentation::default(),
-            limit: DataLimit::default(),
+            limit: DataLimitTracker::default(),
             eviction: Eviction::default(),
             durability,
             sender: SnapshotSender::default(),
             receiver: SnapshotReceiver::new(&local, start.store),
-            catching_up: CatchingUp::default(),
-            scrub: Scrub::default(),
-            users: UserChanges::default(),
-            divergence: Divergence::new(start.verdict),
+            catching_up: CatchUpTracker::default(),
+            scrub: Scrubber::default(),
+            users: AclChangeTracker::default(),
+            divergence: DivergenceDetector::new(start.verdict),
             timings: Timings::default(),
-            out: Output::default(),
+            out: GroupOutput::default(),
             told_to,
             awaited: None,
             awaited_learners: BTreeMap::new(),

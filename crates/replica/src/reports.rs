@@ -1,76 +1,76 @@
 //! Dispatches the results of worker thread jobs to the components that are waiting for them.
 
-use quorate_consensus::Fetch;
+use quorate_consensus::EntryFetch;
 use quorate_consensus::log::{LogEntry, LogError};
 use quorate_consensus::peers::LinkKind;
 
-use crate::effects::{Effect, Stop};
+use crate::effects::{Effect, FatalError};
 use crate::frames::Frame;
-use crate::jobs::{Job, Report};
+use crate::jobs::{JobReport, JobResult};
 use crate::replica::Replica;
 
 impl Replica {
     /// Passes the result of a worker thread's job to the component that waits for it.
-    pub fn take_report(&mut self, Report(job): Report) -> Result<(), Stop> {
+    pub fn take_report(&mut self, JobReport(job): JobReport) -> Result<(), FatalError> {
         let Self { local: on, writes, durability, scrub, .. } = self;
         match job {
-            Job::Made(mark, result) => {
+            JobResult::Made(mark, result) => {
                 durability.files().map_or(Ok(()), |files| files.written(on, &mark, result))?;
             }
-            Job::Checked(index, checked) => {
+            JobResult::Checked(index, checked) => {
                 if let Some(files) = durability.files() {
                     files.checked(on, index, checked);
                 }
             }
-            Job::Piece { transfer, piece } => {
+            JobResult::Piece { transfer, piece } => {
                 self.sender.piece_read(on, durability, scrub, transfer, piece);
             }
-            Job::Received { from, transfer, restored } => {
+            JobResult::Received { from, transfer, restored } => {
                 self.receiver.received(on, durability, (from, transfer), restored);
             }
-            Job::EngineWorked => self.engine_worked()?,
-            Job::KeysRead(index, fetched, purpose) => {
+            JobResult::EngineWorked => self.engine_worked()?,
+            JobResult::KeysRead(index, fetched, purpose) => {
                 self.apply_queue.keys_read(on, index, fetched, purpose);
             }
-            Job::Read(number, answered) => self.reads.came_back(on, number, answered?),
-            Job::HousekeepingDue(due, fetched) => {
+            JobResult::Read(number, answered) => self.reads.came_back(on, number, answered?),
+            JobResult::HousekeepingDue(due, fetched) => {
                 on.machine.keyspace_mut().admit(fetched);
                 self.cleanup.told(on, due?);
             }
-            Job::FetchedForTrial { number, fetched } => {
+            JobResult::FetchedForTrial { number, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
                 if let Some(outcome) = self.scripts.fetched(on, number) {
                     self.end_trial(outcome)?;
                 }
             }
-            Job::Tried { number, made, fetched } => {
+            JobResult::Tried { number, made, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
                 if let Some(outcome) = self.scripts.tried(on, number, *made) {
                     self.end_trial(outcome)?;
                 }
             }
-            Job::ColdnessSampled(profile) => on.coldness_sampled(profile?),
-            Job::Victims(chosen) => self.eviction.victims_chosen(on, chosen?),
-            Job::UsageGrown(grown, old) => self.eviction.usage_grown(on, *grown, old),
-            Job::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
-            Job::WriteSet(set) => self.reads.write_set_known(set?),
-            Job::SourcesRead(number, fetched) => {
+            JobResult::ColdnessSampled(profile) => on.coldness_sampled(profile?),
+            JobResult::Victims(chosen) => self.eviction.victims_chosen(on, chosen?),
+            JobResult::UsageGrown(grown, old) => self.eviction.usage_grown(on, *grown, old),
+            JobResult::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
+            JobResult::WriteSet(set) => self.reads.write_set_known(set?),
+            JobResult::SourcesRead(number, fetched) => {
                 self.staging.sources_read(on, writes, number, fetched);
             }
-            Job::Planned(object, plan) => self.staging.planned(on, writes, object, plan)?,
-            Job::ContentScrubbed(walk, more) => {
+            JobResult::Planned(object, plan) => self.staging.planned(on, writes, object, plan)?,
+            JobResult::ContentScrubbed(walk, more) => {
                 let is_complete = matches!(more, Ok(false));
                 scrub.content_scrubbed(on, walk, more);
                 if is_complete {
                     self.compare_content();
                 }
             }
-            Job::LogScrubbed(read) => scrub.log_scrubbed(on, durability, read),
-            Job::PieceTaken(bytes) => on.effects.push(Effect::PieceTaken(bytes)),
-            Job::TransferAt { to, transfer, offset } => {
+            JobResult::LogScrubbed(read) => scrub.log_scrubbed(on, durability, read),
+            JobResult::PieceTaken(bytes) => on.effects.push(Effect::PieceTaken(bytes)),
+            JobResult::TransferAt { to, transfer, offset } => {
                 on.send_frame(to, LinkKind::Control, &Frame::TransferAt { transfer, offset });
             }
-            Job::Fetched(fetch, read) => self.fetched(fetch, read)?,
+            JobResult::Fetched(fetch, read) => self.fetched(fetch, read)?,
         }
         Ok(())
     }
@@ -78,17 +78,21 @@ impl Replica {
     /// Passes old entries that were read for a follower to Raft. Corruption stops this node,
     /// because the follower could never catch up. The restart finds the corruption too, and fetches
     /// the state.
-    fn fetched(&mut self, fetch: Fetch, read: Result<Vec<LogEntry>, LogError>) -> Result<(), Stop> {
+    fn fetched(
+        &mut self,
+        fetch: EntryFetch,
+        read: Result<Vec<LogEntry>, LogError>,
+    ) -> Result<(), FatalError> {
         let entries = read.or_else(|error| match error {
             // The log was compacted meanwhile.
             LogError::Purged { index, .. } if self.log.borrow().first_index(self.id) > index => {
                 Ok(Vec::new())
             }
-            LogError::Purged { index, .. } => Err(Stop(format!(
+            LogError::Purged { index, .. } => Err(FatalError(format!(
                 "the log segment that contains entry {index} has vanished from the disk; after a \
                  restart, this node fetches its state from the other members"
             ))),
-            error if error.is_damage() => Err(Stop(error.to_string())),
+            error if error.is_damage() => Err(FatalError(error.to_string())),
             error => {
                 tracing::error!(%error, "old entries can't be read");
                 Ok(Vec::new())
@@ -109,7 +113,7 @@ impl Replica {
             let reader = self.log.borrow().reader(self.id, fetch.low, fetch.high, fetch.bytes_max);
             match reader {
                 Ok(reader) => {
-                    let read = move || Job::Fetched(fetch, reader.read());
+                    let read = move || JobResult::Fetched(fetch, reader.read());
                     self.jobs.run(&*self.lanes.old_entries, read);
                 }
                 Err(error) => {

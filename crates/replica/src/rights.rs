@@ -9,7 +9,7 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::Keyspace;
 
 use crate::catalog::Catalog;
-use crate::entry::{Command, Part, Parts};
+use crate::entry::{Command, Part, PartDecoder};
 
 /// Rejects a request if no user has the ACL version that it was checked against, or if it needs
 /// data that this group does not own.
@@ -17,7 +17,7 @@ use crate::entry::{Command, Part, Parts};
 pub(crate) fn check(
     keyspace: &Keyspace,
     catalog: &Catalog,
-    parts: &Parts<'_>,
+    parts: &PartDecoder<'_>,
     part: &Part,
 ) -> Result<(), Error> {
     if !keyspace.users().uphold(parts.conditions().acl_version) {
@@ -30,7 +30,7 @@ pub(crate) fn check(
 #[inline]
 pub(crate) fn check_ownership(
     catalog: &Catalog,
-    parts: &Parts<'_>,
+    parts: &PartDecoder<'_>,
     part: &Part,
 ) -> Result<(), Error> {
     match parts.conditions().scope {
@@ -45,7 +45,7 @@ pub(crate) fn check_ownership(
 /// The answer is false for a request with an idempotency key, which may have a stored reply, and
 /// for a request to a whole shard, which a replica also rejects while it lags behind the router.
 pub(crate) fn has_moved(catalog: &Catalog, encoded: &[u8]) -> bool {
-    let mut parts = Parts::bare(encoded, Vec::new());
+    let mut parts = PartDecoder::bare(encoded, Vec::new());
     let Ok(Some(part @ (Part::Command(_) | Part::Transaction { .. }))) = parts.next() else {
         return false;
     };
@@ -56,7 +56,11 @@ pub(crate) fn has_moved(catalog: &Catalog, encoded: &[u8]) -> bool {
 
 /// Checks a request without a scope: its node had no router yet, or issued the request itself.
 #[inline(never)]
-fn check_without_scope(catalog: &Catalog, parts: &Parts<'_>, part: &Part) -> Result<(), Error> {
+fn check_without_scope(
+    catalog: &Catalog,
+    parts: &PartDecoder<'_>,
+    part: &Part,
+) -> Result<(), Error> {
     let uses_keys = |it: &Command| match Need::of(it.db, it.spec, parts.args(it)) {
         Ok(need) => need != Need::One(Scope::Root),
         Err(_) => reaches_keys(it.spec),

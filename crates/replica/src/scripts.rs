@@ -22,19 +22,19 @@ use std::cell::Cell;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_script::{Interpreter, Limits};
 
-use crate::propose::trying::Trying;
-use crate::scripts::node::Shared;
+use crate::propose::trying::PendingTrial;
+use crate::scripts::node::SharedScriptState;
 use crate::settings::Settings;
 
 pub(crate) use self::node::is_read_only;
 
 /// The Lua VM of a replica, and the trial execution in progress.
 #[derive(Default)]
-pub(crate) struct Scripts {
+pub(crate) struct ScriptRuntime {
     /// The event loop's Lua VM, created on first use.
     pub(crate) lua: Option<Interpreter>,
-    pub(crate) shared: Shared,
-    pub(crate) trying: Option<Trying>,
+    pub(crate) shared: SharedScriptState,
+    pub(crate) trying: Option<PendingTrial>,
     pub(crate) next_number: u64,
     /// The number of trial executions that were moved to a worker thread.
     pub(crate) on_lane: u64,
@@ -59,7 +59,7 @@ pub(crate) fn limited(place: &mut Option<Interpreter>, limits: Limits) -> &mut I
     lua
 }
 
-impl Scripts {
+impl ScriptRuntime {
     /// True while a trial runs on a worker thread or waits for keys. Nothing else may be proposed.
     pub(crate) fn is_trying(&self) -> bool {
         self.trying.is_some()

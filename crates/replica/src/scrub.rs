@@ -22,11 +22,11 @@ use quorate_env::Mono;
 use quorate_keyspace::snapshot::Export;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::effects::Stop;
+use crate::effects::FatalError;
 use crate::frames::Frame;
-use crate::jobs::Job;
-use crate::local::Local;
-use crate::snapshots::Durability;
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
+use crate::snapshots::PersistenceMode;
 
 /// How long a member keeps sending its scrub hash, so that slower members can compare.
 const TOLD: Duration = Duration::from_secs(3600);
@@ -54,7 +54,7 @@ impl HashPass {
 
 /// The stage of a scrub.
 #[derive(Default)]
-enum Stage {
+enum ScrubStage {
     #[default]
     Idle,
     /// Hashing the records. `None` while a worker thread runs a step.
@@ -73,8 +73,8 @@ struct ScrubHash {
 
 /// The progress and the results of a replica's scrubs.
 #[derive(Default)]
-pub(crate) struct Scrub {
-    stage: Stage,
+pub(crate) struct Scrubber {
+    stage: ScrubStage,
     finding: Option<ScrubHash>,
     /// The corruption that was found. The node stops once all other voters are reachable.
     damage: Option<String>,
@@ -90,11 +90,11 @@ fn day_ends(every: Duration, cluster: ClusterId, before_ms: u64, after_ms: u64) 
 }
 
 /// Whether an entry with the time `now_ms` would begin a scrub.
-pub(crate) fn is_scrub_due(on: &Local, now_ms: u64) -> bool {
+pub(crate) fn is_scrub_due(on: &ReplicaContext, now_ms: u64) -> bool {
     day_ends(on.settings.scrub_every, on.cluster, on.keyspace().timestamp_ms(), now_ms)
 }
 
-impl Scrub {
+impl Scrubber {
     /// The log index and the hash of all records from this node's last scrub.
     pub(crate) fn finding(&self) -> Option<(Index, u64)> {
         self.finding.map(|finding| (finding.index, finding.hash))
@@ -102,15 +102,15 @@ impl Scrub {
 
     /// Starts a scrub if the entry just applied has advanced the state's time from `before_ms` into
     /// a new day. That day is skipped if a scrub is still running.
-    pub(crate) fn begin_if_due(&mut self, on: &Local, before_ms: u64) {
+    pub(crate) fn begin_if_due(&mut self, on: &ReplicaContext, before_ms: u64) {
         let keyspace = on.keyspace();
         let (every, cluster) = (on.settings.scrub_every, on.cluster);
-        if !matches!(self.stage, Stage::Idle)
+        if !matches!(self.stage, ScrubStage::Idle)
             || !day_ends(every, cluster, before_ms, keyspace.timestamp_ms())
         {
             return;
         }
-        self.stage = Stage::Content(Some(Box::new(HashPass {
+        self.stage = ScrubStage::Content(Some(Box::new(HashPass {
             index: on.applied(),
             export: Export::new(keyspace.view()),
             hash: Xxh3Default::new(),
@@ -119,7 +119,11 @@ impl Scrub {
     }
 
     /// On each tick: starts the next step, and stops a corrupt node if all other voters are up.
-    pub(crate) fn on_tick(&mut self, on: &Local, durability: &mut Durability) -> Result<(), Stop> {
+    pub(crate) fn on_tick(
+        &mut self,
+        on: &ReplicaContext,
+        durability: &mut PersistenceMode,
+    ) -> Result<(), FatalError> {
         self.step(on, durability);
         let can_be_spared = |_: &mut String| {
             let mut voters =
@@ -127,20 +131,20 @@ impl Scrub {
             voters.retain(|voter| *voter != on.node);
             !voters.is_empty() && voters.iter().all(|voter| on.is_reachable(*voter))
         };
-        self.damage.take_if(can_be_spared).map_or(Ok(()), |damage| Err(Stop(damage)))
+        self.damage.take_if(can_be_spared).map_or(Ok(()), |damage| Err(FatalError(damage)))
     }
 
-    fn step(&mut self, on: &Local, durability: &mut Durability) {
+    fn step(&mut self, on: &ReplicaContext, durability: &mut PersistenceMode) {
         match &mut self.stage {
-            Stage::Content(walk) => {
+            ScrubStage::Content(walk) => {
                 let Some(mut walk) = walk.take() else { return };
                 let step = move || {
                     let more = walk.step();
-                    Job::ContentScrubbed(walk, more)
+                    JobResult::ContentScrubbed(walk, more)
                 };
                 on.jobs.run(&*on.lanes.scrub, step);
             }
-            Stage::Log { next, end, reading } if !*reading => {
+            ScrubStage::Log { next, end, reading } if !*reading => {
                 let log = on.log.borrow();
                 let low = (*next).max(log.first_index(on.id));
                 let bytes_max = u64::try_from(STEP_BYTES).unwrap_or(u64::MAX);
@@ -152,15 +156,15 @@ impl Scrub {
                     return self.scrub_over(on, durability);
                 };
                 *reading = true;
-                let read = move || Job::LogScrubbed(reader.read());
+                let read = move || JobResult::LogScrubbed(reader.read());
                 on.jobs.run(&*on.lanes.scrub, read);
             }
-            Stage::Log { .. } | Stage::Idle => {}
+            ScrubStage::Log { .. } | ScrubStage::Idle => {}
         }
     }
 
-    fn scrub_over(&mut self, on: &Local, durability: &mut Durability) {
-        self.stage = Stage::Idle;
+    fn scrub_over(&mut self, on: &ReplicaContext, durability: &mut PersistenceMode) {
+        self.stage = ScrubStage::Idle;
         self.done += 1;
         durability.check(on);
         let index = self.finding.map_or(0, |finding| finding.index.0);
@@ -170,22 +174,23 @@ impl Scrub {
     /// Handles the result of hashing one chunk of the records.
     pub(crate) fn content_scrubbed(
         &mut self,
-        on: &Local,
+        on: &ReplicaContext,
         walk: Box<HashPass>,
         more: Result<bool, EngineError>,
     ) {
         match more {
-            Ok(true) => self.stage = Stage::Content(Some(walk)),
+            Ok(true) => self.stage = ScrubStage::Content(Some(walk)),
             Ok(false) => {
                 let hash = walk.hash.digest();
                 let finding = ScrubHash { index: walk.index, hash, at: on.now() };
                 self.finding = Some(finding);
-                self.stage = Stage::Log { next: Index(1), end: walk.index.next(), reading: false };
+                self.stage =
+                    ScrubStage::Log { next: Index(1), end: walk.index.next(), reading: false };
                 self.tell_finding(on);
             }
             Err(error) => {
-                self.stage = Stage::Idle;
-                self.found_damage(on, Stop::from(error).0);
+                self.stage = ScrubStage::Idle;
+                self.found_damage(on, FatalError::from(error).0);
             }
         }
     }
@@ -193,11 +198,11 @@ impl Scrub {
     /// Handles the result of rereading one chunk of the log.
     pub(crate) fn log_scrubbed(
         &mut self,
-        on: &Local,
-        durability: &mut Durability,
+        on: &ReplicaContext,
+        durability: &mut PersistenceMode,
         read: Result<Vec<LogEntry>, LogError>,
     ) {
-        let Stage::Log { next, reading, .. } = &mut self.stage else { return };
+        let ScrubStage::Log { next, reading, .. } = &mut self.stage else { return };
         *reading = false;
         let wrong = match read {
             Ok(entries) => match entries.last() {
@@ -214,7 +219,7 @@ impl Scrub {
             Err(error) => error,
         };
         if wrong.is_damage() || matches!(wrong, LogError::Purged { .. }) {
-            self.stage = Stage::Idle;
+            self.stage = ScrubStage::Idle;
             self.found_damage(on, wrong.to_string());
         } else {
             tracing::warn!(error = %wrong, "the log can't be read again now");
@@ -225,7 +230,7 @@ impl Scrub {
     /// Records corruption that a scrub, a backup or a snapshot transfer has found. Client reads
     /// verify checksums too, so this node safely keeps running until all other voters are
     /// reachable.
-    pub(crate) fn found_damage(&mut self, on: &Local, what: String) {
+    pub(crate) fn found_damage(&mut self, on: &ReplicaContext, what: String) {
         if self.damage.is_some() {
             return;
         }
@@ -240,7 +245,7 @@ impl Scrub {
     }
 
     /// Sends the last scrub hash to the other members, unless it is too old to be needed.
-    pub(crate) fn tell_finding(&self, on: &Local) {
+    pub(crate) fn tell_finding(&self, on: &ReplicaContext) {
         let Some(ScrubHash { index, hash, at }) = self.finding else { return };
         let Some(group) = &on.group else { return };
         if on.now().since(at) > TOLD {

@@ -29,19 +29,19 @@ use quorate_api::{Answer, Consistency, Error, Reply};
 use quorate_consensus::planted::{self, Planted};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
-use self::executed::Executed;
+use self::executed::ExecutionTimes;
 pub(crate) use self::executed::Stopwatch;
-use self::permits::Permits;
-use self::pops::Pops;
+use self::permits::SessionAdmission;
+use self::pops::BlockingPopState;
 use self::read_order::ReadOrder;
-pub(crate) use self::read_order::Retracted;
-use self::resubmission::Kept;
-use self::senders::Senders;
-use self::workers::Worker;
-pub(crate) use self::workers::Workers;
-use crate::admission::demand::Demand;
-use crate::admission::window::Permit;
-use crate::entry::Conditions;
+pub(crate) use self::read_order::RetractedRead;
+use self::resubmission::ResubmitBuffer;
+use self::senders::ClientIdentityByCommand;
+pub(crate) use self::workers::JobConsumers;
+use self::workers::OutageRetryState;
+use crate::admission::demand::WriteDemand;
+use crate::admission::window::WritePermit;
+use crate::entry::Preconditions;
 
 /// An encoded command that waits for earlier commands of its session.
 #[derive(Debug)]
@@ -49,11 +49,11 @@ pub(crate) struct HeldCommand {
     pub(crate) number: u64,
     pub(crate) kind: CommandKind,
     pub(crate) part: Vec<u8>,
-    pub(crate) demand: Demand,
+    pub(crate) demand: WriteDemand,
 }
 
 /// A held command that may now start, with its encoded bytes.
-pub(crate) type Released = (Waiter, Vec<u8>);
+pub(crate) type ReleasedCommand = (ReplyHandle, Vec<u8>);
 
 /// The most held reads that can join the batch of the next write. Each new write checks them all.
 const TAKEN_ALONG_MAX: usize = 256;
@@ -64,9 +64,9 @@ const VIEWS_MAX: usize = 256;
 
 /// Counts the wide reads that are placed between writes. Each such read holds one reference.
 #[derive(Debug, Default)]
-pub(crate) struct Views(Rc<()>);
+pub(crate) struct ReadViewCounter(Rc<()>);
 
-impl Views {
+impl ReadViewCounter {
     fn count(&self) -> usize {
         Rc::strong_count(&self.0) - 1
     }
@@ -110,8 +110,8 @@ impl CommandKind {
     }
 }
 
-/// A reply, and the memory charged for it to the buffer pool.
-pub(crate) type Weighed = (Answer, Option<Box<Charge>>);
+/// A reply, and the memory that the buffer pool is charged for it.
+pub(crate) type ChargedReply = (Answer, Option<Box<Charge>>);
 
 /// Replies below this size are not charged to the buffer pool.
 pub(crate) const WEIGHED_BYTES_MIN: usize = 4 * 1024;
@@ -119,7 +119,7 @@ pub(crate) const WEIGHED_BYTES_MIN: usize = 4 * 1024;
 /// Which large replies own their memory until the connection takes them. Lists, copies and the
 /// replies to writes always do. All other replies share their memory with the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Owned {
+pub(crate) enum ReplyMemoryOwnership {
     /// All replies, because the engine reads values from disk.
     #[default]
     All,
@@ -129,15 +129,15 @@ pub(crate) enum Owned {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct SessionState {
     /// The replies to the commands from number `base` on. `None` marks an unfinished command.
-    answers: VecDeque<Option<Weighed>>,
+    answers: VecDeque<Option<ChargedReply>>,
     /// The buffer pool, if any, that is charged for replies until the connection takes them.
     pool: Option<Pool>,
     /// The session's account in `pool`, opened for the first large reply.
     account: OnceCell<Account>,
-    permits: Permits,
-    owned: Owned,
+    permits: SessionAdmission,
+    owned: ReplyMemoryOwnership,
     /// True while an unfinished write may rebuild or copy a large value.
     remakes: bool,
     base: u64,
@@ -147,7 +147,7 @@ struct State {
     is_staging: bool,
     /// The number of unfinished reads that are placed between writes.
     placed: usize,
-    /// One reference to the [`Views`] counter for each wide read that is placed between writes.
+    /// One reference to the [`ReadViewCounter`] for each wide read that is placed between writes.
     views: Vec<Rc<()>>,
     /// The number of unfinished reads that are not placed between writes.
     reads: usize,
@@ -166,26 +166,26 @@ struct State {
     consistency: Option<Consistency>,
     /// The tickets (IDs) of the session's blocked commands.
     tickets: Vec<u64>,
-    pops: Pops,
-    worker: Worker,
+    pops: BlockingPopState,
+    worker: OutageRetryState,
     /// The version of the permissions of the session's user, if it has a user.
     acl_version: Option<AclVersion>,
     scope: Option<FullScope>,
     signature: Option<u64>,
-    senders: Senders,
-    executed: Executed,
-    kept: Kept,
+    senders: ClientIdentityByCommand,
+    executed: ExecutionTimes,
+    kept: ResubmitBuffer,
 }
 
 /// A session's state, shared by its connection and its waiters.
 #[derive(Clone, Debug, Default)]
-pub struct Pipeline(Rc<RefCell<State>>);
+pub struct Pipeline(Rc<RefCell<SessionState>>);
 
 /// Whether a newly submitted command may start.
 #[derive(Debug)]
-pub(crate) enum Turn {
+pub(crate) enum StartDecision {
     /// Execute the command now.
-    Go(Waiter),
+    Go(ReplyHandle),
     /// Hold the command under this number until the session's earlier commands finish.
     Hold(u64),
 }
@@ -193,8 +193,12 @@ pub(crate) enum Turn {
 impl Pipeline {
     /// Creates a pipeline that charges its `owned` replies to `pool`, so that a client which reads
     /// slowly can't fill the memory.
-    pub(crate) fn weighing(pool: Pool, owned: Owned) -> Self {
-        Self(Rc::new(RefCell::new(State { pool: Some(pool), owned, ..State::default() })))
+    pub(crate) fn weighing(pool: Pool, owned: ReplyMemoryOwnership) -> Self {
+        Self(Rc::new(RefCell::new(SessionState {
+            pool: Some(pool),
+            owned,
+            ..SessionState::default()
+        })))
     }
 
     /// Records that the next write may rebuild or copy a large value.
@@ -214,19 +218,19 @@ impl Pipeline {
     }
 
     /// Registers a new command that is exempt from admission control.
-    pub(crate) fn enter(&self, kind: CommandKind) -> Turn {
-        self.enter_with(kind, Demand::default())
+    pub(crate) fn enter(&self, kind: CommandKind) -> StartDecision {
+        self.enter_with(kind, WriteDemand::default())
     }
 
     /// Assigns the next number to a new command, and decides whether the command may start.
     #[inline]
-    pub(crate) fn enter_with(&self, kind: CommandKind, demand: Demand) -> Turn {
+    pub(crate) fn enter_with(&self, kind: CommandKind, demand: WriteDemand) -> StartDecision {
         let mut state = self.0.borrow_mut();
         let number = state.next_number();
         state.answers.push_back(None);
         match state.held.is_empty().then(|| state.begin(kind, demand, number)).flatten() {
-            Some(permit) => Turn::Go(Waiter::new(self, number, kind, Some(permit))),
-            None => Turn::Hold(number),
+            Some(permit) => StartDecision::Go(ReplyHandle::new(self, number, kind, Some(permit))),
+            None => StartDecision::Hold(number),
         }
     }
 
@@ -252,7 +256,11 @@ impl Pipeline {
 
     /// Releases the next held command if it may start. `takes_reads` says whether reads may be
     /// placed after the last write in its batch.
-    pub(crate) fn release(&self, takes_reads: bool, views: &Views) -> Option<Released> {
+    pub(crate) fn release(
+        &self,
+        takes_reads: bool,
+        views: &ReadViewCounter,
+    ) -> Option<ReleasedCommand> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
         if state.worker.is_paused() {
@@ -267,12 +275,15 @@ impl Pipeline {
             Some(state.begin(kind, demand, number)?)
         };
         let HeldCommand { part, .. } = state.held.pop_front()?;
-        Some((Waiter::new(self, number, kind, permit), part))
+        Some((ReplyHandle::new(self, number, kind, permit), part))
     }
 
     /// Releases the first held write together with the reads before it, which are then placed in
     /// front of that write.
-    pub(crate) fn release_with_reads(&self, views: &Views) -> Option<(Vec<Released>, Released)> {
+    pub(crate) fn release_with_reads(
+        &self,
+        views: &ReadViewCounter,
+    ) -> Option<(Vec<ReleasedCommand>, ReleasedCommand)> {
         let mut state = self.0.borrow_mut();
         let count = state.next_write(views)?;
         let HeldCommand { kind, number, demand, .. } = *state.held.get(count)?;
@@ -281,10 +292,10 @@ impl Pipeline {
         for _ in 0..count {
             let read = state.held.pop_front()?;
             state.place(read.kind, views);
-            reads.push((Waiter::new(self, read.number, read.kind, None), read.part));
+            reads.push((ReplyHandle::new(self, read.number, read.kind, None), read.part));
         }
         let HeldCommand { part, .. } = state.held.pop_front()?;
-        Some((reads, (Waiter::new(self, number, kind, Some(permit)), part)))
+        Some((reads, (ReplyHandle::new(self, number, kind, Some(permit)), part)))
     }
 
     /// The highest log index that the session's replies have reflected.
@@ -319,9 +330,9 @@ impl Pipeline {
     }
 
     /// The ACL version and scope that must still be valid when the next command executes.
-    pub(crate) fn conditions(&self) -> Conditions {
-        let State { acl_version, scope, .. } = *self.0.borrow();
-        Conditions { acl_version: acl_version.unwrap_or(AclVersion::TRUSTED), scope }
+    pub(crate) fn conditions(&self) -> Preconditions {
+        let SessionState { acl_version, scope, .. } = *self.0.borrow();
+        Preconditions { acl_version: acl_version.unwrap_or(AclVersion::TRUSTED), scope }
     }
 
     /// Attributes the session's subsequent commands to `sender`.
@@ -377,7 +388,7 @@ impl Pipeline {
     }
 
     /// Polls for the next reply, together with its charge to the buffer pool.
-    pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<Weighed> {
+    pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<ChargedReply> {
         let mut state = self.0.borrow_mut();
         if let Some(Some(_)) = state.answers.front() {
             state.base += 1;
@@ -407,7 +418,7 @@ impl Pipeline {
     }
 
     /// Stores the reply to the command of `waiter`. Returns true if held commands may now start.
-    fn answer(&self, waiter: &Waiter, answer: Answer, index: u64) -> bool {
+    fn answer(&self, waiter: &ReplyHandle, answer: Answer, index: u64) -> bool {
         let (number, kind) = (waiter.number, waiter.kind);
         let mut state = self.0.borrow_mut();
         state.seen = state.seen.max(index);
@@ -451,7 +462,7 @@ impl Pipeline {
     }
 }
 
-impl State {
+impl SessionState {
     /// Returns the number that the session's next command will get.
     fn next_number(&self) -> u64 {
         self.base + self.answers.len() as u64
@@ -459,7 +470,7 @@ impl State {
 
     /// Charges a large reply to the buffer pool, or replaces it with an error if the pool is full.
     /// The reply to a write is never replaced, because the write has taken effect.
-    fn weigh(&self, waiter: &Waiter, answer: Answer) -> Weighed {
+    fn weigh(&self, waiter: &ReplyHandle, answer: Answer) -> ChargedReply {
         let Ok(reply) = &answer else { return (answer, None) };
         let Some(pool) = self.pool_of(waiter.kind, reply) else { return (answer, None) };
         let bytes = waiter.weight_of(reply);
@@ -488,15 +499,23 @@ impl State {
         let is_from_write = matches!(reply, Reply::Bulk(_)) && kind.is_write();
         let is_copy = matches!(reply, Reply::Bulk(value)
             if value.len() >= WEIGHED_BYTES_MIN && value.is_unique());
-        let is_owned =
-            is_list || is_from_write || is_copy || self.owned == Owned::All || self.remakes;
+        let is_owned = is_list
+            || is_from_write
+            || is_copy
+            || self.owned == ReplyMemoryOwnership::All
+            || self.remakes;
         self.pool.as_ref().filter(|_| is_owned)
     }
 
     /// Counts a command as started and returns its permit. Returns `None` if the command must wait
     /// for conflicting earlier commands or for admission.
     #[inline]
-    fn begin(&mut self, kind: CommandKind, demand: Demand, number: u64) -> Option<Permit> {
+    fn begin(
+        &mut self,
+        kind: CommandKind,
+        demand: WriteDemand,
+        number: u64,
+    ) -> Option<WritePermit> {
         let blocked = match kind {
             CommandKind::Write => self.reads > 0 || self.is_staging,
             CommandKind::Staged => !self.is_idle(),
@@ -517,7 +536,7 @@ impl State {
     }
 
     /// Counts a read as placed between writes.
-    fn place(&mut self, kind: CommandKind, views: &Views) {
+    fn place(&mut self, kind: CommandKind, views: &ReadViewCounter) {
         self.placed += 1;
         self.views.extend(kind.is_wide().then(|| Rc::clone(&views.0)));
     }
@@ -541,11 +560,11 @@ impl State {
 /// The handle through which one command receives its reply. Dropping it without a reply fails the
 /// command, so no code path can leave a client waiting.
 #[derive(Debug)]
-pub(crate) struct Waiter {
+pub(crate) struct ReplyHandle {
     pipeline: Pipeline,
     number: u64,
     kind: CommandKind,
-    permit: Permit,
+    permit: WritePermit,
     is_placed: bool,
     /// The size of the reply in bytes, if it is already known.
     weight: Option<usize>,
@@ -553,9 +572,14 @@ pub(crate) struct Waiter {
     answered: bool,
 }
 
-impl Waiter {
+impl ReplyHandle {
     /// Creates the waiter of a started command. A read between writes has no `permit`.
-    fn new(pipeline: &Pipeline, number: u64, kind: CommandKind, permit: Option<Permit>) -> Self {
+    fn new(
+        pipeline: &Pipeline,
+        number: u64,
+        kind: CommandKind,
+        permit: Option<WritePermit>,
+    ) -> Self {
         Self {
             pipeline: pipeline.clone(),
             number,
@@ -603,7 +627,7 @@ impl Waiter {
         }
     }
 
-    /// True after [`Waiter::hold_back`].
+    /// True after [`ReplyHandle::hold_back`].
     pub(crate) fn is_held_back(&self) -> bool {
         self.is_held_back
     }
@@ -723,13 +747,13 @@ impl Waiter {
         state.unplace(self.kind);
         let at = state.held.partition_point(|held| held.number < self.number);
         let (number, kind) = (self.number, self.kind);
-        state.held.insert(at, HeldCommand { number, kind, part, demand: Demand::default() });
+        state.held.insert(at, HeldCommand { number, kind, part, demand: WriteDemand::default() });
         drop(state);
         Ok(pipeline)
     }
 }
 
-impl Drop for Waiter {
+impl Drop for ReplyHandle {
     fn drop(&mut self) {
         if self.answered {
             return;

@@ -16,21 +16,21 @@ pub(crate) mod source;
 mod window;
 
 use quorate_consensus::snapshot::{PieceSource, SnapshotStore};
-use quorate_consensus::{Body, Committed, Index, SnapshotMark};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, SnapshotMark};
 use quorate_engine::Engine;
 
-use self::disk_share::State;
+use self::disk_share::StateSpaceNeeds;
 use self::file::write;
-use self::source::{Source, ViewSource};
+use self::source::{SnapshotSource, ViewEncoder};
 use crate::apply::queue::ApplyQueue;
-use crate::effects::Stop;
-use crate::local::Local;
-use crate::snapshots::flushes::Flushes;
-use crate::snapshots::making::SnapshotFiles;
+use crate::effects::FatalError;
+use crate::local::ReplicaContext;
+use crate::snapshots::flushes::FlushScheduler;
+use crate::snapshots::making::SnapshotFileMaker;
 use crate::snapshots::sending::SnapshotSender;
 
-pub use self::disk_share::Measured;
-pub use self::file::{Loading, Restored, note_of, place_of, read, read_telling};
+pub use self::disk_share::DiskUsage;
+pub use self::file::{RestoredState, SnapshotLoader, note_of, place_of, read, read_telling};
 
 /// From this cluster format on, members ignore unknown frames without a warning, so reports about
 /// snapshots can be sent.
@@ -39,9 +39,9 @@ const REPORTS_FORMAT: u64 = 3;
 /// The work of the entries since the last snapshot or flush, in records. A restart would have to
 /// repeat this work.
 #[derive(Default)]
-struct Replay(u64);
+struct ReplayCost(u64);
 
-impl Replay {
+impl ReplayCost {
     /// Converts the work to the size of an ordinary log that takes as long to replay. A few bytes
     /// of log can cause seconds of work.
     fn bytes(&self) -> u64 {
@@ -51,24 +51,24 @@ impl Replay {
 }
 
 /// How the state is persisted: in snapshot files, or by the engine's flushes. Fixed at startup.
-pub(crate) enum Durability {
-    Files(SnapshotFiles),
-    Engine(Flushes),
+pub(crate) enum PersistenceMode {
+    Files(SnapshotFileMaker),
+    Engine(FlushScheduler),
 }
 
-impl Durability {
+impl PersistenceMode {
     /// Selects the method for `engine`. `bytes` is the size of the newest snapshot file in `store`.
     pub(crate) fn new(engine: &dyn Engine, store: SnapshotStore, bytes: u64) -> Self {
         if !engine.is_durable() {
-            return Self::Files(SnapshotFiles::new(store, bytes));
+            return Self::Files(SnapshotFileMaker::new(store, bytes));
         }
-        let mut flushes = Flushes::default();
+        let mut flushes = FlushScheduler::default();
         flushes.durable = Index(engine.durable_applied());
         Self::Engine(flushes)
     }
 
-    /// The snapshot files, if there are any.
-    pub(crate) fn files(&mut self) -> Option<&mut SnapshotFiles> {
+    /// Returns the maker of snapshot files, or `None` if the engine persists its own state.
+    pub(crate) fn files(&mut self) -> Option<&mut SnapshotFileMaker> {
         if let Self::Files(files) = self { Some(files) } else { None }
     }
 
@@ -78,7 +78,11 @@ impl Durability {
     }
 
     /// Saves the first state of a new cluster, and waits for the disk.
-    pub(crate) fn save_first(&self, on: &mut Local, mark: &SnapshotMark) -> Result<(), String> {
+    pub(crate) fn save_first(
+        &self,
+        on: &mut ReplicaContext,
+        mark: &SnapshotMark,
+    ) -> Result<(), String> {
         if let Self::Files(files) = self {
             write(&files.store, mark, &*on.keyspace().view()).map_err(|error| error.to_string())?;
         }
@@ -91,12 +95,12 @@ impl Durability {
 
     /// Notes that `entry` was applied, at a cost of `records` of work.
     #[inline]
-    pub(crate) fn entry_applied(&mut self, entry: &Committed, records: u64) {
+    pub(crate) fn entry_applied(&mut self, entry: &CommittedEntry, records: u64) {
         match self {
             Self::Files(files) => files.replay.0 += records,
             Self::Engine(flushes) => {
                 flushes.replay.0 += records;
-                if let Body::Change { configuration, .. } = &entry.body {
+                if let EntryBody::Change { configuration, .. } = &entry.body {
                     flushes.configurations.push_back((entry.index, configuration.clone()));
                 }
             }
@@ -105,10 +109,10 @@ impl Durability {
 
     pub(crate) fn on_tick(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         sender: &SnapshotSender,
         queue: &ApplyQueue,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), FatalError> {
         self.divide_volume(on);
         match self {
             Self::Files(files) => files.on_tick(on, !sender.refused.is_empty()),
@@ -116,15 +120,15 @@ impl Durability {
         }
     }
 
-    pub(crate) fn divide_volume(&self, on: &mut Local) {
+    pub(crate) fn divide_volume(&self, on: &mut ReplicaContext) {
         on.divide_volume(|stats, volume, log_min| match self {
-            Self::Files(files) => State::in_files(stats, files.bytes, log_min),
-            Self::Engine(_) => State::in_engine(stats, volume, log_min),
+            Self::Files(files) => StateSpaceNeeds::in_files(stats, files.bytes, log_min),
+            Self::Engine(_) => StateSpaceNeeds::in_engine(stats, volume, log_min),
         });
     }
 
     /// Handles the completion of one of the engine's background jobs.
-    pub(crate) fn engine_worked(&mut self, on: &mut Local) -> Result<(), Stop> {
+    pub(crate) fn engine_worked(&mut self, on: &mut ReplicaContext) -> Result<(), FatalError> {
         if let Self::Engine(flushes) = self { flushes.engine_worked(on) } else { Ok(()) }
     }
 
@@ -134,7 +138,7 @@ impl Durability {
     }
 
     /// Resets the flush progress after the leader's snapshot has replaced this replica's state.
-    pub(crate) fn state_replaced(&mut self, on: &Local) {
+    pub(crate) fn state_replaced(&mut self, on: &ReplicaContext) {
         if let Self::Engine(flushes) = self {
             flushes.configurations.clear();
             flushes.durable = Index(on.keyspace().engine().durable_applied());
@@ -142,16 +146,20 @@ impl Durability {
     }
 
     /// Starts a check of this node's snapshot file for damage, if there is such a file.
-    pub(crate) fn check(&mut self, on: &Local) {
+    pub(crate) fn check(&mut self, on: &ReplicaContext) {
         self.files().into_iter().for_each(|files| files.check(on));
     }
 
     /// Opens the snapshot of `mark` for sending, or a snapshot of a later state: Raft accepts
     /// either.
-    fn source(&self, on: &Local, mark: SnapshotMark) -> Result<(Source, SnapshotMark), String> {
+    fn source(
+        &self,
+        on: &ReplicaContext,
+        mark: SnapshotMark,
+    ) -> Result<(SnapshotSource, SnapshotMark), String> {
         if let Self::Files(files) = self {
             let file = PieceSource::open(&files.store, mark.index);
-            return Ok((Source::File(file.map_err(|error| error.to_string())?), mark));
+            return Ok((SnapshotSource::File(file.map_err(|error| error.to_string())?), mark));
         }
         let Some(present) = on.present_mark().filter(|present| present.index >= mark.index) else {
             return Err(format!(
@@ -160,6 +168,9 @@ impl Durability {
                 mark.index
             ));
         };
-        Ok((Source::View(Box::new(ViewSource::new(on.id, on.keyspace(), &present))), present))
+        Ok((
+            SnapshotSource::View(Box::new(ViewEncoder::new(on.id, on.keyspace(), &present))),
+            present,
+        ))
     }
 }

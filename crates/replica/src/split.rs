@@ -199,7 +199,7 @@ mod tests {
     use quorate_api::shards::{ShardId, Slots};
 
     use super::*;
-    use crate::members::Note;
+    use crate::members::MetadataChange;
 
     #[test]
     fn the_bytes_of_the_steps_and_of_the_record_are_fixed_and_come_back() {
@@ -223,9 +223,9 @@ mod tests {
             (Step::Cancel, vec![13, 6]),
             (Step::Adopt, vec![13, 7]),
         ] {
-            let note = Note::OfSplit(step);
+            let note = MetadataChange::OfSplit(step);
             assert_eq!(note.encode(), bytes);
-            assert_eq!(Note::decode(note.encode()), Ok(note));
+            assert_eq!(MetadataChange::decode(note.encode()), Ok(note));
         }
         for (stage, bytes) in [
             (Stage::Joining, &[1][..]),

@@ -29,13 +29,13 @@ pub struct OldCluster {
 
 /// The system record that lists the clusters that were taken over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TakenOver {
+pub struct ReplacedClusters {
     by: ClusterId,
     /// The old clusters, newest first.
     clusters: Vec<OldCluster>,
 }
 
-impl TakenOver {
+impl ReplacedClusters {
     /// The clusters that `cluster` has taken over.
     pub fn by(&self, cluster: ClusterId) -> &[OldCluster] {
         if self.by == cluster { &self.clusters } else { &[] }
@@ -83,25 +83,26 @@ impl TakenOver {
 mod tests {
     use super::*;
 
-    fn step(record: &TakenOver, old: u64, by: u64) -> TakenOver {
+    fn step(record: &ReplacedClusters, old: u64, by: u64) -> ReplacedClusters {
         let old = OldCluster { cluster: ClusterId(old), at_ms: 100, addrs: vec!["a".to_owned()] };
         record.continued(old, ClusterId(by))
     }
 
-    fn ids(record: &TakenOver, by: u64) -> Vec<u64> {
+    fn ids(record: &ReplacedClusters, by: u64) -> Vec<u64> {
         record.by(ClusterId(by)).iter().map(|old| old.cluster.0).collect()
     }
 
     #[test]
     fn the_bytes_of_the_record_are_fixed_and_come_back() {
-        let record = step(&TakenOver::default(), 5, 7);
+        let record = step(&ReplacedClusters::default(), 5, 7);
         assert_eq!(record.encode().as_ref(), [1, 7, 1, 5, 100, 1, 1, b'a']);
-        assert_eq!(TakenOver::decode(record.encode()), Ok(record));
+        assert_eq!(ReplacedClusters::decode(record.encode()), Ok(record));
     }
 
     #[test]
     fn a_take_over_inherits_the_newest_old_clusters_but_a_copy_in_another_cluster_has_none() {
-        let record = (1..=10).fold(TakenOver::default(), |record, old| step(&record, old, old + 1));
+        let record =
+            (1..=10).fold(ReplacedClusters::default(), |record, old| step(&record, old, old + 1));
         assert_eq!(ids(&record, 11), [10, 9, 8, 7, 6, 5, 4, 3]);
         assert!(ids(&record, 50).is_empty());
         assert_eq!(ids(&step(&record, 50, 51), 51), [50]);

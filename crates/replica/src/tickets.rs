@@ -11,8 +11,9 @@
 //!   applies the entry, and replies
 //! ```
 //!
-//! [`clients::State`] lists the states of a command on the client's node, and [`lifecycle`] makes
-//! all transitions. [`leader`] maintains the [`Queue`], and [`probes`] confirms clients.
+//! [`clients::BlockedClientState`] lists the states of a command on the client's node, and
+//! [`lifecycle`] makes all transitions. [`leader`] maintains the [`BlockedCommandQueue`], and
+//! [`probes`] confirms clients.
 //!
 //! An entry may pop an element for a command only if the command still has its ticket when its node
 //! applies that entry. Three rules guarantee this. A leader attempts only tickets that were
@@ -34,28 +35,28 @@ use std::rc::Rc;
 
 use quorate_api::Answer;
 use quorate_api::buffers::{Consumer, Pool};
-use quorate_consensus::{Body, Committed, Index, NodeId};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, NodeId};
 
-use self::clients::Clients;
+use self::clients::BlockedClients;
 use self::message::TicketMessage;
-use self::queue::Queue;
+use self::queue::BlockedCommandQueue;
 use crate::apply::machine::is_nothing;
 use crate::frames::Frame;
-use crate::local::Local;
-use crate::session::{Waiter, Workers};
+use crate::local::ReplicaContext;
+use crate::session::{JobConsumers, ReplyHandle};
 
 /// The state of blocked commands, both on the client's node and on the leader.
 #[derive(Debug, Default)]
-pub(crate) struct Tickets {
+pub(crate) struct BlockedCommandTracker {
     /// The blocked clients of this node.
-    pub(crate) clients: Clients,
+    pub(crate) clients: BlockedClients,
     /// On the leader: the blocked commands of all nodes.
-    pub(crate) queue: Queue,
+    pub(crate) queue: BlockedCommandQueue,
     /// The clients of this node that are processing a popped element.
-    pub(crate) workers: Rc<Workers>,
+    pub(crate) workers: Rc<JobConsumers>,
 }
 
-impl Tickets {
+impl BlockedCommandTracker {
     /// Creates the state of a replica that charges its blocked commands to `pool`.
     pub(crate) fn new(pool: &Pool) -> Self {
         let mut tickets = Self::default();
@@ -64,7 +65,7 @@ impl Tickets {
     }
 
     /// Handles a message about blocked commands from member `from`.
-    pub(crate) fn hear(&mut self, on: &mut Local, from: NodeId, message: TicketMessage) {
+    pub(crate) fn hear(&mut self, on: &mut ReplicaContext, from: NodeId, message: TicketMessage) {
         match message {
             TicketMessage::Ask => self.call_for_tickets(on, from),
             TicketMessage::Call { epoch, index } => self.called(on, from, epoch, index),
@@ -79,7 +80,7 @@ impl Tickets {
     }
 
     /// Sends `message` to a member, which may be this node. Returns false if the link is down.
-    fn say(&mut self, on: &mut Local, to: NodeId, message: TicketMessage) -> bool {
+    fn say(&mut self, on: &mut ReplicaContext, to: NodeId, message: TicketMessage) -> bool {
         if to == on.node {
             self.hear(on, to, message);
             return true;
@@ -89,7 +90,13 @@ impl Tickets {
 
     /// Like `say`, for a message that makes the member wait for the entry at `index`. The member is
     /// told as soon as that entry is committed.
-    fn say_about(&mut self, on: &mut Local, to: NodeId, index: Index, message: TicketMessage) {
+    fn say_about(
+        &mut self,
+        on: &mut ReplicaContext,
+        to: NodeId,
+        index: Index,
+        message: TicketMessage,
+    ) {
         if self.say(on, to, message) && to != on.node {
             on.links.owe_commit(to, index);
         }
@@ -99,22 +106,22 @@ impl Tickets {
     /// blocked commands, each with its ticket and its byte range in the entry.
     pub(crate) fn entry_applied(
         &mut self,
-        on: &mut Local,
-        entry: &Committed,
+        on: &mut ReplicaContext,
+        entry: &CommittedEntry,
         attempted: Vec<(u64, Answer)>,
-        waiting: Vec<(Waiter, u64, Range<usize>)>,
+        waiting: Vec<(ReplyHandle, u64, Range<usize>)>,
     ) {
         for (ticket, answer) in attempted {
             self.attempted(on, ticket, answer);
         }
-        if let Body::Normal(bytes) = &entry.body {
+        if let EntryBody::Normal(bytes) = &entry.body {
             for (waiter, ticket, part) in waiting {
                 self.begin_to_wait(on, waiter, ticket, bytes.get(part).unwrap_or_default());
             }
         }
     }
 
-    fn attempted(&mut self, on: &mut Local, ticket: u64, answer: Answer) {
+    fn attempted(&mut self, on: &mut ReplicaContext, ticket: u64, answer: Answer) {
         let has_found = !matches!(&answer, Ok(reply) if is_nothing(reply));
         let keyspace = on.machine.keyspace_mut();
         if let Some(node) = self.queue.attempted(ticket, has_found, keyspace)

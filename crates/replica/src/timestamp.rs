@@ -30,7 +30,7 @@ const LATELY: Duration = Duration::from_secs(5);
 
 /// The evidence that the wall clock is right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Witness {
+pub enum ClockEvidence {
     /// A majority of several nodes agrees with this wall clock.
     Majority,
     /// There is no other node to compare with.
@@ -39,7 +39,7 @@ pub enum Witness {
     Contradiction,
 }
 
-impl Witness {
+impl ClockEvidence {
     /// How long a wall clock must have run steadily before it is trusted.
     fn trusts_after(self) -> Duration {
         match self {
@@ -73,7 +73,7 @@ pub(crate) struct TimestampClock {
 impl TimestampClock {
     /// Records a reading `wall_ms` of the wall clock that is near the clocks of a majority, or that
     /// nobody can prove wrong.
-    pub(crate) fn found_near(&mut self, wall_ms: u64, now: Mono, witness: Witness) {
+    pub(crate) fn found_near(&mut self, wall_ms: u64, now: Mono, witness: ClockEvidence) {
         let is_steady = |before: &WallReading| {
             let passed_ms = u64::try_from(now.since(before.at).as_millis()).unwrap_or(u64::MAX);
             let expected_ms = before.wall_ms.saturating_add(passed_ms);
@@ -115,7 +115,7 @@ impl TimestampClock {
         clock.wall_ms().cast_signed().saturating_sub((now_us / 1000).cast_signed())
     }
 
-    /// The time of this clock at `now`; `None` if too little time has passed.
+    /// Returns this clock's time at `now`, or `None` if too little time has passed to advance it.
     fn at(&self, now: Mono, clock: &dyn Clock) -> Option<u64> {
         let trusts = |found: WallReading| found.is_trusted && now.since(found.at) < LATELY;
         let faster = if self.near.is_some_and(trusts) { TRUSTED_PERCENT } else { SLEW_PERCENT };
@@ -139,15 +139,15 @@ mod tests {
     use super::*;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    /// Time that the test sets.
+    /// A clock whose monotonic time, suspended time and wall time the test sets.
     #[derive(Default)]
-    struct Hands {
+    struct ManualClock {
         mono_ms: AtomicU64,
         slept_ms: AtomicU64,
         wall_ms: AtomicU64,
     }
 
-    impl Clock for Hands {
+    impl Clock for ManualClock {
         fn now(&self) -> Mono {
             Mono(Duration::from_millis(self.mono_ms.load(Ordering::Relaxed)))
         }
@@ -162,14 +162,14 @@ mod tests {
         }
     }
 
-    fn set(hands: &Hands, mono_ms: u64, wall_ms: u64) {
+    fn set(hands: &ManualClock, mono_ms: u64, wall_ms: u64) {
         hands.mono_ms.store(mono_ms, Ordering::Relaxed);
         hands.wall_ms.store(wall_ms, Ordering::Relaxed);
     }
 
     #[test]
     fn a_new_leader_gives_no_timestamp_below_its_log() {
-        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
+        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&hands, 0, 5_000);
         timestamps.lead_from(9_000, &hands);
         assert_eq!(timestamps.now_ms(&hands), 9_000);
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_wall_clock_that_jumps_ahead_is_followed_slowly() {
-        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
+        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&hands, 0, 10_000);
         timestamps.lead_from(0, &hands);
         set(&hands, 1_000, 3_600_000);
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_wall_clock_that_jumps_back_never_turns_timestamps_back() {
-        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
+        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&hands, 0, 10_000);
         timestamps.lead_from(0, &hands);
         set(&hands, 100, 0);
@@ -198,10 +198,10 @@ mod tests {
     #[test]
     fn a_wall_clock_that_jumps_between_the_votes_and_the_term_is_not_believed() {
         for jumped_ms in [5 * 3_600_000, 0] {
-            let hands = Hands::default();
+            let hands = ManualClock::default();
             let mut timestamps = TimestampClock::default();
             set(&hands, 0, 1_000_000);
-            timestamps.found_near(1_000_000, hands.boottime(), Witness::Majority);
+            timestamps.found_near(1_000_000, hands.boottime(), ClockEvidence::Majority);
             set(&hands, 100, jumped_ms);
             timestamps.lead_from(0, &hands);
             let began_ms = timestamps.now_ms(&hands);
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_steady_wall_clock_is_kept_exactly() {
-        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
+        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&hands, 0, 10_000);
         timestamps.lead_from(0, &hands);
         for step in 1..100 {
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn time_that_passed_in_sleep_has_passed() {
-        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
+        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&hands, 0, 10_000);
         timestamps.lead_from(0, &hands);
         set(&hands, 1_000, 11_000 + 8 * HOUR_MS);
@@ -232,10 +232,10 @@ mod tests {
         assert_eq!(timestamps.now_ms(&hands), 11_000 + 8 * HOUR_MS);
     }
 
-    /// Leads for `minutes` with a wall clock that was set ahead by `ahead_ms` at the beginning, and
-    /// is looked at every second. By how much it is ahead of the timestamps then.
-    fn left_after(minutes: u64, ahead_ms: u64, witness: Witness) -> i64 {
-        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
+    /// Simulates a leader for `minutes`. Its wall clock is set ahead by `ahead_ms` at the start,
+    /// and is read every second. Returns how far the wall clock is then ahead of the timestamps.
+    fn left_after(minutes: u64, ahead_ms: u64, witness: ClockEvidence) -> i64 {
+        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&hands, 0, 1_000_000);
         timestamps.found_near(1_000_000, hands.boottime(), witness);
         timestamps.lead_from(0, &hands);
@@ -253,15 +253,15 @@ mod tests {
     #[test]
     fn a_wall_clock_that_was_set_by_mistake_and_put_right_soon_has_expired_little() {
         let (day, minutes) = (24 * HOUR_MS.cast_signed(), |ms: i64| ms / 60_000);
-        assert_eq!(minutes(day - left_after(9, 24 * HOUR_MS, Witness::Majority)), 0);
-        assert_eq!(minutes(day - left_after(59, 24 * HOUR_MS, Witness::Nobody)), 5);
+        assert_eq!(minutes(day - left_after(9, 24 * HOUR_MS, ClockEvidence::Majority)), 0);
+        assert_eq!(minutes(day - left_after(59, 24 * HOUR_MS, ClockEvidence::Nobody)), 5);
     }
 
     #[test]
     fn timestamps_find_back_when_the_machine_was_paused_with_its_clocks() {
-        assert_eq!(left_after(70, 8 * HOUR_MS, Witness::Majority), 0);
-        assert_eq!(left_after(120, 8 * HOUR_MS, Witness::Nobody), 0);
-        let left = left_after(120, 8 * HOUR_MS, Witness::Contradiction);
+        assert_eq!(left_after(70, 8 * HOUR_MS, ClockEvidence::Majority), 0);
+        assert_eq!(left_after(120, 8 * HOUR_MS, ClockEvidence::Nobody), 0);
+        let left = left_after(120, 8 * HOUR_MS, ClockEvidence::Contradiction);
         assert_eq!(left, 8 * HOUR_MS.cast_signed() - 12 * 60_000);
     }
 }

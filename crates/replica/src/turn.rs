@@ -7,7 +7,7 @@
 use quorate_keyspace::{Budget, Spent};
 
 use crate::entry::LONG_ARGS;
-use crate::local::Local;
+use crate::local::ReplicaContext;
 
 /// The budget of an event loop iteration. `excess` allows a few milliseconds of work that is out of
 /// proportion to the request sizes, and `records` allows somewhat more work in total.
@@ -20,8 +20,8 @@ pub const TURN_MAX: Spent = Spent { records: 2 * 1024 * 1024, excess: 64 * 1024 
 /// Checking, encoding or bounding this many arguments takes as long as reading a record.
 const ARGS_PER_RECORD: usize = 4;
 
-impl Local {
-    /// Counts the work of one step (taking in, forwarding or proposing) of a write with `args`
+impl ReplicaContext {
+    /// Counts the work of one step (accepting, forwarding or proposing) of a write with `args`
     /// arguments. Short writes are not counted: the limits of connections and batches keep them
     /// cheap.
     #[inline]

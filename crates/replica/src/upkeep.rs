@@ -9,16 +9,16 @@ use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, NodeId};
 use quorate_env::Mono;
 
-use crate::effects::{Effect, Stop};
+use crate::effects::{Effect, FatalError};
 use crate::frames::Frame;
-use crate::read::reads::Asker;
+use crate::read::reads::ReceivedReadIndexRequest;
 use crate::replica::Replica;
 use crate::write::timeouts::unsent_error;
 
 impl Replica {
     /// On each tick: advances Raft's timers, retries or expires commands, and updates memory
     /// limits.
-    pub fn tick_commands(&mut self) -> Result<(), Stop> {
+    pub fn tick_commands(&mut self) -> Result<(), FatalError> {
         let Self { local: on, writes, .. } = self;
         if let Some(group) = &mut on.group {
             group.tick();
@@ -68,7 +68,7 @@ impl Replica {
     }
 
     /// On each tick: maintains the state, the snapshots and the log.
-    pub fn tick_state(&mut self) -> Result<(), Stop> {
+    pub fn tick_state(&mut self) -> Result<(), FatalError> {
         let on = &mut self.local;
         self.sender.on_tick(on);
         self.receiver.on_tick(on);
@@ -97,7 +97,8 @@ impl Replica {
         self.reads.drop_rounds();
         self.reads.repeat_question(&self.local);
         if role != GroupRole::Leader {
-            // End the trial first, so that its forwarded batches are returned with the others.
+            // Abandon the unproposed entry (a trial execution or a draft) first. That requeues its
+            // forwarded batches, so that they return to their senders with the other batches.
             self.give_up_trial();
             self.writes.give_back_inbound(&mut self.local);
             self.tickets.stop_leading(&mut self.local);
@@ -165,7 +166,7 @@ impl Replica {
             }
             Frame::Refused { number, why } => writes.refused(on, number, why),
             Frame::ReadAsk { number, lease, term } => {
-                reads.read_asked(on, Asker { node: from, number }, lease, term);
+                reads.read_asked(on, ReceivedReadIndexRequest { node: from, number }, lease, term);
             }
             Frame::ReadAnswer { number, index, now_ms, term } => {
                 on.group.iter_mut().for_each(|group| group.learn_commit(index, term));

@@ -14,23 +14,23 @@ use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::entry::Conditions;
+use crate::entry::Preconditions;
 use crate::frames::Frame;
-use crate::local::Local;
-use crate::session::{Pipeline, Waiter};
+use crate::local::ReplicaContext;
+use crate::session::{Pipeline, ReplyHandle};
 
 /// How long a change waits for reachable members to confirm that they have applied it.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
 
 /// The user ID and the conditions (ACL version and scope) that are logged with a command.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Mark {
-    pub(crate) conditions: Conditions,
+pub(crate) struct UserAndConditions {
+    pub(crate) conditions: Preconditions,
     /// The hash of the user name, or 0 for `default` and for users without a record.
     pub(crate) user: u64,
 }
 
-impl Mark {
+impl UserAndConditions {
     /// Returns the user ID and conditions for the pipeline's next command.
     pub(crate) fn of(keyspace: &Keyspace, pipeline: &Pipeline) -> Self {
         let (users, conditions) = (keyspace.users(), pipeline.conditions());
@@ -38,7 +38,7 @@ impl Mark {
             // While `default` has no record, its commands need no explicit ACL version.
             AclVersion::TRUSTED if !users.has_default() => {
                 let acl_version = AclVersion::IMPLIED;
-                Self { conditions: Conditions { acl_version, ..conditions }, user: 0 }
+                Self { conditions: Preconditions { acl_version, ..conditions }, user: 0 }
             }
             AclVersion::IMPLIED | AclVersion::TRUSTED => Self { conditions, user: 0 },
             acl_version => {
@@ -55,8 +55,8 @@ impl Mark {
 
 /// An ACL change by a client of this node, whose reply waits until the other members apply it.
 #[derive(Debug)]
-struct AclChange {
-    waiter: Waiter,
+struct PendingAclChange {
+    waiter: ReplyHandle,
     reply: Reply,
     index: Index,
     missing: BTreeSet<NodeId>,
@@ -65,22 +65,22 @@ struct AclChange {
 
 /// Tracks ACL changes until all members have applied them.
 #[derive(Debug, Default)]
-pub(crate) struct UserChanges {
+pub(crate) struct AclChangeTracker {
     /// The applied users, published for this node's front-ends.
     pub(crate) roster: Rc<Roster>,
-    spreading: Vec<AclChange>,
+    spreading: Vec<PendingAclChange>,
     /// The members that await confirmation that this node has applied an index.
     asked: Vec<(NodeId, Index)>,
 }
 
-impl UserChanges {
+impl AclChangeTracker {
     /// Delays the replies to ACL changes until all reachable members have applied them. `changes`
     /// is `None` if the entry changed no user.
     pub(crate) fn spread(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         index: Index,
-        changes: Option<Vec<(Waiter, Reply)>>,
+        changes: Option<Vec<(ReplyHandle, Reply)>>,
     ) {
         let Some(changes) = changes else { return };
         // Announce the commit immediately, because the reply waits for the other members.
@@ -92,7 +92,7 @@ impl UserChanges {
         let others = on.others().filter(|node| on.is_reachable(*node));
         let missing: BTreeSet<_> =
             others.filter(|node| on.send_frame(*node, LinkKind::Control, &ask)).collect();
-        self.spreading.extend(changes.into_iter().map(|(waiter, reply)| AclChange {
+        self.spreading.extend(changes.into_iter().map(|(waiter, reply)| PendingAclChange {
             waiter,
             reply,
             index,
@@ -118,7 +118,7 @@ impl UserChanges {
 
     /// Publishes the applied users to the connections, and then sends the confirmations and client
     /// replies that are due. Returns true if a client got a reply.
-    pub(crate) fn advance(&mut self, on: &mut Local) -> bool {
+    pub(crate) fn advance(&mut self, on: &mut ReplicaContext) -> bool {
         self.roster.follow(on.keyspace().users());
         if self.asked.is_empty() && self.spreading.is_empty() {
             return false;
@@ -136,10 +136,11 @@ impl UserChanges {
             // Ignore a failure: the requester also notices that the link is down.
             on.send_frame(node, LinkKind::Control, &Frame::UsersHave { index });
         }
-        let is_done = |change: &mut AclChange| change.missing.is_empty() || now >= change.until;
+        let is_done =
+            |change: &mut PendingAclChange| change.missing.is_empty() || now >= change.until;
         let done: Vec<_> = self.spreading.extract_if(.., is_done).collect();
         let any = !done.is_empty();
-        for AclChange { waiter, reply, missing, .. } in done {
+        for PendingAclChange { waiter, reply, missing, .. } in done {
             if !missing.is_empty() {
                 let members =
                     Vec::from_iter(missing.iter().map(|node| on.name_of(*node))).join(", ");
@@ -155,8 +156,8 @@ impl UserChanges {
     }
 
     /// Sends the delayed replies when this node stops. The changes are applied, so they succeed.
-    pub(crate) fn end(&mut self, on: &mut Local) {
-        for AclChange { waiter, reply, .. } in std::mem::take(&mut self.spreading) {
+    pub(crate) fn end(&mut self, on: &mut ReplicaContext) {
+        for PendingAclChange { waiter, reply, .. } in std::mem::take(&mut self.spreading) {
             on.answer(waiter, Ok(reply));
         }
     }

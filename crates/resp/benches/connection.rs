@@ -25,22 +25,23 @@ use quorate_api::stub::Stub;
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Reply, Session, Transaction};
 use quorate_env::Stream;
-use quorate_resp::decode::{Decoder, Trust};
+use quorate_resp::decode::{AuthStatus, Decoder};
 use quorate_resp::{Options, Server, serve};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A member that answers at once, always with `reply`.
+/// Returns a fake node that immediately responds to every command with `reply`.
 fn member(reply: Reply) -> Stub {
-    let open = move || Box::new(Answers { reply: reply.clone(), queue: VecDeque::new() }) as _;
+    let open =
+        move || Box::new(FixedReplySession { reply: reply.clone(), queue: VecDeque::new() }) as _;
     Stub { open: Box::new(open), ..Stub::default() }
 }
 
-struct Answers {
+struct FixedReplySession {
     reply: Reply,
     queue: VecDeque<Answer>,
 }
 
-impl Session for Answers {
+impl Session for FixedReplySession {
     fn submit(&mut self, call: Call<'_>) {
         black_box(call);
         self.queue.push_back(Ok(self.reply.clone()));
@@ -76,15 +77,16 @@ impl Session for Answers {
     }
 }
 
-/// Delivers the same bytes again and again, one round per turn, and swallows what it is sent.
-struct Loop {
+/// A fake socket that replays the same request bytes for a number of rounds, one round per poll of
+/// the connection, and discards the replies.
+struct ReplayStream {
     bytes: Vec<u8>,
     at: usize,
     rounds: usize,
     paused: bool,
 }
 
-impl AsyncRead for Loop {
+impl AsyncRead for ReplayStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -108,7 +110,7 @@ impl AsyncRead for Loop {
     }
 }
 
-impl AsyncWrite for Loop {
+impl AsyncWrite for ReplayStream {
     fn poll_write(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -124,7 +126,7 @@ impl AsyncWrite for Loop {
     }
 }
 
-impl Stream for Loop {
+impl Stream for ReplayStream {
     fn peer_addr(&self) -> String {
         String::new()
     }
@@ -156,7 +158,7 @@ fn connection(command: &[&[u8]], reply: Reply, pipeline: usize, commands: usize)
     let server = Server::new(Rc::new(member(reply)), env, Options::default());
     let bytes = encode(command).repeat(pipeline);
     let rounds = commands / pipeline;
-    let stream = Box::new(Loop { bytes, at: 0, rounds, paused: false });
+    let stream = Box::new(ReplayStream { bytes, at: 0, rounds, paused: false });
     let elapsed = seconds(|| {
         let mut task = pin!(serve(Rc::clone(&server), stream));
         while task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {}
@@ -170,14 +172,14 @@ fn decoder(command: &[&[u8]], commands: usize) -> f64 {
     let (mut decoder, mut spans) = (Decoder::new(), Vec::new());
     let elapsed = seconds(|| {
         for _ in 0..commands {
-            let decoded = decoder.decode(black_box(&bytes), &mut spans, Trust::Known);
+            let decoded = decoder.decode(black_box(&bytes), &mut spans, AuthStatus::Known);
             black_box((decoded.is_ok(), &spans));
         }
     });
     elapsed * 1e9 / commands as f64
 }
 
-/// The best of some runs: what disturbs a run only ever makes it slower.
+/// Returns the fastest of five runs, because interference can only make a run slower.
 fn least(run: impl Fn() -> f64) -> f64 {
     (0..5).map(|_| run()).fold(f64::INFINITY, f64::min)
 }

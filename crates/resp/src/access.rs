@@ -13,7 +13,7 @@ use crate::strangers::STRANGER_TIME;
 
 /// The user as which a client has logged in.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Who {
+pub(crate) enum AuthUser {
     /// The client has not logged in.
     #[default]
     Stranger,
@@ -24,7 +24,7 @@ pub(crate) enum Who {
     Known(Arc<Known>),
 }
 
-impl From<Caller> for Who {
+impl From<Caller> for AuthUser {
     fn from(caller: Caller) -> Self {
         match caller {
             Caller::Free(AclVersion::TRUSTED) => Self::Unlocked,
@@ -36,8 +36,8 @@ impl From<Caller> for Who {
 
 /// The login of a connection, and whether its commands must be checked.
 #[derive(Default)]
-pub(crate) struct Access {
-    who: Who,
+pub(crate) struct AuthState {
+    who: AuthUser,
     /// The value of `Server::users_version` when the login was last checked.
     seen: u64,
     /// Equals `seen` if the user is unrestricted, or 0 if every command needs an ACL check.
@@ -52,25 +52,25 @@ pub(crate) struct Access {
 
 /// Restores the login of a moved connection. [`Session::renew_access`] then checks the login as if
 /// the users had changed.
-impl From<Who> for Access {
-    fn from(who: Who) -> Self {
+impl From<AuthUser> for AuthState {
+    fn from(who: AuthUser) -> Self {
         Self { who, ..Self::default() }
     }
 }
 
-impl Access {
-    pub(crate) fn into_user(self) -> Who {
+impl AuthState {
+    pub(crate) fn into_user(self) -> AuthUser {
         self.who
     }
 
     /// Returns whether the client is authenticated.
     pub(crate) fn is_known(&self) -> bool {
-        !matches!(self.who, Who::Stranger)
+        !matches!(self.who, AuthUser::Stranger)
     }
 
     /// Returns whether the user is `default` and has no stored ACL rules.
     pub(crate) fn is_implied(&self) -> bool {
-        matches!(self.who, Who::Implied)
+        matches!(self.who, AuthUser::Implied)
     }
 
     /// Returns whether commands can skip the ACL check while the ACL users are at `version`.
@@ -82,8 +82,10 @@ impl Access {
     /// The user's name. Before a login it is `default`, as in Redis.
     pub(crate) fn name(&self) -> Bytes {
         match &self.who {
-            Who::Known(known) => known.name.clone(),
-            Who::Stranger | Who::Implied | Who::Unlocked => Bytes::from_static(DEFAULT_USER),
+            AuthUser::Known(known) => known.name.clone(),
+            AuthUser::Stranger | AuthUser::Implied | AuthUser::Unlocked => {
+                Bytes::from_static(DEFAULT_USER)
+            }
         }
     }
 
@@ -91,92 +93,94 @@ impl Access {
     /// publishing, because the message may have waited for earlier commands.
     pub(crate) fn may_reach(&self, channel: &[u8]) -> bool {
         match &self.who {
-            Who::Stranger => false,
-            Who::Known(known) => known.user.may_hear(channel, false),
-            Who::Implied | Who::Unlocked => true,
+            AuthUser::Stranger => false,
+            AuthUser::Known(known) => known.user.may_hear(channel, false),
+            AuthUser::Implied | AuthUser::Unlocked => true,
         }
     }
 
     /// True when the user may learn that `key` has changed.
     pub(crate) fn may_know(&self, key: &[u8]) -> bool {
         match &self.who {
-            Who::Stranger => false,
-            Who::Known(known) => known.user.may_know(key),
-            Who::Implied | Who::Unlocked => true,
+            AuthUser::Stranger => false,
+            AuthUser::Known(known) => known.user.may_know(key),
+            AuthUser::Implied | AuthUser::Unlocked => true,
         }
     }
 
     /// Returns whether the user may read every key.
     pub(crate) fn reads_all_keys(&self) -> bool {
         match &self.who {
-            Who::Stranger => false,
-            Who::Known(known) => known.user.reads_all_keys(),
-            Who::Implied | Who::Unlocked => true,
+            AuthUser::Stranger => false,
+            AuthUser::Known(known) => known.user.reads_all_keys(),
+            AuthUser::Implied | AuthUser::Unlocked => true,
         }
     }
 
     /// Returns whether the user may subscribe to every channel.
     pub(crate) fn hears_all_channels(&self) -> bool {
         match &self.who {
-            Who::Stranger => false,
-            Who::Known(known) => known.user.may_hear(b"*", true),
-            Who::Implied | Who::Unlocked => true,
+            AuthUser::Stranger => false,
+            AuthUser::Known(known) => known.user.may_hear(b"*", true),
+            AuthUser::Implied | AuthUser::Unlocked => true,
         }
     }
 
     fn acl_version(&self) -> AclVersion {
         match &self.who {
-            Who::Known(known) => known.acl_version,
-            Who::Unlocked => AclVersion::TRUSTED,
-            Who::Stranger | Who::Implied => AclVersion::IMPLIED,
+            AuthUser::Known(known) => known.acl_version,
+            AuthUser::Unlocked => AclVersion::TRUSTED,
+            AuthUser::Stranger | AuthUser::Implied => AclVersion::IMPLIED,
         }
     }
 
     /// Returns the arguments of a search command, restricted to the keys that the user may access.
     pub(crate) fn restrict_search(&self, spec: &'static Spec, args: Args<'_>) -> OwnedArgs {
         match &self.who {
-            Who::Stranger => search::restrict(args, &[]),
-            Who::Known(known) if !known.user.is_unrestricted() => {
+            AuthUser::Stranger => search::restrict(args, &[]),
+            AuthUser::Known(known) if !known.user.is_unrestricted() => {
                 search::restrict(args, &known.user.searchable_prefixes(spec, args))
             }
-            Who::Known(_) | Who::Implied | Who::Unlocked => args.into(),
+            AuthUser::Known(_) | AuthUser::Implied | AuthUser::Unlocked => args.into(),
         }
     }
 
     /// Returns the permission that the user is missing for this command, if any.
     pub(crate) fn denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<Denied> {
         match &self.who {
-            Who::Known(known) if self.free_at == 0 => known.user.check(spec, args).err(),
-            Who::Stranger | Who::Implied | Who::Unlocked | Who::Known(_) => None,
+            AuthUser::Known(known) if self.free_at == 0 => known.user.check(spec, args).err(),
+            AuthUser::Stranger | AuthUser::Implied | AuthUser::Unlocked | AuthUser::Known(_) => {
+                None
+            }
         }
     }
 }
 
 impl Session {
     /// Makes `who` the connection's user.
-    pub(crate) fn speak_for(&mut self, who: Who) {
+    pub(crate) fn speak_for(&mut self, who: AuthUser) {
         let version = self.server.users_version.get();
         let is_free = match &who {
-            Who::Stranger => false,
-            Who::Implied | Who::Unlocked => true,
-            Who::Known(known) => known.user.is_unrestricted(),
+            AuthUser::Stranger => false,
+            AuthUser::Implied | AuthUser::Unlocked => true,
+            AuthUser::Known(known) => known.user.is_unrestricted(),
         };
         let free_at = if is_free && self.unconfirmed.is_none() { version } else { 0 };
         let (server, id) = (&self.server, self.profile.id);
         let is_early = server.is_loading();
         let alarm = match &who {
-            Who::Stranger => {
+            AuthUser::Stranger => {
                 server.strangers.enter(&self.profile, server.connections_max.get());
                 let alarm = self.access.alarm.take();
                 Some(alarm.unwrap_or_else(|| server.env.clock.sleep(STRANGER_TIME)))
             }
-            Who::Implied | Who::Unlocked | Who::Known(_) => {
+            AuthUser::Implied | AuthUser::Unlocked | AuthUser::Known(_) => {
                 server.strangers.leave(id);
                 None
             }
         };
         let has_waited = self.access.has_waited;
-        self.access = Access { who, seen: version, free_at, is_early, alarm, has_waited };
+        self.access = AuthState { who, seen: version, free_at, is_early, alarm, has_waited };
         self.node.act_under(self.access.acl_version());
         *self.profile.user.write() = self.access.name();
         self.replies.buffers.account().set_user(&self.access.name());
@@ -192,7 +196,7 @@ impl Session {
             Some(Caller::Known(_, proof)) => proof.clone(),
             Some(Caller::Free(_)) | None => Proof::Nothing,
         };
-        self.log_in(caller.map_or(Who::Stranger, Who::from), proof);
+        self.log_in(caller.map_or(AuthUser::Stranger, AuthUser::from), proof);
     }
 
     /// Updates the connection's permissions if the ACL users have changed. Returns false if the
@@ -207,24 +211,26 @@ impl Session {
         let is_certified = users.certified(&self.certified_names).is_ok();
         match &self.access.who {
             // The node did not know the certificate's user when the client connected.
-            Who::Stranger if is_certified && !self.ending => self.log_in_unasked(),
-            Who::Implied
+            AuthUser::Stranger if is_certified && !self.ending => self.log_in_unasked(),
+            AuthUser::Implied
                 if is_certified && self.access.is_early && self.server.password.is_none() =>
             {
                 self.log_in_unasked();
             }
             // The client used the configured password, which `--unlock` keeps valid even though
             // `default` now has ACL rules.
-            Who::Implied if default.is_some() && self.server.logins.is_unlocked() => {
-                self.log_in(Who::Unlocked, Proof::Nothing);
+            AuthUser::Implied if default.is_some() && self.server.logins.is_unlocked() => {
+                self.log_in(AuthUser::Unlocked, Proof::Nothing);
             }
-            Who::Implied if default.is_some() && self.access.is_early => self.log_in_unasked(),
+            AuthUser::Implied if default.is_some() && self.access.is_early => self.log_in_unasked(),
             _ if self.is_login_revoked(&users) => return false,
-            Who::Implied => {
-                self.speak_for(default.map_or(Who::Implied, |known| Who::Known(Arc::clone(known))));
+            AuthUser::Implied => {
+                self.speak_for(
+                    default.map_or(AuthUser::Implied, |known| AuthUser::Known(Arc::clone(known))),
+                );
             }
-            who @ (Who::Stranger | Who::Unlocked) => self.speak_for(who.clone()),
-            Who::Known(before) => match users.get(&before.name) {
+            who @ (AuthUser::Stranger | AuthUser::Unlocked) => self.speak_for(who.clone()),
+            AuthUser::Known(before) => match users.get(&before.name) {
                 // The client's blocked command was authorized with the old permissions.
                 Some(known)
                     if known.acl_version != before.acl_version && self.node.is_waiting() =>
@@ -233,14 +239,14 @@ impl Session {
                 }
                 // Storing the first ACL rules for `default` does not make it a different user.
                 Some(known) if known.born == before.born || before.born == 0 => {
-                    self.speak_for(Who::Known(Arc::clone(known)));
+                    self.speak_for(AuthUser::Known(Arc::clone(known)));
                 }
                 // `default` had stored rules only while etcd authentication was enabled.
-                None if before.name == DEFAULT_USER => self.speak_for(Who::Implied),
+                None if before.name == DEFAULT_USER => self.speak_for(AuthUser::Implied),
                 _ => return false,
             },
         }
-        let Who::Known(known) = &self.access.who else { return true };
+        let AuthUser::Known(known) = &self.access.who else { return true };
         self.subscriptions
             .topics()
             .all(|topic| known.user.may_hear(&topic.name, topic.kind == TopicKind::Pattern))
@@ -272,7 +278,7 @@ impl Session {
         tracing::debug!(addr = %self.profile.addr, "closed: its user's rights have changed");
         self.end_transaction();
         self.forget_subscriptions();
-        self.log_in(Who::Stranger, Proof::Nothing);
+        self.log_in(AuthUser::Stranger, Proof::Nothing);
         self.ending = true;
         if self.node.is_waiting() {
             self.profile.kill();

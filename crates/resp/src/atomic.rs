@@ -8,9 +8,9 @@ use quorate_env::Mono;
 /// A thread-safe [`Cell`](std::cell::Cell). Only values that fit in a machine word are lock-free,
 /// so a larger value must not be written for every command.
 #[derive(Debug, Default)]
-pub(crate) struct Atomic<T: Copy>(AtomicCell<T>);
+pub(crate) struct ThreadSafeCell<T: Copy>(AtomicCell<T>);
 
-impl<T: Copy> Atomic<T> {
+impl<T: Copy> ThreadSafeCell<T> {
     #[inline]
     pub(crate) fn get(&self) -> T {
         self.0.load()
@@ -26,7 +26,7 @@ impl<T: Copy> Atomic<T> {
     }
 }
 
-impl<T: Copy> From<T> for Atomic<T> {
+impl<T: Copy> From<T> for ThreadSafeCell<T> {
     fn from(value: T) -> Self {
         Self(AtomicCell::new(value))
     }
@@ -34,7 +34,7 @@ impl<T: Copy> From<T> for Atomic<T> {
 
 /// A lock-free optional timestamp. Stores 0 for `None`, and otherwise the nanoseconds plus 1.
 #[derive(Debug, Default)]
-pub(crate) struct AtomicTime(Atomic<u64>);
+pub(crate) struct AtomicTime(ThreadSafeCell<u64>);
 
 impl AtomicTime {
     #[inline]

@@ -8,16 +8,16 @@ use quorate_api::api::Administering;
 use quorate_api::{Answer, Args, CommandId, Error, ErrorCode, Reply, Spec};
 use quorate_env::clock::Sleep;
 
-use crate::calls::Counted;
+use crate::calls::StatsIndex;
 use crate::commands::admin;
-use crate::commands::sync::state::Sending;
-use crate::registry::Unblocked;
-use crate::replies::Due;
+use crate::commands::sync::state::RdbTransferProgress;
+use crate::registry::UnblockMode;
+use crate::replies::CommandKind;
 use crate::session::Session;
-use crate::session::offloading::Translating;
+use crate::session::offloading::TranslationJob;
 use crate::session::tapping::MultiKeyWait;
-use crate::subscribing::Subscribing;
-use crate::transaction::{Multi, Splice};
+use crate::subscribing::SubscribeProgress;
+use crate::transaction::{ExecReplyMerger, QueuedTransaction};
 use crate::worker::{Job, Queueing};
 
 /// Converts the node's replica count into the reply to WAIT.
@@ -44,7 +44,7 @@ fn killed(reply: &AdminReply) -> Reply {
 }
 
 /// The reason why a connection cannot execute its next command.
-pub(crate) enum Blocked {
+pub(crate) enum BlockReason {
     /// The connection is not blocked.
     No,
     /// The next command must wait for the replies to all earlier commands.
@@ -52,24 +52,25 @@ pub(crate) enum Blocked {
     /// The connection moves to another thread once all earlier commands are answered.
     Moving,
     /// The worker thread is translating a large command into a command that the node implements.
-    Translating(Translating),
+    Translating(TranslationJob),
     /// EXEC is waiting while the worker thread translates the transaction's commands.
-    TranslatingMulti(Job<Multi>),
+    TranslatingMulti(Job<QueuedTransaction>),
     /// The worker thread has too many jobs, so the connection is waiting for a permit to add one.
     Worker(Queueing),
     /// A SUBSCRIBE or UNSUBSCRIBE is being executed in several steps.
-    Subscribing(Box<Subscribing>),
-    /// A blocking command, such as BLPOP.
+    Subscribing(Box<SubscribeProgress>),
+    /// A blocking command, such as BLPOP, is waiting for the node's response.
     Waiting {
         /// Set if CLIENT UNBLOCK or the node has ended the command before its timeout.
-        ended: Option<Unblocked>,
+        ended: Option<UnblockMode>,
         multi_key: Option<Box<MultiKeyWait>>,
     },
     /// The next command must wait until the login has been rechecked after a read barrier.
     Confirmation,
     /// The credentials are unknown, so the node catches up with the leader before rejecting them.
     Login(Sleep),
-    /// WAIT or WAITAOF.
+    /// WAIT or WAITAOF is waiting for the node to count the replicas that have the connection's
+    /// writes.
     Replicas {
         command: CommandId,
         administering: Administering,
@@ -77,15 +78,15 @@ pub(crate) enum Blocked {
         /// The command has no timeout, so the wait is abandoned if the client disconnects.
         forever: bool,
     },
-    /// SCRIPT KILL.
+    /// SCRIPT KILL or FUNCTION KILL is waiting for the node's response.
     Kill { administering: Administering, muted: bool },
     /// A transaction that contains WAIT has been applied, and the node is counting its replicas.
-    Multi { administering: Administering, answer: Answer, splice: Splice, muted: bool },
-    /// SYNC, until it fails or the connection ends.
-    Sync(Box<Sending>),
-    /// CLIENT PAUSE, until this timer fires at the latest.
+    Multi { administering: Administering, answer: Answer, splice: ExecReplyMerger, muted: bool },
+    /// SYNC is sending an RDB file. This state lasts until SYNC fails or the connection closes.
+    Sync(Box<RdbTransferProgress>),
+    /// CLIENT PAUSE has suspended the next command, at most until this timer fires.
     Pause(Sleep),
-    /// DEBUG SLEEP.
+    /// DEBUG SLEEP delays the connection until its timer fires.
     Sleep {
         sleep: Sleep,
         /// No reply is sent, because EXEC has already returned the OK or CLIENT REPLY suppresses
@@ -104,68 +105,68 @@ impl Session {
             return true;
         }
         let (answer, muted): (Answer, bool) = match &mut self.blocked {
-            Blocked::Translating(_) | Blocked::TranslatingMulti(_) | Blocked::Worker(_) => {
-                return self.poll_worker(cx);
-            }
-            Blocked::Sync(_) => return self.poll_sync(cx),
-            Blocked::Subscribing(_) => return self.go_on_subscribing(),
-            Blocked::Confirmation if self.unconfirmed.is_none() => {
-                self.blocked = Blocked::No;
+            BlockReason::Translating(_)
+            | BlockReason::TranslatingMulti(_)
+            | BlockReason::Worker(_) => return self.poll_worker(cx),
+            BlockReason::Sync(_) => return self.poll_sync(cx),
+            BlockReason::Subscribing(_) => return self.go_on_subscribing(),
+            BlockReason::Confirmation if self.unconfirmed.is_none() => {
+                self.blocked = BlockReason::No;
                 return true;
             }
-            Blocked::No | Blocked::Confirmation | Blocked::Moving => return false,
-            Blocked::Answers => {
+            BlockReason::No | BlockReason::Confirmation | BlockReason::Moving => return false,
+            BlockReason::Answers => {
                 if !self.replies.all_answered() {
                     return false;
                 }
-                self.blocked = Blocked::No;
+                self.blocked = BlockReason::No;
                 return true;
             }
-            Blocked::Login(wait) => {
+            BlockReason::Login(wait) => {
                 if wait.as_mut().poll(cx).is_pending() {
                     return false;
                 }
-                self.blocked = Blocked::No;
+                self.blocked = BlockReason::No;
                 return true;
             }
-            Blocked::Waiting { .. } => return self.poll_waiting(),
-            Blocked::Pause(sleep) => {
+            BlockReason::Waiting { .. } => return self.poll_waiting(),
+            BlockReason::Pause(sleep) => {
                 let is_over = self.server.pause.get().is_none();
                 if !is_over && sleep.as_mut().poll(cx).is_pending() {
                     return false;
                 }
                 // The waiting command is checked again, because there may be another pause.
-                self.blocked = Blocked::No;
+                self.blocked = BlockReason::No;
                 self.profile.blocked.set(false);
                 return true;
             }
-            Blocked::Sleep { sleep, muted } => {
+            BlockReason::Sleep { sleep, muted } => {
                 if sleep.as_mut().poll(cx).is_pending() {
                     return false;
                 }
                 (Ok(Reply::Ok), *muted)
             }
-            Blocked::Multi { administering, .. } => {
+            BlockReason::Multi { administering, .. } => {
                 let Poll::Ready(result) = administering.as_mut().poll(cx) else { return false };
                 let counted = result.map(replicas);
                 self.finish_transaction(&counted);
                 return true;
             }
-            Blocked::Kill { administering, muted } => {
+            BlockReason::Kill { administering, muted } => {
                 let Poll::Ready(result) = administering.as_mut().poll(cx) else { return false };
                 (result.as_ref().map(killed).map_err(Clone::clone), *muted)
             }
-            Blocked::Replicas { command, administering, muted, .. } => {
+            BlockReason::Replicas { command, administering, muted, .. } => {
                 let Poll::Ready(result) = administering.as_mut().poll(cx) else { return false };
                 (result.map(|reply| admin::shaped(*command, replicas(reply))), *muted)
             }
         };
-        self.blocked = Blocked::No;
+        self.blocked = BlockReason::No;
         self.profile.blocked.set(false);
         self.profile.in_wait.set(false);
         if !muted {
             // The reply can bypass the queue, because the command waited for all earlier replies.
-            self.send(None, answer, Due::Write);
+            self.send(None, answer, CommandKind::Write);
         }
         true
     }
@@ -178,11 +179,11 @@ impl Session {
         // before the command blocked.
         let must_close =
             self.server.is_draining() || !self.access.is_known() || self.misses_invalidations();
-        if let Blocked::Waiting { ended: ended @ None, .. } = &mut self.blocked
+        if let BlockReason::Waiting { ended: ended @ None, .. } = &mut self.blocked
             && waits
             && must_close
         {
-            *ended = Some(Unblocked::Close);
+            *ended = Some(UnblockMode::Close);
             self.node.cut_short();
             return true;
         }
@@ -196,16 +197,17 @@ impl Session {
             self.tap_blocked_command();
         }
         if !waits {
-            self.blocked = Blocked::No;
+            self.blocked = BlockReason::No;
         }
         !waits
     }
 
     /// Handles the node's response to a blocking command: sends the reply, or closes the
     /// connection.
-    pub(crate) fn end_waiting(&mut self, of: Counted, due: Due, answer: Answer) {
+    pub(crate) fn end_waiting(&mut self, of: StatsIndex, due: CommandKind, answer: Answer) {
         self.meter.answered(of);
-        let ended = if let Blocked::Waiting { ended, .. } = self.blocked { ended } else { None };
+        let ended =
+            if let BlockReason::Waiting { ended, .. } = self.blocked { ended } else { None };
         let popped = self.delivery.take_popped(&answer);
         match answer {
             // There is no leader, or the outcome is unknown. Workers of job queues exit when they
@@ -219,8 +221,8 @@ impl Session {
             }
             // Close without a reply, because a client that blocks without a timeout does not expect
             // nil.
-            Ok(Reply::NilArray) if ended == Some(Unblocked::Close) => self.ending = true,
-            Ok(Reply::NilArray) if ended == Some(Unblocked::Error) => self.tell_unblocked(),
+            Ok(Reply::NilArray) if ended == Some(UnblockMode::Close) => self.ending = true,
+            Ok(Reply::NilArray) if ended == Some(UnblockMode::Error) => self.tell_unblocked(),
             answer if self.muted => self.deliver(of, answer, due),
             answer => {
                 let was_ending = std::mem::take(&mut self.ending);
@@ -238,8 +240,8 @@ impl Session {
     /// Sends the EXEC reply of a transaction that contains WAIT, once the replicas are counted.
     fn finish_transaction(&mut self, counted: &Answer) {
         // Order matters: a DEBUG SLEEP in the transaction blocks the connection anew.
-        let Blocked::Multi { answer, splice, muted, .. } =
-            std::mem::replace(&mut self.blocked, Blocked::No)
+        let BlockReason::Multi { answer, splice, muted, .. } =
+            std::mem::replace(&mut self.blocked, BlockReason::No)
         else {
             return;
         };
@@ -251,7 +253,7 @@ impl Session {
             Ok(Reply::Int(count)) => admin::counted(spec.id, args, *count),
             _ => admin::counted(spec.id, args, 0),
         };
-        self.deliver_transaction(&splice, answer, Due::Write, local);
+        self.deliver_transaction(&splice, answer, CommandKind::Write, local);
     }
 
     /// Returns `Ready` when the client has been idle for longer than `CONFIG SET timeout` allows. A
@@ -263,7 +265,7 @@ impl Session {
             return Poll::Pending;
         }
         let listens = !self.subscriptions.counts().is_zero() || self.feed.is_some();
-        if listens || !matches!(self.blocked, Blocked::No) || !self.replies.all_answered() {
+        if listens || !matches!(self.blocked, BlockReason::No) || !self.replies.all_answered() {
             return Poll::Pending;
         }
         let clock = &self.server.env.clock;
@@ -287,20 +289,20 @@ impl Session {
 
     /// Returns whether a blocking command, such as BLPOP, is waiting for data.
     pub(crate) fn waits_for_element(&self) -> bool {
-        matches!(self.blocked, Blocked::Waiting { .. }) && self.node.is_waiting()
+        matches!(self.blocked, BlockReason::Waiting { .. }) && self.node.is_waiting()
     }
 
     /// True while CLIENT PAUSE holds a command back.
     pub(crate) fn is_held(&self) -> bool {
-        matches!(self.blocked, Blocked::Pause(_))
+        matches!(self.blocked, BlockReason::Pause(_))
     }
 
     /// Returns whether the blocked command should be abandoned once the client closes its socket.
     pub(crate) fn is_blocked_forever(&self) -> bool {
         match self.blocked {
-            Blocked::Replicas { forever, .. } => forever,
+            BlockReason::Replicas { forever, .. } => forever,
             // An element that arrived now would be popped and never delivered.
-            Blocked::Waiting { .. } => self.node.is_waiting(),
+            BlockReason::Waiting { .. } => self.node.is_waiting(),
             _ => false,
         }
     }

@@ -19,7 +19,7 @@ const COMMAND_OVERHEAD_BYTES: usize = 192;
 
 /// How strongly the pool restricts a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Pressure {
+enum MemoryPressure {
     None,
     /// A client that reads slowly is paused rather than buffered.
     PoolBusy,
@@ -28,7 +28,7 @@ enum Pressure {
     AboveShare,
 }
 
-pub(crate) struct Buffers {
+pub(crate) struct BufferAccounting {
     charge: Charge,
     /// The memory reserved for commands that are not submitted yet, and for watched keys.
     unsubmitted: usize,
@@ -46,14 +46,14 @@ pub(crate) struct Buffers {
     output_reserved: usize,
     /// The highest pressure during this poll of the connection. It is reset only between polls,
     /// because nothing would wake a paused connection if the pressure dropped unnoticed.
-    pressure: Pressure,
+    pressure: MemoryPressure,
     /// The connection has requested more memory from the pool during this poll.
     has_waited: bool,
     /// The connection has had to wait for memory since a group of commands last completed.
     was_queued: bool,
 }
 
-impl Buffers {
+impl BufferAccounting {
     pub(crate) fn new(pool: &Pool) -> Self {
         Self {
             charge: pool.account().charge(0),
@@ -64,7 +64,7 @@ impl Buffers {
             copies: 1,
             unsent: 0,
             output_reserved: 0,
-            pressure: Pressure::None,
+            pressure: MemoryPressure::None,
             has_waited: false,
             was_queued: false,
         }
@@ -96,16 +96,16 @@ impl Buffers {
 
     #[inline]
     fn is_above_share(&self) -> bool {
-        self.pressure == Pressure::AboveShare
+        self.pressure == MemoryPressure::AboveShare
     }
 
     /// Returns whether the client must read some of `unsent` bytes before more are added.
     #[inline]
     pub(crate) fn is_too_much_unsent(&self, unsent: usize) -> bool {
         let unsent_max = match self.pressure {
-            Pressure::None => return false,
-            Pressure::PoolBusy => OUTPUT_BYTES_PAUSE,
-            Pressure::AboveShare => UNREAD_BYTES_FREE,
+            MemoryPressure::None => return false,
+            MemoryPressure::PoolBusy => OUTPUT_BYTES_PAUSE,
+            MemoryPressure::AboveShare => UNREAD_BYTES_FREE,
         };
         unsent >= unsent_max.max(self.output_reserved)
     }
@@ -127,8 +127,8 @@ impl Buffers {
         }
     }
 
-    /// Records the size of the submitted command with sequence number `number`. `copies` returns how
-    /// many copies of the command the node holds.
+    /// Records the size of the submitted command with sequence number `number`. `copies` returns
+    /// how many copies of the command the node holds.
     #[inline]
     pub(crate) fn on_submit(&mut self, number: u64, bytes: usize, copies: impl FnOnce() -> usize) {
         self.open_group += bytes + COMMAND_OVERHEAD_BYTES;
@@ -184,7 +184,7 @@ impl Buffers {
         Poll::Ready(())
     }
 
-    /// Undoes [`Buffers::poll_reserve_output`].
+    /// Undoes [`BufferAccounting::poll_reserve_output`].
     #[inline]
     pub(crate) fn release_output(&mut self) {
         if std::mem::take(&mut self.output_reserved) > 0 {
@@ -201,8 +201,8 @@ impl Buffers {
 
     #[inline]
     pub(crate) fn begin_turn(&mut self) {
-        if self.pressure != Pressure::None {
-            self.pressure = Pressure::None;
+        if self.pressure != MemoryPressure::None {
+            self.pressure = MemoryPressure::None;
             self.update();
         }
     }
@@ -232,14 +232,14 @@ impl Buffers {
         }
     }
 
-    fn current_pressure(&self) -> Pressure {
+    fn current_pressure(&self) -> MemoryPressure {
         let pool = self.account().pool();
         if self.charge.is_overdrawn() || self.account().must_pause() {
-            Pressure::AboveShare
+            MemoryPressure::AboveShare
         } else if pool.used() > pool.limit() / (BUFFER_POOL_BYTES_MAX / UNREAD_BYTES_EASY) {
-            Pressure::PoolBusy
+            MemoryPressure::PoolBusy
         } else {
-            Pressure::None
+            MemoryPressure::None
         }
     }
 }

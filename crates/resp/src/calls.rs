@@ -1,10 +1,10 @@
 //! Collects per-command statistics for INFO: calls, duration and failures.
 //!
-//! Reading the clock is more expensive than many commands, so a [`Meter`] reads it once per poll of
-//! the connection, and divides the busy time evenly among the completed commands. If a pipeline of
-//! 1000 GETs takes a millisecond, each GET counts as a microsecond. The sum is the time that
-//! clients waited for this node, excluding the network. Percentiles record the full millisecond,
-//! because divided times would let a pipeline hide a slow disk.
+//! Reading the clock is more expensive than many commands, so a [`LatencyMeter`] reads it once per
+//! poll of the connection, and divides the busy time evenly among the completed commands. If a
+//! pipeline of 1000 GETs takes a millisecond, each GET counts as a microsecond. The sum is the time
+//! that clients waited for this node, excluding the network. Percentiles record the full
+//! millisecond, because divided times would let a pipeline hide a slow disk.
 
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;
@@ -18,14 +18,14 @@ use crate::commands::subcommands::{self, SUBCOMMANDS, Subcommand};
 
 /// The index of a command in the statistics. Subcommands are counted separately, as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Counted(usize);
+pub(crate) struct StatsIndex(usize);
 
 /// Returns the highest command ID plus one, which is the index of the first subcommand.
 fn commands() -> usize {
     command::all().map(|spec| spec.id as usize + 1).max().unwrap_or_default()
 }
 
-impl Counted {
+impl StatsIndex {
     /// Excludes a command from the statistics, because it is counted elsewhere.
     pub(crate) const NONE: Self = Self(usize::MAX);
 
@@ -74,7 +74,7 @@ impl Counted {
 
 /// The statistics of one command.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct CommandStats {
     calls: Cell<u64>,
     /// Calls still to be subtracted from the total, because a front thread had already reported
     /// them.
@@ -87,7 +87,7 @@ pub(crate) struct Tally {
     of_scripts: Cell<(u64, u64)>,
 }
 
-impl Tally {
+impl CommandStats {
     /// Subtracts calls. The counter may have been reset or reported since it counted them.
     fn take_back(&self, count: u64) {
         let present = count.min(self.calls.get());
@@ -129,11 +129,15 @@ impl Tally {
 
 /// The statistics of all commands and subcommands.
 #[derive(Debug)]
-pub(crate) struct Calls(Vec<Tally>);
+pub(crate) struct CommandStatsTable(Vec<CommandStats>);
 
-impl Default for Calls {
+impl Default for CommandStatsTable {
     fn default() -> Self {
-        Self(std::iter::repeat_with(Tally::default).take(commands() + SUBCOMMANDS.len()).collect())
+        Self(
+            std::iter::repeat_with(CommandStats::default)
+                .take(commands() + SUBCOMMANDS.len())
+                .collect(),
+        )
     }
 }
 
@@ -141,31 +145,31 @@ fn add(counter: &Cell<u64>, count: u64) {
     counter.set(counter.get().wrapping_add(count));
 }
 
-impl Calls {
+impl CommandStatsTable {
     /// Counts a call that the front-end or the node executes.
     #[inline]
-    pub(crate) fn begin(&self, of: Counted) {
+    pub(crate) fn begin(&self, of: StatsIndex) {
         if let Some(tally) = self.0.get(of.0) {
             add(&tally.calls, 1);
         }
     }
 
     /// Subtracts a call that was counted but not executed.
-    pub(crate) fn take_back(&self, of: Counted) {
+    pub(crate) fn take_back(&self, of: StatsIndex) {
         if let Some(tally) = self.0.get(of.0) {
             tally.take_back(1);
         }
     }
 
     /// Counts a call that was refused before it was executed.
-    pub(crate) fn reject(&self, of: Counted) {
+    pub(crate) fn reject(&self, of: StatsIndex) {
         if let Some(tally) = self.0.get(of.0) {
             add(&tally.rejected, 1);
         }
     }
 
     /// Counts a call that was executed and returned an error.
-    pub(crate) fn fail(&self, of: Counted) {
+    pub(crate) fn fail(&self, of: StatsIndex) {
         if let Some(tally) = self.0.get(of.0) {
             add(&tally.failed, 1);
         }
@@ -182,7 +186,7 @@ impl Calls {
         }
     }
 
-    fn took(&self, of: Counted, BatchTime { share, whole }: BatchTime, calls: u32) {
+    fn took(&self, of: StatsIndex, BatchTime { share, whole }: BatchTime, calls: u32) {
         if let Some(tally) = self.0.get(of.0) {
             tally.time.set(tally.time.get().saturating_add(share.saturating_mul(calls)));
             tally.latencies.get_or_init(Histogram::default).add(whole, calls.into());
@@ -190,11 +194,11 @@ impl Calls {
     }
 
     /// Returns the name and statistics of each command that has been called.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (String, &Tally)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (String, &CommandStats)> {
         let rows = |spec: &'static Spec| {
-            let own = (spec.name.to_ascii_lowercase(), Counted::command(spec));
+            let own = (spec.name.to_ascii_lowercase(), StatsIndex::command(spec));
             let more =
-                subcommands::of(spec.id).map(|row| (row.full_name(), Counted::subcommand(row)));
+                subcommands::of(spec.id).map(|row| (row.full_name(), StatsIndex::subcommand(row)));
             std::iter::once(own).chain(more)
         };
         let tallies =
@@ -246,10 +250,10 @@ struct BatchTime {
     whole: Duration,
 }
 
-/// The calls of one command that have completed since the last `Meter::read`.
+/// The calls of one command that have completed since the last `LatencyMeter::read`.
 #[derive(Debug)]
 struct CompletedCalls {
-    of: Counted,
+    of: StatsIndex,
     calls: u32,
     /// The number of commands per call: the transaction's length for EXEC, and otherwise 1.
     commands: u32,
@@ -257,7 +261,7 @@ struct CompletedCalls {
 
 /// Measures how long the commands of one connection take.
 #[derive(Debug, Default)]
-pub(crate) struct Meter {
+pub(crate) struct LatencyMeter {
     /// The start of the busy time that is not counted yet.
     since: Option<Mono>,
     answered: Vec<CompletedCalls>,
@@ -265,7 +269,7 @@ pub(crate) struct Meter {
     commands: u32,
 }
 
-impl Meter {
+impl LatencyMeter {
     /// True while the connection is not busy.
     #[inline]
     pub(crate) fn is_idle(&self) -> bool {
@@ -284,13 +288,13 @@ impl Meter {
 
     /// Records that a command has completed.
     #[inline]
-    pub(crate) fn answered(&mut self, of: Counted) {
+    pub(crate) fn answered(&mut self, of: StatsIndex) {
         self.commands = self.commands.saturating_add(1);
         self.add(of, 1);
     }
 
     /// Records that an EXEC has completed. The caller records its `commands` separately.
-    pub(crate) fn answered_transaction(&mut self, of: Counted, commands: u32) {
+    pub(crate) fn answered_transaction(&mut self, of: StatsIndex, commands: u32) {
         if commands == 0 {
             return self.answered(of);
         }
@@ -298,7 +302,7 @@ impl Meter {
     }
 
     #[inline]
-    fn add(&mut self, of: Counted, commands: u32) {
+    fn add(&mut self, of: StatsIndex, commands: u32) {
         let known = self.answered.iter_mut().find(|it| it.of == of && it.commands == commands);
         match known {
             Some(answered) => answered.calls = answered.calls.saturating_add(1),
@@ -308,7 +312,7 @@ impl Meter {
 
     /// Divides the busy time up to `now` among the completed commands. The measurement continues
     /// unless `is_idle`.
-    pub(crate) fn read(&mut self, now: Mono, is_idle: bool, calls: &Calls) {
+    pub(crate) fn read(&mut self, now: Mono, is_idle: bool, calls: &CommandStatsTable) {
         let time = self.since.map_or(Duration::ZERO, |since| now.since(since));
         let each = time / self.commands.max(1);
         for CompletedCalls { of, calls: count, commands } in self.answered.drain(..) {
@@ -331,11 +335,11 @@ mod tests {
         Mono(Duration::from_micros(us))
     }
 
-    fn of(id: Id) -> Counted {
-        Counted::command(command::spec(id))
+    fn of(id: Id) -> StatsIndex {
+        StatsIndex::command(command::spec(id))
     }
 
-    fn shown(calls: &Calls) -> Vec<String> {
+    fn shown(calls: &CommandStatsTable) -> Vec<String> {
         calls.all().map(|(name, tally)| format!("{name}:{}", tally.stats())).collect()
     }
 
@@ -354,7 +358,7 @@ mod tests {
 
     #[test]
     fn the_time_of_a_turn_is_spread_over_its_commands_and_none_is_lost() {
-        let (calls, mut meter) = (Calls::default(), Meter::default());
+        let (calls, mut meter) = (CommandStatsTable::default(), LatencyMeter::default());
         meter.start(at(100));
         for (id, count) in [(Id::Get, 3), (Id::Set, 1)] {
             for _ in 0..count {
@@ -363,7 +367,8 @@ mod tests {
             }
         }
         meter.read(at(140), false, &calls);
-        // Nothing was answered in this turn, so its time counts for the next answer.
+        // No command completed in this poll, so the poll's duration is charged to the next command
+        // that completes.
         meter.read(at(150), false, &calls);
         calls.begin(of(Id::Get));
         meter.answered(of(Id::Get));
@@ -377,16 +382,16 @@ mod tests {
             ]
         );
         let (_, get) = calls.all().next().unwrap();
-        // Three of them waited for the whole turn of 40 microseconds.
+        // Three of the four GETs waited for the whole 40 microseconds of their batch.
         assert_eq!(get.percentiles().unwrap(), "p50=40.959,p99=40.959,p99.9=40.959");
         calls.reset();
         assert_eq!(shown(&calls), Vec::<String>::new());
-        assert_eq!(calls.0.iter().find_map(Tally::percentiles), None);
+        assert_eq!(calls.0.iter().find_map(CommandStats::percentiles), None);
     }
 
     #[test]
     fn a_transaction_takes_as_long_as_its_commands() {
-        let (calls, mut meter) = (Calls::default(), Meter::default());
+        let (calls, mut meter) = (CommandStatsTable::default(), LatencyMeter::default());
         meter.start(at(0));
         calls.begin(of(Id::Exec));
         (0..4).for_each(|_| calls.begin(of(Id::Set)));

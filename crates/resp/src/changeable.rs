@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use crate::atomic::Atomic;
+use crate::atomic::ThreadSafeCell;
 use crate::server::Server;
 use crate::settings::KEY_EVENTS;
 
@@ -17,15 +17,15 @@ const ACL_LOG_ROWS_MAX: usize = 10_000;
 const TIMEOUT_SECONDS_MAX: usize = i32::MAX as usize;
 
 /// A numeric setting that the front-end stores itself, with its valid range.
-pub(crate) struct OwnSetting<'a> {
+pub(crate) struct NumericSetting<'a> {
     pub(crate) name: &'static str,
-    pub(crate) value: &'a Atomic<usize>,
+    pub(crate) value: &'a ThreadSafeCell<usize>,
     range: RangeInclusive<usize>,
 }
 
 impl Server {
-    pub(crate) fn own(&self) -> [OwnSetting<'_>; 4] {
-        let own = |name, value, range| OwnSetting { name, value, range };
+    pub(crate) fn own(&self) -> [NumericSetting<'_>; 4] {
+        let own = |name, value, range| NumericSetting { name, value, range };
         [
             own("acllog-max-len", &self.shared.denials.rows_max, 0..=ACL_LOG_ROWS_MAX),
             own(MAXCLIENTS, &self.connections_max, 1..=MAXCLIENTS_MAX),

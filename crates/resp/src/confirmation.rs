@@ -17,9 +17,9 @@ use quorate_api::command::Flags;
 use quorate_api::{Args, CommandId as Id, Consistency, Error, Spec};
 use quorate_env::Mono;
 
-use self::unconfirmed::{Barrier, Unconfirmed};
-use crate::access::Who;
-use crate::blocked::Blocked;
+use self::unconfirmed::{ReadBarrierState, UnconfirmedLogin};
+use crate::access::AuthUser;
+use crate::blocked::BlockReason;
 use crate::commands::config;
 use crate::session::Session;
 use crate::words::is;
@@ -34,15 +34,15 @@ const WORKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 impl Session {
     /// Logs the connection in as `who`. A login that depends on credentials (`proof`) stays
     /// unconfirmed until the node has rechecked them after a read barrier.
-    pub(crate) fn log_in(&mut self, who: Who, proof: Proof) {
+    pub(crate) fn log_in(&mut self, who: AuthUser, proof: Proof) {
         let is_final = match who {
-            Who::Stranger | Who::Unlocked => true,
-            Who::Implied => self.server.password.is_none(),
-            Who::Known(_) => false,
+            AuthUser::Stranger | AuthUser::Unlocked => true,
+            AuthUser::Implied => self.server.password.is_none(),
+            AuthUser::Known(_) => false,
         };
         self.unconfirmed = (!is_final).then(|| {
             let since = self.server.env.clock.now();
-            Box::new(Unconfirmed { proof, since, barrier: Barrier::Wanted })
+            Box::new(UnconfirmedLogin { proof, since, barrier: ReadBarrierState::Wanted })
         });
         self.speak_for(who);
     }
@@ -52,15 +52,17 @@ impl Session {
     pub(crate) fn log_in_caller(&mut self, caller: Caller) {
         let users = self.server.users();
         let (who, proof) = match (caller.now(&users), caller) {
-            (Ok((_, Some(now))), Caller::Known(_, proof)) => (Who::Known(Arc::clone(now)), proof),
+            (Ok((_, Some(now))), Caller::Known(_, proof)) => {
+                (AuthUser::Known(Arc::clone(now)), proof)
+            }
             (Ok(_), caller) => (caller.into(), Proof::Nothing),
-            (Err(_), _) => (Who::Stranger, Proof::Nothing),
+            (Err(_), _) => (AuthUser::Stranger, Proof::Nothing),
         };
         self.log_in(who, proof);
         if let Some(login) = &mut self.unconfirmed {
             // The connection lasts for one request, so start the barrier only if a command needs
             // it.
-            login.barrier = Barrier::Idle(Mono(Duration::MAX));
+            login.barrier = ReadBarrierState::Idle(Mono(Duration::MAX));
         }
     }
 
@@ -90,11 +92,11 @@ impl Session {
             return Poll::Ready(Ok(()));
         };
         match &login.barrier {
-            Barrier::Failed(error) => return Poll::Ready(Err(error.clone())),
-            Barrier::Idle(_) => login.barrier = Barrier::Wanted,
-            Barrier::Wanted | Barrier::Running(_) => {}
+            ReadBarrierState::Failed(error) => return Poll::Ready(Err(error.clone())),
+            ReadBarrierState::Idle(_) => login.barrier = ReadBarrierState::Wanted,
+            ReadBarrierState::Wanted | ReadBarrierState::Running(_) => {}
         }
-        self.blocked = Blocked::Confirmation;
+        self.blocked = BlockReason::Confirmation;
         Poll::Pending
     }
 
@@ -124,14 +126,16 @@ impl Session {
         let Some(login) = &mut self.unconfirmed else { return false };
         let now = self.server.env.clock.now();
         match login.barrier {
-            Barrier::Running(_) => {}
-            Barrier::Failed(_) => login.barrier = Barrier::Idle(now + RETRY_PAUSE),
-            Barrier::Idle(until) if now < until => {}
-            Barrier::Wanted | Barrier::Idle(_) => {
-                login.barrier = Barrier::Running(self.server.api().catch_up());
+            ReadBarrierState::Running(_) => {}
+            ReadBarrierState::Failed(_) => {
+                login.barrier = ReadBarrierState::Idle(now + RETRY_PAUSE);
+            }
+            ReadBarrierState::Idle(until) if now < until => {}
+            ReadBarrierState::Wanted | ReadBarrierState::Idle(_) => {
+                login.barrier = ReadBarrierState::Running(self.server.api().catch_up());
             }
         }
-        let Barrier::Running(barrier) = &mut login.barrier else { return false };
+        let ReadBarrierState::Running(barrier) = &mut login.barrier else { return false };
         let Poll::Ready(result) = barrier.as_mut().poll(cx) else { return false };
         if matches!(result, Err(Error::NotApplied { .. }))
             && now.since(login.since) < WORKER_TIMEOUT
@@ -139,7 +143,7 @@ impl Session {
         {
             let pause = self.server.env.clock.sleep(WORKER_RETRY_PAUSE);
             let barrier = self.server.api().catch_up();
-            login.barrier = Barrier::Running(Box::pin(async move {
+            login.barrier = ReadBarrierState::Running(Box::pin(async move {
                 pause.await;
                 barrier.await
             }));
@@ -147,11 +151,11 @@ impl Session {
             cx.waker().wake_by_ref();
             return false;
         }
-        if matches!(self.blocked, Blocked::Confirmation) {
-            self.blocked = Blocked::No;
+        if matches!(self.blocked, BlockReason::Confirmation) {
+            self.blocked = BlockReason::No;
         }
         match result {
-            Err(error) => login.barrier = Barrier::Failed(error),
+            Err(error) => login.barrier = ReadBarrierState::Failed(error),
             Ok(()) => self.confirm_login(),
         }
         true

@@ -24,21 +24,23 @@ use quorate_env::Stream;
 use quorate_env::clock::Sleep;
 use tokio::io::AsyncWrite;
 
-use self::departure::Departure;
-use self::memory::ReadAhead;
-use crate::decode::{Decoded, Decoder};
-use crate::input::Input;
-use crate::registry::Profile;
+use self::departure::DisconnectTracker;
+use self::memory::ReadAheadState;
+use crate::decode::{DecodeResult, Decoder};
+use crate::input::InputBuffer;
+use crate::registry::ClientInfo;
 use crate::server::Server;
-use crate::session::{Flow, Session};
+use crate::session::{DispatchResult, Session};
 use crate::stats;
 use crate::{audited_writes, error};
 
-/// The command limit per turn (one poll of the connection), so that other connections can run.
+/// The maximum number of commands per turn (one poll of the connection), so that other connections
+/// can run.
 const TURN_COMMANDS_MAX: usize = 1024;
-/// The limit per turn on bytes read and, separately, on reply bytes added to the output.
+/// The maximum number of bytes that one poll of the connection reads. The same limit applies
+/// separately to the reply bytes that the poll adds to the output.
 const TURN_BYTES_MAX: usize = 1024 * 1024;
-/// The limit per turn on the bytes of pub/sub messages written to the socket.
+/// The maximum size of the pub/sub messages that one poll of the connection writes to the socket.
 const TURN_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How much input is read while commands are paused, so that a disconnect is still noticed.
 const READ_AHEAD_BYTES: usize = 16 * 1024;
@@ -53,7 +55,7 @@ pub(crate) struct Connection {
     server: Rc<Server>,
     stream: Box<dyn Stream>,
     pub(crate) session: Session,
-    input: Input,
+    input: InputBuffer,
     decoder: Decoder,
     spans: Vec<Span>,
     /// The size of the unfinished command at the start of the input, as far as it is known.
@@ -64,8 +66,8 @@ pub(crate) struct Connection {
     is_at_end: bool,
     /// The last read from the socket has found no data.
     is_drained: bool,
-    read_ahead: ReadAhead,
-    departure: Option<Box<Departure>>,
+    read_ahead: ReadAheadState,
+    departure: Option<Box<DisconnectTracker>>,
     /// Fires when it is time to check again whether the client is reading its replies.
     alarm: Option<Sleep>,
     /// Set after the write side is shut down. Limits the wait for the client to close its side.
@@ -78,26 +80,30 @@ pub(crate) struct Connection {
 
 /// The reason why a thread stops serving a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum ExitReason {
     Closed,
     /// The connection continues on another thread.
     Moving,
 }
 
-/// How many more commands the connection may execute, and bytes it may read, in this turn.
-struct Budget {
+/// How many more commands the connection may execute, and bytes it may read, in the current poll.
+struct PollBudget {
     commands: usize,
     bytes: usize,
 }
 
-impl Budget {
+impl PollBudget {
     fn is_spent(&self) -> bool {
         self.commands == 0 || self.bytes == 0
     }
 }
 
 impl Connection {
-    pub(crate) fn new(server: Rc<Server>, profile: Arc<Profile>, stream: Box<dyn Stream>) -> Self {
+    pub(crate) fn new(
+        server: Rc<Server>,
+        profile: Arc<ClientInfo>,
+        stream: Box<dyn Stream>,
+    ) -> Self {
         let node = audited_writes::open(&server, &profile);
         let mut session = Session::new(server, profile, stream.certified_names().to_vec(), node);
         session.log_in_unasked();
@@ -109,14 +115,14 @@ impl Connection {
         let server = Rc::clone(&session.server);
         Self {
             session,
-            input: Input::new(Rc::clone(&server)),
+            input: InputBuffer::new(Rc::clone(&server)),
             decoder: Decoder::new(),
             spans: Vec::new(),
             needed: 0,
             is_starved: false,
             is_at_end: false,
             is_drained: false,
-            read_ahead: ReadAhead::default(),
+            read_ahead: ReadAheadState::default(),
             departure: None,
             alarm: None,
             linger: None,
@@ -127,8 +133,9 @@ impl Connection {
         }
     }
 
-    /// Runs one turn. Returns `Ready` when the connection has closed or must move.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+    /// Runs one turn: executes commands and writes replies. Returns `Ready` when the connection has
+    /// closed or must move to another thread.
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ExitReason> {
         if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
             self.session.profile.set_waker(self.waker.insert(cx.waker().clone()));
         }
@@ -136,10 +143,10 @@ impl Connection {
         match self.turn(cx) {
             Poll::Ready(Err(error)) => {
                 tracing::debug!(addr = %self.session.profile.addr, %error, "connection lost");
-                Poll::Ready(End::Closed)
+                Poll::Ready(ExitReason::Closed)
             }
-            Poll::Ready(Ok(())) => Poll::Ready(End::Closed),
-            Poll::Pending if self.must_move() => Poll::Ready(End::Moving),
+            Poll::Ready(Ok(())) => Poll::Ready(ExitReason::Closed),
+            Poll::Pending if self.must_move() => Poll::Ready(ExitReason::Moving),
             Poll::Pending => Poll::Pending,
         }
     }
@@ -222,8 +229,8 @@ impl Connection {
 
     /// Executes commands and collects the node's responses. Returns the turn's remaining budget.
     #[inline]
-    fn exchange(&mut self, cx: &mut Context<'_>) -> io::Result<Budget> {
-        let mut budget = Budget { commands: TURN_COMMANDS_MAX, bytes: TURN_BYTES_MAX };
+    fn exchange(&mut self, cx: &mut Context<'_>) -> io::Result<PollBudget> {
+        let mut budget = PollBudget { commands: TURN_COMMANDS_MAX, bytes: TURN_BYTES_MAX };
         let unsent_max = self.session.replies.unsent_bytes() + TURN_BYTES_MAX;
         self.session.replies.buffers.begin_turn();
         loop {
@@ -296,7 +303,7 @@ impl Connection {
 
     /// Alternates between executing buffered commands and reading input, until neither is possible
     /// or the budget is spent. Returns whether the connection made progress.
-    fn work(&mut self, cx: &mut Context<'_>, budget: &mut Budget) -> io::Result<bool> {
+    fn work(&mut self, cx: &mut Context<'_>, budget: &mut PollBudget) -> io::Result<bool> {
         let mut progress = false;
         loop {
             progress |= self.execute(budget);
@@ -346,28 +353,28 @@ impl Connection {
     }
 
     /// Executes the complete commands in the input buffer. Returns true if there was at least one.
-    fn execute(&mut self, budget: &mut Budget) -> bool {
+    fn execute(&mut self, budget: &mut PollBudget) -> bool {
         let before = budget.commands;
         while budget.commands > 0 && self.session.is_ready() {
             (self.needed, self.is_starved) = (0, false);
             let unread = self.input.unread();
             let decoded = self.decoder.decode(unread, &mut self.spans, self.session.trust());
             let (length, args) = match decoded {
-                Ok(Decoded::Command { length }) => (length, Args::new(unread, &self.spans)),
-                Ok(Decoded::Inline { length }) => {
+                Ok(DecodeResult::Command { length }) => (length, Args::new(unread, &self.spans)),
+                Ok(DecodeResult::Inline { length }) => {
                     (length, Args::new(self.decoder.line(), &self.spans))
                 }
-                Ok(Decoded::Nothing { length } | Decoded::Refusing { length }) => {
+                Ok(DecodeResult::Nothing { length } | DecodeResult::Refusing { length }) => {
                     self.input.consume(length);
                     continue;
                 }
-                Ok(Decoded::Refused { length, why }) => {
+                Ok(DecodeResult::Refused { length, why }) => {
                     budget.commands -= 1;
                     self.session.refuse_whole(&Ok(error::refusal(why)));
                     self.input.consume(length);
                     continue;
                 }
-                Ok(Decoded::Incomplete { needed }) => {
+                Ok(DecodeResult::Incomplete { needed }) => {
                     (self.needed, self.is_starved) = (needed, true);
                     break;
                 }
@@ -384,7 +391,7 @@ impl Connection {
             if self.session.replies.output.has_popped() {
                 self.session.finalize_pops_before(args);
             }
-            if self.session.execute(args) == Flow::Done {
+            if self.session.execute(args) == DispatchResult::Done {
                 self.input.consume(length);
             }
         }
@@ -450,7 +457,7 @@ impl Connection {
     }
 
     /// Releases unused buffers, and updates the statistics and the fields of CLIENT LIST.
-    fn finish_turn(&mut self, budget: &Budget) {
+    fn finish_turn(&mut self, budget: &PollBudget) {
         let has_read = budget.bytes < TURN_BYTES_MAX;
         self.session.end_turn(TURN_COMMANDS_MAX - budget.commands, has_read);
         self.input.rest();
@@ -483,12 +490,12 @@ impl Connection {
 
     /// Closes the connection without losing replies. Closing a socket that has unread input sends a
     /// TCP reset, which may overtake the last reply.
-    fn poll_close(&mut self, cx: &mut Context<'_>, budget: &Budget) -> Poll<io::Result<()>> {
+    fn poll_close(&mut self, cx: &mut Context<'_>, budget: &PollBudget) -> Poll<io::Result<()>> {
         if self.linger.is_none() {
             ready!(std::pin::Pin::new(&mut self.stream).poll_shutdown(cx))?;
         }
         if !self.session.replies.has_last_words {
-            let mut budget = Budget { commands: 0, bytes: TURN_BYTES_MAX };
+            let mut budget = PollBudget { commands: 0, bytes: TURN_BYTES_MAX };
             self.throw_away(cx, &mut budget)?;
             return Poll::Ready(Ok(()));
         }
@@ -507,7 +514,7 @@ impl Connection {
     }
 
     /// Reads and discards the input that the client sends while the connection is closing.
-    fn throw_away(&mut self, cx: &mut Context<'_>, budget: &mut Budget) -> io::Result<()> {
+    fn throw_away(&mut self, cx: &mut Context<'_>, budget: &mut PollBudget) -> io::Result<()> {
         while !self.is_at_end && budget.bytes > 0 && self.thrown_away < REFUSED_BYTES_MAX {
             self.input.consume(usize::MAX);
             self.input.reserve(0);

@@ -11,8 +11,8 @@ use quorate_api::limits::{
 };
 
 use crate::inline;
-pub use refused::Refusal;
-use refused::Refused;
+use refused::DiscardProgress;
+pub use refused::ExceededLimit;
 
 mod refused;
 
@@ -25,7 +25,7 @@ const DIGITS_MAX: usize = 18;
 
 /// Whether the client has logged in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trust {
+pub enum AuthStatus {
     /// The client has logged in, or needs no password.
     Known,
     /// The client has not logged in, so only small commands are accepted.
@@ -73,7 +73,7 @@ pub enum ProtocolError {
 
 /// The result of decoding the start of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decoded {
+pub enum DecodeResult {
     /// The first `length` bytes are a command whose arguments lie in the input.
     Command {
         /// The size of the command in bytes.
@@ -99,7 +99,7 @@ pub enum Decoded {
         /// Bytes to skip.
         length: usize,
         /// The limit that the command exceeds.
-        why: Refusal,
+        why: ExceededLimit,
     },
     /// The command is incomplete, and is at least `needed` bytes long in total.
     Incomplete {
@@ -118,16 +118,16 @@ pub struct Decoder {
     /// The arguments of the last inline command, unquoted.
     line: Vec<u8>,
     /// Set while the decoder skips the rest of an oversized command.
-    refused: Option<Refused>,
+    refused: Option<DiscardProgress>,
 }
 
 /// The result of parsing the number in a `*` or `$` header.
-enum Length {
+enum ParsedLength {
     /// The number, and the offset of the first byte after the header.
     Is(i64, usize),
-    /// CR LF has not arrived.
+    /// The header is incomplete, because its CR LF has not arrived yet.
     Missing,
-    /// Not a number.
+    /// The header does not contain a valid number.
     Bad,
 }
 
@@ -137,14 +137,14 @@ impl Decoder {
         Self::default()
     }
 
-    /// The buffer that the spans of [`Decoded::Inline`] refer to.
+    /// The buffer that the spans of [`DecodeResult::Inline`] refer to.
     pub fn line(&self) -> &[u8] {
         &self.line
     }
 
     /// Decodes the command at the start of `input` and puts its arguments into `spans`.
     ///
-    /// After [`Decoded::Incomplete`], `input` must begin with the same bytes and `spans` be
+    /// After [`DecodeResult::Incomplete`], `input` must begin with the same bytes and `spans` be
     /// untouched at the next call; otherwise the next call begins a new command.
     ///
     /// # Errors
@@ -153,33 +153,35 @@ impl Decoder {
         &mut self,
         input: &[u8],
         spans: &mut Vec<Span>,
-        trust: Trust,
-    ) -> Result<Decoded, ProtocolError> {
+        trust: AuthStatus,
+    ) -> Result<DecodeResult, ProtocolError> {
         if self.refused.is_some() {
             return self.throw_away(input);
         }
         if self.missing == 0 {
             match input.first() {
-                None => return Ok(Decoded::Incomplete { needed: 1 }),
+                None => return Ok(DecodeResult::Incomplete { needed: 1 }),
                 Some(b'*') => {}
                 Some(_) => return self.decode_inline(input, spans),
             }
             spans.clear();
             let (count, next) = match length(input, 1) {
-                Length::Is(count, next) => (count, next),
-                Length::Missing => return unfinished(input, 1, ProtocolError::MultibulkDigits),
-                Length::Bad => return Err(ProtocolError::MultibulkLength),
+                ParsedLength::Is(count, next) => (count, next),
+                ParsedLength::Missing => {
+                    return unfinished(input, 1, ProtocolError::MultibulkDigits);
+                }
+                ParsedLength::Bad => return Err(ProtocolError::MultibulkLength),
             };
             let Ok(count) = usize::try_from(count) else {
-                return Ok(Decoded::Nothing { length: next });
+                return Ok(DecodeResult::Nothing { length: next });
             };
             if count == 0 {
-                return Ok(Decoded::Nothing { length: next });
+                return Ok(DecodeResult::Nothing { length: next });
             }
             if count > ARGS_MAX {
                 return Err(ProtocolError::MultibulkLength);
             }
-            if trust == Trust::Stranger && count > STRANGER_ARGS_MAX {
+            if trust == AuthStatus::Stranger && count > STRANGER_ARGS_MAX {
                 return Err(ProtocolError::StrangerMultibulk);
             }
             (self.missing, self.at) = (count, next);
@@ -192,36 +194,40 @@ impl Decoder {
         &mut self,
         input: &[u8],
         spans: &mut Vec<Span>,
-        trust: Trust,
-    ) -> Result<Decoded, ProtocolError> {
+        trust: AuthStatus,
+    ) -> Result<DecodeResult, ProtocolError> {
         while self.missing > 0 {
             match input.get(self.at) {
-                None => return Ok(Decoded::Incomplete { needed: self.at + 1 }),
+                None => return Ok(DecodeResult::Incomplete { needed: self.at + 1 }),
                 Some(b'$') => {}
                 Some(&other) => return Err(ProtocolError::Expected(other)),
             }
             let (bytes, start) = match length(input, self.at + 1) {
-                Length::Is(bytes, start) => (bytes, start),
-                Length::Missing => {
+                ParsedLength::Is(bytes, start) => (bytes, start),
+                ParsedLength::Missing => {
                     return unfinished(input, self.at + 1, ProtocolError::BulkDigits);
                 }
-                Length::Bad => return Err(ProtocolError::BulkLength),
+                ParsedLength::Bad => return Err(ProtocolError::BulkLength),
             };
             let bytes = usize::try_from(bytes).map_err(|_| ProtocolError::BulkLength)?;
             if bytes > REFUSED_BYTES_MAX {
                 return Err(ProtocolError::BulkLength);
             }
-            if trust == Trust::Stranger && bytes > STRANGER_BULK_BYTES_MAX {
+            if trust == AuthStatus::Stranger && bytes > STRANGER_BULK_BYTES_MAX {
                 return Err(ProtocolError::StrangerBulk);
             }
             let end = start + bytes;
             if bytes > VALUE_BYTES_MAX || end > COMMAND_BYTES_MAX {
                 let large = bytes > VALUE_BYTES_MAX;
-                self.refuse(if large { Refusal::Argument { bytes } } else { Refusal::Command });
+                self.refuse(if large {
+                    ExceededLimit::Argument { bytes }
+                } else {
+                    ExceededLimit::Command
+                });
                 return self.throw_away(input);
             }
             match input.get(end..end + 2) {
-                None => return Ok(Decoded::Incomplete { needed: end + 2 }),
+                None => return Ok(DecodeResult::Incomplete { needed: end + 2 }),
                 Some(b"\r\n") => {}
                 Some(_) => return Err(ProtocolError::Trailer),
             }
@@ -230,7 +236,7 @@ impl Decoder {
             self.missing -= 1;
         }
         let length = std::mem::take(&mut self.at);
-        Ok(Decoded::Command { length })
+        Ok(DecodeResult::Command { length })
     }
 
     /// Decodes an inline command: one line of words, as typed into telnet.
@@ -238,14 +244,14 @@ impl Decoder {
         &mut self,
         input: &[u8],
         spans: &mut Vec<Span>,
-    ) -> Result<Decoded, ProtocolError> {
+    ) -> Result<DecodeResult, ProtocolError> {
         let fresh = input.get(self.at..).unwrap_or_default();
         let Some(newline) = fresh.iter().position(|byte| *byte == b'\n') else {
             if input.len() > INLINE_BYTES_MAX {
                 return Err(ProtocolError::Inline);
             }
             self.at = input.len();
-            return Ok(Decoded::Incomplete { needed: input.len() + 1 });
+            return Ok(DecodeResult::Incomplete { needed: input.len() + 1 });
         };
         let newline = std::mem::take(&mut self.at) + newline;
         if newline > INLINE_BYTES_MAX {
@@ -255,16 +261,24 @@ impl Decoder {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         inline::split(line, &mut self.line, spans).map_err(|_| ProtocolError::Quotes)?;
         let length = newline + 1;
-        Ok(if spans.is_empty() { Decoded::Nothing { length } } else { Decoded::Inline { length } })
+        Ok(if spans.is_empty() {
+            DecodeResult::Nothing { length }
+        } else {
+            DecodeResult::Inline { length }
+        })
     }
 }
 
 /// Handles an unterminated header: requests more input, or fails if the header is too long.
-fn unfinished(input: &[u8], at: usize, too_long: ProtocolError) -> Result<Decoded, ProtocolError> {
+fn unfinished(
+    input: &[u8],
+    at: usize,
+    too_long: ProtocolError,
+) -> Result<DecodeResult, ProtocolError> {
     if input.len() - at.min(input.len()) > INLINE_BYTES_MAX {
         return Err(too_long);
     }
-    Ok(Decoded::Incomplete { needed: input.len() + 1 })
+    Ok(DecodeResult::Incomplete { needed: input.len() + 1 })
 }
 
 fn span(start: usize, end: usize) -> Result<Span, ProtocolError> {
@@ -276,15 +290,15 @@ fn span(start: usize, end: usize) -> Result<Span, ProtocolError> {
 
 /// Reads the number at `at` and the CR LF after it.
 #[inline]
-fn length(input: &[u8], at: usize) -> Length {
+fn length(input: &[u8], at: usize) -> ParsedLength {
     let digits = input.get(at..).unwrap_or_default();
     // Nearly every header has one or two digits.
     match digits {
         [one @ b'0'..=b'9', b'\r', b'\n', ..] => {
-            return Length::Is(i64::from(one - b'0'), at + 3);
+            return ParsedLength::Is(i64::from(one - b'0'), at + 3);
         }
         [ten @ b'1'..=b'9', one @ b'0'..=b'9', b'\r', b'\n', ..] => {
-            return Length::Is(i64::from(ten - b'0') * 10 + i64::from(one - b'0'), at + 4);
+            return ParsedLength::Is(i64::from(ten - b'0') * 10 + i64::from(one - b'0'), at + 4);
         }
         _ => {}
     }
@@ -292,7 +306,7 @@ fn length(input: &[u8], at: usize) -> Length {
 }
 
 /// Parses a header number of any length. `digits` begins at offset `at` of the input.
-fn longer_length(digits: &[u8], at: usize) -> Length {
+fn longer_length(digits: &[u8], at: usize) -> ParsedLength {
     let mut value = 0_i64;
     for (count, &byte) in digits.iter().enumerate().take(DIGITS_MAX) {
         match byte {
@@ -301,10 +315,10 @@ fn longer_length(digits: &[u8], at: usize) -> Length {
                 // Redis refuses leading zeros, and so do we.
                 let padded = count > 1 && digits.first() == Some(&b'0');
                 return match digits.get(count + 1) {
-                    _ if count == 0 || padded => Length::Bad,
-                    Some(b'\n') => Length::Is(value, at + count + 2),
-                    Some(_) => Length::Bad,
-                    None => Length::Missing,
+                    _ if count == 0 || padded => ParsedLength::Bad,
+                    Some(b'\n') => ParsedLength::Is(value, at + count + 2),
+                    Some(_) => ParsedLength::Bad,
+                    None => ParsedLength::Missing,
                 };
             }
             _ => return odd_length(digits, at),
@@ -315,15 +329,15 @@ fn longer_length(digits: &[u8], at: usize) -> Length {
 
 /// Parses a header number that is negative, very long, incomplete or malformed.
 #[cold]
-fn odd_length(digits: &[u8], at: usize) -> Length {
+fn odd_length(digits: &[u8], at: usize) -> ParsedLength {
     let Some(end) = digits.iter().position(|byte| *byte == b'\r') else {
-        return Length::Missing;
+        return ParsedLength::Missing;
     };
     let text = digits.get(..end).unwrap_or_default();
     match (integer(text), digits.get(end + 1)) {
-        (Some(value), Some(b'\n')) => Length::Is(value, at + end + 2),
-        (Some(_), None) => Length::Missing,
-        _ => Length::Bad,
+        (Some(value), Some(b'\n')) => ParsedLength::Is(value, at + end + 2),
+        (Some(_), None) => ParsedLength::Missing,
+        _ => ParsedLength::Bad,
     }
 }
 

@@ -20,7 +20,7 @@ use quorate_env::clock::Sleep;
 use quorate_env::peer::{PeerState, PeerWatch};
 use quorate_env::{Mono, Stream};
 
-use crate::registry::Profile;
+use crate::registry::ClientInfo;
 use crate::server::Server;
 use crate::session::Session;
 
@@ -32,7 +32,7 @@ pub(crate) const RESET_TIMEOUT: Duration = Duration::from_millis(75);
 /// One byte is not enough, because a proxy forwards a reset only after its own write has failed.
 const TEST_BYTES: u8 = 4;
 
-impl Recipient for Profile {
+impl Recipient for ClientInfo {
     fn check(&self) -> Presence {
         let is_open = self.socket.get().is_none_or(|socket| socket.state() == PeerState::Open);
         Presence::Known(is_open && !self.is_killed())
@@ -45,7 +45,7 @@ impl Recipient for Profile {
 
 /// What a connection must do before its next write to the socket.
 #[derive(Default)]
-enum Step {
+enum SocketCheckStep {
     #[default]
     Nothing,
     /// A blocking command was submitted, so other threads need access to the socket's state.
@@ -60,23 +60,23 @@ enum Step {
 
 /// The state of a connection's blocking pops.
 #[derive(Default)]
-pub(crate) struct Delivery {
+pub(crate) struct PopDeliveryState {
     undelivered: Undelivered,
     submitted_at: Mono,
-    step: Step,
+    step: SocketCheckStep,
     /// The client has finished sending, but has proved that it still reads.
     is_half_closed: bool,
 }
 
-impl Delivery {
+impl PopDeliveryState {
     /// Returns whether the output may be written without a check.
     pub(crate) fn is_idle(&self) -> bool {
-        matches!(self.step, Step::Nothing)
+        matches!(self.step, SocketCheckStep::Nothing)
     }
 
     /// Returns whether later commands must wait, because the pop before them may still be undone.
     pub(crate) fn holds_commands(&self) -> bool {
-        !matches!(self.step, Step::Nothing | Step::WatchSocket)
+        !matches!(self.step, SocketCheckStep::Nothing | SocketCheckStep::WatchSocket)
     }
 
     /// Ends the outstanding pop, and returns the elements in its `answer`.
@@ -91,12 +91,12 @@ impl Session {
         if !spec.is_write() {
             return;
         }
-        self.node.set_recipient(Arc::<Profile>::clone(&self.profile));
+        self.node.set_recipient(Arc::<ClientInfo>::clone(&self.profile));
         // After CLIENT REPLY OFF, the client wants the element to be discarded.
         self.delivery.undelivered.outstanding =
             Pop::of(self.db, spec, args).filter(|_| !self.muted);
         self.delivery.submitted_at = self.server.env.clock.now();
-        self.delivery.step = Step::WatchSocket;
+        self.delivery.step = SocketCheckStep::WatchSocket;
     }
 
     /// Keeps the `popped` elements until the reply that was just appended is written. If an error
@@ -108,7 +108,7 @@ impl Session {
         self.replies.output.mark_popped(popped);
         let waited = self.server.env.clock.now().since(self.delivery.submitted_at);
         let may_be_half_closed = !self.profile.in_wait.get() && waited < HALF_CLOSED_WAIT_MAX;
-        self.delivery.step = Step::CheckSocket { may_be_half_closed };
+        self.delivery.step = SocketCheckStep::CheckSocket { may_be_half_closed };
     }
 
     /// Makes the pops with unwritten replies final if the next command may depend on them. After
@@ -143,28 +143,33 @@ impl Session {
         &mut self,
         cx: &mut Context<'_>,
         stream: &mut Box<dyn Stream>,
-    ) -> Poll<io::Result<Step>> {
+    ) -> Poll<io::Result<SocketCheckStep>> {
         let socket = self.profile.socket.get_or_init(|| PeerWatch::attach(stream));
-        if matches!(self.delivery.step, Step::WatchSocket) {
-            return Poll::Ready(Ok(Step::Nothing));
+        if matches!(self.delivery.step, SocketCheckStep::WatchSocket) {
+            return Poll::Ready(Ok(SocketCheckStep::Nothing));
         }
         Poll::Ready(match (socket.state(), &mut self.delivery.step) {
-            (PeerState::Open, _) => Ok(Step::Nothing),
-            (PeerState::Finished, _) if self.delivery.is_half_closed => Ok(Step::Nothing),
-            (PeerState::Finished, Step::CheckSocket { may_be_half_closed: true }) => {
-                Ok(Step::SendByte(0))
+            (PeerState::Open, _) => Ok(SocketCheckStep::Nothing),
+            (PeerState::Finished, _) if self.delivery.is_half_closed => {
+                Ok(SocketCheckStep::Nothing)
             }
-            (PeerState::Finished, Step::SendByte(TEST_BYTES)) => {
+            (PeerState::Finished, SocketCheckStep::CheckSocket { may_be_half_closed: true }) => {
+                Ok(SocketCheckStep::SendByte(0))
+            }
+            (PeerState::Finished, SocketCheckStep::SendByte(TEST_BYTES)) => {
                 self.delivery.is_half_closed = true;
-                Ok(Step::Nothing)
+                Ok(SocketCheckStep::Nothing)
             }
-            (PeerState::Finished, Step::SendByte(sent)) => {
+            (PeerState::Finished, SocketCheckStep::SendByte(sent)) => {
                 ready!(self.replies.output.poll_send_byte(cx, stream))?;
-                Ok(Step::AwaitReset(*sent + 1, self.server.env.clock.sleep(RESET_TIMEOUT)))
+                Ok(SocketCheckStep::AwaitReset(
+                    *sent + 1,
+                    self.server.env.clock.sleep(RESET_TIMEOUT),
+                ))
             }
-            (PeerState::Finished, Step::AwaitReset(sent, timeout)) => {
+            (PeerState::Finished, SocketCheckStep::AwaitReset(sent, timeout)) => {
                 ready!(timeout.as_mut().poll(cx));
-                Ok(Step::SendByte(*sent))
+                Ok(SocketCheckStep::SendByte(*sent))
             }
             (PeerState::Finished | PeerState::Reset, _) => Err(io::ErrorKind::BrokenPipe.into()),
         })

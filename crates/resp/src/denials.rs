@@ -9,10 +9,10 @@ use quorate_api::Reply;
 use quorate_api::audit::{Actor, Record};
 use quorate_env::Mono;
 
-use crate::access::Access;
-use crate::atomic::Atomic;
+use crate::access::AuthState;
+use crate::atomic::ThreadSafeCell;
 use crate::diagnostics::REDACTED;
-use crate::diagnostics::sight::{HIDDEN_ADDR, Kind, Sight};
+use crate::diagnostics::sight::{HIDDEN_ADDR, SensitiveInfo, ViewPermissions};
 use crate::server::Server;
 
 /// The default number of ACL LOG entries, as in Redis.
@@ -28,14 +28,14 @@ const CLIENT_BYTES_MAX: usize = 1024;
 
 /// The kind of access that was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reason {
+pub(crate) enum DenialReason {
     Auth,
     Command,
     Key,
     Channel,
 }
 
-impl Reason {
+impl DenialReason {
     pub(crate) const ALL: [Self; 4] = [Self::Auth, Self::Command, Self::Key, Self::Channel];
 
     pub(crate) fn word(self) -> &'static str {
@@ -61,10 +61,10 @@ impl Reason {
 /// One denied command or failed login.
 #[derive(Debug)]
 pub(crate) struct Denial {
-    pub(crate) reason: Reason,
-    /// `toplevel`, `multi` or `lua`.
+    pub(crate) reason: DenialReason,
+    /// Where the denied command was called: `toplevel`, `multi` or `lua`.
     pub(crate) context: &'static str,
-    /// The command, the key or the channel.
+    /// The name of the command, key or channel to which access was denied.
     pub(crate) object: Bytes,
     /// The denied key belongs to the versioned (etcd) keyspace.
     pub(crate) is_versioned: bool,
@@ -76,18 +76,22 @@ pub(crate) struct Denial {
 }
 
 impl Denial {
-    fn shows_object(&self, reader: &Access, sight: Sight) -> bool {
+    fn shows_object(&self, reader: &AuthState, sight: ViewPermissions) -> bool {
         match self.reason {
-            Reason::Auth | Reason::Command => true,
-            Reason::Key if self.is_versioned => sight.has(Kind::VersionedKeys),
-            Reason::Key => sight.has(Kind::KeyNames) || reader.may_know(&self.object),
-            Reason::Channel => sight.has(Kind::ChannelNames) || reader.may_reach(&self.object),
+            DenialReason::Auth | DenialReason::Command => true,
+            DenialReason::Key if self.is_versioned => sight.has(SensitiveInfo::VersionedKeys),
+            DenialReason::Key => {
+                sight.has(SensitiveInfo::KeyNames) || reader.may_know(&self.object)
+            }
+            DenialReason::Channel => {
+                sight.has(SensitiveInfo::ChannelNames) || reader.may_reach(&self.object)
+            }
         }
     }
 }
 
 #[derive(Debug)]
-struct Row {
+struct AclLogEntry {
     count: i64,
     id: i64,
     created_ms: u64,
@@ -95,16 +99,16 @@ struct Row {
 }
 
 #[derive(Debug)]
-pub(crate) struct Denials {
+pub(crate) struct AclLog {
     /// The setting `acllog-max-len`.
-    pub(crate) rows_max: Atomic<usize>,
+    pub(crate) rows_max: ThreadSafeCell<usize>,
     /// The log entries, newest first.
-    rows: Mutex<VecDeque<Row>>,
-    next_id: Atomic<i64>,
-    counts: [Atomic<u64>; 4],
+    rows: Mutex<VecDeque<AclLogEntry>>,
+    next_id: ThreadSafeCell<i64>,
+    counts: [ThreadSafeCell<u64>; 4],
 }
 
-impl Default for Denials {
+impl Default for AclLog {
     fn default() -> Self {
         let (rows, next_id, counts) = Default::default();
         Self { rows_max: ROWS_MAX.into(), rows, next_id, counts }
@@ -112,7 +116,7 @@ impl Default for Denials {
 }
 
 fn cut(text: &Bytes) -> Bytes {
-    // A copy, because a slice would keep the whole buffer alive.
+    // Copy the bytes, because a slice would keep the whole buffer alive.
     Bytes::copy_from_slice(text.get(..OBJECT_BYTES_MAX).unwrap_or(text))
 }
 
@@ -121,15 +125,15 @@ fn cut_line(line: &str) -> String {
     line.get(..line.floor_char_boundary(CLIENT_BYTES_MAX)).unwrap_or_default().to_owned()
 }
 
-impl Denials {
-    fn counter(&self, reason: Reason) -> Option<&Atomic<u64>> {
-        let at = Reason::ALL.iter().position(|one| *one == reason);
+impl AclLog {
+    fn counter(&self, reason: DenialReason) -> Option<&ThreadSafeCell<u64>> {
+        let at = DenialReason::ALL.iter().position(|one| *one == reason);
         at.and_then(|at| self.counts.get(at))
     }
 
     /// Returns the number of denials for `reason` since the node started.
-    pub(crate) fn count(&self, reason: Reason) -> u64 {
-        self.counter(reason).map_or(0, Atomic::get)
+    pub(crate) fn count(&self, reason: DenialReason) -> u64 {
+        self.counter(reason).map_or(0, ThreadSafeCell::get)
     }
 
     pub(crate) fn note(&self, mut denial: Denial) {
@@ -141,7 +145,7 @@ impl Denials {
         denial.object = cut(&denial.object);
         denial.user = cut(&denial.user);
         denial.client = cut_line(&denial.client);
-        let is_same = |row: &Row| {
+        let is_same = |row: &AclLogEntry| {
             let last = &row.last;
             (last.reason, last.context, last.is_versioned)
                 == (denial.reason, denial.context, denial.is_versioned)
@@ -150,11 +154,11 @@ impl Denials {
         };
         let known = rows.iter().take(ROWS_COMPARED).position(is_same);
         let row = match known.and_then(|at| rows.remove(at)) {
-            Some(row) => Row { count: row.count + 1, last: denial, ..row },
+            Some(row) => AclLogEntry { count: row.count + 1, last: denial, ..row },
             None => {
                 let id = self.next_id.get();
                 self.next_id.set(id + 1);
-                Row { count: 1, id, created_ms: denial.wall_ms, last: denial }
+                AclLogEntry { count: 1, id, created_ms: denial.wall_ms, last: denial }
             }
         };
         rows.push_front(row);
@@ -166,16 +170,16 @@ impl Denials {
     }
 
     /// Builds the ACL LOG reply from the newest `count` rows, redacting names hidden from `reader`.
-    pub(crate) fn tell(&self, count: usize, now: Mono, reader: &Access) -> Reply {
-        let (sight, own) = (Sight::of(reader), reader.name());
+    pub(crate) fn tell(&self, count: usize, now: Mono, reader: &AuthState) -> Reply {
+        let (sight, own) = (ViewPermissions::of(reader), reader.name());
         let name = |name: &Bytes, is_shown| Reply::bulk(if is_shown { name } else { REDACTED });
         let field = |name: &str, value: Reply| (Reply::bulk(name.as_bytes()), value);
         let text = |text: &str| Reply::bulk(text.as_bytes());
         let time = |ms: u64| Reply::Int(i64::try_from(ms).unwrap_or(i64::MAX));
-        let one = |row: &Row| {
+        let one = |row: &AclLogEntry| {
             let last = &row.last;
             let is_own = last.user == own;
-            let client = match sight.has(Kind::Clients) {
+            let client = match sight.has(SensitiveInfo::Clients) {
                 true => sight.client_line(last.client.clone(), &own),
                 false => format!("addr={HIDDEN_ADDR}"),
             };
@@ -184,7 +188,7 @@ impl Denials {
                 field("reason", text(last.reason.word())),
                 field("context", text(last.context)),
                 field("object", name(&last.object, is_own || last.shows_object(reader, sight))),
-                field("username", name(&last.user, is_own || sight.has(Kind::Users))),
+                field("username", name(&last.user, is_own || sight.has(SensitiveInfo::Users))),
                 field("age-seconds", Reply::Double(now.since(last.at).as_secs_f64())),
                 field("client-info", text(&client)),
                 field("entry-id", Reply::Int(row.id)),
@@ -201,8 +205,8 @@ impl Server {
     pub fn note_denial(&self, record: Record) {
         let Some(Actor { protocol, addr, user }) = record.actor else { return };
         let (reason, object) = match (record.detail.as_deref(), record.targets.first()) {
-            (Some("key"), Some(key)) => (Reason::Key, key),
-            _ => (Reason::Command, &record.action),
+            (Some("key"), Some(key)) => (DenialReason::Key, key),
+            _ => (DenialReason::Command, &record.action),
         };
         self.shared.denials.note(Denial {
             reason,
@@ -223,7 +227,7 @@ mod tests {
 
     fn denial(object: String, seconds: u64) -> Denial {
         Denial {
-            reason: Reason::Key,
+            reason: DenialReason::Key,
             context: "toplevel",
             object: object.into(),
             is_versioned: false,
@@ -236,18 +240,18 @@ mod tests {
 
     #[test]
     fn what_is_denied_again_soon_is_counted_in_its_row() {
-        let denials = Denials::default();
+        let denials = AclLog::default();
         for seconds in [1, 2, 100] {
             denials.note(denial("k".to_owned(), seconds));
         }
         let counts: Vec<_> = denials.rows.lock().iter().map(|row| (row.id, row.count)).collect();
         assert_eq!(counts, [(1, 1), (0, 2)]);
-        assert_eq!((denials.count(Reason::Key), denials.count(Reason::Auth)), (3, 0));
+        assert_eq!((denials.count(DenialReason::Key), denials.count(DenialReason::Auth)), (3, 0));
     }
 
     #[test]
     fn only_the_latest_rows_are_kept_and_no_long_names() {
-        let denials = Denials::default();
+        let denials = AclLog::default();
         for n in 0..ROWS_MAX + 3 {
             let client = "\u{e9}".repeat(CLIENT_BYTES_MAX);
             denials.note(Denial { client, ..denial(format!("{n}{}", "x".repeat(1000)), 1) });

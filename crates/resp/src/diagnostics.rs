@@ -14,11 +14,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_api::{Args, CommandId};
 
-use self::hot_keys::Periods;
-use self::monitors::Monitors;
+use self::hot_keys::KeySampleWindows;
+use self::monitors::MonitorRegistry;
 use self::slow_log::SlowLog;
-use self::spikes::Spikes;
-use crate::atomic::Atomic;
+use self::spikes::LatencyMonitor;
+use crate::atomic::ThreadSafeCell;
 use crate::options::Setting;
 use crate::words::is;
 
@@ -28,11 +28,11 @@ pub(crate) const REDACTED: &[u8] = b"(redacted)";
 #[derive(Debug, Default)]
 pub(crate) struct Diagnostics {
     pub(crate) slow_log: Mutex<SlowLog>,
-    pub(crate) spikes: Mutex<Spikes>,
-    pub(crate) key_samples: Arc<Mutex<Periods>>,
-    pub(crate) monitors: Monitors,
+    pub(crate) spikes: Mutex<LatencyMonitor>,
+    pub(crate) key_samples: Arc<Mutex<KeySampleWindows>>,
+    pub(crate) monitors: MonitorRegistry,
     /// The lower of the slow log's and the latency monitor's thresholds, in microseconds.
-    threshold_us: Atomic<u64>,
+    threshold_us: ThreadSafeCell<u64>,
 }
 
 impl Diagnostics {
@@ -42,7 +42,7 @@ impl Diagnostics {
         Duration::from_micros(self.threshold_us.get())
     }
 
-    /// Returns true if the threshold is zero.
+    /// Returns true if the duration threshold is zero, so that every command is recorded.
     #[inline]
     pub(crate) fn records_all(&self) -> bool {
         self.threshold_us.get() == 0

@@ -9,7 +9,7 @@ use quorate_api::error::cause::is_cluster_down;
 use quorate_api::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Error, ErrorCode, Reply, ReplyError};
 
-use crate::decode::{ProtocolError, Refusal};
+use crate::decode::{ExceededLimit, ProtocolError};
 
 /// Returns the error code and message for a node failure. `UNKNOWN` means that the command may have
 /// taken effect. The other codes, such as `TRYAGAIN`, guarantee that nothing was changed.
@@ -83,13 +83,13 @@ pub(crate) fn protocol(error: ProtocolError) -> Reply {
 }
 
 /// The error for a command that the decoder has refused.
-pub(crate) fn refusal(why: Refusal) -> Reply {
+pub(crate) fn refusal(why: ExceededLimit) -> Reply {
     Reply::err(match why {
-        Refusal::Argument { bytes } => format!(
+        ExceededLimit::Argument { bytes } => format!(
             "nothing was changed: an argument has {bytes} bytes, but the limit is \
              {VALUE_BYTES_MAX}; split the value over several keys"
         ),
-        Refusal::Command => format!(
+        ExceededLimit::Command => format!(
             "nothing was changed: a command can have at most {COMMAND_BYTES_MAX} bytes; split it \
              into several commands"
         ),

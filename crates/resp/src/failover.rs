@@ -9,7 +9,7 @@ mod events;
 use bytes::Bytes;
 use quorate_api::{Args, CommandId as Id, Consistency, Spec};
 
-use crate::registry::{Profile, Unblocked};
+use crate::registry::{ClientInfo, UnblockMode};
 use crate::server::Server;
 use crate::session::Session;
 use crate::words::is;
@@ -56,7 +56,7 @@ impl Server {
     /// If the node is partitioned, closes the connection after its pending replies, so that a
     /// client with no other address still learns the cause. Called when a command has failed, or
     /// when a published message reaches only this node.
-    pub(crate) fn let_go_if_cut_off(&self, profile: &Profile) {
+    pub(crate) fn let_go_if_cut_off(&self, profile: &ClientInfo) {
         if self.lets_go.get() && !has_chosen_stale_reads(profile) {
             profile.dismiss();
         }
@@ -64,19 +64,19 @@ impl Server {
 }
 
 /// Returns whether the client accepts stale reads, which a partitioned node can still serve.
-fn has_chosen_stale_reads(profile: &Profile) -> bool {
+fn has_chosen_stale_reads(profile: &ClientInfo) -> bool {
     matches!(profile.consistency.get(), Some(Consistency::Stale { .. }))
 }
 
 /// Closes a blocked, subscribed or publishing connection of a partitioned node. Such a client would
 /// never receive an error that reveals the partition.
-fn let_go_if_unaware(profile: &Profile) {
+fn let_go_if_unaware(profile: &ClientInfo) {
     if has_chosen_stale_reads(profile) {
         return;
     }
     let publishes = |spec: &Spec| matches!(spec.id, Id::Publish | Id::Spublish);
     if profile.in_wait.get() {
-        profile.unblocked.set(profile.unblocked.get().or(Some(Unblocked::Close)));
+        profile.unblocked.set(profile.unblocked.get().or(Some(UnblockMode::Close)));
         profile.wake();
     } else if !profile.subscriptions.get().is_zero()
         || profile.queued.get().is_none() && profile.command.get().is_some_and(publishes)

@@ -24,18 +24,18 @@ use quorate_api::{Consistency, Session};
 use quorate_env::Env;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use self::sharing::Controls;
-use crate::connection::moving::Detached;
-use crate::connection::{Connection, End};
+use self::sharing::MainThreadSnapshot;
+use crate::connection::moving::DetachedConnection;
+use crate::connection::{Connection, ExitReason};
 use crate::options::Options;
-use crate::server::{Server, Shared, Thread};
+use crate::server::{CrossThreadState, Server, ThreadRole};
 use crate::{audited_writes, stats};
 
 /// How often a front thread adds its counters to the node's statistics.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The part of [`quorate_api::Api`] that is available on a front thread.
-pub trait FrontApi {
+pub trait FrontThreadApi {
     /// Opens a session for data commands and transactions.
     fn open(&self) -> Box<dyn Session>;
     /// Frees a large value on another thread.
@@ -43,20 +43,20 @@ pub trait FrontApi {
 }
 
 /// A connection for a front thread, and the channel on which the connection returns.
-type Arrival = (Box<Detached>, oneshot::Sender<Box<Detached>>);
+type ConnectionHandoff = (Box<DetachedConnection>, oneshot::Sender<Box<DetachedConnection>>);
 
 /// The main thread's handle to a front thread.
-pub(crate) struct FrontHandle {
+pub(crate) struct FrontThreadHandle {
     /// Sends connections to the thread. The queue holds at most one entry per open connection.
-    arrivals: mpsc::UnboundedSender<Arrival>,
+    arrivals: mpsc::UnboundedSender<ConnectionHandoff>,
     pub(crate) connections: Cell<usize>,
 }
 
 /// Everything that a front thread needs from the main thread's server.
-pub struct Front {
-    arrivals: mpsc::UnboundedReceiver<Arrival>,
-    controls: watch::Receiver<Controls>,
-    shared: Arc<Shared>,
+pub struct FrontThreadContext {
+    arrivals: mpsc::UnboundedReceiver<ConnectionHandoff>,
+    controls: watch::Receiver<MainThreadSnapshot>,
+    shared: Arc<CrossThreadState>,
     is_unlocked: bool,
     password: Option<String>,
     audit: Audit,
@@ -64,7 +64,7 @@ pub struct Front {
     consistency: Consistency,
 }
 
-impl std::fmt::Debug for Front {
+impl std::fmt::Debug for FrontThreadContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Front")
     }
@@ -77,15 +77,18 @@ impl Server {
         self.is_sharded.set(!self.is_loading());
     }
 
-    /// Adds a front thread. `start` must spawn a thread that calls [`Front::run`].
+    /// Adds a front thread. `start` must spawn a thread that calls [`FrontThreadContext::run`].
     ///
     /// # Errors
     /// Returns the error of `start`. The server then continues without that thread.
-    pub fn add_front<E>(&self, start: impl FnOnce(Front) -> Result<(), E>) -> Result<(), E> {
+    pub fn add_front<E>(
+        &self,
+        start: impl FnOnce(FrontThreadContext) -> Result<(), E>,
+    ) -> Result<(), E> {
         let (sender, arrivals) = mpsc::unbounded_channel();
         let mut controls = self.shared.controls.subscribe();
         controls.mark_changed();
-        start(Front {
+        start(FrontThreadContext {
             arrivals,
             controls,
             shared: Arc::clone(&self.shared),
@@ -95,14 +98,17 @@ impl Server {
             tap: self.tap.clone(),
             consistency: self.consistency,
         })?;
-        let handle = FrontHandle { arrivals: sender, connections: Cell::new(0) };
+        let handle = FrontThreadHandle { arrivals: sender, connections: Cell::new(0) };
         self.fronts.borrow_mut().push(Rc::new(handle));
         Ok(())
     }
 
     /// Sends `connection` to the front thread with the fewest connections, and waits until the
     /// connection returns. Returns `None` if the connection has closed on the front thread.
-    pub(crate) async fn serve_on_front(&self, connection: Box<Detached>) -> Option<Box<Detached>> {
+    pub(crate) async fn serve_on_front(
+        &self,
+        connection: Box<DetachedConnection>,
+    ) -> Option<Box<DetachedConnection>> {
         let front = self.fronts.borrow().iter().min_by_key(|it| it.connections.get()).cloned();
         let Some(front) = front else { return Some(connection) };
         let (sender, returned) = oneshot::channel();
@@ -121,16 +127,16 @@ impl Server {
     }
 }
 
-impl Front {
+impl FrontThreadContext {
     /// Serves connections on the calling thread until the main thread's server is dropped. Calls
     /// `connect` when the first connection arrives, so that an unused thread costs nothing.
-    pub async fn run(self, env: Env, connect: impl FnOnce() -> Box<dyn FrontApi>) {
+    pub async fn run(self, env: Env, connect: impl FnOnce() -> Box<dyn FrontThreadApi>) {
         let Self { mut arrivals, controls, shared, is_unlocked, password, audit, tap, consistency } =
             self;
         let Some(arrival) = arrivals.recv().await else { return };
         let options =
             Options { password, is_unlocked, audit, tap, consistency, ..Options::default() };
-        let thread = Thread::Front {
+        let thread = ThreadRole::Front {
             api: connect(),
             changes: RefCell::new(controls),
             controls: RefCell::default(),
@@ -154,14 +160,14 @@ impl Front {
 }
 
 /// Serves a connection on a front thread until the connection closes or must return.
-async fn serve(server: Rc<Server>, (detached, main_thread): Arrival) {
+async fn serve(server: Rc<Server>, (detached, main_thread): ConnectionHandoff) {
     let node = audited_writes::open(&server, &detached.profile);
     let mut connection = Connection::attach(Rc::clone(&server), *detached, node);
     let end = poll_fn(|cx| connection.poll(cx)).await;
     server.strangers.leave(connection.session.profile.id);
     // Order matters: if the client's next command is INFO, the reply must include these counters.
     server.report_counters();
-    if end == End::Moving {
+    if end == ExitReason::Moving {
         // The send fails only if the node has stopped, and then closes the connection.
         drop(main_thread.send(connection.detach().0));
     } else {

@@ -5,14 +5,14 @@ use quorate_api::Span;
 
 /// A quote was not closed, or closed in the middle of a word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Unbalanced;
+pub(crate) struct UnbalancedQuotes;
 
 /// Splits `line` into words. Appends them to `words` without their quotes, and records their spans.
 pub(crate) fn split(
     line: &[u8],
     words: &mut Vec<u8>,
     spans: &mut Vec<Span>,
-) -> Result<(), Unbalanced> {
+) -> Result<(), UnbalancedQuotes> {
     words.clear();
     spans.clear();
     let mut rest = skip_space(line);
@@ -21,7 +21,7 @@ pub(crate) fn split(
         // Invariant: `rest` does not begin with white space, so a word takes at least one byte.
         rest = skip_space(word(rest, words)?);
         // A line is at most 64 KiB long.
-        let place = |at: usize| u32::try_from(at).map_err(|_| Unbalanced);
+        let place = |at: usize| u32::try_from(at).map_err(|_| UnbalancedQuotes);
         spans.push(Span { start: place(start)?, end: place(words.len())? });
     }
     Ok(())
@@ -41,7 +41,7 @@ pub fn words_of(line: &[u8]) -> Option<Vec<Vec<u8>>> {
 }
 
 /// Appends the first word of `line` to `words`, and returns the rest of the line.
-fn word<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], Unbalanced> {
+fn word<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], UnbalancedQuotes> {
     let mut rest = line;
     while let Some((&byte, tail)) = rest.split_first() {
         match byte {
@@ -56,14 +56,14 @@ fn word<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], Unbalanced>
 }
 
 /// A closing quote must be followed by white space, or by nothing.
-fn closed(rest: &[u8]) -> Result<&[u8], Unbalanced> {
+fn closed(rest: &[u8]) -> Result<&[u8], UnbalancedQuotes> {
     match rest.first() {
-        Some(&byte) if !is_space(byte) => Err(Unbalanced),
+        Some(&byte) if !is_space(byte) => Err(UnbalancedQuotes),
         _ => Ok(rest),
     }
 }
 
-fn double_quoted<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], Unbalanced> {
+fn double_quoted<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], UnbalancedQuotes> {
     let mut rest = line;
     loop {
         rest = match rest {
@@ -89,12 +89,12 @@ fn double_quoted<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], Un
                 words.push(*byte);
                 tail
             }
-            [] => return Err(Unbalanced),
+            [] => return Err(UnbalancedQuotes),
         };
     }
 }
 
-fn single_quoted<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], Unbalanced> {
+fn single_quoted<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], UnbalancedQuotes> {
     let mut rest = line;
     loop {
         rest = match rest {
@@ -107,7 +107,7 @@ fn single_quoted<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], Un
                 words.push(*byte);
                 tail
             }
-            [] => return Err(Unbalanced),
+            [] => return Err(UnbalancedQuotes),
         };
     }
 }
@@ -127,7 +127,7 @@ fn skip_space(line: &[u8]) -> &[u8] {
     line.get(start..).unwrap_or_default()
 }
 
-/// C's `isspace`.
+/// Returns whether `byte` is whitespace according to C's `isspace`.
 fn is_space(byte: u8) -> bool {
     byte.is_ascii_whitespace() || byte == 0x0b
 }
@@ -136,7 +136,7 @@ fn is_space(byte: u8) -> bool {
 mod tests {
     use super::*;
 
-    fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, Unbalanced> {
+    fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, UnbalancedQuotes> {
         let (mut bytes, mut spans) = (Vec::new(), Vec::new());
         split(line, &mut bytes, &mut spans)?;
         let word = |span: &Span| bytes[span.start as usize..span.end as usize].to_vec();
@@ -168,7 +168,7 @@ mod tests {
     fn a_quote_may_open_within_a_word_but_must_end_it() {
         assert_eq!(words(br#"foo"bar" x"#), Ok(vec![b"foobar".to_vec(), b"x".into()]));
         for line in [br#""a"b"#.as_slice(), br#""abc"#, b"'abc", br#""abc\"#, br#"'a'"b""#] {
-            assert_eq!(words(line), Err(Unbalanced), "{}", line.escape_ascii());
+            assert_eq!(words(line), Err(UnbalancedQuotes), "{}", line.escape_ascii());
         }
     }
 }

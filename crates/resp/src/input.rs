@@ -16,20 +16,20 @@ use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
 const FREE_BYTES_MIN: usize = 4 * 1024;
 
 /// Bytes received and not yet consumed.
-pub(crate) struct Input {
+pub(crate) struct InputBuffer {
     server: Rc<Server>,
     bytes: Vec<u8>,
     /// Where the unread bytes begin.
     start: usize,
 }
 
-/// The [`Input`] of a connection that is moving to another thread.
+/// The [`InputBuffer`] of a connection that is moving to another thread.
 pub(crate) struct DetachedInput {
     bytes: Vec<u8>,
     start: usize,
 }
 
-impl Input {
+impl InputBuffer {
     pub(crate) fn new(server: Rc<Server>) -> Self {
         Self { server, bytes: Vec::new(), start: 0 }
     }

@@ -14,7 +14,7 @@ const STRING_BYTES_MAX: usize = 16 * 1024;
 
 /// How a map reply is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum MapEncoding {
     /// The reply is encoded unchanged.
     AsItIs,
     /// The map is encoded as an array of two-element arrays, each with a key and its value.
@@ -23,7 +23,7 @@ pub(crate) enum Shape {
 
 /// The elements of an array, set or map that have not been encoded yet.
 #[derive(Debug)]
-enum Level {
+enum RemainingElements {
     Items(IntoIter<Reply>),
     /// A map's remaining pairs, and the pending value of the key that was just encoded.
     Pairs(IntoIter<(Reply, Reply)>, Option<Reply>),
@@ -31,7 +31,7 @@ enum Level {
     Lists(IntoIter<(Reply, Reply)>),
 }
 
-impl Level {
+impl RemainingElements {
     fn has_next(&self) -> bool {
         match self {
             Self::Items(items) => items.len() > 0,
@@ -53,7 +53,7 @@ impl Level {
     }
 }
 
-type Append = fn(&mut Vec<u8>, &[u8]);
+type AppendBytesFn = fn(&mut Vec<u8>, &[u8]);
 
 /// A reply that is encoded piece by piece.
 #[derive(Debug)]
@@ -61,28 +61,28 @@ pub(crate) struct LargeReply {
     protocol: Protocol,
     /// The stack of partly encoded aggregates, outermost first, each with the number of elements
     /// taken from it.
-    levels: Vec<(Level, usize)>,
+    levels: Vec<(RemainingElements, usize)>,
     /// The largest fully encoded aggregate. Freeing its allocation takes milliseconds, so it is
     /// freed with the whole reply, on another thread.
-    spent: Option<(Level, usize)>,
+    spent: Option<(RemainingElements, usize)>,
     /// An encoded header that precedes the first element.
     head: Vec<u8>,
     /// The remainder of a partly encoded string, and the function that appends its bytes.
-    string: Option<(Bytes, Append)>,
+    string: Option<(Bytes, AppendBytesFn)>,
     /// The number of elements encoded so far, at any depth.
     items: usize,
 }
 
 impl LargeReply {
     /// Prepares `reply` for encoding in chunks.
-    pub(crate) fn new(protocol: Protocol, reply: Reply, shape: Shape) -> Self {
+    pub(crate) fn new(protocol: Protocol, reply: Reply, shape: MapEncoding) -> Self {
         let mut head = Vec::new();
         let first = match reply {
-            Reply::Map(pairs) if shape == Shape::Lists => {
+            Reply::Map(pairs) if shape == MapEncoding::Lists => {
                 encode::put_header(&mut head, b'*', pairs.len());
-                Level::Lists(pairs.into_iter())
+                RemainingElements::Lists(pairs.into_iter())
             }
-            reply => Level::Items(vec![reply].into_iter()),
+            reply => RemainingElements::Items(vec![reply].into_iter()),
         };
         Self { protocol, levels: vec![(first, 0)], spent: None, head, string: None, items: 0 }
     }
@@ -126,9 +126,11 @@ impl LargeReply {
         encode::put_start(out, self.protocol, &reply);
         match reply {
             Reply::Array(items) | Reply::Set(items) => {
-                self.levels.push((Level::Items(items.into_iter()), 0));
+                self.levels.push((RemainingElements::Items(items.into_iter()), 0));
             }
-            Reply::Map(pairs) => self.levels.push((Level::Pairs(pairs.into_iter(), None), 0)),
+            Reply::Map(pairs) => {
+                self.levels.push((RemainingElements::Pairs(pairs.into_iter(), None), 0));
+            }
             Reply::Verbatim(format, bytes) if self.protocol == Protocol::Resp3 => {
                 encode::put_verbatim_start(out, format, bytes.len());
                 self.string = Some((bytes, Vec::extend_from_slice));
@@ -177,7 +179,8 @@ mod tests {
             let mut expected = Vec::new();
             encode::put(&mut expected, protocol, &reply);
             for bytes in [1, 7, 1000, 1 << 20] {
-                let all = sent(LargeReply::new(protocol, reply.clone(), Shape::AsItIs), bytes);
+                let all =
+                    sent(LargeReply::new(protocol, reply.clone(), MapEncoding::AsItIs), bytes);
                 assert!(all == expected, "{protocol:?}, pieces of {bytes} bytes");
             }
         }
@@ -200,6 +203,6 @@ mod tests {
         let lists = (0..3).map(|n| Reply::Array(vec![Reply::Int(n), Reply::Nil]));
         let mut whole = Vec::new();
         encode::put(&mut whole, Protocol::Resp3, &Reply::Array(lists.collect()));
-        assert_eq!(sent(LargeReply::new(Protocol::Resp3, map, Shape::Lists), 5), whole);
+        assert_eq!(sent(LargeReply::new(Protocol::Resp3, map, MapEncoding::Lists), 5), whole);
     }
 }

@@ -57,7 +57,7 @@ use quorate_env::worker;
 pub use client::{Client, ClientError};
 pub use diagnostics::secrets_from;
 pub use documentation::commands_markdown;
-pub use fronts::{Front, FrontApi};
+pub use fronts::{FrontThreadApi, FrontThreadContext};
 pub use inline::words_of;
 pub use options::{Options, Setting};
 pub use serve::{serve, serve_caller, turn_away};

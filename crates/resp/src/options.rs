@@ -14,13 +14,13 @@ use quorate_env::net::Certificate;
 
 /// Applies a setting's new value, and returns the value as CONFIG GET will show it. An error
 /// describes the valid values (`argument must be a memory value`).
-pub type Change = Rc<dyn Fn(&str) -> Result<String, String>>;
+pub type ApplySettingFn = Rc<dyn Fn(&str) -> Result<String, String>>;
 
 /// Raises the open file limit for this many connections, and returns how many are possible.
 pub type RaiseFileLimit = Rc<dyn Fn(usize) -> usize>;
 
 /// Returns the certificates that the node uses at the moment.
-pub type Certificates = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
+pub type CertificateProvider = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
 
 /// One parameter of CONFIG.
 #[derive(Clone)]
@@ -30,7 +30,7 @@ pub struct Setting {
     /// The setting's current value.
     pub value: String,
     /// The function that CONFIG SET calls, or `None` if only a restart changes the setting.
-    pub change: Option<Change>,
+    pub change: Option<ApplySettingFn>,
 }
 
 impl Setting {
@@ -88,7 +88,7 @@ pub struct Options {
     /// The node's memory pool for requests and replies.
     pub buffers: Pool,
     /// Provides the TLS certificates that INFO describes.
-    pub certificates: Option<Certificates>,
+    pub certificates: Option<CertificateProvider>,
 }
 
 impl Default for Options {

@@ -20,7 +20,8 @@ use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
 /// A buffer of this size is queued, and a new buffer is started. A single growing buffer would need
 /// up to twice the memory, and keep all of it until the last byte is sent.
 pub(crate) const PIECE_BYTES: usize = 256 * 1024;
-/// This much of a large reply is encoded at once. It fits into a buffer of the pool.
+/// How many bytes of a large reply are encoded at once. The chunk fits into one of the server's
+/// reusable buffers.
 const ENCODED_BYTES: usize = BUFFER_KEPT_BYTES_MAX / 2;
 /// The limit on bytes encoded per poll, so that other connections do not wait long.
 const TURN_BYTES_MAX: usize = 4 * ENCODED_BYTES;
@@ -32,7 +33,7 @@ const ITEM_BYTES: usize = 128;
 const SHARED_BYTES_MIN: usize = BUFFER_BYTES;
 
 /// A chunk of queued output, to which nothing more is appended.
-enum Piece {
+enum OutputChunk {
     Own(Vec<u8>),
     /// A message that all subscribers share. The node counts its memory.
     Shared(Bytes),
@@ -44,7 +45,7 @@ enum Piece {
     Popped(Box<Popped>),
 }
 
-impl Piece {
+impl OutputChunk {
     /// Returns the piece's encoded bytes, which are empty for `Large` and `Popped`.
     fn bytes(&self) -> &[u8] {
         match self {
@@ -68,7 +69,7 @@ impl Piece {
     }
 }
 
-impl Drop for Output {
+impl Drop for OutputBuffer {
     /// Frees a large reply whose client has disconnected.
     fn drop(&mut self) {
         self.discard();
@@ -76,10 +77,10 @@ impl Drop for Output {
 }
 
 /// The unsent output of one connection, in order.
-pub(crate) struct Output {
+pub(crate) struct OutputBuffer {
     server: Rc<Server>,
     /// The queued pieces, which are sent before `last`.
-    full: VecDeque<Piece>,
+    full: VecDeque<OutputChunk>,
     /// The total length of the pieces in `full`.
     full_bytes: usize,
     /// The total capacity of the pieces in `full`, in bytes.
@@ -88,18 +89,18 @@ pub(crate) struct Output {
     last: Vec<u8>,
     /// Bytes of the first piece that have been sent.
     sent: usize,
-    /// The number of [`Piece::Popped`] markers.
+    /// The number of [`OutputChunk::Popped`] markers.
     markers: usize,
 }
 
-/// The [`Output`] of a connection that is moving to another thread.
+/// The [`OutputBuffer`] of a connection that is moving to another thread.
 pub(crate) struct DetachedOutput {
-    full: VecDeque<Piece>,
+    full: VecDeque<OutputChunk>,
     last: Vec<u8>,
     sent: usize,
 }
 
-impl Output {
+impl OutputBuffer {
     pub(crate) fn new(server: Rc<Server>) -> Self {
         Self {
             server,
@@ -119,9 +120,9 @@ impl Output {
 
     pub(crate) fn attach(server: Rc<Server>, detached: DetachedOutput) -> Self {
         let DetachedOutput { full, last, sent } = detached;
-        let full_bytes = full.iter().map(Piece::len).sum();
-        let full_capacity = full.iter().map(Piece::capacity).sum();
-        let markers = full.iter().filter(|piece| matches!(piece, Piece::Popped(_))).count();
+        let full_bytes = full.iter().map(OutputChunk::len).sum();
+        let full_capacity = full.iter().map(OutputChunk::capacity).sum();
+        let markers = full.iter().filter(|piece| matches!(piece, OutputChunk::Popped(_))).count();
         Self { server, full, full_bytes, full_capacity, last, sent, markers }
     }
 
@@ -152,10 +153,10 @@ impl Output {
     fn begin_piece(&mut self) {
         let mut piece = std::mem::take(&mut self.last);
         piece.shrink_to_fit();
-        self.add_piece(Piece::Own(piece));
+        self.add_piece(OutputChunk::Own(piece));
     }
 
-    fn add_piece(&mut self, piece: Piece) {
+    fn add_piece(&mut self, piece: OutputChunk) {
         self.full_bytes += piece.len();
         self.full_capacity += piece.capacity();
         self.full.push_back(piece);
@@ -169,7 +170,7 @@ impl Output {
         if !self.last.is_empty() {
             self.begin_piece();
         }
-        self.add_piece(Piece::Shared(bytes.clone()));
+        self.add_piece(OutputChunk::Shared(bytes.clone()));
     }
 
     /// Appends a reply of `bytes` at most, to be encoded as the client reads it.
@@ -177,7 +178,7 @@ impl Output {
         if !self.last.is_empty() {
             self.begin_piece();
         }
-        self.add_piece(Piece::Large(Box::new(reply), bytes));
+        self.add_piece(OutputChunk::Large(Box::new(reply), bytes));
     }
 
     /// Records that the reply which was just appended contains the `popped` elements.
@@ -185,11 +186,11 @@ impl Output {
         if self.full.is_empty() {
             // The reply is normally sent in this turn, so keep its buffer reusable.
             let reply = std::mem::take(&mut self.last);
-            self.add_piece(Piece::Own(reply));
+            self.add_piece(OutputChunk::Own(reply));
         } else {
             self.begin_piece();
         }
-        self.add_piece(Piece::Popped(Box::new(popped)));
+        self.add_piece(OutputChunk::Popped(Box::new(popped)));
         self.markers += 1;
     }
 
@@ -201,7 +202,7 @@ impl Output {
 
     /// Treats all popped elements in the output as delivered.
     pub(crate) fn forget_popped(&mut self) {
-        self.full.retain(|piece| !matches!(piece, Piece::Popped(_)));
+        self.full.retain(|piece| !matches!(piece, OutputChunk::Popped(_)));
         self.full_capacity -= std::mem::take(&mut self.markers) * size_of::<Popped>();
     }
 
@@ -210,9 +211,9 @@ impl Output {
         let mut unsent = Vec::new();
         for piece in self.full.drain(..) {
             match piece {
-                Piece::Large(reply, _) => self.server.free(reply),
-                Piece::Popped(popped) => unsent.push(*popped),
-                Piece::Own(_) | Piece::Shared(_) => {}
+                OutputChunk::Large(reply, _) => self.server.free(reply),
+                OutputChunk::Popped(popped) => unsent.push(*popped),
+                OutputChunk::Own(_) | OutputChunk::Shared(_) => {}
             }
         }
         self.last.clear();
@@ -223,19 +224,19 @@ impl Output {
     /// Encodes the next chunk of a large reply. Returns the cost to count against `TURN_BYTES_MAX`,
     /// or 0 if the first piece is not a large reply.
     fn encode_next(&mut self) -> usize {
-        let Some(Piece::Large(reply, left)) = self.full.front_mut() else { return 0 };
+        let Some(OutputChunk::Large(reply, left)) = self.full.front_mut() else { return 0 };
         let (mut piece, items) = (self.server.take_buffer(), reply.items());
         let goes_on = reply.put_next(&mut piece, ENCODED_BYTES);
         let work = ENCODED_BYTES + ITEM_BYTES * (reply.items() - items);
         let before = *left;
         *left = if goes_on { left.saturating_sub(piece.len()) } else { 0 };
         let gone = before - *left;
-        if !goes_on && let Some(Piece::Large(spent, _)) = self.full.pop_front() {
+        if !goes_on && let Some(OutputChunk::Large(spent, _)) = self.full.pop_front() {
             self.server.free(spent);
         }
         self.full_bytes = self.full_bytes + piece.len() - gone;
         self.full_capacity = self.full_capacity + piece.capacity() - gone;
-        self.full.push_front(Piece::Own(piece));
+        self.full.push_front(OutputChunk::Own(piece));
         work
     }
 
@@ -281,12 +282,14 @@ impl Output {
         loop {
             // Yield only before encoding a chunk, so that an encoded chunk is written in the same
             // poll.
-            if encoded >= TURN_BYTES_MAX && matches!(self.full.front(), Some(Piece::Large(..))) {
+            if encoded >= TURN_BYTES_MAX
+                && matches!(self.full.front(), Some(OutputChunk::Large(..)))
+            {
                 self.server.env.tasks.wake_later(cx.waker());
                 return Poll::Pending;
             }
             encoded += self.encode_next();
-            let piece = self.full.front().map_or(&self.last[..], Piece::bytes);
+            let piece = self.full.front().map_or(&self.last[..], OutputChunk::bytes);
             let Some(unsent) = piece.get(self.sent..).filter(|bytes| !bytes.is_empty()) else {
                 if self.give_first_back() {
                     continue;
@@ -319,8 +322,8 @@ impl Output {
         };
         self.full_bytes -= piece.len();
         self.full_capacity -= piece.capacity();
-        self.markers -= usize::from(matches!(piece, Piece::Popped(_)));
-        if let Piece::Own(piece) = piece {
+        self.markers -= usize::from(matches!(piece, OutputChunk::Popped(_)));
+        if let OutputChunk::Own(piece) = piece {
             self.server.give_buffer(piece);
         }
         true
@@ -330,10 +333,10 @@ impl Output {
     fn forget_sent(&mut self) {
         let piece = match self.full.front_mut() {
             // Other subscribers may still need the message.
-            Some(Piece::Shared(_)) => return,
+            Some(OutputChunk::Shared(_)) => return,
             // These pieces contain no encoded bytes.
-            Some(Piece::Large(..) | Piece::Popped(_)) => return,
-            Some(Piece::Own(piece)) => piece,
+            Some(OutputChunk::Large(..) | OutputChunk::Popped(_)) => return,
+            Some(OutputChunk::Own(piece)) => piece,
             None => &mut self.last,
         };
         let unsent = piece.len() - self.sent;

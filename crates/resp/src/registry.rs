@@ -14,13 +14,13 @@ use quorate_env::Mono;
 use quorate_env::peer::PeerWatch;
 use tokio::sync::watch;
 
-use crate::atomic::{Atomic, AtomicTime};
+use crate::atomic::{AtomicTime, ThreadSafeCell};
 use crate::encode::Protocol;
-use crate::tracking::{Mode, Options};
+use crate::tracking::{TrackingMode, TrackingOptions};
 
 /// How a blocked command responds when CLIENT UNBLOCK or the node ends its wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unblocked {
+pub(crate) enum UnblockMode {
     /// The command replies as if it had timed out.
     Timeout,
     Error,
@@ -31,7 +31,7 @@ pub(crate) enum Unblocked {
 /// The public state of a connection. It is written by that connection, and read by the commands of
 /// other connections, which may run on another thread.
 #[derive(Debug, Default)]
-pub(crate) struct Profile {
+pub(crate) struct ClientInfo {
     pub(crate) id: u64,
     /// The client's address.
     pub(crate) addr: String,
@@ -45,51 +45,51 @@ pub(crate) struct Profile {
     pub(crate) user: RwLock<Bytes>,
     pub(crate) library: RwLock<String>,
     pub(crate) library_version: RwLock<String>,
-    pub(crate) db: Atomic<u8>,
+    pub(crate) db: ThreadSafeCell<u8>,
     /// The read consistency that the client has chosen, or `None` for the node's default.
-    pub(crate) consistency: Atomic<Option<Consistency>>,
+    pub(crate) consistency: ThreadSafeCell<Option<Consistency>>,
     /// The client sent READONLY in cluster mode. Such clients sum the PUBSUB counts of all nodes.
-    pub(crate) adds_up: Atomic<bool>,
+    pub(crate) adds_up: ThreadSafeCell<bool>,
     /// The number of commands queued since MULTI, or `None` outside a transaction.
-    pub(crate) queued: Atomic<Option<usize>>,
-    pub(crate) watched: Atomic<usize>,
-    pub(crate) protocol: Atomic<Protocol>,
-    pub(crate) subscriptions: Atomic<TopicCounts>,
-    pub(crate) tracking: Atomic<Option<Options>>,
+    pub(crate) queued: ThreadSafeCell<Option<usize>>,
+    pub(crate) watched: ThreadSafeCell<usize>,
+    pub(crate) protocol: ThreadSafeCell<Protocol>,
+    pub(crate) subscriptions: ThreadSafeCell<TopicCounts>,
+    pub(crate) tracking: ThreadSafeCell<Option<TrackingOptions>>,
     /// Another connection has named this connection in CLIENT TRACKING REDIRECT.
-    pub(crate) is_redirect_target: Atomic<bool>,
-    pub(crate) command: Atomic<Option<&'static Spec>>,
-    pub(crate) subcommand: Atomic<Option<&'static str>>,
-    pub(crate) no_evict: Atomic<bool>,
-    pub(crate) no_touch: Atomic<bool>,
-    pub(crate) is_monitor: Atomic<bool>,
+    pub(crate) is_redirect_target: ThreadSafeCell<bool>,
+    pub(crate) command: ThreadSafeCell<Option<&'static Spec>>,
+    pub(crate) subcommand: ThreadSafeCell<Option<&'static str>>,
+    pub(crate) no_evict: ThreadSafeCell<bool>,
+    pub(crate) no_touch: ThreadSafeCell<bool>,
+    pub(crate) is_monitor: ThreadSafeCell<bool>,
     /// The connection is internal, and executes the commands of one HTTP request.
-    pub(crate) is_http: Atomic<bool>,
+    pub(crate) is_http: ThreadSafeCell<bool>,
     /// The connection is blocked in a command.
-    pub(crate) blocked: Atomic<bool>,
+    pub(crate) blocked: ThreadSafeCell<bool>,
     /// The connection is blocked in a command that CLIENT UNBLOCK can end.
-    pub(crate) in_wait: Atomic<bool>,
+    pub(crate) in_wait: ThreadSafeCell<bool>,
     /// The sequence number of a blocking command that has neither returned nor blocked yet, or 0.
-    pub(crate) first_attempt: Atomic<u64>,
+    pub(crate) first_attempt: ThreadSafeCell<u64>,
     /// Set by CLIENT UNBLOCK or by the node to end the blocked command.
-    pub(crate) unblocked: Atomic<Option<Unblocked>>,
-    pub(crate) input_bytes: Atomic<usize>,
-    pub(crate) input_free_bytes: Atomic<usize>,
-    pub(crate) output_bytes: Atomic<usize>,
+    pub(crate) unblocked: ThreadSafeCell<Option<UnblockMode>>,
+    pub(crate) input_bytes: ThreadSafeCell<usize>,
+    pub(crate) input_free_bytes: ThreadSafeCell<usize>,
+    pub(crate) output_bytes: ThreadSafeCell<usize>,
     /// The memory of the queued transaction and the watched keys.
-    pub(crate) transaction_bytes: Atomic<usize>,
+    pub(crate) transaction_bytes: ThreadSafeCell<usize>,
     /// The size of the pub/sub messages that wait for space in the output.
-    pub(crate) message_bytes: Atomic<usize>,
+    pub(crate) message_bytes: ThreadSafeCell<usize>,
     /// When the client stopped reading its replies, or `None` if all output has been sent.
     pub(crate) stalled: AtomicTime,
     /// Reveals a disconnection to other threads. Set by the client's first blocking pop.
     pub(crate) socket: OnceLock<PeerWatch>,
-    killed: Atomic<bool>,
-    dismissed: Atomic<bool>,
+    killed: ThreadSafeCell<bool>,
+    dismissed: ThreadSafeCell<bool>,
     waker: Mutex<Option<Waker>>,
 }
 
-impl Profile {
+impl ClientInfo {
     /// Returns the time of the last command or reply, or else the time of the connection's start.
     pub(crate) fn last_active(&self) -> Mono {
         self.active.get().unwrap_or(self.opened)
@@ -112,7 +112,8 @@ impl Profile {
         self.wake();
     }
 
-    /// True after [`Profile::dismiss`].
+    /// Returns true if the connection must close after its pending replies: see
+    /// [`ClientInfo::dismiss`].
     pub(crate) fn is_dismissed(&self) -> bool {
         self.dismissed.get()
     }
@@ -152,7 +153,7 @@ impl Profile {
             (self.blocked.get(), 'b'),
             (tracking.is_some(), 't'),
             (tracking.is_some_and(|options| options.is_broken), 'R'),
-            (tracking.is_some_and(|options| options.mode == Mode::Broadcast), 'B'),
+            (tracking.is_some_and(|options| options.mode == TrackingMode::Broadcast), 'B'),
             (self.no_evict.get(), 'e'),
             (self.no_touch.get(), 'T'),
         ] {
@@ -210,14 +211,14 @@ const FIRST_IDS: Range<u64> = 1 << 40..1 << 52;
 
 /// All connections, in the order in which they were opened.
 #[derive(Debug, Default)]
-pub(crate) struct Registry {
-    profiles: Mutex<BTreeMap<u64, Arc<Profile>>>,
-    ids_after: Atomic<u64>,
-    last_id: Atomic<u64>,
+pub(crate) struct ClientRegistry {
+    profiles: Mutex<BTreeMap<u64, Arc<ClientInfo>>>,
+    ids_after: ThreadSafeCell<u64>,
+    last_id: ThreadSafeCell<u64>,
     departures: watch::Sender<()>,
 }
 
-impl Registry {
+impl ClientRegistry {
     /// Creates an empty registry, whose first client ID is derived from `random`.
     pub(crate) fn new(random: u64) -> Self {
         let registry = Self::default();
@@ -250,16 +251,17 @@ impl Registry {
     }
 
     /// Registers a connection. Only the main thread calls this method.
-    pub(crate) fn enter(&self, addr: String, laddr: String, now: Mono) -> Arc<Profile> {
+    pub(crate) fn enter(&self, addr: String, laddr: String, now: Mono) -> Arc<ClientInfo> {
         let id = self.last_id.get() + 1;
         self.last_id.set(id);
-        let profile = Arc::new(Profile { id, addr, laddr, opened: now, ..Profile::default() });
+        let profile =
+            Arc::new(ClientInfo { id, addr, laddr, opened: now, ..ClientInfo::default() });
         drop(self.profiles.lock().insert(id, Arc::clone(&profile)));
         profile
     }
 
     /// Returns the open connection with this client ID.
-    pub(crate) fn get(&self, id: u64) -> Option<Arc<Profile>> {
+    pub(crate) fn get(&self, id: u64) -> Option<Arc<ClientInfo>> {
         self.profiles.lock().get(&id).cloned()
     }
 
@@ -281,7 +283,7 @@ impl Registry {
 
     /// Returns a copy of the list, because the registry may change during an iteration. Omits
     /// killed connections, which a front thread may not have closed yet.
-    pub(crate) fn all(&self) -> Vec<Arc<Profile>> {
+    pub(crate) fn all(&self) -> Vec<Arc<ClientInfo>> {
         self.profiles.lock().values().filter(|profile| !profile.is_killed()).cloned().collect()
     }
 }

@@ -17,23 +17,23 @@ use quorate_api::tracking::{Invalidation, Invalidations};
 use quorate_api::{Answer, Error, Message, OwnedCall, Reply};
 use quorate_env::Stream;
 
-use crate::buffers::Buffers;
-use crate::calls::Counted;
-use crate::commands::acl::set_user::SetUser;
+use crate::buffers::BufferAccounting;
+use crate::calls::StatsIndex;
+use crate::commands::acl::set_user::PendingSetUser;
 use crate::encode::{self, Protocol};
-use crate::large::{LargeReply, Shape};
-use crate::output::{DetachedOutput, Output};
+use crate::large::{LargeReply, MapEncoding};
+use crate::output::{DetachedOutput, OutputBuffer};
 use crate::server::Server;
 use crate::subscriptions::Subscriptions;
-use crate::transaction::Splice;
-use crate::translated::Finish;
+use crate::transaction::ExecReplyMerger;
+use crate::translated::ReplyConversion;
 
 /// The maximum number of outstanding reads per connection that may return many elements.
 const LISTS_AWAITED_MAX: usize = 128;
 
 /// The kind of command whose response is pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Due {
+pub(crate) enum CommandKind {
     /// A read, whose reply can safely be replaced with an error.
     Read,
     /// A read that may return many elements.
@@ -42,7 +42,7 @@ pub(crate) enum Due {
     Write,
 }
 
-impl Due {
+impl CommandKind {
     /// Returns the command's weight against `PIPELINE_COMMANDS_MAX`. `List` reads weigh more, so
     /// that fewer large replies pile up for a slow client.
     fn count(self) -> usize {
@@ -52,47 +52,47 @@ impl Due {
 
 /// How the connection handles a pending response from the node.
 #[derive(Debug)]
-pub(crate) enum Awaited {
+pub(crate) enum PendingResponse {
     /// The response is sent to the client.
-    Sent(Counted, Due),
+    Sent(StatsIndex, CommandKind),
     /// The response is discarded because of CLIENT REPLY.
-    Dropped(Counted),
+    Dropped(StatsIndex),
     /// The response to WATCH: the revision of each key, then of the state read. The client gets OK.
     Revisions { db: u8, keys: Vec<Bytes>, muted: bool },
     /// The response to a FLUSHDB, FLUSHALL or SWAPDB that was wrapped in a transaction for WATCH.
-    Flush { of: Counted, call: OwnedCall, muted: bool },
+    Flush { of: StatsIndex, call: OwnedCall, muted: bool },
     /// The response to a blocking command.
-    Waiting { of: Counted, due: Due, muted: bool },
+    Waiting { of: StatsIndex, due: CommandKind, muted: bool },
     /// The response to a translated command, which `finish` converts into the client's reply.
-    Translated { of: Counted, finish: Finish, due: Due, muted: bool },
+    Translated { of: StatsIndex, finish: ReplyConversion, due: CommandKind, muted: bool },
     /// The response to one attempt of an ACL SETUSER.
-    User { of: Counted, request: Box<SetUser>, muted: bool },
+    User { of: StatsIndex, request: Box<PendingSetUser>, muted: bool },
     /// The response to ACL DELUSER or a cluster-wide CONFIG SET, which completes the audit
     /// `record`.
-    Change { of: Counted, record: OpenRecord, muted: bool },
-    /// The response to a check of some watched keys of the next [`Awaited::Multi`].
+    Change { of: StatsIndex, record: OpenRecord, muted: bool },
+    /// The response to a check of some watched keys of the next [`PendingResponse::Multi`].
     WatchCheck,
     /// The response to a transaction, into which the replies of local commands are merged.
-    Multi { splice: Splice, due: Due, muted: bool },
+    Multi { splice: ExecReplyMerger, due: CommandKind, muted: bool },
 }
 
 /// A deferred PUBLISH or SPUBLISH: the command, its message, and whether its reply is muted.
-type HeldMessage = (Counted, Message, bool);
+type DeferredPublish = (StatsIndex, Message, bool);
 
 /// A future reply (to PUBLISH or CLIENT KILL, for example), its command, and whether it is muted.
-type DeferredReply = (Telling, Counted, bool);
+type DeferredReply = (Telling, StatsIndex, bool);
 
-enum Slot {
+enum ReplySlot {
     /// Consecutive pending responses to one kind of command that are simply sent, and their count.
-    Sent(Counted, Due, usize),
+    Sent(StatsIndex, CommandKind, usize),
     /// A pending response from the node that needs further processing.
-    Other(Awaited),
+    Other(PendingResponse),
     /// Encoded replies of the front-end.
     Local(Vec<u8>),
     /// A large reply of the front-end, and about how many bytes it has.
     Large(Box<LargeReply>, usize),
     /// A message that is published when all earlier commands are answered.
-    Message(Box<HeldMessage>),
+    Message(Box<DeferredPublish>),
     /// A reply that a future produces, outside the connection's session with the node.
     Told(DeferredReply),
     /// Follows the reply to a tracked read, and releases the invalidations held back for that read.
@@ -102,7 +102,7 @@ enum Slot {
 }
 
 /// The kind of entry at the front of the reply queue.
-pub(crate) enum Next {
+pub(crate) enum NextReplyKind {
     /// The queue is empty.
     Nothing,
     /// A pending response from the node.
@@ -114,31 +114,31 @@ pub(crate) enum Next {
 }
 
 /// A connection's pending and unsent replies, in command order.
-pub(crate) struct Replies {
+pub(crate) struct ReplyQueue {
     server: Rc<Server>,
     pub(crate) protocol: Protocol,
-    slots: VecDeque<Slot>,
-    /// The sum of the [weights](Due::count) of the pending responses.
+    slots: VecDeque<ReplySlot>,
+    /// The sum of the [weights](CommandKind::count) of the pending responses.
     awaited: usize,
     /// The number of requests submitted to the node (`asked`), and of responses received (`taken`).
     pub(crate) asked: u64,
     pub(crate) taken: u64,
     /// The size of the replies and messages that `slots` holds.
     slot_bytes: usize,
-    pub(crate) output: Output,
+    pub(crate) output: OutputBuffer,
     /// The client appears to write its whole pipeline before it reads any reply.
     is_deaf: bool,
     /// The client does not expect the connection to close (after a fatal error, for example), and
     /// may keep writing.
     pub(crate) has_last_words: bool,
-    pub(crate) buffers: Buffers,
+    pub(crate) buffers: BufferAccounting,
 }
 
-impl Replies {
+impl ReplyQueue {
     pub(crate) fn new(server: Rc<Server>) -> Self {
         Self {
-            buffers: Buffers::new(&server.shared.pool),
-            output: Output::new(Rc::clone(&server)),
+            buffers: BufferAccounting::new(&server.shared.pool),
+            output: OutputBuffer::new(Rc::clone(&server)),
             is_deaf: false,
             has_last_words: false,
             server,
@@ -152,15 +152,15 @@ impl Replies {
     }
 
     /// Returns the unsent output, for a move to another thread.
-    pub(crate) fn detach(self) -> (DetachedOutput, Buffers) {
+    pub(crate) fn detach(self) -> (DetachedOutput, BufferAccounting) {
         assert!(self.all_answered(), "a connection moves only between requests");
         (self.output.detach(), self.buffers)
     }
 
     /// Takes over the unsent output from the connection's previous thread.
-    pub(crate) fn attach(&mut self, (output, buffers): (DetachedOutput, Buffers)) {
+    pub(crate) fn attach(&mut self, (output, buffers): (DetachedOutput, BufferAccounting)) {
         self.buffers = buffers;
-        self.output = Output::attach(Rc::clone(&self.server), output);
+        self.output = OutputBuffer::attach(Rc::clone(&self.server), output);
         self.weigh();
     }
 
@@ -213,26 +213,26 @@ impl Replies {
 
     /// Returns whether the next pending response is for a read that may return many elements.
     pub(crate) fn awaits_long_read(&self) -> bool {
-        matches!(self.slots.front(), Some(Slot::Sent(_, Due::List, _)))
+        matches!(self.slots.front(), Some(ReplySlot::Sent(_, CommandKind::List, _)))
     }
 
     /// Queues a slot for a response from the node that is sent to the client when it arrives.
     #[inline]
-    pub(crate) fn await_answer(&mut self, of: Counted, due: Due) {
+    pub(crate) fn await_answer(&mut self, of: StatsIndex, due: CommandKind) {
         self.asked += 1;
         self.awaited += due.count();
         match self.slots.back_mut() {
             // Compare `due` too, because the arguments can make the same command a read or a write.
-            Some(Slot::Sent(last, same, count)) if *last == of && *same == due => *count += 1,
-            _ => self.slots.push_back(Slot::Sent(of, due, 1)),
+            Some(ReplySlot::Sent(last, same, count)) if *last == of && *same == due => *count += 1,
+            _ => self.slots.push_back(ReplySlot::Sent(of, due, 1)),
         }
     }
 
     /// Queues a slot for a response from the node that is handled as `awaited` specifies.
-    pub(crate) fn await_other(&mut self, awaited: Awaited) {
+    pub(crate) fn await_other(&mut self, awaited: PendingResponse) {
         self.asked += 1;
         self.awaited += 1;
-        self.slots.push_back(Slot::Other(awaited));
+        self.slots.push_back(ReplySlot::Other(awaited));
     }
 
     /// Queues a reply of the front-end.
@@ -243,10 +243,10 @@ impl Replies {
     /// Queues a large front-end reply of at most `bytes`, to be encoded as the client reads it.
     pub(crate) fn push_large(&mut self, reply: Reply, bytes: usize) {
         if self.slots.is_empty() {
-            return self.put_large(reply, Shape::AsItIs, bytes);
+            return self.put_large(reply, MapEncoding::AsItIs, bytes);
         }
-        let reply = LargeReply::new(self.protocol, reply, Shape::AsItIs);
-        self.slots.push_back(Slot::Large(Box::new(reply), bytes));
+        let reply = LargeReply::new(self.protocol, reply, MapEncoding::AsItIs);
+        self.slots.push_back(ReplySlot::Large(Box::new(reply), bytes));
         self.slot_bytes += bytes;
         self.weigh();
     }
@@ -264,10 +264,10 @@ impl Replies {
             write(self.output.end(), protocol);
             return self.weigh();
         }
-        if !matches!(self.slots.back(), Some(Slot::Local(_))) {
-            self.slots.push_back(Slot::Local(Vec::new()));
+        if !matches!(self.slots.back(), Some(ReplySlot::Local(_))) {
+            self.slots.push_back(ReplySlot::Local(Vec::new()));
         }
-        if let Some(Slot::Local(bytes)) = self.slots.back_mut() {
+        if let Some(ReplySlot::Local(bytes)) = self.slots.back_mut() {
             let before = bytes.len();
             write(bytes, protocol);
             self.slot_bytes += bytes.len() - before;
@@ -278,17 +278,19 @@ impl Replies {
     /// Moves ready replies from the front of the queue to the output. Returns the next entry's
     /// kind.
     #[inline]
-    pub(crate) fn next(&mut self) -> Next {
+    pub(crate) fn next(&mut self) -> NextReplyKind {
         loop {
             match self.slots.front_mut() {
-                None => return Next::Nothing,
-                Some(Slot::Sent(..) | Slot::Other(_)) => return Next::Answer,
-                Some(Slot::Message(_)) => return Next::Message,
-                Some(Slot::Told(_)) => return Next::Told,
-                Some(Slot::ReadEnd(_) | Slot::Invalidation(..) | Slot::Large(..)) => {
+                None => return NextReplyKind::Nothing,
+                Some(ReplySlot::Sent(..) | ReplySlot::Other(_)) => return NextReplyKind::Answer,
+                Some(ReplySlot::Message(_)) => return NextReplyKind::Message,
+                Some(ReplySlot::Told(_)) => return NextReplyKind::Told,
+                Some(
+                    ReplySlot::ReadEnd(_) | ReplySlot::Invalidation(..) | ReplySlot::Large(..),
+                ) => {
                     self.pass_rare_slot();
                 }
-                Some(Slot::Local(bytes)) => {
+                Some(ReplySlot::Local(bytes)) => {
                     let bytes = std::mem::take(bytes);
                     self.slot_bytes -= bytes.len();
                     self.output.end().extend_from_slice(&bytes);
@@ -302,9 +304,9 @@ impl Replies {
     #[inline(never)]
     fn pass_rare_slot(&mut self) {
         match self.slots.pop_front() {
-            Some(Slot::ReadEnd(queue)) => queue.end_read(),
-            Some(Slot::Invalidation(queue, invalidation)) => queue.push(invalidation),
-            Some(Slot::Large(reply, bytes)) => {
+            Some(ReplySlot::ReadEnd(queue)) => queue.end_read(),
+            Some(ReplySlot::Invalidation(queue, invalidation)) => queue.push(invalidation),
+            Some(ReplySlot::Large(reply, bytes)) => {
                 self.slot_bytes -= bytes;
                 self.output.put_large(*reply, bytes);
                 self.weigh();
@@ -315,7 +317,7 @@ impl Replies {
 
     /// Ends the tracked read in `queue` once the last queued reply has reached the output.
     pub(crate) fn await_read_end(&mut self, queue: Rc<Invalidations>) {
-        self.slots.push_back(Slot::ReadEnd(queue));
+        self.slots.push_back(ReplySlot::ReadEnd(queue));
     }
 
     /// Adds `invalidation` to `queue` once the last queued reply has reached the output.
@@ -324,7 +326,7 @@ impl Replies {
         queue: Rc<Invalidations>,
         invalidation: Invalidation,
     ) {
-        self.slots.push_back(Slot::Invalidation(queue, invalidation));
+        self.slots.push_back(ReplySlot::Invalidation(queue, invalidation));
     }
 
     /// Appends a push message to the output, ahead of all replies that are awaited.
@@ -334,50 +336,54 @@ impl Replies {
     }
 
     /// Returns how the next response must be handled, or `None` if it needs no special handling.
-    pub(crate) fn next_other(&mut self) -> Option<&mut Awaited> {
-        if let Some(Slot::Other(awaited)) = self.slots.front_mut() { Some(awaited) } else { None }
+    pub(crate) fn next_other(&mut self) -> Option<&mut PendingResponse> {
+        if let Some(ReplySlot::Other(awaited)) = self.slots.front_mut() {
+            Some(awaited)
+        } else {
+            None
+        }
     }
 
     /// Dequeues the slot for the response that has just arrived, and returns how to handle it.
     ///
     /// # Panics
-    /// Panics if the first slot is not waiting for the node: see [`Replies::next`].
+    /// Panics if the first slot is not waiting for the node: see [`ReplyQueue::next`].
     #[inline]
-    pub(crate) fn take_awaited(&mut self) -> Awaited {
+    pub(crate) fn take_awaited(&mut self) -> PendingResponse {
         self.taken += 1;
         match self.slots.front_mut() {
-            Some(Slot::Sent(of, due, count)) if *count > 1 => {
+            Some(ReplySlot::Sent(of, due, count)) if *count > 1 => {
                 *count -= 1;
                 self.awaited -= due.count();
-                return Awaited::Sent(*of, *due);
+                return PendingResponse::Sent(*of, *due);
             }
             _ => {}
         }
         match self.slots.pop_front() {
-            Some(Slot::Other(awaited)) => {
+            Some(ReplySlot::Other(awaited)) => {
                 self.awaited -= 1;
                 awaited
             }
-            Some(Slot::Sent(of, due, _)) => {
+            Some(ReplySlot::Sent(of, due, _)) => {
                 self.awaited -= due.count();
-                Awaited::Sent(of, due)
+                PendingResponse::Sent(of, due)
             }
             _ => unreachable!("an answer that nobody awaits"),
         }
     }
 
     /// Queues a message, to be published when all earlier commands are answered.
-    pub(crate) fn hold_message(&mut self, of: Counted, message: Message, muted: bool) {
+    pub(crate) fn hold_message(&mut self, of: StatsIndex, message: Message, muted: bool) {
         self.slot_bytes += message.weight();
-        self.slots.push_back(Slot::Message(Box::new((of, message, muted))));
+        self.slots.push_back(ReplySlot::Message(Box::new((of, message, muted))));
         self.weigh();
     }
 
     /// Dequeues the deferred message at the front of the queue, if any, so that it can be
     /// published.
-    pub(crate) fn take_message(&mut self) -> Option<HeldMessage> {
-        let is_message = |slot: &mut Slot| matches!(slot, Slot::Message(_));
-        let Slot::Message(held) = self.slots.pop_front_if(is_message)? else { return None };
+    pub(crate) fn take_message(&mut self) -> Option<DeferredPublish> {
+        let is_message = |slot: &mut ReplySlot| matches!(slot, ReplySlot::Message(_));
+        let ReplySlot::Message(held) = self.slots.pop_front_if(is_message)? else { return None };
         self.slot_bytes -= held.1.weight();
         self.weigh();
         Some(*held)
@@ -385,18 +391,18 @@ impl Replies {
 
     /// Queues a future that produces the reply to the latest command.
     pub(crate) fn await_told(&mut self, owed: DeferredReply) {
-        self.slots.push_back(Slot::Told(owed));
+        self.slots.push_back(ReplySlot::Told(owed));
     }
 
     /// Puts a future at the front of the queue, so that its reply is sent next.
     pub(crate) fn await_told_first(&mut self, owed: DeferredReply) {
-        self.slots.push_front(Slot::Told(owed));
+        self.slots.push_front(ReplySlot::Told(owed));
     }
 
     /// Polls the future at the front of the queue. Returns `Pending` if the first slot has no
     /// future.
-    pub(crate) fn poll_told(&mut self, cx: &mut Context<'_>) -> Poll<(Answer, Counted, bool)> {
-        let Some(Slot::Told((telling, of, muted))) = self.slots.front_mut() else {
+    pub(crate) fn poll_told(&mut self, cx: &mut Context<'_>) -> Poll<(Answer, StatsIndex, bool)> {
+        let Some(ReplySlot::Told((telling, of, muted))) = self.slots.front_mut() else {
             return Poll::Pending;
         };
         let told = (ready!(telling.as_mut().poll(cx)), *of, *muted);
@@ -419,7 +425,7 @@ impl Replies {
     }
 
     /// Appends a reply of `bytes` at most, to be encoded as the client reads it.
-    pub(crate) fn put_large(&mut self, reply: Reply, shape: Shape, bytes: usize) {
+    pub(crate) fn put_large(&mut self, reply: Reply, shape: MapEncoding, bytes: usize) {
         let reply = LargeReply::new(self.protocol, reply, shape);
         self.output.put_large(reply, bytes);
         self.weigh();

@@ -12,7 +12,7 @@ use quorate_api::acl::Caller;
 use quorate_env::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::connection::{Connection, End};
+use crate::connection::{Connection, ExitReason};
 use crate::encode::{self, Protocol};
 use crate::server::Server;
 use crate::stats;
@@ -21,12 +21,12 @@ use crate::stats;
 const GOODBYE_TIME: Duration = Duration::from_secs(1);
 
 /// Keeps a connection in the registry, whichever thread serves the connection.
-struct Registration<'a> {
+struct RegistrationGuard<'a> {
     server: &'a Server,
     id: u64,
 }
 
-impl Drop for Registration<'_> {
+impl Drop for RegistrationGuard<'_> {
     fn drop(&mut self) {
         self.server.shared.registry.leave(self.id);
         self.server.strangers.leave(self.id);
@@ -34,10 +34,10 @@ impl Drop for Registration<'_> {
     }
 }
 
-fn open(server: &Rc<Server>, stream: Box<dyn Stream>) -> (Connection, Registration<'_>) {
+fn open(server: &Rc<Server>, stream: Box<dyn Stream>) -> (Connection, RegistrationGuard<'_>) {
     let now = server.env.clock.now();
     let profile = server.shared.registry.enter(stream.peer_addr(), stream.local_addr(), now);
-    let registration = Registration { server, id: profile.id };
+    let registration = RegistrationGuard { server, id: profile.id };
     (Connection::new(Rc::clone(server), profile, stream), registration)
 }
 
@@ -48,7 +48,7 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
     }
     stats::add(&server.counters.accepted, 1);
     let (mut connection, _registration) = open(&server, stream);
-    while poll_fn(|cx| connection.poll(cx)).await == End::Moving {
+    while poll_fn(|cx| connection.poll(cx)).await == ExitReason::Moving {
         // Keep the session with the node, because WAIT needs the index of its last write.
         let (detached, mut node) = connection.detach();
         let Some(returned) = server.serve_on_front(detached).await else { return };

@@ -17,20 +17,20 @@ use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply, Session};
 use quorate_env::Env;
 use tokio::sync::watch;
 
-use crate::atomic::{Atomic, AtomicTime};
-use crate::commands::pause::state::Pause;
+use crate::atomic::{AtomicTime, ThreadSafeCell};
+use crate::commands::pause::state::ClientPause;
 use crate::commands::role::leading;
-use crate::denials::Denials;
+use crate::denials::AclLog;
 use crate::diagnostics::Diagnostics;
-use crate::diagnostics::hot_keys::HotKeys;
-use crate::fronts::sharing::Controls;
-use crate::fronts::{FrontApi, FrontHandle};
-use crate::options::{Certificates, Options, RaiseFileLimit, Setting};
-use crate::registry::Registry;
+use crate::diagnostics::hot_keys::HotKeySampler;
+use crate::fronts::sharing::MainThreadSnapshot;
+use crate::fronts::{FrontThreadApi, FrontThreadHandle};
+use crate::options::{CertificateProvider, Options, RaiseFileLimit, Setting};
+use crate::registry::ClientRegistry;
 pub use crate::serve::{serve, turn_away};
 use crate::settings;
 use crate::stats::{self, Counters, Stats};
-use crate::strangers::Strangers;
+use crate::strangers::UnauthenticatedClients;
 use crate::worker::Worker;
 
 /// The maximum number of empty I/O buffers that a thread keeps for reuse.
@@ -42,48 +42,48 @@ pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 
 /// The state that all threads of a node share.
 #[derive(Default)]
-pub(crate) struct Shared {
-    pub(crate) registry: Registry,
+pub(crate) struct CrossThreadState {
+    pub(crate) registry: ClientRegistry,
     pub(crate) diagnostics: Arc<Diagnostics>,
-    pub(crate) denials: Denials,
+    pub(crate) denials: AclLog,
     /// An idle connection is closed after this many seconds; 0: never.
-    pub(crate) idle_seconds_max: Atomic<usize>,
+    pub(crate) idle_seconds_max: ThreadSafeCell<usize>,
     pub(crate) pool: Pool,
     /// When a client was last found to have given up waiting for its replies.
     pub(crate) last_departure: AtomicTime,
     pub(crate) worker: Worker,
     /// The number of closed connections whose popped elements are still being returned.
     pub(crate) reclaiming: AtomicUsize,
-    pub(crate) controls: watch::Sender<Controls>,
+    pub(crate) controls: watch::Sender<MainThreadSnapshot>,
     /// The counters that front threads have reported and the main thread has not collected yet.
     pub(crate) front_counters: Mutex<Counters>,
 }
 
 /// The thread on which a [`Server`] runs, with that thread's access to the node.
-pub(crate) enum Thread {
+pub(crate) enum ThreadRole {
     Main(Rc<dyn Api>),
     Front {
-        api: Box<dyn FrontApi>,
-        changes: RefCell<watch::Receiver<Controls>>,
+        api: Box<dyn FrontThreadApi>,
+        changes: RefCell<watch::Receiver<MainThreadSnapshot>>,
         /// The last value from `changes` that this thread has applied.
-        controls: RefCell<Controls>,
+        controls: RefCell<MainThreadSnapshot>,
     },
 }
 
 /// The state that the connections of one thread share. Connections hold it as `Rc<Server>`.
 pub struct Server {
-    pub(crate) thread: Thread,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) thread: ThreadRole,
+    pub(crate) shared: Arc<CrossThreadState>,
     pub(crate) is_sharded: Cell<bool>,
     /// The front threads to which the main thread sends busy connections.
-    pub(crate) fronts: RefCell<Vec<Rc<FrontHandle>>>,
+    pub(crate) fronts: RefCell<Vec<Rc<FrontThreadHandle>>>,
     /// The number of moves to or from a front thread.
     pub(crate) moves: Cell<u64>,
     /// The node's pub/sub service, cached once the node has loaded its data.
     channels: OnceCell<Rc<dyn Channels>>,
     pub(crate) env: Env,
     pub(crate) counters: Counters,
-    pub(crate) hot_keys: HotKeys,
+    pub(crate) hot_keys: HotKeySampler,
     pub(crate) password: Option<String>,
     pub(crate) logins: Logins,
     /// The live view of the ACL users. Set once the node has loaded its data.
@@ -94,7 +94,7 @@ pub struct Server {
     pub(crate) tap: quorate_api::traffic::Tap,
     /// The node's default consistency level for reads.
     pub(crate) consistency: Consistency,
-    pub(crate) strangers: Strangers,
+    pub(crate) strangers: UnauthenticatedClients,
     me: Weak<Self>,
     pub(crate) version: String,
     pub(crate) master_name: String,
@@ -105,23 +105,23 @@ pub struct Server {
     /// nodes. Updated by [`Server::topology_changed`].
     pub(crate) lets_go: Cell<bool>,
     pub(crate) facts: Vec<(String, String)>,
-    pub(crate) certificates: Option<Certificates>,
+    pub(crate) certificates: Option<CertificateProvider>,
     /// 40 random hexadecimal digits, new after each start.
     pub(crate) run_id: String,
     /// The start time in Unix milliseconds.
     pub(crate) started_ms: u64,
     pub(crate) settings: RefCell<Vec<Setting>>,
-    pub(crate) connections_max: Atomic<usize>,
+    pub(crate) connections_max: ThreadSafeCell<usize>,
     pub(crate) raise_file_limit: Option<RaiseFileLimit>,
     /// The setting `tracking-table-max-keys`.
-    pub(crate) tracked_keys_max: Atomic<usize>,
+    pub(crate) tracked_keys_max: ThreadSafeCell<usize>,
     /// The total size of the queued invalidations of all connections.
     invalidation_bytes: Rc<Cell<usize>>,
     /// The invalidations that other connections have redirected, by the ID of the recipient.
     pub(crate) redirected: RefCell<BTreeMap<u64, Rc<Invalidations>>>,
-    pub(crate) pause: Cell<Option<Pause>>,
+    pub(crate) pause: Cell<Option<ClientPause>>,
     pub(crate) draining: Cell<bool>,
-    /// False once the member is known to have loaded its data.
+    /// False once the node is known to have loaded its data.
     loading: Cell<bool>,
     spare_buffers: RefCell<Vec<Vec<u8>>>,
 }
@@ -154,16 +154,21 @@ impl Server {
         settings.sort_by(|a, b| a.name.cmp(&b.name));
         let run_id = random_id(&env);
         let random = run_id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        let registry = Registry::new(random.unwrap_or_default());
+        let registry = ClientRegistry::new(random.unwrap_or_default());
         let pool = options.buffers.clone();
-        let shared = Arc::new(Shared { registry, diagnostics, pool, ..Shared::default() });
-        Self::on_thread(Thread::Main(api), shared, run_id, env, Options { settings, ..options })
+        let shared = Arc::new(CrossThreadState {
+            registry,
+            diagnostics,
+            pool,
+            ..CrossThreadState::default()
+        });
+        Self::on_thread(ThreadRole::Main(api), shared, run_id, env, Options { settings, ..options })
     }
 
     /// Creates the server of the calling thread.
     pub(crate) fn on_thread(
-        thread: Thread,
-        shared: Arc<Shared>,
+        thread: ThreadRole,
+        shared: Arc<CrossThreadState>,
         run_id: String,
         env: Env,
         options: Options,
@@ -173,11 +178,11 @@ impl Server {
             channels: OnceCell::new(),
             roster: OnceCell::new(),
             users_version: Cell::new(1),
-            strangers: Strangers::default(),
+            strangers: UnauthenticatedClients::default(),
             run_id,
             started_ms: env.clock.wall_ms(),
             counters: Counters::default(),
-            hot_keys: HotKeys::new(Arc::clone(&shared.diagnostics.key_samples)),
+            hot_keys: HotKeySampler::new(Arc::clone(&shared.diagnostics.key_samples)),
             logins: Logins::new(options.password.as_deref(), options.is_unlocked),
             password: options.password,
             version: options.version,
@@ -197,7 +202,7 @@ impl Server {
             invalidation_bytes: Rc::default(),
             pause: Cell::new(None),
             draining: Cell::new(false),
-            loading: Cell::new(matches!(thread, Thread::Main(_))),
+            loading: Cell::new(matches!(thread, ThreadRole::Main(_))),
             spare_buffers: RefCell::default(),
             redirected: RefCell::default(),
             is_sharded: Cell::new(false),
@@ -211,34 +216,34 @@ impl Server {
 
     #[inline]
     pub(crate) fn is_front(&self) -> bool {
-        matches!(self.thread, Thread::Front { .. })
+        matches!(self.thread, ThreadRole::Front { .. })
     }
 
     /// Returns the node's interface, which only the main thread has.
     pub(crate) fn api(&self) -> &dyn Api {
         match &self.thread {
-            Thread::Main(api) => &**api,
-            Thread::Front { .. } => unreachable!("a front thread executes only data commands"),
+            ThreadRole::Main(api) => &**api,
+            ThreadRole::Front { .. } => unreachable!("a front thread executes only data commands"),
         }
     }
 
     pub(crate) fn open_session(&self) -> Box<dyn Session> {
         match &self.thread {
-            Thread::Main(api) => api.open(),
-            Thread::Front { api, .. } => api.open(),
+            ThreadRole::Main(api) => api.open(),
+            ThreadRole::Front { api, .. } => api.open(),
         }
     }
 
     /// Frees a large value on a worker thread.
     pub(crate) fn free(&self, garbage: Box<dyn Send>) {
         match &self.thread {
-            Thread::Main(api) => api.free(garbage),
-            Thread::Front { api, .. } => api.free(garbage),
+            ThreadRole::Main(api) => api.free(garbage),
+            ThreadRole::Front { api, .. } => api.free(garbage),
         }
     }
 
     /// Begins or ends CLIENT PAUSE on all threads.
-    pub(crate) fn set_pause(&self, pause: Option<Pause>) {
+    pub(crate) fn set_pause(&self, pause: Option<ClientPause>) {
         self.pause.set(pause);
         self.publish_controls();
     }
@@ -276,7 +281,7 @@ impl Server {
         if self.is_cluster_mode { "cluster" } else { "standalone" }
     }
 
-    /// True after [`Server::drain`].
+    /// Returns true once [`Server::drain`] has begun a graceful shutdown.
     pub(crate) fn is_draining(&self) -> bool {
         self.draining.get()
     }
@@ -317,9 +322,9 @@ impl Server {
     /// Returns this node's current view of the ACL users.
     pub(crate) fn users(&self) -> Arc<Users> {
         match (&self.thread, self.roster.get()) {
-            (Thread::Front { controls, .. }, _) => Arc::clone(&controls.borrow().users),
-            (Thread::Main(_), Some(roster)) => roster.users(),
-            (Thread::Main(api), None) => api.roster().users(),
+            (ThreadRole::Front { controls, .. }, _) => Arc::clone(&controls.borrow().users),
+            (ThreadRole::Main(_), Some(roster)) => roster.users(),
+            (ThreadRole::Main(api), None) => api.roster().users(),
         }
     }
 

@@ -17,24 +17,24 @@ use std::sync::Arc;
 use quorate_api::{Answer, Consistency};
 use quorate_env::clock::Sleep;
 
-use crate::access::Access;
-use crate::blocked::Blocked;
-use crate::calls::{Counted, Meter};
+use crate::access::AuthState;
+use crate::blocked::BlockReason;
+use crate::calls::{LatencyMeter, StatsIndex};
 use crate::commands::sync::state::SyncOptions;
-use crate::confirmation::unconfirmed::Unconfirmed;
-use crate::decode::Trust;
-use crate::delivery::Delivery;
-use crate::diagnostics::monitors::Feed;
-use crate::diagnostics::unanswered::Unanswered;
+use crate::confirmation::unconfirmed::UnconfirmedLogin;
+use crate::decode::AuthStatus;
+use crate::delivery::PopDeliveryState;
+use crate::diagnostics::monitors::MonitorFeed;
+use crate::diagnostics::unanswered::InFlightCommands;
 use crate::encode::Protocol;
-use crate::fronts::placement::Placement;
-use crate::registry::Profile;
-use crate::replies::Replies;
+use crate::fronts::placement::ThreadMigrationHeuristic;
+use crate::registry::ClientInfo;
+use crate::replies::ReplyQueue;
 use crate::server::Server;
 use crate::subscriptions::Subscriptions;
-use crate::tracking::{Executed, Tracking};
-use crate::transaction::Multi;
-use crate::watches::Watches;
+use crate::tracking::{LastRequestKind, TrackingState};
+use crate::transaction::QueuedTransaction;
+use crate::watches::WatchedKeys;
 use crate::worker::{Job, Permit};
 
 /// How many message deliveries a publisher may cause per poll before it yields to subscribers.
@@ -42,7 +42,7 @@ pub(crate) const TURN_COPIES_MAX: usize = 4 * 1024;
 
 /// The reply mode set by CLIENT REPLY.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Replying {
+pub(crate) enum ReplyMode {
     /// Every command gets a reply.
     On,
     /// No command gets a reply.
@@ -53,7 +53,7 @@ pub(crate) enum Replying {
 
 /// The result of trying to execute a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flow {
+pub(crate) enum DispatchResult {
     /// The command was executed or submitted, so the connection continues with the next command.
     Done,
     /// The command must wait, and is passed in again when the connection is unblocked.
@@ -65,11 +65,11 @@ pub(crate) enum Flow {
 /// One connection's state, apart from its socket and buffers.
 pub(crate) struct Session {
     pub(crate) server: Rc<Server>,
-    pub(crate) profile: Arc<Profile>,
+    pub(crate) profile: Arc<ClientInfo>,
     pub(crate) node: Box<dyn quorate_api::Session>,
-    pub(crate) replies: Replies,
+    pub(crate) replies: ReplyQueue,
     /// The worker thread's job that converts and measures the next response, while the job runs.
-    pub(crate) preparing: Option<Job<offloading::Measured>>,
+    pub(crate) preparing: Option<Job<offloading::ResponseWithSize>>,
     /// The encoded size of the current response, if the worker thread has measured it.
     measured_bytes: Option<usize>,
     /// The bytes of commands translated on this thread during the current poll.
@@ -77,27 +77,27 @@ pub(crate) struct Session {
     /// The permit to use the worker thread that a command has waited for. Expires after this poll.
     pub(crate) permit: Option<Permit>,
     pub(crate) db: u8,
-    pub(crate) access: Access,
-    pub(crate) unconfirmed: Option<Box<Unconfirmed>>,
+    pub(crate) access: AuthState,
+    pub(crate) unconfirmed: Option<Box<UnconfirmedLogin>>,
     /// The user names in the client's certificate.
     pub(crate) certified_names: Vec<String>,
-    pub(crate) replying: Replying,
+    pub(crate) replying: ReplyMode,
     /// Whether CLIENT REPLY suppresses the reply to the current command.
     pub(crate) muted: bool,
     /// The command that is being executed, until it gets a reply or its dispatch ends.
-    pub(crate) under_way: Option<Counted>,
-    pub(crate) meter: Meter,
-    unanswered: Unanswered,
-    /// Set by MONITOR.
-    pub(crate) feed: Option<Arc<Feed>>,
-    pub(crate) multi: Option<Multi>,
-    pub(crate) watches: Watches,
+    pub(crate) under_way: Option<StatsIndex>,
+    pub(crate) meter: LatencyMeter,
+    unanswered: InFlightCommands,
+    /// The MONITOR lines that are queued for this client, or `None` if the client is not a monitor.
+    pub(crate) feed: Option<Arc<MonitorFeed>>,
+    pub(crate) multi: Option<QueuedTransaction>,
+    pub(crate) watches: WatchedKeys,
     /// The response to a failed check of watched keys, which replaces the response to their EXEC.
     failed_watch_check: Option<Box<Answer>>,
     pub(crate) subscriptions: Subscriptions,
-    /// Set by CLIENT TRACKING ON.
-    pub(crate) tracking: Option<Box<Tracking>>,
-    pub(crate) executed: Executed,
+    /// The state of client-side caching, or `None` unless CLIENT TRACKING is on.
+    pub(crate) tracking: Option<Box<TrackingState>>,
+    pub(crate) executed: LastRequestKind,
     /// The number of message deliveries to subscribers that this poll has caused.
     pub(crate) copies: usize,
     /// The size of `multi` and `watches`.
@@ -109,68 +109,68 @@ pub(crate) struct Session {
     pub(crate) consistency: Option<Consistency>,
     pub(crate) sync_options: SyncOptions,
     /// Why no command may be executed at the moment.
-    pub(crate) blocked: Blocked,
-    pub(crate) delivery: Delivery,
+    pub(crate) blocked: BlockReason,
+    pub(crate) delivery: PopDeliveryState,
     /// The connection executes no more commands, and closes after sending the pending replies.
     pub(crate) ending: bool,
     /// The timer for the idle timeout, and the limit in seconds for which it was set.
     pub(crate) idle_alarm: Option<(Sleep, usize)>,
-    pub(crate) placement: Placement,
+    pub(crate) placement: ThreadMigrationHeuristic,
 }
 
 impl Session {
     pub(crate) fn new(
         server: Rc<Server>,
-        profile: Arc<Profile>,
+        profile: Arc<ClientInfo>,
         certified_names: Vec<String>,
         node: Box<dyn quorate_api::Session>,
     ) -> Self {
         Self {
             node,
-            replies: Replies::new(Rc::clone(&server)),
+            replies: ReplyQueue::new(Rc::clone(&server)),
             preparing: None,
             measured_bytes: None,
             translated_bytes: 0,
             permit: None,
             db: 0,
-            access: Access::default(),
+            access: AuthState::default(),
             unconfirmed: None,
             certified_names,
-            replying: Replying::On,
+            replying: ReplyMode::On,
             muted: false,
             under_way: None,
-            meter: Meter::default(),
-            unanswered: Unanswered::default(),
+            meter: LatencyMeter::default(),
+            unanswered: InFlightCommands::default(),
             feed: None,
             multi: None,
-            watches: Watches::default(),
+            watches: WatchedKeys::default(),
             failed_watch_check: None,
             subscriptions: Subscriptions::default(),
             tracking: None,
-            executed: Executed::Command,
+            executed: LastRequestKind::Command,
             copies: 0,
             transaction_bytes: 0,
             has_more_answers: false,
             consistency: None,
             sync_options: SyncOptions::default(),
-            blocked: Blocked::No,
-            delivery: Delivery::default(),
+            blocked: BlockReason::No,
+            delivery: PopDeliveryState::default(),
             ending: false,
             idle_alarm: None,
-            placement: Placement::default(),
+            placement: ThreadMigrationHeuristic::default(),
             server,
             profile,
         }
     }
 
     /// Returns whether the client is authenticated, which determines the decoder's size limits.
-    pub(crate) fn trust(&self) -> Trust {
-        if self.access.is_known() { Trust::Known } else { Trust::Stranger }
+    pub(crate) fn trust(&self) -> AuthStatus {
+        if self.access.is_known() { AuthStatus::Known } else { AuthStatus::Stranger }
     }
 
     /// True when the next command may be executed.
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(self.blocked, Blocked::No)
+        matches!(self.blocked, BlockReason::No)
             && !self.ending
             && !self.delivery.holds_commands()
             && !self.replies.is_full()

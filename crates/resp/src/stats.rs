@@ -7,7 +7,7 @@ use quorate_api::scope::CrossSlot;
 use quorate_api::{ErrorCode, ReplyError, Status};
 use quorate_env::Mono;
 
-use crate::calls::Calls;
+use crate::calls::CommandStatsTable;
 
 /// The limit on distinct error codes that are counted, as in Redis. Scripts can invent codes.
 const ERROR_KINDS_MAX: usize = 128;
@@ -49,7 +49,7 @@ pub(crate) struct Counters {
     /// The requests that have failed with CROSSSLOT.
     pub(crate) cross_slot: RefCell<CrossSlot>,
     /// The statistics of each command.
-    pub(crate) calls: Calls,
+    pub(crate) calls: CommandStatsTable,
     /// The current second, its command count, and the previous second's command count.
     rate: Cell<(u64, u64, u64)>,
     /// The node's status at the last CONFIG RESETSTAT. The node never resets its own counters, so

@@ -1,12 +1,12 @@
 //! Limits the number of unauthenticated connections, and how long they may stay open.
-//! [`crate::decode::Trust`] limits the size of their requests.
+//! [`crate::decode::AuthStatus`] limits the size of their requests.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::registry::Profile;
+use crate::registry::ClientInfo;
 
 /// The time that a client has to log in. Clients normally log in right after connecting.
 pub(crate) const STRANGER_TIME: Duration = Duration::from_secs(60);
@@ -15,12 +15,12 @@ const SHARE: usize = 4;
 
 /// The unauthenticated connections, by client ID.
 #[derive(Debug, Default)]
-pub(crate) struct Strangers(RefCell<BTreeMap<u64, Arc<Profile>>>);
+pub(crate) struct UnauthenticatedClients(RefCell<BTreeMap<u64, Arc<ClientInfo>>>);
 
-impl Strangers {
+impl UnauthenticatedClients {
     /// Registers an unauthenticated connection. If there are too many, the oldest is closed, so
     /// that a new client always has time to log in.
-    pub(crate) fn enter(&self, profile: &Arc<Profile>, connections_max: usize) {
+    pub(crate) fn enter(&self, profile: &Arc<ClientInfo>, connections_max: usize) {
         let mut strangers = self.0.borrow_mut();
         drop(strangers.insert(profile.id, Arc::clone(profile)));
         if strangers.len() > (connections_max / SHARE).max(1)
@@ -42,11 +42,11 @@ mod tests {
     use quorate_env::Mono;
 
     use super::*;
-    use crate::registry::Registry;
+    use crate::registry::ClientRegistry;
 
     #[test]
     fn the_oldest_stranger_makes_space_for_the_next_one() {
-        let (registry, strangers) = (Registry::default(), Strangers::default());
+        let (registry, strangers) = (ClientRegistry::default(), UnauthenticatedClients::default());
         let enter = || {
             let profile = registry.enter(String::new(), String::new(), Mono(Duration::ZERO));
             strangers.enter(&profile, 8);

@@ -7,8 +7,8 @@
 use bytes::Bytes;
 use quorate_api::{Answer, Args, OwnedArgs, Reply, Spec, Topic, TopicKind};
 
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::session::{Session, TURN_COPIES_MAX};
 use crate::subscriptions::put_confirmation;
 
@@ -19,8 +19,9 @@ const FEW_TOPICS: usize = 8;
 /// Processing one topic counts as this many message deliveries against `TURN_COPIES_MAX`.
 const TOPIC_COPIES: usize = 8;
 
-/// The operation that the next step applies to its topics.
-pub(crate) enum Direction {
+/// Whether the next step of a SUBSCRIBE or UNSUBSCRIBE adds its topics, removes them, or rolls them
+/// back.
+pub(crate) enum SubscriptionAction {
     Subscribe,
     Unsubscribe,
     /// A SUBSCRIBE has failed with this error, so the topics that it added are being removed.
@@ -28,11 +29,11 @@ pub(crate) enum Direction {
 }
 
 /// The progress of a command that subscribes or unsubscribes.
-pub(crate) struct Subscribing {
+pub(crate) struct SubscribeProgress {
     spec: &'static Spec,
     kind: TopicKind,
     args: OwnedArgs,
-    direction: Direction,
+    direction: SubscriptionAction,
     /// The index of the argument that names the next topic.
     next: usize,
     /// The topics that this command has newly subscribed to, which a failure must remove.
@@ -43,7 +44,7 @@ pub(crate) struct Subscribing {
     users_version: u64,
 }
 
-impl Subscribing {
+impl SubscribeProgress {
     /// Returns the topic names for the next step, and advances past them.
     fn take_names(&mut self) -> impl Iterator<Item = &[u8]> {
         let args = self.args.as_args();
@@ -63,9 +64,9 @@ impl Session {
         spec: &'static Spec,
         kind: TopicKind,
         args: Args<'_>,
-        direction: Direction,
+        direction: SubscriptionAction,
     ) {
-        self.step(Box::new(Subscribing {
+        self.step(Box::new(SubscribeProgress {
             spec,
             kind,
             args: args.into(),
@@ -82,7 +83,8 @@ impl Session {
         if self.has_said_much() {
             return false;
         }
-        if let Blocked::Subscribing(command) = std::mem::replace(&mut self.blocked, Blocked::No)
+        if let BlockReason::Subscribing(command) =
+            std::mem::replace(&mut self.blocked, BlockReason::No)
             && !self.ending
         {
             self.step(command);
@@ -90,31 +92,33 @@ impl Session {
         true
     }
 
-    fn step(&mut self, mut command: Box<Subscribing>) {
+    fn step(&mut self, mut command: Box<SubscribeProgress>) {
         // Yield if all connections together have changed enough subscriptions to delay the event
         // loop.
         if self.server.channels().is_busy() {
             self.copies = TURN_COPIES_MAX;
             if !(2..=FEW_TOPICS).contains(&command.args.as_args().len()) {
-                self.blocked = Blocked::Subscribing(command);
+                self.blocked = BlockReason::Subscribing(command);
                 return;
             }
         }
         let is_done = match command.direction {
-            Direction::Subscribe => self.add_topics(&mut command).unwrap_or_else(|refusal| {
-                command.direction = Direction::Undo(refusal);
-                self.undo_topics(&mut command)
-            }),
-            Direction::Unsubscribe => self.remove_topics(&mut command),
-            Direction::Undo(_) => self.undo_topics(&mut command),
+            SubscriptionAction::Subscribe => {
+                self.add_topics(&mut command).unwrap_or_else(|refusal| {
+                    command.direction = SubscriptionAction::Undo(refusal);
+                    self.undo_topics(&mut command)
+                })
+            }
+            SubscriptionAction::Unsubscribe => self.remove_topics(&mut command),
+            SubscriptionAction::Undo(_) => self.undo_topics(&mut command),
         };
         if !is_done {
-            self.blocked = Blocked::Subscribing(command);
+            self.blocked = BlockReason::Subscribing(command);
             return;
         }
         self.profile.subscriptions.set(self.subscriptions.counts());
-        let of = Counted::command(command.spec);
-        if let Direction::Undo(refusal) = &command.direction {
+        let of = StatsIndex::command(command.spec);
+        if let SubscriptionAction::Undo(refusal) = &command.direction {
             return self.answer_late(of, refusal);
         }
         self.meter.answered(of);
@@ -128,7 +132,7 @@ impl Session {
     }
 
     /// Subscribes to the next batch of topics. Returns true after the last batch.
-    fn add_topics(&mut self, command: &mut Subscribing) -> Result<bool, Answer> {
+    fn add_topics(&mut self, command: &mut SubscribeProgress) -> Result<bool, Answer> {
         let (spec, kind) = (command.spec, command.kind);
         let topics = command.take_names().map(|name| Topic::named(kind, name));
         let topics = topics.collect::<Result<Vec<_>, _>>().map_err(|why| Ok(Reply::err(why)))?;
@@ -153,7 +157,7 @@ impl Session {
 
     /// Unsubscribes from the next batch of topics, and returns true after the last batch. A command
     /// without arguments removes all subscriptions of its kind.
-    fn remove_topics(&mut self, command: &mut Subscribing) -> bool {
+    fn remove_topics(&mut self, command: &mut SubscribeProgress) -> bool {
         let (kind, is_all) = (command.kind, command.args.as_args().len() == 1);
         let topic = |name: &[u8]| Topic { kind, name: Bytes::copy_from_slice(name) };
         let topics: Vec<_> = if is_all {
@@ -177,7 +181,7 @@ impl Session {
 
     /// Removes a batch of the topics that a failed SUBSCRIBE added. Returns true after the last
     /// batch.
-    fn undo_topics(&mut self, command: &mut Subscribing) -> bool {
+    fn undo_topics(&mut self, command: &mut SubscribeProgress) -> bool {
         let topics = command.added.split_off(command.added.len().saturating_sub(STEP_TOPICS));
         self.subscriptions.unsubscribe(&topics);
         for topic in &topics {
@@ -188,7 +192,7 @@ impl Session {
     }
 
     /// Buffers a confirmation for each topic name in `told`, with the resulting subscription count.
-    fn confirm(&mut self, command: &mut Subscribing, told: &[(Option<Bytes>, usize)]) {
+    fn confirm(&mut self, command: &mut SubscribeProgress, told: &[(Option<Bytes>, usize)]) {
         let (word, mut out) = (command.spec.name.to_ascii_lowercase(), Vec::new());
         for (name, count) in told {
             put_confirmation(&mut out, self.replies.protocol, &word, name.as_deref(), *count);

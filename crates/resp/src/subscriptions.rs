@@ -10,7 +10,7 @@ use quorate_api::limits::{SUBSCRIPTIONS_MAX, UNREAD_BYTES_FREE};
 use quorate_api::{Channels, Delivery, Error, Reply, Subscriber, Topic, TopicCounts, TopicKind};
 
 use crate::encode::{self, Protocol, put_bulk, put_header, put_integer};
-use crate::output::Output;
+use crate::output::OutputBuffer;
 
 /// Returns the subscription count for a confirmation. Channels and patterns count together.
 fn told(counts: TopicCounts, kind: TopicKind) -> usize {
@@ -84,7 +84,7 @@ impl Subscriptions {
     }
 
     /// Moves queued messages into `output` until it holds `UNREAD_BYTES_FREE` unsent bytes.
-    pub(crate) fn move_messages(&mut self, output: &mut Output, protocol: Protocol) {
+    pub(crate) fn move_messages(&mut self, output: &mut OutputBuffer, protocol: Protocol) {
         let Some(subscriber) = &mut self.subscriber else { return };
         while output.unsent_bytes() < UNREAD_BYTES_FREE
             && let Some(delivery) = subscriber.take()
@@ -121,7 +121,7 @@ fn put_push(out: &mut Vec<u8>, protocol: Protocol, count: usize) {
     put_header(out, kind, count);
 }
 
-fn put_message(output: &mut Output, protocol: Protocol, delivery: &Delivery) {
+fn put_message(output: &mut OutputBuffer, protocol: Protocol, delivery: &Delivery) {
     let Delivery { message, pattern } = delivery;
     let out = output.end();
     match (pattern, message.topic.kind) {

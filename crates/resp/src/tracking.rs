@@ -14,9 +14,9 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
 use quorate_api::{Args, CommandId, Reply, Spec, acl};
 
-use crate::blocked::Blocked;
+use crate::blocked::BlockReason;
 use crate::encode::{self, Protocol, put_bulk, put_header, put_integer};
-use crate::registry::Profile;
+use crate::registry::ClientInfo;
 use crate::session::Session;
 use crate::words::is;
 
@@ -25,7 +25,7 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 
 /// The keys for which a connection receives invalidations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum TrackingMode {
     /// The keys that the connection has read.
     Default,
     /// The keys that the connection has read right after CLIENT CACHING YES.
@@ -38,8 +38,8 @@ pub(crate) enum Mode {
 
 /// The options of CLIENT TRACKING ON, which CLIENT LIST shows.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Options {
-    pub(crate) mode: Mode,
+pub(crate) struct TrackingOptions {
+    pub(crate) mode: TrackingMode,
     pub(crate) no_loop: bool,
     /// The client ID of the REDIRECT target, which receives the invalidations.
     pub(crate) redirect: Option<u64>,
@@ -49,7 +49,7 @@ pub(crate) struct Options {
 
 /// The state of CLIENT CACHING.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Caching {
+pub(crate) enum CachingChoice {
     Unsaid,
     /// CLIENT CACHING was received, and applies to the next command or transaction.
     Said,
@@ -61,31 +61,31 @@ pub(crate) enum Caching {
 /// The kind of request that the connection executed last. The CLIENT commands of a transaction run
 /// after the node has responded to all its other commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Executed {
+pub(crate) enum LastRequestKind {
     Command,
     Multi,
     MultiWithReads,
 }
 
-pub(crate) struct Tracking {
+pub(crate) struct TrackingState {
     pub(crate) tracker: Box<dyn Tracker>,
     pub(crate) queue: Rc<Invalidations>,
-    pub(crate) options: Options,
+    pub(crate) options: TrackingOptions,
     pub(crate) prefixes: BTreeSet<Bytes>,
-    pub(crate) caching: Caching,
+    pub(crate) caching: CachingChoice,
 }
 
 /// A read whose keys are registered for invalidation, and which is about to be submitted.
 #[must_use = "its reply must be awaited with `Session::await_tracked`"]
 pub(crate) struct TrackedRead(Rc<Invalidations>);
 
-impl Tracking {
+impl TrackingState {
     /// True when the next read is tracked.
     fn wants_read(&self) -> bool {
         match self.options.mode {
-            Mode::Default | Mode::Broadcast => true,
-            Mode::OptIn => self.caching != Caching::Unsaid,
-            Mode::OptOut => self.caching == Caching::Unsaid,
+            TrackingMode::Default | TrackingMode::Broadcast => true,
+            TrackingMode::OptIn => self.caching != CachingChoice::Unsaid,
+            TrackingMode::OptOut => self.caching == CachingChoice::Unsaid,
         }
     }
 
@@ -144,7 +144,8 @@ impl Session {
     pub(crate) fn track_transaction(&mut self) -> Option<TrackedRead> {
         let multi = self.multi.as_ref()?;
         let reads = multi.commands().any(|(spec, args)| is_cacheable(spec, args));
-        self.executed = if reads { Executed::MultiWithReads } else { Executed::Multi };
+        self.executed =
+            if reads { LastRequestKind::MultiWithReads } else { LastRequestKind::Multi };
         let tracking = self.tracking.as_mut().filter(|_| !multi.aborted)?;
         // A CLIENT CACHING in the transaction is executed too late to choose, so all reads are
         // tracked.
@@ -174,17 +175,20 @@ impl Session {
 
     /// Clears a CLIENT CACHING choice that has been used. Called before each command.
     pub(crate) fn forget_used_caching(&mut self) {
-        if let Some(tracking) = self.tracking.as_mut().filter(|it| it.caching == Caching::Used) {
-            tracking.caching = Caching::Unsaid;
+        if let Some(tracking) =
+            self.tracking.as_mut().filter(|it| it.caching == CachingChoice::Used)
+        {
+            tracking.caching = CachingChoice::Unsaid;
         }
     }
 
     /// Marks a pending CLIENT CACHING choice as used. Called after each command except CLIENT.
     pub(crate) fn use_caching(&mut self) {
-        if let Some(tracking) = self.tracking.as_mut().filter(|it| it.caching == Caching::Said)
+        if let Some(tracking) =
+            self.tracking.as_mut().filter(|it| it.caching == CachingChoice::Said)
             && self.multi.is_none()
         {
-            tracking.caching = Caching::Used;
+            tracking.caching = CachingChoice::Used;
         }
     }
 
@@ -212,19 +216,19 @@ impl Session {
 
     fn move_own(&mut self, waker: &Waker) {
         let Some(tracking) = &self.tracking else { return };
-        let (queue, Options { mode, redirect, .. }) =
+        let (queue, TrackingOptions { mode, redirect, .. }) =
             (Rc::clone(&tracking.queue), tracking.options);
         queue.wake(waker);
         // Order matters: the node has answered this transaction, but its reply is not in the output
         // yet.
-        if matches!(self.blocked, Blocked::Multi { .. }) {
+        if matches!(self.blocked, BlockReason::Multi { .. }) {
             return;
         }
         let target = redirect.and_then(|id| self.server.shared.registry.get(id));
         while (target.is_some() || self.has_memory_to_push())
             && let Some(invalidation) = queue.take()
         {
-            let is_broadcast = mode == Mode::Broadcast;
+            let is_broadcast = mode == TrackingMode::Broadcast;
             let told = if is_broadcast { self.visible(invalidation) } else { Some(invalidation) };
             match (told, &target, redirect) {
                 (None, ..) => {}
@@ -240,7 +244,7 @@ impl Session {
     }
 
     /// Queues an invalidation for the connection `target`.
-    fn redirect(&self, invalidation: Invalidation, target: &Profile) {
+    fn redirect(&self, invalidation: Invalidation, target: &ClientInfo) {
         let new = || self.server.new_invalidations();
         self.server.redirected.borrow_mut().entry(target.id).or_insert_with(new).push(invalidation);
         target.wake();

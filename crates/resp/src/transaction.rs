@@ -6,25 +6,25 @@ use quorate_api::scope::is_cross_slot;
 use quorate_api::{Answer, Args, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Spec};
 use quorate_api::{Transaction, Watch, command, command::Flags};
 
-use crate::calls::Counted;
+use crate::calls::StatsIndex;
 use crate::error;
-use crate::translated::{self, Finish, LcsBudget, Translation};
+use crate::translated::{self, LcsBudget, ReplyConversion, Translation};
 use crate::words::{database, is_about_node};
 
 /// A command queued by MULTI.
 #[derive(Debug)]
-pub(crate) struct Queued {
+pub(crate) struct QueuedCommand {
     pub(crate) spec: &'static Spec,
-    pub(crate) of: Counted,
+    pub(crate) of: StatsIndex,
     pub(crate) args: OwnedArgs,
-    /// Set by [`Multi::translate`] if the command needs translation.
+    /// Set by [`QueuedTransaction::translate`] if the command needs translation.
     translation: Option<Box<Result<Translation, Reply>>>,
 }
 
 /// The transaction between MULTI and EXEC.
 #[derive(Debug, Default)]
-pub(crate) struct Multi {
-    queued: Vec<Queued>,
+pub(crate) struct QueuedTransaction {
+    queued: Vec<QueuedCommand>,
     bytes: usize,
     untranslated_bytes: usize,
     /// The translated commands exceed the size limit of a transaction.
@@ -33,7 +33,7 @@ pub(crate) struct Multi {
     pub(crate) aborted: bool,
 }
 
-impl Multi {
+impl QueuedTransaction {
     /// Returns the number of queued commands.
     pub(crate) fn len(&self) -> usize {
         self.queued.len()
@@ -72,7 +72,7 @@ impl Multi {
     pub(crate) fn queue(
         &mut self,
         spec: &'static Spec,
-        of: Counted,
+        of: StatsIndex,
         args: Args<'_>,
         watched_bytes: usize,
     ) -> Result<(), Reply> {
@@ -90,11 +90,11 @@ impl Multi {
         if spec.flags.has(Flags::TRANSLATED) {
             self.untranslated_bytes += translated::bytes_at_most(spec, args);
         }
-        self.queued.push(Queued { spec, of, args: args.into(), translation: None });
+        self.queued.push(QueuedCommand { spec, of, args: args.into(), translation: None });
         Ok(())
     }
 
-    /// Returns an upper bound on the bytes that [`Multi::translate`] must process.
+    /// Returns an upper bound on the bytes that [`QueuedTransaction::translate`] must process.
     pub(crate) fn untranslated_bytes(&self) -> usize {
         self.untranslated_bytes
     }
@@ -123,8 +123,8 @@ impl Multi {
         self.is_too_large
     }
 
-    /// Splits the [translated](Multi::translate) transaction into commands for the node and
-    /// commands for the connection. `db` is the database at EXEC; a SELECT in the transaction
+    /// Splits the [translated](QueuedTransaction::translate) transaction into commands for the node
+    /// and commands for the connection. `db` is the database at EXEC; a SELECT in the transaction
     /// changes it for later commands. `denial` returns the error for a command that is no longer
     /// allowed.
     pub(crate) fn split(
@@ -132,43 +132,43 @@ impl Multi {
         mut db: u8,
         watches: Vec<Watch>,
         denial: impl Fn(&'static Spec, Args<'_>) -> Option<Reply>,
-    ) -> (Transaction, Splice) {
+    ) -> (Transaction, ExecReplyMerger) {
         let mut calls = Vec::with_capacity(self.queued.len());
         let mut parts = Vec::with_capacity(self.queued.len());
         let has_scripts = self.has(|spec, _| {
             matches!(spec.id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall)
         });
-        for Queued { spec, mut of, args, translation } in self.queued {
+        for QueuedCommand { spec, mut of, args, translation } in self.queued {
             let consistency = Consistency::Configured;
             let call = |spec, args| OwnedCall { spec, db, args, consistency, idempotency: None };
             let by = if let Some(denied) = denial(spec, args.as_args()) {
-                Source::Nobody(denied)
+                ReplySource::Nobody(denied)
             } else if has_scripts && let Some(script) = publishing_script(spec, args.as_args()) {
                 calls.push(call(command::spec(CommandId::Eval), script));
                 // The node counts the commands that scripts call, so do not count this PUBLISH
                 // twice.
-                of = Counted::NONE;
-                Source::Node
+                of = StatsIndex::NONE;
+                ReplySource::Node
             } else if let Some(translation) = translation {
                 match *translation {
                     Ok(Translation { spec, args, finish }) => {
                         calls.push(call(spec, args));
-                        Source::Translation(finish)
+                        ReplySource::Translation(finish)
                     }
-                    Err(reply) => Source::Nobody(reply),
+                    Err(reply) => ReplySource::Nobody(reply),
                 }
             } else if (spec.is_read() || spec.is_write()) && !is_about_node(spec, args.as_args()) {
                 calls.push(call(spec, args));
-                Source::Node
+                ReplySource::Node
             } else {
                 if spec.id == CommandId::Select {
                     db = database(args.as_args().at(1)).unwrap_or(db);
                 }
-                Source::Connection(spec, args)
+                ReplySource::Connection(spec, args)
             };
-            parts.push(Part { of, by });
+            parts.push(ExecReplySlot { of, by });
         }
-        (Transaction { watches, calls, idempotency: None }, Splice { parts })
+        (Transaction { watches, calls, idempotency: None }, ExecReplyMerger { parts })
     }
 }
 
@@ -181,25 +181,26 @@ fn publishing_script(spec: &Spec, args: Args<'_>) -> Option<OwnedArgs> {
         .then(|| OwnedArgs::new(EVAL.into_iter().chain(args.iter_from(0))))
 }
 
-/// A command of a transaction that is being executed.
+/// One element of the reply to EXEC: the command's index in the statistics, and the source of its
+/// reply.
 #[derive(Debug)]
-struct Part {
-    of: Counted,
-    by: Source,
+struct ExecReplySlot {
+    of: StatsIndex,
+    by: ReplySource,
 }
 
 /// The source of the reply to one command of a transaction.
 #[derive(Debug)]
-enum Source {
+enum ReplySource {
     Node,
-    /// The node executes a translated command, and `Finish` converts the node's reply.
-    Translation(Finish),
+    /// The node executes a translated command, and `ReplyConversion` converts the node's reply.
+    Translation(ReplyConversion),
     Connection(&'static Spec, OwnedArgs),
     /// The command is not executed (because it was denied, for example), and this is its reply.
     Nobody(Reply),
 }
 
-impl Source {
+impl ReplySource {
     /// Returns whether the node's response contains a reply for this command.
     fn is_node(&self) -> bool {
         matches!(self, Self::Node | Self::Translation(_))
@@ -208,29 +209,29 @@ impl Source {
 
 /// Records the source of each reply of a transaction, so that local replies can be merged in.
 #[derive(Debug)]
-pub(crate) struct Splice {
-    parts: Vec<Part>,
+pub(crate) struct ExecReplyMerger {
+    parts: Vec<ExecReplySlot>,
 }
 
-impl Splice {
+impl ExecReplyMerger {
     /// Returns whether all replies come unchanged from the node, so that nothing must be merged.
     pub(crate) fn is_remote(&self) -> bool {
-        self.parts.iter().all(|part| matches!(part.by, Source::Node))
+        self.parts.iter().all(|part| matches!(part.by, ReplySource::Node))
     }
 
     /// Returns whether converting one of the node's replies may be expensive.
     pub(crate) fn has_work(&self) -> bool {
         self.parts
             .iter()
-            .any(|part| matches!(&part.by, Source::Translation(finish) if finish.is_work()))
+            .any(|part| matches!(&part.by, ReplySource::Translation(finish) if finish.is_work()))
     }
 
     /// Takes the conversion for each of the node's replies. The caller must apply the conversions.
-    pub(crate) fn take_finishes(&mut self) -> Vec<Finish> {
-        let take = |part: &mut Part| match &mut part.by {
-            Source::Node => Some(Finish::Plain),
-            Source::Translation(finish) => Some(finish.take()),
-            Source::Connection(..) | Source::Nobody(_) => None,
+    pub(crate) fn take_finishes(&mut self) -> Vec<ReplyConversion> {
+        let take = |part: &mut ExecReplySlot| match &mut part.by {
+            ReplySource::Node => Some(ReplyConversion::Plain),
+            ReplySource::Translation(finish) => Some(finish.take()),
+            ReplySource::Connection(..) | ReplySource::Nobody(_) => None,
         };
         self.parts.iter_mut().filter_map(take).collect()
     }
@@ -239,11 +240,13 @@ impl Splice {
     /// taken effect.
     pub(crate) fn counts_replicas(&self) -> bool {
         let is_wait = |spec: &Spec| matches!(spec.id, CommandId::Wait | CommandId::Waitaof);
-        self.parts.iter().any(|it| matches!(&it.by, Source::Connection(spec, _) if is_wait(spec)))
+        self.parts
+            .iter()
+            .any(|it| matches!(&it.by, ReplySource::Connection(spec, _) if is_wait(spec)))
     }
 
     /// Returns each command's index in the statistics.
-    pub(crate) fn counted(&self) -> impl Iterator<Item = Counted> {
+    pub(crate) fn counted(&self) -> impl Iterator<Item = StatsIndex> {
         self.parts.iter().map(|part| part.of)
     }
 
@@ -276,12 +279,12 @@ impl Splice {
         let mut replies = replies.into_iter();
         let mut budget = LcsBudget::default();
         let spliced = self.parts.iter().enumerate().map(|(at, part)| match &part.by {
-            Source::Node => replies.next().unwrap_or(Reply::Nil),
-            Source::Translation(finish) => {
+            ReplySource::Node => replies.next().unwrap_or(Reply::Nil),
+            ReplySource::Translation(finish) => {
                 finish.reply(replies.next().unwrap_or(Reply::Nil), &mut budget)
             }
-            Source::Connection(spec, args) => local(at, spec, args.as_args()),
-            Source::Nobody(reply) => reply.clone(),
+            ReplySource::Connection(spec, args) => local(at, spec, args.as_args()),
+            ReplySource::Nobody(reply) => reply.clone(),
         });
         Ok(Reply::Array(spliced.collect()))
     }

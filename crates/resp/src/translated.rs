@@ -23,13 +23,13 @@ const UNPACKED_PER_BYTE_MAX: usize = 88;
 pub(crate) struct Translation {
     pub(crate) spec: &'static Spec,
     pub(crate) args: OwnedArgs,
-    pub(crate) finish: Finish,
+    pub(crate) finish: ReplyConversion,
 }
 
 /// The conversion from the node's reply to the client's reply.
 #[derive(Debug)]
-pub(crate) enum Finish {
-    Lcs(lcs::Lcs),
+pub(crate) enum ReplyConversion {
+    Lcs(lcs::LcsOptions),
     Dump,
     Restore,
     Caches,
@@ -89,7 +89,7 @@ pub(crate) fn translate(
     }
 }
 
-impl Finish {
+impl ReplyConversion {
     /// Returns whether converting the node's reply may be expensive. Other translated commands are
     /// pipelined, so that an import with RESTORE needs few log entries.
     pub(crate) fn is_work(&self) -> bool {

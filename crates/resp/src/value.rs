@@ -11,7 +11,7 @@ const ITEMS_RESERVED_MAX: usize = 1024;
 /// A reply of either version of the protocol.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// `+OK`.
+    /// A simple string, such as `+OK`.
     Simple(String),
     /// An error such as `-ERR ...`. The text includes the error code.
     Error(String),
@@ -53,7 +53,7 @@ fn strange(byte: u8) -> String {
 pub enum ValueError {
     /// A byte that can't begin a reply.
     #[error("{}", strange(*.0))]
-    ArgumentKind(u8),
+    Kind(u8),
     /// A malformed line.
     #[error("malformed reply line")]
     Line,
@@ -70,7 +70,7 @@ pub enum ValueError {
 
 /// An array, map, set or push message whose elements have not all arrived.
 #[derive(Debug)]
-struct Frame {
+struct PartialAggregate {
     kind: u8,
     missing: usize,
     items: Vec<Value>,
@@ -79,13 +79,13 @@ struct Frame {
 /// The incremental decoder of replies.
 #[derive(Debug, Default)]
 pub struct Decoder {
-    frames: Vec<Frame>,
+    frames: Vec<PartialAggregate>,
 }
 
 /// One decoded RESP element: a complete value, or the header of an aggregate.
-enum Element {
+enum DecodedElement {
     Value(Value),
-    Frame(Frame),
+    Frame(PartialAggregate),
 }
 
 impl Decoder {
@@ -104,15 +104,15 @@ impl Decoder {
         while let Some((length, element)) = element(input.get(taken..).unwrap_or_default())? {
             taken += length;
             let mut value = match element {
-                Element::Frame(frame) if frame.missing > 0 => {
+                DecodedElement::Frame(frame) if frame.missing > 0 => {
                     if self.frames.len() >= NESTING_MAX {
                         return Err(ValueError::TooDeep);
                     }
                     self.frames.push(frame);
                     continue;
                 }
-                Element::Frame(frame) => close(frame),
-                Element::Value(value) => value,
+                DecodedElement::Frame(frame) => close(frame),
+                DecodedElement::Value(value) => value,
             };
             // One value may complete several nested aggregates.
             loop {
@@ -131,7 +131,7 @@ impl Decoder {
 }
 
 /// The value of a complete aggregate.
-fn close(frame: Frame) -> Value {
+fn close(frame: PartialAggregate) -> Value {
     match frame.kind {
         b'%' => {
             let mut pairs = Vec::with_capacity(frame.items.len() / 2);
@@ -148,7 +148,7 @@ fn close(frame: Frame) -> Value {
 }
 
 /// Decodes the first element of `input` and returns its size too, or `None` if it is incomplete.
-fn element(input: &[u8]) -> Result<Option<(usize, Element)>, ValueError> {
+fn element(input: &[u8]) -> Result<Option<(usize, DecodedElement)>, ValueError> {
     let Some((&kind, rest)) = input.split_first() else { return Ok(None) };
     let Some(end) = rest.iter().take(INLINE_BYTES_MAX).position(|byte| *byte == b'\r') else {
         return if rest.len() >= INLINE_BYTES_MAX { Err(ValueError::LongLine) } else { Ok(None) };
@@ -171,15 +171,18 @@ fn element(input: &[u8]) -> Result<Option<(usize, Element)>, ValueError> {
         b'$' | b'=' | b'!' => return bulk(kind, line, input, length),
         b'*' | b'%' | b'~' | b'>' => {
             let Ok(count) = usize::try_from(number(line)?) else {
-                return Ok(Some((length, Element::Value(Value::Nil))));
+                return Ok(Some((length, DecodedElement::Value(Value::Nil))));
             };
             let missing = if kind == b'%' { count.saturating_mul(2) } else { count };
             let items = Vec::with_capacity(missing.min(ITEMS_RESERVED_MAX));
-            return Ok(Some((length, Element::Frame(Frame { kind, missing, items }))));
+            return Ok(Some((
+                length,
+                DecodedElement::Frame(PartialAggregate { kind, missing, items }),
+            )));
         }
-        other => return Err(ValueError::ArgumentKind(other)),
+        other => return Err(ValueError::Kind(other)),
     };
-    Ok(Some((length, Element::Value(value))))
+    Ok(Some((length, DecodedElement::Value(value))))
 }
 
 /// Decodes a bulk string, verbatim string or bulk error whose header is `length` bytes long.
@@ -188,9 +191,9 @@ fn bulk(
     line: &[u8],
     input: &[u8],
     length: usize,
-) -> Result<Option<(usize, Element)>, ValueError> {
+) -> Result<Option<(usize, DecodedElement)>, ValueError> {
     let Ok(count) = usize::try_from(number(line)?) else {
-        return Ok(Some((length, Element::Value(Value::Nil))));
+        return Ok(Some((length, DecodedElement::Value(Value::Nil))));
     };
     if count > BULK_BYTES_MAX {
         return Err(ValueError::TooLarge);
@@ -209,7 +212,7 @@ fn bulk(
         (b'!', bytes) => Value::Error(text(bytes)),
         (_, bytes) => Value::Bulk(Bytes::copy_from_slice(bytes)),
     };
-    Ok(Some((end + 2, Element::Value(value))))
+    Ok(Some((end + 2, DecodedElement::Value(value))))
 }
 
 fn text(line: &[u8]) -> String {
@@ -230,7 +233,7 @@ mod tests {
 
     use super::*;
 
-    /// All replies in `input`, handed in byte by byte.
+    /// Decodes all replies in `input`, passing the input to the decoder one byte at a time.
     fn decode(input: &[u8]) -> Result<Vec<Value>, ValueError> {
         let (mut decoder, mut values, mut held) = (Decoder::new(), Vec::new(), Vec::new());
         for byte in input {
@@ -251,7 +254,7 @@ mod tests {
         let error = decode(b"HTTP/1.1 400 Bad Request\r\n").unwrap_err();
         assert!(error.to_string().contains("that port accepts HTTP only"), "{error}");
         assert_eq!(
-            ValueError::ArgumentKind(b'x').to_string(),
+            ValueError::Kind(b'x').to_string(),
             "unexpected byte 0x78 at the start of a reply"
         );
     }
@@ -292,7 +295,7 @@ mod tests {
 
     #[test]
     fn what_is_no_reply_is_refused() {
-        assert_eq!(decode(b"hello\r\n"), Err(ValueError::ArgumentKind(b'h')));
+        assert_eq!(decode(b"hello\r\n"), Err(ValueError::Kind(b'h')));
         assert_eq!(decode(b":x\r\n"), Err(ValueError::Line));
         assert_eq!(decode(b"$1\r\nabc"), Err(ValueError::Line));
         assert_eq!(decode(b"$999999999999\r\n"), Err(ValueError::TooLarge));

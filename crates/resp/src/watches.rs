@@ -8,7 +8,7 @@ use quorate_api::{Reply, Watch};
 
 /// Watched keys by database and name.
 #[derive(Debug, Default)]
-pub(crate) struct Watches {
+pub(crate) struct WatchedKeys {
     keys: BTreeMap<(u8, Bytes), WatchedVersion>,
     bytes: usize,
     /// A WATCH failed: the next EXEC must not take effect, as the client may not have noticed.
@@ -31,7 +31,7 @@ impl WatchedVersion {
     }
 }
 
-impl Watches {
+impl WatchedKeys {
     /// How many keys are watched.
     pub(crate) fn len(&self) -> usize {
         self.keys.len()
@@ -98,9 +98,9 @@ impl Watches {
         absent.map(|((db, key), seen)| seen.watch(*db, key.clone())).collect()
     }
 
-    /// Renews the watches of [`Watches::absent`] after the client's own flush, given one REVISIONS
-    /// reply per database. These keys were unchanged before the flush. A key that exists now came
-    /// from a SWAPDB, and keeps its old revision, so that EXEC aborts.
+    /// Renews the watches of [`WatchedKeys::absent`] after the client's own flush, given one
+    /// REVISIONS reply per database. These keys were unchanged before the flush. A key that exists
+    /// now came from a SWAPDB, and keeps its old revision, so that EXEC aborts.
     pub(crate) fn renew(&mut self, answers: impl Iterator<Item = Reply>) {
         let mut absent = self.keys.iter_mut().filter(|(_, seen)| seen.is_absent());
         for answer in answers {

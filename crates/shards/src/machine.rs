@@ -51,7 +51,7 @@ use quorate_api::versioned::first;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Status};
 use quorate_env::{Env, Lane, Mono, Stream};
 use quorate_node::Node;
-use quorate_node::shards::{Layout, Neighbours, named_shard};
+use quorate_node::shards::{Layout, NodeUsageCounters, named_shard};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use self::archive_watermarks::ArchiveWatermarks;
@@ -118,7 +118,7 @@ struct Inner {
     /// Each local member's write count and read count at the time of the last layout change.
     command_baselines: RefCell<BTreeMap<ShardId, (u64, u64)>>,
     lanes: SharedLanes,
-    neighbours: Neighbours,
+    neighbours: NodeUsageCounters,
     /// Wakes the reconciler, so that it runs before its next periodic tick.
     wakeup: mpsc::Sender<()>,
     /// True until the shard members that were found on disk at startup have loaded their data.
@@ -159,7 +159,7 @@ impl Machine {
     /// vote even while the root group is still loading or has no quorum.
     pub fn start(env: &Env, root: Node) -> Self {
         let (wakeup, wakeups) = mpsc::channel(1);
-        let neighbours = Neighbours::default();
+        let neighbours = NodeUsageCounters::default();
         root.share_process(neighbours.clone());
         let machine = Self(Rc::new(Inner {
             env: env.clone(),

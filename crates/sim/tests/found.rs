@@ -11,8 +11,8 @@ use std::time::Duration;
 use quorate_consensus::log::{HardState, Log, LogConfig};
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
 use quorate_consensus::{
-    Change, Configuration, Group, GroupId, GroupRole, GroupStart, Index, MemberChange, NodeId,
-    Outgoing, Output, Pace, SnapshotMark, Term,
+    Configuration, ConfigurationChange, Group, GroupId, GroupOutput, GroupRole, GroupStart, Index,
+    MemberChange, NodeId, OutgoingMessage, Pace, SnapshotMark, Term,
 };
 use quorate_env::tasks::Task;
 use quorate_env::{Env, OpenMode};
@@ -55,12 +55,12 @@ fn flipped_bit_in_the_format_of_a_snapshot_is_damage() {
 }
 
 /// Passes the next completion of the log to `group`, if there is one.
-async fn poll_log(group: &mut Group, out: &mut Output) -> Poll<()> {
+async fn poll_log(group: &mut Group, out: &mut GroupOutput) -> Poll<()> {
     let done = std::future::poll_fn(|cx| Poll::Ready(group.log().borrow_mut().poll_done(cx))).await;
     done.map(|done| group.log_done(&done, out).expect("the log is written"))
 }
 
-async fn settle(group: &mut Group, out: &mut Output) {
+async fn settle(group: &mut Group, out: &mut GroupOutput) {
     loop {
         while group.advance(out).expect("the log takes it") {}
         out.messages.clear();
@@ -86,7 +86,7 @@ fn member_that_got_a_snapshot_and_nothing_else_can_ask_for_votes() {
                 ..first_start(&env, 2)
             };
             let mut group = Group::start(&start, log).expect("an empty log fits");
-            let mut out = Output::default();
+            let mut out = GroupOutput::default();
             let mark = SnapshotMark { index: Index(50), term: Term(3), configuration: voters(3) };
             // The member has been running for a while.
             settle(&mut group, &mut out).await;
@@ -156,9 +156,9 @@ impl Three {
     }
 
     /// The messages of `node`, once all its data is on its disk.
-    async fn hear(&mut self, node: u64) -> Vec<Outgoing> {
+    async fn hear(&mut self, node: u64) -> Vec<OutgoingMessage> {
         let (env, group, mut said) = (self.env.clone(), self.group(node), Vec::new());
-        let mut out = Output::default();
+        let mut out = GroupOutput::default();
         let mut quiet = 0;
         // A vote is written, too, and only the disk's time tells when it is durable.
         while quiet < 3 {
@@ -171,7 +171,7 @@ impl Three {
         said
     }
 
-    fn carry(&mut self, from: u64, message: &Outgoing) {
+    fn carry(&mut self, from: u64, message: &OutgoingMessage) {
         let (mut bytes, now) = (Vec::new(), self.env.clock.now());
         message.encode(&mut bytes);
         self.group(message.to.0).step(NodeId(from), bytes.into(), now).expect("its own bytes");
@@ -210,8 +210,10 @@ fn a_leader_that_was_removed_takes_what_its_followers_say_about_later_entries() 
         Box::pin(async move {
             let mut three = Three::new(&env).await;
             three.elect(1).await;
-            let removal =
-                Change { steps: vec![MemberChange::Remove(NodeId(1))], ..Change::default() };
+            let removal = ConfigurationChange {
+                steps: vec![MemberChange::Remove(NodeId(1))],
+                ..ConfigurationChange::default()
+            };
             three.group(1).change(&removal).expect("it leads");
             let first = three.hear(1).await;
             three.group(1).propose(b"later".to_vec()).expect("it leads");

@@ -73,7 +73,7 @@ pub(super) struct Member {
     pub(super) is_voter: bool,
 }
 
-/// A Raft message: see [`quorate_node::trace::Sent`].
+/// A Raft message: see [`quorate_node::trace::SentMessage`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Message {
     pub(super) at_us: u64,

@@ -13,7 +13,7 @@ use quorate_api::command::Routing;
 use quorate_api::scope::Scope;
 use quorate_api::shards::ShardId;
 use quorate_offline::archive::LogEntry;
-use quorate_offline::archive::logged::{self, Logged, Within};
+use quorate_offline::archive::logged::{self, LoggedWrite, RequestKind};
 
 use super::{ArchiveError, Entries, Found, Group};
 use crate::Destination;
@@ -143,18 +143,18 @@ enum Subject {
 
 impl Divided {
     /// Derives from the command's routing whether `write` can have parts in other logs.
-    fn of(write: &Logged<'_>) -> Option<Self> {
+    fn of(write: &LoggedWrite<'_>) -> Option<Self> {
         let is_spread = matches!(write.scope, Some(Scope::Slots { .. }));
         match write.within {
-            Within::Nothing if !write.is_continuation() => Self::of_command(write, is_spread),
-            Within::Transaction if is_spread && write.spec.is_cache_write() => {
+            RequestKind::Nothing if !write.is_continuation() => Self::of_command(write, is_spread),
+            RequestKind::Transaction if is_spread && write.spec.is_cache_write() => {
                 Some(Self::CacheWrite(write.db))
             }
-            Within::Nothing | Within::Transaction | Within::Script => None,
+            RequestKind::Nothing | RequestKind::Transaction | RequestKind::Script => None,
         }
     }
 
-    fn of_command(write: &Logged<'_>, is_spread: bool) -> Option<Self> {
+    fn of_command(write: &LoggedWrite<'_>, is_spread: bool) -> Option<Self> {
         let has_database = matches!(write.scope, Some(Scope::Whole | Scope::Databases));
         let broadcast = |subject| Self::Broadcast(write.spec.name, subject);
         match write.spec.routing {
@@ -318,8 +318,13 @@ mod tests {
         for (position, is_target) in [("", true), ("position", false)] {
             let words = OwnedArgs::new(["FT.DROPINDEX", "x", "DD", "\0STEP", position]);
             let spec = command::spec(CommandId::FtDropindex);
-            let write =
-                Logged { db: 0, spec, args: words.as_args(), within: Within::Nothing, scope: None };
+            let write = LoggedWrite {
+                db: 0,
+                spec,
+                args: words.as_args(),
+                within: RequestKind::Nothing,
+                scope: None,
+            };
             assert_eq!(Divided::of(&write).is_some(), is_target);
         }
     }
@@ -330,24 +335,30 @@ mod tests {
         let broadcast = |name, subject| Some(Divided::Broadcast(name, subject));
         let index = Subject::Index(b"x".into());
         for (name, within, scope, expected) in [
-            ("FLUSHALL", Within::Nothing, shard, broadcast("FLUSHALL", Subject::AllShards)),
-            ("FLUSHDB", Within::Nothing, shard, broadcast("FLUSHDB", Subject::Database(3))),
-            ("FLUSHDB", Within::Nothing, Scope::Databases, None),
-            ("FLUSHDB", Within::Nothing, Scope::Whole, None),
-            ("FT.DROPINDEX", Within::Nothing, Scope::Whole, broadcast("FT.DROPINDEX", index)),
-            ("DEL", Within::Nothing, Scope::Whole, Some(Divided::ByKeys(3))),
-            ("DEL", Within::Script, Scope::slot(1), None),
-            ("MSET", Within::Nothing, Scope::slot(1), Some(Divided::CacheWrite(3))),
-            ("MSET", Within::Nothing, Scope::Whole, None),
-            ("SET", Within::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
-            ("SET", Within::Nothing, Scope::slot(1), None),
-            ("UNLINK", Within::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
-            ("INCR", Within::Transaction, Scope::slot(1), None),
-            ("SCRIPT.FLUSH", Within::Nothing, shard, broadcast("SCRIPT.FLUSH", Subject::AllGroups)),
+            ("FLUSHALL", RequestKind::Nothing, shard, broadcast("FLUSHALL", Subject::AllShards)),
+            ("FLUSHDB", RequestKind::Nothing, shard, broadcast("FLUSHDB", Subject::Database(3))),
+            ("FLUSHDB", RequestKind::Nothing, Scope::Databases, None),
+            ("FLUSHDB", RequestKind::Nothing, Scope::Whole, None),
+            ("FT.DROPINDEX", RequestKind::Nothing, Scope::Whole, broadcast("FT.DROPINDEX", index)),
+            ("DEL", RequestKind::Nothing, Scope::Whole, Some(Divided::ByKeys(3))),
+            ("DEL", RequestKind::Script, Scope::slot(1), None),
+            ("MSET", RequestKind::Nothing, Scope::slot(1), Some(Divided::CacheWrite(3))),
+            ("MSET", RequestKind::Nothing, Scope::Whole, None),
+            ("SET", RequestKind::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
+            ("SET", RequestKind::Nothing, Scope::slot(1), None),
+            ("UNLINK", RequestKind::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
+            ("INCR", RequestKind::Transaction, Scope::slot(1), None),
+            (
+                "SCRIPT.FLUSH",
+                RequestKind::Nothing,
+                shard,
+                broadcast("SCRIPT.FLUSH", Subject::AllGroups),
+            ),
         ] {
             let words = OwnedArgs::new([name, "x"]);
             let spec = command::lookup(name.as_bytes()).unwrap();
-            let write = Logged { db: 3, spec, args: words.as_args(), within, scope: Some(scope) };
+            let write =
+                LoggedWrite { db: 3, spec, args: words.as_args(), within, scope: Some(scope) };
             assert_eq!(Divided::of(&write), expected, "{write:?}");
         }
     }

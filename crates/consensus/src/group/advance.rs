@@ -5,10 +5,12 @@ use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
 
-use super::{Body, Committed, ENTRY_OVERHEAD, Group, HeldMessages, Outgoing, Output};
-use crate::configuration::{Change, Configuration, MemberChange};
-use crate::log::{Done, HardState, Log, LogBatch, LogEntry, Ticket};
-use crate::observer::{Appended, GroupObserver, Moment};
+use super::{
+    CommittedEntry, ENTRY_OVERHEAD, EntryBody, Group, GroupOutput, HeldMessages, OutgoingMessage,
+};
+use crate::configuration::{Configuration, ConfigurationChange, MemberChange};
+use crate::log::{HardState, Log, LogBatch, LogEntry, WriteCompletion, WriteTicket};
+use crate::observer::{AppendedEntry, CriticalPoint, GroupObserver};
 use crate::planted::{self, Planted};
 use crate::tail::SnapshotMark;
 use crate::{Index, NodeId, Term, message};
@@ -18,9 +20,9 @@ use crate::{Index, NodeId, Term, message};
 #[error("the log can't be used: {0}")]
 pub struct LogFailed(pub String);
 
-/// Whether a write carries entries.
+/// Whether a log write contains Raft entries.
 #[derive(Clone, Copy)]
-struct HasEntries(bool);
+struct LogWriteHasEntries(bool);
 
 impl Group {
     /// Processes one batch of pending Raft work, and adds the owner's tasks to `out`. After ticks,
@@ -28,7 +30,7 @@ impl Group {
     ///
     /// # Errors
     /// The log rejects a read or write that raft-rs already relies on: the node must stop.
-    pub fn advance(&mut self, out: &mut Output) -> Result<bool, LogFailed> {
+    pub fn advance(&mut self, out: &mut GroupOutput) -> Result<bool, LogFailed> {
         if self.early_order.is_some() {
             self.follow_order();
         }
@@ -73,8 +75,8 @@ impl Group {
     fn write(
         &mut self,
         ready: &mut Ready,
-        out: &mut Output,
-    ) -> Result<(Option<Ticket>, HasEntries), LogFailed> {
+        out: &mut GroupOutput,
+    ) -> Result<(Option<WriteTicket>, LogWriteHasEntries), LogFailed> {
         let mut batch =
             LogBatch { group: self.group, sync: ready.must_sync(), ..LogBatch::default() };
         if !ready.snapshot().is_empty() {
@@ -109,17 +111,17 @@ impl Group {
             self.raw.mut_store().set_hard_state(state.clone());
         }
         if batch.reset_to.is_none() && batch.entries.is_empty() && batch.hard_state.is_none() {
-            return Ok((None, HasEntries(false)));
+            return Ok((None, LogWriteHasEntries(false)));
         }
         let sync = batch.sync;
         let ticket = self.submit_in_pieces(batch)?;
-        Ok((sync.then_some(ticket), HasEntries(!entries.is_empty())))
+        Ok((sync.then_some(ticket), LogWriteHasEntries(!entries.is_empty())))
     }
 
     /// Submits `batch`, and splits it if it is too large for the log, as when a follower catches
     /// up. The hard state goes in the last piece, so that the commit index is never ahead of the
     /// entries.
-    fn submit_in_pieces(&mut self, mut batch: LogBatch) -> Result<Ticket, LogFailed> {
+    fn submit_in_pieces(&mut self, mut batch: LogBatch) -> Result<WriteTicket, LogFailed> {
         let most = self.log.borrow().batch_bytes_max() / 2;
         let size = |entry: &LogEntry| (entry.data.len() + ENTRY_OVERHEAD) as u64;
         while batch.entries.len() > 1 && batch.entries.iter().map(size).sum::<u64>() > most {
@@ -138,7 +140,7 @@ impl Group {
         self.submit(batch)
     }
 
-    fn submit(&mut self, batch: LogBatch) -> Result<Ticket, LogFailed> {
+    fn submit(&mut self, batch: LogBatch) -> Result<WriteTicket, LogFailed> {
         let submit = if self.may_block_for(&batch) { Log::submit_here } else { Log::submit };
         submit(&mut self.log.borrow_mut(), batch).map_err(|error| LogFailed(error.to_string()))
     }
@@ -147,9 +149,9 @@ impl Group {
     fn hold_back(
         &mut self,
         ready: &mut Ready,
-        ticket: Option<Ticket>,
-        entries: HasEntries,
-        out: &mut Output,
+        ticket: Option<WriteTicket>,
+        entries: LogWriteHasEntries,
+        out: &mut GroupOutput,
     ) {
         let number = ready.number();
         let mut messages = ready.take_persisted_messages();
@@ -177,7 +179,11 @@ impl Group {
     ///
     /// # Errors
     /// A write or an fsync failed: the node must stop.
-    pub fn log_done(&mut self, done: &Done, out: &mut Output) -> Result<(), LogFailed> {
+    pub fn log_done(
+        &mut self,
+        done: &WriteCompletion,
+        out: &mut GroupOutput,
+    ) -> Result<(), LogFailed> {
         if let Err(failure) = &done.result {
             return Err(LogFailed(failure.to_string()));
         }
@@ -205,7 +211,7 @@ impl Group {
         }
     }
 
-    fn send(&self, message: Message, out: &mut Output) {
+    fn send(&self, message: Message, out: &mut GroupOutput) {
         let to = NodeId(message.to);
         match message.get_msg_type() {
             MessageType::MsgSnapshot => {
@@ -224,27 +230,27 @@ impl Group {
                 if message::travels(kind) {
                     self.show_sent(&message);
                     if kind == MessageType::MsgTimeoutNow {
-                        self.show(Moment::HandsOver);
+                        self.show(CriticalPoint::HandsOver);
                     }
                     let bulk = kind == MessageType::MsgAppend;
                     let may_wait = bulk && self.is_spare(to);
-                    out.messages.push(Outgoing { to, bulk, may_wait, message });
+                    out.messages.push(OutgoingMessage { to, bulk, may_wait, message });
                 }
             }
         }
     }
 
-    fn hand_out(&mut self, entries: Vec<Entry>, out: &mut Output) -> Result<(), LogFailed> {
+    fn hand_out(&mut self, entries: Vec<Entry>, out: &mut GroupOutput) -> Result<(), LogFailed> {
         let Some(last) = entries.last().map(|entry| entry.index) else { return Ok(()) };
         for entry in entries {
             let body = self.body(&entry)?;
-            if matches!(body, Body::Change { .. }) {
+            if matches!(body, EntryBody::Change { .. }) {
                 // The commit index is normally written with the next entry, which an idle group
                 // never appends. After a crash, the members would return to the previous
                 // configuration, whose majority may no longer exist.
                 self.log.borrow_mut().flush();
             }
-            out.committed.push(Committed {
+            out.committed.push(CommittedEntry {
                 index: Index(entry.index),
                 term: Term(entry.term),
                 body,
@@ -260,31 +266,37 @@ impl Group {
         Ok(())
     }
 
-    fn body(&mut self, entry: &Entry) -> Result<Body, LogFailed> {
+    fn body(&mut self, entry: &Entry) -> Result<EntryBody, LogFailed> {
         if entry.get_entry_type() == EntryType::EntryNormal {
             let empty = entry.data.is_empty();
-            return Ok(if empty { Body::Empty } else { Body::Normal(entry.data.clone()) });
+            return Ok(if empty {
+                EntryBody::Empty
+            } else {
+                EntryBody::Normal(entry.data.clone())
+            });
         }
         let damaged = |error| LogFailed(format!("entry {}: {error}", entry.index));
-        let change = Change::decode(Bytes::copy_from_slice(&entry.context)).map_err(damaged)?;
+        let change =
+            ConfigurationChange::decode(Bytes::copy_from_slice(&entry.context)).map_err(damaged)?;
         if change.is_fork() {
-            return Ok(Body::Change { configuration: self.apply_fork(&change), change });
+            return Ok(EntryBody::Change { configuration: self.apply_fork(&change), change });
         }
         if change.steps.len() > 1 && planted::is(Planted::MembersWithoutJoint) {
-            return Ok(Body::Change { configuration: self.jump(&change.steps), change });
+            return Ok(EntryBody::Change { configuration: self.jump(&change.steps), change });
         }
         let state = match self.raw.apply_conf_change(&change.to_raft()) {
             Ok(state) => state,
             Err(error) => {
-                // Every member reaches the same result: the change has no effect anywhere.
+                // raft-rs rejects this membership change on every member, so the members stay
+                // consistent.
                 tracing::warn!(%error, index = entry.index, "change of members has no effect");
-                return Ok(Body::Empty);
+                return Ok(EntryBody::Empty);
             }
         };
         self.step_down_when_gone();
         let configuration = Configuration::from_raft(&state);
         self.raw.mut_store().set_configuration(configuration.clone());
-        Ok(Body::Change { change, configuration })
+        Ok(EntryBody::Change { change, configuration })
     }
 
     /// Steps down if this leader was removed from the group. raft-rs would keep it as leader, and
@@ -302,7 +314,7 @@ impl Group {
     pub(super) fn jump(&mut self, steps: &[MemberChange]) -> Configuration {
         let mut configuration = self.raw.store().configuration().clone();
         for step in steps {
-            let single = Change { steps: vec![*step], context: Bytes::new() };
+            let single = ConfigurationChange { steps: vec![*step], context: Bytes::new() };
             if let Ok(state) = self.raw.apply_conf_change(&single.to_raft()) {
                 configuration = Configuration::from_raft(&state);
             }
@@ -311,7 +323,7 @@ impl Group {
         configuration
     }
 
-    fn note_role(&mut self, out: &mut Output) {
+    fn note_role(&mut self, out: &mut GroupOutput) {
         let raft = &self.raw.raft;
         let now = (raft.state, raft.term, raft.leader_id);
         if now == self.was {
@@ -337,13 +349,15 @@ impl Group {
         for entry in entries {
             let term = Term(entry.term);
             let print = crc32c::crc32c_append(crc32c::crc32c(&entry.data), &entry.context);
-            observer
-                .appended(self.node, Appended { index: Index(entry.index), term, before, print });
+            observer.appended(
+                self.node,
+                AppendedEntry { index: Index(entry.index), term, before, print },
+            );
             before = Some(term);
         }
     }
 
-    pub(super) fn show(&self, moment: Moment) {
+    pub(super) fn show(&self, moment: CriticalPoint) {
         if let Some(observer) = &self.observer {
             observer.at(self.node, moment);
         }

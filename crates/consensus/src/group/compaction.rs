@@ -5,15 +5,15 @@ use raft::eraftpb::{Message, MessageType, Snapshot};
 
 use super::Group;
 use super::advance::LogFailed;
-use crate::configuration::Change;
+use crate::configuration::ConfigurationChange;
 use crate::log::{LogBatch, LogEntry};
-use crate::observer::Moment;
+use crate::observer::CriticalPoint;
 use crate::tail::SnapshotMark;
 use crate::{Index, NodeId, Term, message};
 
 /// A request to read older entries from disk on another thread, for a follower that is behind.
 #[derive(Debug)]
-pub struct Fetch {
+pub struct EntryFetch {
     /// The index of the first entry to read.
     pub low: Index,
     /// The index after the last entry to read.
@@ -68,7 +68,7 @@ impl Group {
         log.flush();
         drop(log);
         self.raw.mut_store().purge(index.0, term.0);
-        self.show(Moment::CutsLog);
+        self.show(CriticalPoint::CutsLog);
         Ok(())
     }
 
@@ -92,8 +92,8 @@ impl Group {
     }
 
     /// Offers raft-rs a complete, durable snapshot from the leader of `term`. Returns true if it is
-    /// accepted, in which case [`super::Output::install`] follows. raft-rs ignores the snapshot if
-    /// the log has caught up or another leader was elected in the meantime.
+    /// accepted, in which case [`super::GroupOutput::install`] follows. raft-rs ignores the
+    /// snapshot if the log has caught up or another leader was elected in the meantime.
     pub fn offer_snapshot(&mut self, from: NodeId, term: Term, mark: &SnapshotMark) -> bool {
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
@@ -118,13 +118,13 @@ impl Group {
     /// link `is_busy`. raft-rs sends an append for each heartbeat response even if its window is
     /// full. On a slow link, appends would pile up until some are dropped, and then all would be
     /// resent.
-    pub fn take_fetches(&mut self, is_busy: impl Fn(NodeId) -> bool) -> Vec<Fetch> {
+    pub fn take_fetches(&mut self, is_busy: impl Fn(NodeId) -> bool) -> Vec<EntryFetch> {
         let fetches = self.raw.store().take_fetches(|low| {
             let mut waiting =
                 self.raw.raft.prs().iter().filter(|(_, it)| it.next_idx == low).peekable();
             waiting.peek().is_none() || waiting.any(|(node, _)| !is_busy(NodeId(*node)))
         });
-        let ours = fetches.into_iter().map(|fetch| Fetch {
+        let ours = fetches.into_iter().map(|fetch| EntryFetch {
             low: Index(fetch.low),
             high: Index(fetch.high),
             bytes_max: fetch.bytes_max,
@@ -134,12 +134,12 @@ impl Group {
     }
 
     /// Passes the result of `fetch` to raft-rs. Empty `entries` mean that the read failed.
-    pub fn fetched(&mut self, fetch: Fetch, entries: &[LogEntry]) {
+    pub fn fetched(&mut self, fetch: EntryFetch, entries: &[LogEntry]) {
         let decoded: Result<Vec<_>, _> = entries.iter().map(message::from_log).collect();
         if self.raw.store().offer_fetched(fetch.low.0, decoded.unwrap_or_default()) {
             self.raw.on_entries_fetched(fetch.context);
         } else {
-            // Raft asks again with the next heartbeat response.
+            // raft-rs requests the entries again after the follower's next heartbeat response.
             tracing::debug!(low = fetch.low.0, "old entries could not be read, or are gone");
         }
         self.raw.store().withdraw_fetched();
@@ -159,7 +159,7 @@ impl Group {
     }
 
     /// Decodes the membership change in `entry`.
-    pub fn change_of(entry: &LogEntry) -> Option<Change> {
-        Change::decode(entry.data.clone()).ok()
+    pub fn change_of(entry: &LogEntry) -> Option<ConfigurationChange> {
+        ConfigurationChange::decode(entry.data.clone()).ok()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Group, GroupRole, Progress};
+use super::{Group, GroupRole, ReplicationProgress};
 use crate::{Index, NodeId};
 
 /// A member counts as caught up if its lag is within both of these limits, however slow its disk
@@ -12,7 +12,7 @@ const NEAR_BYTES: u64 = 256 * 1024;
 
 /// The leader's liveness and lag tracking for its followers. Empty on other members.
 #[derive(Debug, Default)]
-pub(super) struct Followers {
+pub(super) struct FollowerTracker {
     /// For each follower, the ticks since its last heartbeat response.
     silent_ticks: BTreeMap<NodeId, u32>,
     /// The last two samples of the leader's last index (older first), one per half election
@@ -21,7 +21,7 @@ pub(super) struct Followers {
     ticks: u32,
 }
 
-impl Followers {
+impl FollowerTracker {
     /// Records a heartbeat response from `node`. Only a response proves connectivity in both
     /// directions: a member that receives nothing still sends vote requests.
     pub(super) fn heartbeat_answered(&mut self, node: NodeId) {
@@ -35,11 +35,11 @@ impl Group {
     /// Advances the followers' silence counters by one tick, and samples the last log index.
     pub(super) fn tick_followers(&mut self) {
         if self.role() != GroupRole::Leader {
-            self.followers = Followers::default();
+            self.followers = FollowerTracker::default();
             return;
         }
         let (last, members) = (self.last().0, self.raw.raft.prs());
-        let Followers { silent_ticks, ends, ticks } = &mut self.followers;
+        let FollowerTracker { silent_ticks, ends, ticks } = &mut self.followers;
         silent_ticks.retain(|node, _| members.get(node.0).is_some());
         for (node, _) in members.iter().filter(|(node, _)| **node != self.node.0) {
             let silent = silent_ticks.entry(NodeId(*node)).or_default();
@@ -65,8 +65,8 @@ impl Group {
     /// True if `member` lags only slightly, or is missing only entries from the last election
     /// timeout (Raft thesis, section 4.2.1). Under heavy load, a distant member always lags by many
     /// entries.
-    pub fn has_caught_up(&self, member: &Progress) -> bool {
-        let Progress { matched, active, snapshot, .. } = *member;
+    pub fn has_caught_up(&self, member: &ReplicationProgress) -> bool {
+        let ReplicationProgress { matched, active, snapshot, .. } = *member;
         let is_near = self.last().0.0.saturating_sub(matched.0) < NEAR_ENTRIES
             && self.log_bytes_since(matched) <= NEAR_BYTES;
         let is_prompt = self.followers.ends[0].is_some_and(|end| matched >= end);

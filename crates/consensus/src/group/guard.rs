@@ -23,7 +23,7 @@ const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
 /// The highest entry that recovery may have truncated after this member acknowledged it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Doubted {
+pub struct PossiblyLostEntry {
     /// The entry's index.
     pub index: Index,
     /// The entry's term, or an upper bound for it.
@@ -32,17 +32,18 @@ pub struct Doubted {
 
 /// The reason why a member does not request votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HeldBack {
+pub enum CampaignBlocker {
     /// Recovery truncated log entries that the member may have acknowledged.
     InDoubt,
     /// The group's owner has not allowed campaigns: see [`super::Group::set_may_lead`].
     MayNotLead,
 }
 
+/// Decides whether this member may vote, campaign or process a Raft response.
 #[derive(Debug)]
-pub(super) struct Guard {
-    doubt: Option<Doubted>,
-    /// The last entry of each other voter, as reported since our start.
+pub(super) struct ElectionGuard {
+    doubt: Option<PossiblyLostEntry>,
+    /// The last log entry that each other voter has reported since this member started.
     reports: BTreeMap<NodeId, (Term, Index)>,
     /// The most up-to-date of the `reports`, once all other voters have reported. A log that
     /// reaches this position has every committed entry: if a truncated entry was committed, one of
@@ -56,8 +57,8 @@ pub(super) struct Guard {
     pub(super) awaits_learners: bool,
 }
 
-impl Guard {
-    pub(super) fn new(doubt: Option<Doubted>, silent_until: Mono) -> Self {
+impl ElectionGuard {
+    pub(super) fn new(doubt: Option<PossiblyLostEntry>, silent_until: Mono) -> Self {
         Self {
             doubt,
             reports: BTreeMap::new(),
@@ -68,7 +69,7 @@ impl Guard {
         }
     }
 
-    pub(super) fn doubt(&self) -> Option<Doubted> {
+    pub(super) fn doubt(&self) -> Option<PossiblyLostEntry> {
         self.doubt
     }
 
@@ -106,12 +107,12 @@ impl Guard {
         self.held_back().is_none()
     }
 
-    pub(super) fn held_back(&self) -> Option<HeldBack> {
-        let in_doubt = self.doubt.map(|_| HeldBack::InDoubt);
-        in_doubt.or((!self.may_lead).then_some(HeldBack::MayNotLead))
+    pub(super) fn held_back(&self) -> Option<CampaignBlocker> {
+        let in_doubt = self.doubt.map(|_| CampaignBlocker::InDoubt);
+        in_doubt.or((!self.may_lead).then_some(CampaignBlocker::MayNotLead))
     }
 
-    /// Notes the last entry that `from` has reported in the handshake.
+    /// Records the last log entry that the member `from` has reported in its handshake.
     pub(super) fn report(&mut self, from: NodeId, last: (Term, Index)) {
         if self.doubt.is_some() {
             self.reports.insert(from, last);
@@ -152,8 +153,8 @@ mod tests {
 
     const LATER: Mono = Mono(Duration::from_secs(5));
 
-    fn guard(doubt: Option<Doubted>) -> Guard {
-        Guard::new(doubt, Mono(Duration::from_secs(1)))
+    fn guard(doubt: Option<PossiblyLostEntry>) -> ElectionGuard {
+        ElectionGuard::new(doubt, Mono(Duration::from_secs(1)))
     }
 
     #[test]
@@ -165,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_member_in_doubt_votes_only_for_logs_that_reach_the_doubtful_entry() {
-        let guard = guard(Some(Doubted { index: Index(10), term: Term(3) }));
+        let guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(3) }));
         assert!(!guard.lets_in(&request(3, 9), StateRole::Follower, LATER));
         assert!(guard.lets_in(&request(3, 10), StateRole::Follower, LATER));
         assert!(guard.lets_in(&request(4, 1), StateRole::Follower, LATER));
@@ -174,7 +175,7 @@ mod tests {
 
     #[test]
     fn the_doubt_ends_when_all_other_voters_lack_the_entry_and_not_before() {
-        let mut guard = guard(Some(Doubted { index: Index(10), term: Term(3) }));
+        let mut guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(3) }));
         let others = [NodeId(2), NodeId(3)];
         let own = (Term(3), Index(9));
         assert!(!guard.settle(own, None), "who votes is not known before all is applied");
@@ -188,10 +189,10 @@ mod tests {
 
     #[test]
     fn when_all_other_voters_have_reported_the_longest_log_is_voted_for_also_in_doubt() {
-        let mut guard = guard(Some(Doubted { index: Index(10), term: Term(4) }));
+        let mut guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(4) }));
         guard.may_lead = true;
         let (own, others) = ((Term(3), Index(9)), [NodeId(2), NodeId(3)]);
-        let takes = |guard: &Guard, term, index| {
+        let takes = |guard: &ElectionGuard, term, index| {
             guard.lets_in(&request(term, index), StateRole::Follower, LATER)
         };
         guard.report(NodeId(2), (Term(3), Index(11)));
@@ -205,17 +206,18 @@ mod tests {
 
     #[test]
     fn an_entry_of_an_unknown_term_may_be_what_another_voter_has_at_its_index() {
-        let mut guard = guard(Some(Doubted { index: Index(10), term: Term(4) }));
+        let mut guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(4) }));
         guard.report(NodeId(2), (Term(2), Index(12)));
         assert!(!guard.settle((Term(2), Index(9)), Some(&[NodeId(2)])), "it may be of term 2");
         assert!(guard.settle((Term(3), Index(9)), Some(&[NodeId(2)])), "it is of term 3 at least");
     }
 
-    /// Seed 2 of profile `doubt`: one record too many was counted as missing. So the leader's log
-    /// seemed to end before the lost entries, although it had them all.
+    /// Regression test for seed 2 of the simulator profile `doubt`. Recovery counted one record too
+    /// many as missing, so the leader's log seemed to end before the lost entries, although it had
+    /// them all.
     #[test]
     fn a_log_that_ends_between_ours_and_the_doubtful_entry_does_not_end_the_doubt() {
-        let mut guard = guard(Some(Doubted { index: Index(11), term: Term(3) }));
+        let mut guard = guard(Some(PossiblyLostEntry { index: Index(11), term: Term(3) }));
         guard.report(NodeId(2), (Term(3), Index(10)));
         assert!(!guard.settle((Term(3), Index(9)), Some(&[NodeId(2)])));
         assert!(guard.lets_in(&request(3, 10), StateRole::Follower, LATER), "it is all there is");

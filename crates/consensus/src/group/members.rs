@@ -3,15 +3,15 @@
 
 use raft::ProgressState;
 
-use super::{Group, GroupRole, HeldBack, ProposeError};
-use crate::configuration::{Change, Configuration};
+use super::{CampaignBlocker, Group, GroupRole, ProposeError};
+use crate::configuration::{Configuration, ConfigurationChange};
 use crate::message::kind;
-use crate::observer::Moment;
+use crate::observer::CriticalPoint;
 use crate::{Index, NodeId, Term};
 
-/// What the leader knows about a member.
+/// A member's replication progress and liveness, as the leader sees them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub struct ReplicationProgress {
     /// The member's ID.
     pub node: NodeId,
     /// The last entry that the member has acknowledged as durable.
@@ -38,11 +38,11 @@ impl Group {
     }
 
     /// Proposes a change of members. It takes effect when its entry is committed. If the committed
-    /// entry at that index is [`super::Body::Empty`], the change was refused.
+    /// entry at that index is [`super::EntryBody::Empty`], the change was refused.
     ///
     /// # Errors
     /// [`ProposeError`]; `Busy` also while another change is in progress.
-    pub fn change(&mut self, change: &Change) -> Result<(Index, Term), ProposeError> {
+    pub fn change(&mut self, change: &ConfigurationChange) -> Result<(Index, Term), ProposeError> {
         self.check_leading()?;
         if self.raw.raft.has_pending_conf() {
             return Err(ProposeError::Busy);
@@ -53,7 +53,7 @@ impl Group {
         self.raw
             .propose_conf_change(change.encode().to_vec(), change.to_raft())
             .map_err(|_| ProposeError::Busy)?;
-        self.show(Moment::ChangesMembers);
+        self.show(CriticalPoint::ChangesMembers);
         Ok(place)
     }
 
@@ -63,13 +63,14 @@ impl Group {
         self.raw.raft.has_pending_conf()
     }
 
-    /// What the leader knows about the members; empty on other nodes.
-    pub fn progress(&self) -> Vec<Progress> {
+    /// Returns each member's replication progress. The list is empty unless this node is the
+    /// leader.
+    pub fn progress(&self) -> Vec<ReplicationProgress> {
         if self.role() != GroupRole::Leader {
             return Vec::new();
         }
         let own = self.node;
-        let progress = self.raw.raft.prs().iter().map(|(id, progress)| Progress {
+        let progress = self.raw.raft.prs().iter().map(|(id, progress)| ReplicationProgress {
             node: NodeId(*id),
             matched: Index(progress.matched),
             needs_after: Index(match progress.state {
@@ -91,7 +92,7 @@ impl Group {
         self.role() == GroupRole::Leader && self.led_ticks < self.pace.election_ticks
     }
 
-    /// The members that have answered within this election timeout.
+    /// Returns the members that have responded to this leader in the current election timeout.
     pub(super) fn answering(&self) -> Vec<NodeId> {
         if self.role() != GroupRole::Leader {
             return Vec::new();
@@ -118,7 +119,7 @@ impl Group {
         }
     }
 
-    /// Reports the result of a transfer that [`super::Output::send_snapshot`] requested.
+    /// Reports the result of a transfer that [`super::GroupOutput::send_snapshot`] requested.
     pub fn snapshot_sent(&mut self, to: NodeId, arrived: bool) {
         let status =
             if arrived { raft::SnapshotStatus::Finish } else { raft::SnapshotStatus::Failure };
@@ -148,7 +149,7 @@ impl Group {
     }
 
     /// Returns why this member requests no votes although its election timeout has expired.
-    pub fn held_back(&self) -> Option<HeldBack> {
+    pub fn held_back(&self) -> Option<CampaignBlocker> {
         self.guard.held_back().filter(|_| self.role() == GroupRole::Candidate)
     }
 
@@ -158,7 +159,7 @@ impl Group {
         self.guard.doubt().is_some()
     }
 
-    /// True for the kind of log entry that changes members.
+    /// True if `entry_kind` identifies a log entry as a membership change.
     pub fn is_change(entry_kind: u8) -> bool {
         entry_kind == kind::CHANGE
     }

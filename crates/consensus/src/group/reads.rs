@@ -14,9 +14,9 @@ use std::collections::VecDeque;
 use quorate_env::Mono;
 use raft::eraftpb::{Entry, Message, MessageType};
 
-use super::{Group, GroupRole, Output};
+use super::{Group, GroupOutput, GroupRole};
 use crate::configuration::Configuration;
-use crate::observer::Moment;
+use crate::observer::CriticalPoint;
 use crate::planted::{self, Planted};
 use crate::{Index, NodeId, Term};
 
@@ -25,14 +25,14 @@ const ASK_ALL_ROUNDS: u64 = 256;
 
 /// Selects the followers that receive the heartbeat of a read round.
 #[derive(Debug, Default)]
-pub(super) struct Asking {
+pub(super) struct ReadQuorumSelector {
     /// Members ordered by their last timely response, most recent first.
     prompt: VecDeque<NodeId>,
     /// The latest round's number and its only recipients. `None` if heartbeats go to all members.
     only: Option<(u64, Vec<NodeId>)>,
 }
 
-impl Asking {
+impl ReadQuorumSelector {
     /// Selects the recipients for round `number`: `askers`, plus enough voters to form a quorum.
     fn choose(
         &mut self,
@@ -78,6 +78,7 @@ impl Asking {
     }
 }
 
+/// A heartbeat round that confirms leadership for reads, and that awaits a quorum's responses.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadRound {
     number: u64,
@@ -108,8 +109,8 @@ impl Group {
 
     /// Starts a read round at `now` and returns its number, or `None` if [`Group::can_read`] is
     /// false. The round always contacts `askers`, because they wait for its heartbeat. The result
-    /// appears in [`Output::reads`], unless this node loses leadership first, which
-    /// [`Output::role_changed`] reports.
+    /// appears in [`GroupOutput::reads`], unless this node loses leadership first, which
+    /// [`GroupOutput::role_changed`] reports.
     pub fn start_round(&mut self, now: Mono, askers: &[NodeId]) -> Option<u64> {
         if planted::is(Planted::ReadBeforeOwnTermCommit) && !self.can_read() {
             return self.start_round_too_early(now);
@@ -123,7 +124,7 @@ impl Group {
         self.asking.choose(number, self.node, askers, configuration);
         self.rounds.push_back(ReadRound { number, term: self.term(), sent: now });
         self.raw.read_index(number.to_be_bytes().to_vec());
-        self.show(Moment::AsksQuorum);
+        self.show(CriticalPoint::AsksQuorum);
         Some(number)
     }
 
@@ -170,7 +171,7 @@ impl Group {
         self.raw.transfer_leader(to.0);
     }
 
-    pub(super) fn finish_round(&mut self, context: &[u8], index: u64, out: &mut Output) {
+    pub(super) fn finish_round(&mut self, context: &[u8], index: u64, out: &mut GroupOutput) {
         let Ok(number) = <[u8; 8]>::try_from(context).map(u64::from_be_bytes) else { return };
         while let Some(round) = self.rounds.front().copied().filter(|round| round.number <= number)
         {

@@ -1,11 +1,11 @@
 //! Identifies the followers that commits do not depend on. A quorum needs only the fastest
 //! followers, so the group's owner may delay and batch appends to the others: see
-//! [`super::Outgoing::may_wait`].
+//! [`super::OutgoingMessage::may_wait`].
 
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, StateRole};
 
-use super::{Group, Outgoing};
+use super::{Group, OutgoingMessage};
 use crate::{Index, NodeId};
 
 impl Group {
@@ -38,7 +38,7 @@ impl Group {
 
     /// Updates the commit index in a delayed append. An append from an earlier term is left
     /// unchanged, because its entries may have been replaced since.
-    pub fn renew_commit(&self, append: &mut Outgoing) {
+    pub fn renew_commit(&self, append: &mut OutgoingMessage) {
         let (raft, message) = (&self.raw.raft, &mut append.message);
         if (raft.state, raft.term) == (StateRole::Leader, message.term) {
             message.commit = raft.raft_log.committed;

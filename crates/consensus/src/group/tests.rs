@@ -13,10 +13,10 @@ use crate::log::{LogBatch, LogEntry};
 
 mod upstream;
 
-/// When the process made sure that no other one acts for this member.
+/// The time at which the process ensured that no other process runs this member.
 const SINCE: Mono = Mono(Duration::from_secs(9));
 
-/// Node 1 of three, started `later` than `SINCE`, with one entry that is committed but not applied.
+/// Starts node 1 of three at `SINCE + later`, with one entry that is committed but not applied.
 fn started(seed: u64, later: Duration) -> Group {
     started_as(NodeId(1), seed, later)
 }
@@ -57,7 +57,7 @@ fn started_in(world: &World, node: NodeId, seed: u64, later: Duration) -> Group 
 }
 
 fn replay(group: &mut Group) {
-    let mut out = Output::default();
+    let mut out = GroupOutput::default();
     while group.advance(&mut out).unwrap() {}
     assert_eq!(out.committed.len(), 1, "the entry is there to be applied");
 }
@@ -73,7 +73,7 @@ fn ticks_until_it_asks(group: &mut Group) -> u32 {
 }
 
 fn replay_nothing(group: &mut Group) {
-    let mut out = Output::default();
+    let mut out = GroupOutput::default();
     while group.advance(&mut out).unwrap() {}
     assert!(out.committed.is_empty());
 }
@@ -87,11 +87,11 @@ fn a_member_asks_for_votes_one_timeout_after_its_process_began_and_not_after_its
         replay(early);
         let whole = ticks_until_it_asks(early);
         assert!((pace.election_ticks..2 * pace.election_ticks).contains(&whole), "{whole}");
-        // It needed a long time to open its data.
+        // This member took 50 ticks to open its data directory.
         let late = &mut started(seed, pace.tick * 50);
         replay(late);
         waits.push(ticks_until_it_asks(late));
-        // It needed some time to open its data, and some more to read its log.
+        // This member takes four ticks to open its data directory, and three to replay its log.
         let part = &mut started(seed, pace.tick * 4);
         (0..3).for_each(|_| part.tick());
         replay(part);
@@ -125,13 +125,13 @@ fn a_member_that_has_heard_of_a_leader_while_it_read_its_log_keeps_its_promise_t
     }
 }
 
-/// A write with two changes of members was torn after the second one. The commit index is written
-/// last, so the old one is left.
+/// A log write with two membership changes was torn after the second change. The commit index is
+/// written last, so recovery finds the old commit index.
 #[test]
 fn a_member_that_has_two_changes_in_its_log_goes_by_the_first_whatever_commit_index_it_remembers() {
     let promote = |index: u64, node: u64| {
         let steps = vec![MemberChange::Promote(NodeId(node))];
-        let data = Change { steps, context: b"context".as_slice().into() }.encode();
+        let data = ConfigurationChange { steps, context: b"context".as_slice().into() }.encode();
         LogEntry { index: Index(index), term: Term(1), kind: message::kind::CHANGE, data }
     };
     let (mut log, _) = World::new().open().unwrap();
@@ -155,7 +155,7 @@ fn a_member_that_has_two_changes_in_its_log_goes_by_the_first_whatever_commit_in
     };
     let mut group = Group::start(&start, Rc::new(RefCell::new(log))).unwrap();
     group.set_may_lead(true);
-    let mut out = Output::default();
+    let mut out = GroupOutput::default();
     while group.advance(&mut out).unwrap() {}
     assert_eq!((out.committed.len(), group.commit()), (1, Index(1)));
     while group.role() == GroupRole::Follower {
@@ -184,7 +184,7 @@ fn an_applied_membership_change_is_still_committed_after_a_crash_of_an_idle_memb
     let mut group = started_in(&world, NodeId(1), 1, Duration::ZERO);
     replay(&mut group);
     let run_until_idle = |group: &mut Group| {
-        let mut out = Output::default();
+        let mut out = GroupOutput::default();
         while group.advance(&mut out).unwrap() {
             let completions = drain(&mut group.log.borrow_mut());
             for done in completions {
@@ -205,7 +205,7 @@ fn an_applied_membership_change_is_still_committed_after_a_crash_of_an_idle_memb
     group.raw.raft.become_leader();
     acknowledge(&mut group);
     let steps = vec![MemberChange::Remove(NodeId(3))];
-    let (index, _) = group.change(&Change { steps, context: Bytes::new() }).unwrap();
+    let (index, _) = group.change(&ConfigurationChange { steps, context: Bytes::new() }).unwrap();
     acknowledge(&mut group);
     assert_eq!(group.configuration().voters, [NodeId(1), NodeId(2)]);
 
@@ -229,7 +229,7 @@ fn who_offers_a_snapshot_hears_whether_it_will_be_installed() {
     assert!(!group.offer_snapshot(NodeId(2), Term(2), &mark(1, 1)), "the log has caught up");
     assert!(!group.offer_snapshot(NodeId(2), Term(1), &mark(9, 1)), "another leader was elected");
     assert!(group.offer_snapshot(NodeId(2), Term(2), &mark(9, 1)));
-    let mut out = Output::default();
+    let mut out = GroupOutput::default();
     group.advance(&mut out).unwrap();
     assert_eq!(out.install.map(|mark| mark.index), Some(Index(9)));
 }
@@ -277,9 +277,9 @@ fn only_appends_to_the_follower_that_answered_last_may_wait() {
             message::encode(&answer, &mut bytes);
             group.step(NodeId(*from), bytes.into(), SINCE).unwrap();
         }
-        while group.advance(&mut Output::default()).unwrap() {}
+        while group.advance(&mut GroupOutput::default()).unwrap() {}
         group.propose(b"x".to_vec()).unwrap();
-        let mut out = Output::default();
+        let mut out = GroupOutput::default();
         while group.advance(&mut out).unwrap() {}
         out.messages.iter().filter(|it| it.may_wait).map(|it| it.to.0).collect::<Vec<_>>()
     };
@@ -324,7 +324,7 @@ fn old_entries_are_read_only_for_a_follower_whose_link_has_space() {
     };
     needs_the_first(group, 2);
     assert!(group.take_fetches(|node| node == NodeId(2)).is_empty());
-    // One read serves all who wait for the same entries.
+    // One disk read serves all followers that need the same entries.
     needs_the_first(group, 3);
     assert!(group.take_fetches(|_| true).is_empty());
     assert_eq!(group.take_fetches(|node| node == NodeId(2)).len(), 1);

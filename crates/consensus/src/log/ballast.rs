@@ -18,8 +18,9 @@ use quorate_env::{Disk, OpenMode};
 /// The ballast file's name. Older versions ignore the file, because it is not a segment name.
 const FILE: &str = "ballast";
 
+/// Whether the ballast file currently reserves disk space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum BallastState {
     /// The ballast file does not exist yet. The disk may have been full from the start.
     Missing,
     /// The ballast file occupies its reserved disk space.
@@ -28,11 +29,12 @@ pub(super) enum State {
     Empty,
 }
 
+/// A file that reserves disk space, which the log frees when a write fails on a full disk.
 pub(super) struct Ballast {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     bytes: u64,
-    pub(super) state: State,
+    pub(super) state: BallastState,
 }
 
 impl Ballast {
@@ -41,21 +43,22 @@ impl Ballast {
     pub(super) fn find(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> io::Result<Self> {
         let path = dir.join(FILE);
         let state = match disk.exists(&path)? {
-            false => State::Missing,
-            true if disk.open(&path, OpenMode::Read)?.is_empty()? => State::Empty,
-            true => State::Full,
+            false => BallastState::Missing,
+            true if disk.open(&path, OpenMode::Read)?.is_empty()? => BallastState::Empty,
+            true => BallastState::Full,
         };
         Ok(Self { disk, path, bytes, state })
     }
 
     /// Creates or refills the ballast file. On failure, the file's state is unchanged.
     pub(super) fn fill(&mut self) -> io::Result<()> {
-        let mode = if self.state == State::Missing { OpenMode::CreateNew } else { OpenMode::Write };
+        let mode =
+            if self.state == BallastState::Missing { OpenMode::CreateNew } else { OpenMode::Write };
         let file = self.disk.open(&self.path, mode)?;
         let filled = file.reserve(self.bytes).and_then(|()| file.sync_all());
         if filled.is_ok() {
-            self.state = State::Full;
-        } else if self.state == State::Missing {
+            self.state = BallastState::Full;
+        } else if self.state == BallastState::Missing {
             drop(file);
             self.disk.remove(&self.path)?;
         }
@@ -68,7 +71,7 @@ impl Ballast {
         file.set_len(0)?;
         // Some file systems free the blocks only after an fsync.
         file.sync_all()?;
-        self.state = State::Empty;
+        self.state = BallastState::Empty;
         Ok(())
     }
 }

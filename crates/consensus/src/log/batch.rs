@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::error::SubmitError;
 use super::record::record_bytes;
-use super::state::State;
+use super::state::GroupMetadata;
 use crate::id::{GroupId, Index, NodeId, Term};
 
 /// A Raft log entry. The log interprets only its index and term.
@@ -67,7 +67,7 @@ impl LogBatch {
     }
 
     /// Checks that the batch's indexes are in sequence with a log whose current state is `state`.
-    pub(super) fn check(&self, state: &State) -> Result<(), SubmitError> {
+    pub(super) fn check(&self, state: &GroupMetadata) -> Result<(), SubmitError> {
         let (purged, mut last) = match self.reset_to {
             Some((index, _)) => (index, index),
             None => (state.purged.0, state.last),

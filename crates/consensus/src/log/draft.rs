@@ -9,8 +9,8 @@ use std::path::Path;
 use quorate_env::disk::is_short_of_files;
 use quorate_env::{Disk, OpenMode};
 
-use super::error::{Context, LogError, is_full};
-use super::segment::{self, OpenSegment, SegmentName};
+use super::error::{IoErrorContext, LogError, is_full};
+use super::segment::{self, OpenSegment, SegmentDescriptor};
 
 /// Why a segment wasn't created.
 #[derive(Debug)]
@@ -21,39 +21,40 @@ pub(super) enum CreateError {
     Failed(LogError),
 }
 
-/// A segment's size, and how much of it is filled.
+/// A new segment's size, and how many of its bytes are filled with zeros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(super) struct ZeroFillProgress {
     pub(super) bytes: u32,
     pub(super) filled_bytes: u32,
 }
 
-impl Progress {
+impl ZeroFillProgress {
     /// Returns the progress of a completely zero-filled segment of `bytes`.
     pub(super) fn whole(bytes: u32) -> Self {
         Self { bytes, filled_bytes: bytes }
     }
 }
 
-pub(super) struct Draft {
+/// A draft: a new segment file that is not completely filled with zeros yet.
+pub(super) struct UnfinishedSegment {
     segment: OpenSegment,
     filled_bytes: u32,
 }
 
 /// The result of one zero-filling step.
-pub(super) enum StepOutcome {
+pub(super) enum ZeroFillOutcome {
     /// The segment is only partly filled, and needs more steps.
-    Draft(Draft),
+    Draft(UnfinishedSegment),
     /// The file is allocated, has its header, and is durable.
     Whole(OpenSegment),
 }
 
-impl Draft {
+impl UnfinishedSegment {
     /// Creates the file, and reserves its space.
     pub(super) fn begin(
         disk: &dyn Disk,
         dir: &Path,
-        name: SegmentName,
+        name: SegmentDescriptor,
     ) -> Result<Self, CreateError> {
         let path = segment::path(dir, name.id);
         let file = disk.open(&path, OpenMode::CreateNew).map_err(CreateError::Later)?;
@@ -65,8 +66,8 @@ impl Draft {
         }
     }
 
-    pub(super) fn progress(&self) -> Progress {
-        Progress { bytes: self.segment.name.bytes, filled_bytes: self.filled_bytes }
+    pub(super) fn progress(&self) -> ZeroFillProgress {
+        ZeroFillProgress { bytes: self.segment.name.bytes, filled_bytes: self.filled_bytes }
     }
 
     /// Zero-fills the file up to `filled_bytes`. At the file's end, writes the header and syncs.
@@ -75,17 +76,17 @@ impl Draft {
         disk: &dyn Disk,
         dir: &Path,
         filled_bytes: u32,
-    ) -> Result<StepOutcome, CreateError> {
+    ) -> Result<ZeroFillOutcome, CreateError> {
         let zeros = self.filled_bytes.into()..filled_bytes.into();
         if let Err(error) = self.segment.file.continue_allocation(zeros) {
             return Err(self.give_up(disk, CreateError::Later(error)));
         }
         self.filled_bytes = filled_bytes;
         if filled_bytes < self.segment.name.bytes {
-            return Ok(StepOutcome::Draft(self));
+            return Ok(ZeroFillOutcome::Draft(self));
         }
         match self.complete(disk, dir) {
-            Ok(()) => Ok(StepOutcome::Whole(self.segment)),
+            Ok(()) => Ok(ZeroFillOutcome::Whole(self.segment)),
             Err(error) => Err(self.give_up(disk, error)),
         }
     }

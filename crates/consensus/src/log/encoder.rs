@@ -5,20 +5,21 @@ use std::io::IoSlice;
 use bytes::Bytes;
 
 use super::batch::{LogBatch, LogEntry};
-use super::record::{Header, Place, Position, RecordKind, record_bytes};
-use super::state::State;
+use super::record::{Header, Position, RecordKind, SaltedPosition, record_bytes};
+use super::state::GroupMetadata;
 use crate::id::{GroupId, Index, Term};
 
 /// The size of the [`RecordKind::End`] record that closes every write.
 pub(super) const END_BYTES: u64 = super::record::HEADER_BYTES as u64;
 
+/// Encodes the records of one log write.
 #[derive(Debug)]
 pub(super) struct Encoder {
     /// Headers, padding and small data, in order.
     arena: Vec<u8>,
     /// The entries' payloads, each with the offset in `arena` at which it belongs in the output.
     data: Vec<(usize, Bytes)>,
-    start: Place,
+    start: SaltedPosition,
     mark: Position,
     bytes: u64,
     records: u64,
@@ -26,7 +27,7 @@ pub(super) struct Encoder {
 
 impl Encoder {
     /// Begins encoding a write at `start`. Everything before `mark` must already be durable.
-    pub(super) fn new(start: Place, mark: Position) -> Self {
+    pub(super) fn new(start: SaltedPosition, mark: Position) -> Self {
         Self { arena: Vec::new(), data: Vec::new(), start, mark, bytes: 0, records: 0 }
     }
 
@@ -34,10 +35,13 @@ impl Encoder {
     ///
     /// # Panics
     /// If the offset exceeds 4 GiB. [`super::SEGMENT_BYTES_MAX`] is far below that.
-    pub(super) fn place(&self) -> Place {
+    pub(super) fn place(&self) -> SaltedPosition {
         let offset = u64::from(self.start.at.offset) + self.bytes;
         let offset = u32::try_from(offset).expect("a segment is smaller than 4 GiB");
-        Place { at: Position { segment: self.start.at.segment, offset }, salt: self.start.salt }
+        SaltedPosition {
+            at: Position { segment: self.start.at.segment, offset },
+            salt: self.start.salt,
+        }
     }
 
     /// Returns the number of bytes encoded so far.
@@ -46,7 +50,7 @@ impl Encoder {
     }
 
     /// Adds a group's state, at the start of a segment.
-    pub(super) fn state(&mut self, group: GroupId, state: &State) {
+    pub(super) fn state(&mut self, group: GroupId, state: &GroupMetadata) {
         let (header, data) = state.record(group);
         self.push(header, &data);
     }

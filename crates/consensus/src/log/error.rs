@@ -100,12 +100,12 @@ impl LogError {
 }
 
 /// Adds the file and the action to an [`io::Error`].
-pub(super) trait Context<T> {
+pub(super) trait IoErrorContext<T> {
     /// Converts an I/O error into a log error that names `action` and `file`.
     fn at(self, action: &'static str, file: &Path) -> Result<T, LogError>;
 }
 
-impl<T> Context<T> for io::Result<T> {
+impl<T> IoErrorContext<T> for io::Result<T> {
     fn at(self, action: &'static str, file: &Path) -> Result<T, LogError> {
         self.map_err(|source| LogError::Io { action, file: file.to_owned(), source })
     }

@@ -8,14 +8,14 @@ use quorate_env::disk::is_short_of_files;
 use quorate_env::{Disk, DiskFile, Rng};
 
 use super::ballast::{self, Ballast};
-use super::draft::{CreateError, Draft, Progress, StepOutcome};
-use super::error::{Context, LogError};
+use super::draft::{CreateError, UnfinishedSegment, ZeroFillOutcome, ZeroFillProgress};
+use super::error::{IoErrorContext, LogError};
 use super::manifest::{MANIFEST, Manifest, SEGMENTS_MAX};
-use super::segment::{self, OpenSegment, SegmentName};
+use super::segment::{self, OpenSegment, SegmentDescriptor};
 
 /// The file worker, which manages the segment files, the manifest and the ballast file. This value
 /// moves to a worker thread with each job, and moves back with the result.
-pub(super) struct SegmentFiles {
+pub(super) struct SegmentFileWorker {
     disk: Arc<dyn Disk>,
     rng: Arc<dyn Rng>,
     dir: PathBuf,
@@ -24,14 +24,16 @@ pub(super) struct SegmentFiles {
     next_id: u64,
     ballast: Ballast,
     /// The next segment, while it is only partly filled with zeros.
-    draft: Option<Draft>,
+    draft: Option<UnfinishedSegment>,
     /// The last attempt to create a segment failed because too many files are open.
     short_of_files: bool,
 }
 
-impl std::fmt::Debug for SegmentFiles {
+impl std::fmt::Debug for SegmentFileWorker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SegmentFiles").field("manifest", &self.manifest).finish_non_exhaustive()
+        f.debug_struct("SegmentFileWorker")
+            .field("manifest", &self.manifest)
+            .finish_non_exhaustive()
     }
 }
 
@@ -45,7 +47,7 @@ pub(super) struct FileChanges {
     /// No write is waiting for the file worker, so it may throttle the removal of segments.
     pub(super) is_gentle: bool,
     /// The size of the next segment, and the offset up to which this job zero-fills it.
-    pub(super) create: Option<Progress>,
+    pub(super) create: Option<ZeroFillProgress>,
     /// The id of an unused spare segment that is too small, and that the new segment replaces.
     pub(super) replaces: Option<u64>,
     /// Whether to refill or empty the ballast file.
@@ -61,7 +63,7 @@ pub(super) enum BallastAction {
     Empty,
 }
 
-impl SegmentFiles {
+impl SegmentFileWorker {
     /// Creates the file worker. `file` is the open file from which `manifest` was loaded.
     pub(super) fn new(
         env: &quorate_env::Env,
@@ -85,14 +87,14 @@ impl SegmentFiles {
         }
     }
 
-    /// The state of the ballast.
-    pub(super) fn ballast(&self) -> ballast::State {
+    /// Returns whether the ballast file currently reserves disk space.
+    pub(super) fn ballast(&self) -> ballast::BallastState {
         self.ballast.state
     }
 
     /// Returns the progress of the partly zero-filled next segment, if there is one.
-    pub(super) fn draft(&self) -> Option<Progress> {
-        self.draft.as_ref().map(Draft::progress)
+    pub(super) fn draft(&self) -> Option<ZeroFillProgress> {
+        self.draft.as_ref().map(UnfinishedSegment::progress)
     }
 
     /// True when no segment could be made because too many files are open, not because the disk is
@@ -102,7 +104,7 @@ impl SegmentFiles {
     }
 
     /// The segments in the manifest.
-    pub(super) fn segments(&self) -> &[SegmentName] {
+    pub(super) fn segments(&self) -> &[SegmentDescriptor] {
         &self.manifest.segments
     }
 
@@ -157,27 +159,34 @@ impl SegmentFiles {
 
     /// Creates a segment without adding it to the manifest. Returns `None` if there is no space.
     pub(super) fn create(&mut self, bytes: u32) -> Result<Option<OpenSegment>, LogError> {
-        self.create_up_to(Progress::whole(bytes))
+        self.create_up_to(ZeroFillProgress::whole(bytes))
     }
 
     /// Begins or continues zero-filling the next segment. Returns `None` if the segment is not
     /// complete yet, or there is no space.
-    fn create_up_to(&mut self, progress: Progress) -> Result<Option<OpenSegment>, LogError> {
+    fn create_up_to(
+        &mut self,
+        progress: ZeroFillProgress,
+    ) -> Result<Option<OpenSegment>, LogError> {
         let draft = match self.draft.take() {
             Some(draft) => Ok(draft),
             None if self.manifest.segments.len() >= SEGMENTS_MAX => return Ok(None),
             None => {
                 let (id, salt, bytes) = (self.next_id, self.rng.next_u64(), progress.bytes);
                 self.next_id += 1;
-                Draft::begin(&*self.disk, &self.dir, SegmentName { id, salt, bytes, end: None })
+                UnfinishedSegment::begin(
+                    &*self.disk,
+                    &self.dir,
+                    SegmentDescriptor { id, salt, bytes, end: None },
+                )
             }
         };
         let stepped = draft.and_then(|it| it.step(&*self.disk, &self.dir, progress.filled_bytes));
         self.short_of_files =
             matches!(&stepped, Err(CreateError::Later(error)) if is_short_of_files(error));
         match stepped {
-            Ok(StepOutcome::Whole(created)) => Ok(Some(created)),
-            Ok(StepOutcome::Draft(draft)) => {
+            Ok(ZeroFillOutcome::Whole(created)) => Ok(Some(created)),
+            Ok(ZeroFillOutcome::Draft(draft)) => {
                 self.draft = Some(draft);
                 Ok(None)
             }
@@ -196,7 +205,7 @@ impl SegmentFiles {
     }
 
     /// Replaces the manifest's list of segments, and then removes all unlisted segment files.
-    pub(super) fn replace(&mut self, segments: Vec<SegmentName>) -> Result<(), LogError> {
+    pub(super) fn replace(&mut self, segments: Vec<SegmentDescriptor>) -> Result<(), LogError> {
         self.manifest.segments = segments;
         self.store()?;
         let names = self.disk.list(&self.dir).at("list directory", &self.dir)?;
@@ -216,7 +225,7 @@ impl SegmentFiles {
     fn store(&mut self) -> Result<(), LogError> {
         let path = self.dir.join(MANIFEST);
         let stored = self.manifest.store(&*self.file, &path);
-        if self.ballast.state == ballast::State::Full
+        if self.ballast.state == ballast::BallastState::Full
             && stored.as_ref().is_err_and(LogError::is_full)
         {
             self.handle_ballast(BallastAction::Empty);

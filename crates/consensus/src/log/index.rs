@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use super::batch::LogBatch;
 use super::reader::EntryLocation;
 use super::record::{HEADER_BYTES, Position};
-use super::segment::{SegmentName, Segments};
-use super::state::{Doubt, State};
+use super::segment::{SegmentDescriptor, Segments};
+use super::state::{GroupMetadata, PossibleEntryLoss};
 use crate::id::{Index, Term};
 
 /// The index never shrinks its allocation below this number of entries.
@@ -15,7 +15,7 @@ const SLOTS_KEPT: usize = 1 << 20;
 /// The term, size and position of one entry. Segment zero means that the entry was submitted but
 /// has no position yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Slot {
+pub(super) struct IndexedEntry {
     /// The entry's term.
     pub(super) term: Term,
     /// The total size of the group's preceding entries, counted from an arbitrary origin.
@@ -28,7 +28,7 @@ pub(super) struct Slot {
     pub(super) data_bytes: u32,
 }
 
-impl Slot {
+impl IndexedEntry {
     /// The entry's position.
     pub(super) fn at(&self) -> Position {
         Position { segment: self.segment, offset: self.offset }
@@ -43,18 +43,18 @@ impl Slot {
 #[derive(Debug)]
 pub(super) struct GroupIndex {
     /// The state after all submitted batches.
-    pub(super) state: State,
+    pub(super) state: GroupMetadata,
     /// The state after all batches that have been assigned a position in a segment.
-    pub(super) placed: State,
+    pub(super) placed: GroupMetadata,
     /// The index of the first slot (or of the next entry, when there is none).
     first: Index,
-    slots: VecDeque<Slot>,
+    slots: VecDeque<IndexedEntry>,
     bytes_end: u64,
 }
 
 impl Default for GroupIndex {
     fn default() -> Self {
-        let (state, placed) = (State::default(), State::default());
+        let (state, placed) = (GroupMetadata::default(), GroupMetadata::default());
         Self { state, placed, first: Index(1), slots: VecDeque::new(), bytes_end: 0 }
     }
 }
@@ -71,7 +71,7 @@ impl GroupIndex {
     }
 
     /// Returns the term, size and position of the entry at `index`.
-    pub(super) fn get(&self, index: Index) -> Option<&Slot> {
+    pub(super) fn get(&self, index: Index) -> Option<&IndexedEntry> {
         self.slots.get(usize::try_from(index.0.checked_sub(self.first.0)?).ok()?)
     }
 
@@ -95,7 +95,7 @@ impl GroupIndex {
     pub(super) fn at_or_behind(
         &self,
         from: Position,
-        name: impl Fn(u64) -> Option<SegmentName>,
+        name: impl Fn(u64) -> Option<SegmentDescriptor>,
     ) -> Vec<EntryLocation> {
         // Later entries have later positions.
         let skip = self.slots.partition_point(|slot| slot.at() < from);
@@ -110,7 +110,7 @@ impl GroupIndex {
         low: Index,
         high: Index,
         bytes_max: u64,
-        name: impl Fn(u64) -> Option<SegmentName>,
+        name: impl Fn(u64) -> Option<SegmentDescriptor>,
     ) -> Vec<EntryLocation> {
         let mut wanted = Vec::new();
         let mut left = bytes_max;
@@ -136,21 +136,21 @@ impl GroupIndex {
         term: Term,
         data_bytes: u32,
         at: Position,
-        sink: &mut LiveCounts<'_>,
+        sink: &mut LiveEntryCountUpdater<'_>,
     ) {
         self.truncate(index, sink);
         if self.slots.is_empty() {
             self.first = index;
         }
         let Position { segment, offset } = at;
-        let slot = Slot { term, before: self.bytes_end, segment, offset, data_bytes };
+        let slot = IndexedEntry { term, before: self.bytes_end, segment, offset, data_bytes };
         sink.segments.retain(segment);
         self.bytes_end = self.bytes_end.saturating_add(slot.bytes());
         self.slots.push_back(slot);
     }
 
     /// Applies a validated batch to the index. The batch's entries have no position yet.
-    pub(super) fn submitted(&mut self, batch: &LogBatch, sink: &mut LiveCounts<'_>) {
+    pub(super) fn submitted(&mut self, batch: &LogBatch, sink: &mut LiveEntryCountUpdater<'_>) {
         if let Some((index, _)) = batch.reset_to {
             self.reset(index, sink);
         }
@@ -162,13 +162,14 @@ impl GroupIndex {
         self.purge(self.state.purged.0, sink);
     }
 
-    /// Notes the position of the entry at `index` of `term`, unless it was replaced meanwhile.
+    /// Records the disk position of the entry with `index` and `term`, unless the entry has been
+    /// replaced in the meantime.
     pub(super) fn place(
         &mut self,
         index: Index,
         term: Term,
         at: Position,
-        sink: &mut LiveCounts<'_>,
+        sink: &mut LiveEntryCountUpdater<'_>,
     ) {
         let slot = index.0.checked_sub(self.first.0).and_then(|i| usize::try_from(i).ok());
         let slot = slot.and_then(|i| self.slots.get_mut(i));
@@ -180,7 +181,7 @@ impl GroupIndex {
     }
 
     /// Removes all entries from `index` on.
-    pub(super) fn truncate(&mut self, index: Index, sink: &mut LiveCounts<'_>) {
+    pub(super) fn truncate(&mut self, index: Index, sink: &mut LiveEntryCountUpdater<'_>) {
         while self.next() > index {
             let Some(slot) = self.slots.pop_back() else { break };
             self.bytes_end = slot.before;
@@ -189,7 +190,7 @@ impl GroupIndex {
     }
 
     /// Removes all entries up to `index`.
-    pub(super) fn purge(&mut self, index: Index, sink: &mut LiveCounts<'_>) {
+    pub(super) fn purge(&mut self, index: Index, sink: &mut LiveEntryCountUpdater<'_>) {
         while self.first <= index {
             let Some(slot) = self.slots.pop_front() else {
                 self.first = index.next();
@@ -205,22 +206,24 @@ impl GroupIndex {
     }
 
     /// Removes all entries. The next entry will have the index after `index`.
-    pub(super) fn reset(&mut self, index: Index, sink: &mut LiveCounts<'_>) {
+    pub(super) fn reset(&mut self, index: Index, sink: &mut LiveEntryCountUpdater<'_>) {
         self.truncate(Index(0), sink);
         self.first = index.next();
     }
 
     /// Records that entries up to `doubt` may have been lost. If a doubt already exists, the higher
     /// index and the higher term are kept.
-    pub(super) fn raise_doubt(&mut self, doubt: Doubt) {
+    pub(super) fn raise_doubt(&mut self, doubt: PossibleEntryLoss) {
         let known = self.state.doubt.unwrap_or(doubt);
-        self.state.doubt =
-            Some(Doubt { index: known.index.max(doubt.index), term: known.term.max(doubt.term) });
+        self.state.doubt = Some(PossibleEntryLoss {
+            index: known.index.max(doubt.index),
+            term: known.term.max(doubt.term),
+        });
     }
 
     /// Applies a state record from the start of a segment, and drops the entries outside that
     /// state's range. Entries in the range that replay has not seen were in segments since removed.
-    pub(super) fn adopt(&mut self, state: State, sink: &mut LiveCounts<'_>) {
+    pub(super) fn adopt(&mut self, state: GroupMetadata, sink: &mut LiveEntryCountUpdater<'_>) {
         self.purge(state.purged.0, sink);
         self.truncate(state.last.next(), sink);
         if self.slots.is_empty() {
@@ -232,7 +235,7 @@ impl GroupIndex {
 
 /// The context with which changes to the index update each segment's count of live entries.
 #[derive(Debug)]
-pub(super) struct LiveCounts<'a> {
+pub(super) struct LiveEntryCountUpdater<'a> {
     /// The segments whose counts of live entries are updated.
     pub(super) segments: &'a mut Segments,
     /// The ticket of the batch that caused the change, or zero during recovery.

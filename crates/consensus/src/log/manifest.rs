@@ -20,9 +20,9 @@ use std::path::Path;
 
 use quorate_env::{Disk, DiskFile, OpenMode, disk};
 
-use super::error::{Context, LogError};
+use super::error::{IoErrorContext, LogError};
 use super::record::{u32_at, u64_at};
-use super::segment::{FORMAT, SEGMENT_HEADER_BYTES, SegmentName};
+use super::segment::{FORMAT, SEGMENT_HEADER_BYTES, SegmentDescriptor};
 
 /// The name of the manifest file.
 pub(super) const MANIFEST: &str = "manifest";
@@ -35,12 +35,13 @@ const SEGMENT_BYTES: usize = 24;
 const FIXED_BYTES: usize = 32;
 const _: () = assert!(FIXED_BYTES + SEGMENTS_MAX * SEGMENT_BYTES <= SLOT_BYTES);
 
+/// The list of the log's segments, as stored in the manifest file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Manifest {
     /// A version number that increases with each change, and identifies the newer slot.
     pub(super) sequence: u64,
     /// All segments of the log, sorted by id.
-    pub(super) segments: Vec<SegmentName>,
+    pub(super) segments: Vec<SegmentDescriptor>,
     /// The slot that was loaded. It must not be overwritten until the other slot is durable.
     pub(super) slot: usize,
 }
@@ -93,10 +94,10 @@ impl Manifest {
         if count > SEGMENTS_MAX || list.len() != count * SEGMENT_BYTES {
             return None;
         }
-        let mut segments: Vec<SegmentName> = Vec::with_capacity(count);
+        let mut segments: Vec<SegmentDescriptor> = Vec::with_capacity(count);
         for bytes in list.chunks_exact(SEGMENT_BYTES) {
             let end = u32_at(bytes, 20)?;
-            let name = SegmentName {
+            let name = SegmentDescriptor {
                 id: u64_at(bytes, 0)?,
                 salt: u64_at(bytes, 8)?,
                 bytes: u32_at(bytes, 16)?,

@@ -19,21 +19,21 @@ use quorate_env::disk::DirLock;
 use quorate_env::{Clock, Disk, Env, Lane, Mono};
 use tokio::sync::oneshot;
 
-use self::pace::Activity;
-use self::space::NextSegment;
+use self::pace::LastIoTimes;
+use self::space::NextSegmentAction;
 use super::ballast;
 use super::batch::LogBatch;
-use super::draft::Progress;
+use super::draft::ZeroFillProgress;
 use super::encoder::END_BYTES;
 use super::error::{LogError, SubmitError, WriteFailure};
-use super::files::{FileChanges, SegmentFiles};
-use super::index::{GroupIndex, LiveCounts};
-use super::latency::Latency;
-use super::record::{Place, Position, record_bytes};
-use super::segment::{OpenSegment, SegmentName, Segments};
+use super::files::{FileChanges, SegmentFileWorker};
+use super::index::{GroupIndex, LiveEntryCountUpdater};
+use super::latency::LatencyHistory;
+use super::record::{Position, SaltedPosition, record_bytes};
+use super::segment::{OpenSegment, SegmentDescriptor, Segments};
 use super::state::STATE_BYTES;
 use super::writer::{WriteJob, WriteOutcome, Writer};
-use super::{Done, LogConfig, Ticket};
+use super::{LogConfig, WriteCompletion, WriteTicket};
 use crate::id::GroupId;
 
 /// Once this many bytes are queued, the batches are written even if none has `sync: true`.
@@ -47,9 +47,9 @@ const HERE_USUAL_TIME: Duration = Duration::from_millis(5);
 /// After a write this slow, only the worker thread writes until that sample leaves the history.
 const HERE_WORST_TIME: Duration = Duration::from_millis(100);
 
-type Groups = BTreeMap<GroupId, GroupIndex>;
+type GroupIndexes = BTreeMap<GroupId, GroupIndex>;
 type WriterReply = (Box<Writer>, WriteOutcome);
-type FilesReply = (Box<SegmentFiles>, Result<Option<OpenSegment>, LogError>);
+type FileWorkerReply = (Box<SegmentFileWorker>, Result<Option<OpenSegment>, LogError>);
 
 /// Holds the log writer while it is idle, or the channel on which a busy writer returns.
 #[derive(Debug)]
@@ -66,18 +66,18 @@ enum WriterState {
 
 /// Holds the file worker while it is idle, or the channel on which a busy worker returns.
 #[derive(Debug)]
-enum FilesState {
+enum FileWorkerState {
     /// The file worker can accept a job.
-    Idle(Box<SegmentFiles>),
+    Idle(Box<SegmentFileWorker>),
     /// The file worker is executing a job, and returns on this channel with the result.
-    Busy(oneshot::Receiver<FilesReply>, SpareRequest),
+    Busy(oneshot::Receiver<FileWorkerReply>, SpareSegmentRequest),
     /// The file worker is unavailable, because a failure has closed the log.
     Gone,
 }
 
 /// Whether the file worker's current job includes creating a segment.
 #[derive(Debug)]
-enum SpareRequest {
+enum SpareSegmentRequest {
     Nothing,
     /// The job creates a segment, or zero-fills a part of it. The value is the existing spare if
     /// that is too small; the new segment is then created in one step and replaces it.
@@ -85,14 +85,15 @@ enum SpareRequest {
 }
 
 /// The recovered state and the directory lock from which the write queue is built.
-pub(super) struct Start {
+pub(super) struct WriteQueueInit {
     pub(super) segments: Segments,
-    pub(super) files: SegmentFiles,
+    pub(super) files: SegmentFileWorker,
     pub(super) active: OpenSegment,
     pub(super) tail: u32,
     pub(super) lock: Box<dyn DirLock>,
 }
 
+/// Queues submitted batches, assigns their positions in the log, and schedules their writes.
 pub(super) struct WriteQueue {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
@@ -107,24 +108,24 @@ pub(super) struct WriteQueue {
     write_lane: Box<dyn Lane>,
     files_lane: Box<dyn Lane>,
     writer: WriterState,
-    files: FilesState,
+    files: FileWorkerState,
     waker: Waker,
     /// The segment to which the log is appending.
-    active: SegmentName,
+    active: SegmentDescriptor,
     /// Where the next write starts.
-    tail: Place,
+    tail: SaltedPosition,
     durable: Position,
     /// The preallocated segment to which the log switches when the active segment is full.
     spare: Option<OpenSegment>,
     /// The progress of zero-filling the next segment, while that segment is incomplete.
-    draft: Option<Progress>,
-    activity: Activity,
+    draft: Option<ZeroFillProgress>,
+    activity: LastIoTimes,
     /// When to retry the creation of a spare segment, if the last attempt has failed.
     spare_retry: Option<Mono>,
     /// True if the last attempt to create a segment failed because too many files are open, not
     /// because the disk is full.
     short_of_files: bool,
-    ballast: ballast::State,
+    ballast: ballast::BallastState,
     /// The earliest time for the next attempt to refill the ballast file.
     ballast_retry: Option<Mono>,
     /// The size of records that fit into no existing segment, and that the next segment must hold.
@@ -134,7 +135,7 @@ pub(super) struct WriteQueue {
     bytes_max: u64,
     /// The ids and end offsets of finished segments that the manifest does not yet list as sealed.
     seals: Vec<(u64, u32)>,
-    batches: VecDeque<(Ticket, LogBatch, u64)>,
+    batches: VecDeque<(WriteTicket, LogBatch, u64)>,
     queued_bytes: u64,
     /// The number of queued batches with `sync: true`.
     awaited: usize,
@@ -142,15 +143,15 @@ pub(super) struct WriteQueue {
     /// The bytes that `grant` has reserved for proposals since the last submission or poll.
     granted: u64,
     /// The tickets of the batches in the write that is in progress.
-    writing: Vec<Ticket>,
+    writing: Vec<WriteTicket>,
     /// When the write in progress began.
     writing_since: Option<Mono>,
-    done: VecDeque<Done>,
-    last_ticket: Ticket,
-    settled: Ticket,
-    latency: Latency,
+    done: VecDeque<WriteCompletion>,
+    last_ticket: WriteTicket,
+    settled: WriteTicket,
+    latency: LatencyHistory,
     /// The durations of whole writes, including the handoff to the worker thread and back.
-    writes: Latency,
+    writes: LatencyHistory,
 }
 
 impl std::fmt::Debug for WriteQueue {
@@ -165,7 +166,7 @@ impl std::fmt::Debug for WriteQueue {
 }
 
 impl WriteQueue {
-    pub(super) fn new(env: &Env, dir: &Path, config: LogConfig, start: Start) -> Self {
+    pub(super) fn new(env: &Env, dir: &Path, config: LogConfig, start: WriteQueueInit) -> Self {
         let name = start.active.name;
         let tail = name.place(start.tail);
         let clock = Arc::clone(&env.clock);
@@ -182,16 +183,16 @@ impl WriteQueue {
             write_lane: env.tasks.lane("log"),
             files_lane: env.tasks.lane("log-files"),
             writer: WriterState::Idle(Box::new(writer)),
-            files: FilesState::Idle(Box::new(start.files)),
+            files: FileWorkerState::Idle(Box::new(start.files)),
             waker: Waker::noop().clone(),
             active: name,
             tail,
             durable: tail.at,
-            // The file worker will bring one. Filling a whole segment with zeros would take longer
-            // than everything else that a start waits for.
+            // The file worker creates the spare segment later. Zero-filling a whole segment now
+            // would take longer than the rest of start-up.
             spare: None,
             draft: None,
-            activity: Activity::default(),
+            activity: LastIoTimes::default(),
             spare_retry: None,
             short_of_files: false,
             ballast,
@@ -207,10 +208,10 @@ impl WriteQueue {
             writing: Vec::new(),
             writing_since: None,
             done: VecDeque::new(),
-            last_ticket: Ticket(0),
-            settled: Ticket(0),
-            latency: Latency::default(),
-            writes: Latency::default(),
+            last_ticket: WriteTicket(0),
+            settled: WriteTicket(0),
+            latency: LatencyHistory::default(),
+            writes: LatencyHistory::default(),
         }
     }
 
@@ -219,7 +220,7 @@ impl WriteQueue {
         self.durable
     }
 
-    pub(super) fn next_ticket(&mut self) -> Ticket {
+    pub(super) fn next_ticket(&mut self) -> WriteTicket {
         self.last_ticket.0 += 1;
         self.last_ticket
     }
@@ -234,7 +235,7 @@ impl WriteQueue {
     }
 
     /// Queues a batch that the caller has already validated.
-    pub(super) fn push(&mut self, ticket: Ticket, batch: LogBatch, bytes: u64) {
+    pub(super) fn push(&mut self, ticket: WriteTicket, batch: LogBatch, bytes: u64) {
         self.granted = 0;
         self.awaited += usize::from(batch.sync);
         self.queued_bytes += bytes;
@@ -250,7 +251,7 @@ impl WriteQueue {
         self.waker.clone_from(waker);
     }
 
-    pub(super) fn take_done(&mut self) -> Option<Done> {
+    pub(super) fn take_done(&mut self) -> Option<WriteCompletion> {
         self.done.pop_front()
     }
 
@@ -270,7 +271,7 @@ impl WriteQueue {
     }
 
     /// Collects the results of finished jobs and starts new jobs. Returns false if nothing changed.
-    pub(super) fn step(&mut self, groups: &mut Groups) -> bool {
+    pub(super) fn step(&mut self, groups: &mut GroupIndexes) -> bool {
         self.poll_writer() | self.poll_files() | self.write(groups) | self.keep(groups.len() + 1)
     }
 
@@ -299,7 +300,7 @@ impl WriteQueue {
                 self.writes.note(took.unwrap_or(fsync));
                 for ticket in self.writing.drain(..) {
                     self.settled = ticket;
-                    self.done.push_back(Done { ticket, result: Ok(()), fsync });
+                    self.done.push_back(WriteCompletion { ticket, result: Ok(()), fsync });
                 }
             }
             WriteOutcome::Full(job) => {
@@ -311,26 +312,26 @@ impl WriteQueue {
     }
 
     fn poll_files(&mut self) -> bool {
-        let FilesState::Busy(answer, asked) = &mut self.files else { return false };
+        let FileWorkerState::Busy(answer, asked) = &mut self.files else { return false };
         let answer = match poll_answer(answer, &self.waker) {
             Poll::Pending => return false,
             Poll::Ready(answer) => answer,
         };
-        let asked = std::mem::replace(asked, SpareRequest::Nothing);
+        let asked = std::mem::replace(asked, SpareSegmentRequest::Nothing);
         match answer {
             Some((files, Ok(created))) => {
                 self.short_of_files = files.is_short_of_files();
                 self.note_ballast(files.ballast());
                 self.draft = files.draft();
-                self.files = FilesState::Idle(files);
+                self.files = FileWorkerState::Idle(files);
                 self.take_spare(created, asked);
             }
             Some((_, Err(error))) => {
-                self.files = FilesState::Gone;
+                self.files = FileWorkerState::Gone;
                 self.close(error.into());
             }
             None => {
-                self.files = FilesState::Gone;
+                self.files = FileWorkerState::Gone;
                 self.close(WriteFailure::new(
                     "keep",
                     &self.dir,
@@ -343,10 +344,10 @@ impl WriteQueue {
 
     /// Processes the result of a file worker job: a new segment becomes the spare, and a failed
     /// creation schedules a retry.
-    fn take_spare(&mut self, created: Option<OpenSegment>, asked: SpareRequest) {
+    fn take_spare(&mut self, created: Option<OpenSegment>, asked: SpareSegmentRequest) {
         // A job that was not asked for a segment must not count as a failed creation, even if the
         // log has used up the spare in the meantime.
-        let SpareRequest::Segment(outgrown) = asked else { return };
+        let SpareSegmentRequest::Segment(outgrown) = asked else { return };
         if self.draft.is_some() {
             self.activity.filled_at = self.clock.now();
             return;
@@ -365,7 +366,7 @@ impl WriteQueue {
     }
 
     /// Starts the next write, or retries one that hit a full disk. Returns true if a write started.
-    fn write(&mut self, groups: &mut Groups) -> bool {
+    fn write(&mut self, groups: &mut GroupIndexes) -> bool {
         if self.failure.is_some() {
             return false;
         }
@@ -403,7 +404,7 @@ impl WriteQueue {
         if is_short { self.write_lane.run_here(write) } else { self.write_lane.submit(write) }
     }
 
-    fn next_job(&mut self, groups: &mut Groups) -> Option<Box<WriteJob>> {
+    fn next_job(&mut self, groups: &mut GroupIndexes) -> Option<Box<WriteJob>> {
         if self.awaited == 0 && !self.flush && self.queued_bytes < LAZY_BYTES_MAX {
             return None;
         }
@@ -443,7 +444,7 @@ impl WriteQueue {
 
     /// Assigns positions at the end of the log to the records of a batch, in the order of
     /// [`super::encoder::Encoder::batch`].
-    fn place(&mut self, groups: &mut Groups, ticket: Ticket, batch: &LogBatch) {
+    fn place(&mut self, groups: &mut GroupIndexes, ticket: WriteTicket, batch: &LogBatch) {
         let before = self.tail.at.offset;
         let end = u64::from(before) + batch.bytes();
         if batch.reset_to.is_some() {
@@ -451,7 +452,7 @@ impl WriteQueue {
         }
         let Some(group) = groups.get_mut(&batch.group) else { return };
         for entry in &batch.entries {
-            let sink = &mut LiveCounts { segments: &mut self.segments, batch: ticket.0 };
+            let sink = &mut LiveEntryCountUpdater { segments: &mut self.segments, batch: ticket.0 };
             group.place(entry.index, entry.term, self.tail.at, sink);
             self.advance(record_bytes(entry.data.len() as u64));
         }
@@ -469,28 +470,31 @@ impl WriteQueue {
     /// Starts a file worker job if a spare segment is missing, old segments can be removed, or the
     /// ballast file must be emptied or refilled. Returns true if a job started.
     fn keep(&mut self, groups: usize) -> bool {
-        if self.failure.is_some() || !matches!(self.files, FilesState::Idle(_)) {
+        if self.failure.is_some() || !matches!(self.files, FileWorkerState::Idle(_)) {
             return false;
         }
         let mut remove = self.segments.dead_prefix(self.durable, self.settled.0);
         let is_gentle = self.keep_gentle_part(&mut remove);
         let due = self.spare_retry.is_none_or(|retry| self.clock.now() >= retry);
         let next = self.next_segment(&remove, groups);
-        if next == NextSegment::IsThere {
+        if next == NextSegmentAction::IsThere {
             (self.wanted, self.spare_retry) = (0, self.spare_retry.filter(|_| !due));
         }
         let create = match next {
-            NextSegment::Continue(draft) => self.next_step(draft),
-            NextSegment::Make(bytes) if due || !remove.is_empty() => {
-                self.next_step(Progress { bytes, filled_bytes: 0 })
+            NextSegmentAction::Continue(draft) => self.next_step(draft),
+            NextSegmentAction::Make(bytes) if due || !remove.is_empty() => {
+                self.next_step(ZeroFillProgress { bytes, filled_bytes: 0 })
             }
-            NextSegment::Make(_) | NextSegment::IsThere | NextSegment::IsTooMuch => None,
+            NextSegmentAction::Make(_)
+            | NextSegmentAction::IsThere
+            | NextSegmentAction::IsTooMuch => None,
         };
         let ballast = self.ballast_needs();
         if remove.is_empty() && create.is_none() && ballast.is_none() {
             return false;
         }
-        let FilesState::Idle(mut files) = std::mem::replace(&mut self.files, FilesState::Gone)
+        let FileWorkerState::Idle(mut files) =
+            std::mem::replace(&mut self.files, FileWorkerState::Gone)
         else {
             return false;
         };
@@ -503,18 +507,20 @@ impl WriteQueue {
             if self.draft.is_none() {
                 self.wanted = 0;
             }
-            SpareRequest::Segment(self.spare.take())
+            SpareSegmentRequest::Segment(self.spare.take())
         } else {
-            SpareRequest::Nothing
+            SpareSegmentRequest::Nothing
         };
         let replaces = match &asked {
-            SpareRequest::Segment(outgrown) => outgrown.as_ref().map(|outgrown| outgrown.name.id),
-            SpareRequest::Nothing => None,
+            SpareSegmentRequest::Segment(outgrown) => {
+                outgrown.as_ref().map(|outgrown| outgrown.name.id)
+            }
+            SpareSegmentRequest::Nothing => None,
         };
         let seal = std::mem::take(&mut self.seals);
         let revision = FileChanges { seal, remove, is_gentle, create, replaces, ballast };
         let (sender, receiver) = oneshot::channel();
-        self.files = FilesState::Busy(receiver, asked);
+        self.files = FileWorkerState::Busy(receiver, asked);
         self.files_lane.submit(Box::new(move || {
             let revised = files.revise(&revision);
             drop(sender.send((files, revised)));
@@ -522,14 +528,14 @@ impl WriteQueue {
         true
     }
 
-    /// Closes the log. All pending batches fail.
+    /// Closes the log after an I/O failure, and fails all pending batches.
     fn close(&mut self, failure: WriteFailure) {
         tracing::error!(%failure, "the log is closed until a restart");
         self.writer = WriterState::Gone;
         let queued = self.batches.drain(..).map(|(ticket, ..)| ticket);
         for ticket in self.writing.drain(..).chain(queued) {
             let (result, fsync) = (Err(failure.clone()), Duration::ZERO);
-            self.done.push_back(Done { ticket, result, fsync });
+            self.done.push_back(WriteCompletion { ticket, result, fsync });
         }
         (self.queued_bytes, self.awaited) = (0, 0);
         self.failure.get_or_insert(failure);

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use quorate_env::{Disk, DiskFile, OpenMode};
 
 use super::batch::LogEntry;
-use super::error::{Context, LogError};
-use super::record::{HEADER_BYTES, Header, Place, RecordKind};
+use super::error::{IoErrorContext, LogError};
+use super::record::{HEADER_BYTES, Header, RecordKind, SaltedPosition};
 use super::segment;
 use crate::exact::read_exact;
 use crate::id::{GroupId, Index, Term};
@@ -24,7 +24,7 @@ const PIECE_BYTES: u32 = 4 * 1024 * 1024;
 pub(super) struct EntryLocation {
     pub(super) index: Index,
     pub(super) term: Term,
-    pub(super) place: Place,
+    pub(super) place: SaltedPosition,
     pub(super) data_bytes: u32,
 }
 

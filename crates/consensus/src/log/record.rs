@@ -31,7 +31,7 @@ pub(super) struct Position {
 
 /// A record's position and its segment's salt, both of which the header's checksum covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct SaltedPosition {
     /// The record's segment and offset.
     pub(super) at: Position,
     /// The segment's salt.
@@ -111,7 +111,7 @@ impl Header {
     }
 
     /// Encodes the header, with a checksum that is valid only at `place`.
-    pub(super) fn encode(&self, place: Place) -> [u8; HEADER_BYTES as usize] {
+    pub(super) fn encode(&self, place: SaltedPosition) -> [u8; HEADER_BYTES as usize] {
         let mut out = [0; HEADER_BYTES as usize];
         let fields: [&[u8]; 14] = [
             &[0; 4],
@@ -141,7 +141,7 @@ impl Header {
     }
 
     /// Decodes the header at the start of `bytes`, if it is intact and was written for `place`.
-    pub(super) fn decode(bytes: &[u8], place: Place) -> Option<Self> {
+    pub(super) fn decode(bytes: &[u8], place: SaltedPosition) -> Option<Self> {
         let bytes = bytes.get(..HEADER_BYTES as usize)?;
         // Cheap tests first: a search for headers calls this at every eighth byte of a segment.
         let kind = RecordKind::from_byte(*bytes.get(12)?)?;
@@ -186,7 +186,7 @@ pub(super) fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-fn salted_crc(place: Place, bytes: &[u8]) -> u32 {
+fn salted_crc(place: SaltedPosition, bytes: &[u8]) -> u32 {
     let crc = crc32c::crc32c(&place.at.segment.to_le_bytes());
     let crc = crc32c::crc32c_append(crc, &place.salt.to_le_bytes());
     let crc = crc32c::crc32c_append(crc, &place.at.offset.to_le_bytes());

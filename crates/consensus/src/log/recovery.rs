@@ -21,18 +21,18 @@ use quorate_env::{Disk, DiskFile, Env, OpenMode};
 
 use super::ballast::Ballast;
 use super::encoder::{END_BYTES, Encoder};
-use super::error::{Context, LogError};
-use super::files::SegmentFiles;
-use super::index::LiveCounts;
+use super::error::{IoErrorContext, LogError};
+use super::files::SegmentFileWorker;
+use super::index::LiveEntryCountUpdater;
 use super::manifest::{MANIFEST, Manifest};
 use super::reader::{EntryLocation, LogReader};
 use super::record::{HEADER_BYTES, Position, RecordKind, record_bytes};
 use super::replay::Replay;
-use super::segment::{self, OpenSegment, SEGMENT_HEADER_BYTES, SegmentName, read_header};
+use super::segment::{self, OpenSegment, SEGMENT_HEADER_BYTES, SegmentDescriptor, read_header};
 use super::state::STATE_BYTES;
-use super::torn_write::{CutReason, Verdict, classify_end};
-use super::walk::Walk;
-use super::{Cut, LogConfig};
+use super::torn_write::{TailVerdict, TruncationReason, classify_end};
+use super::walk::SegmentScan;
+use super::{LogConfig, TailTruncation};
 use crate::exact::read_exact;
 use crate::id::GroupId;
 
@@ -45,13 +45,13 @@ const FIRST_PART: u64 = 4;
 
 /// The state of a recovered log that is ready for writes.
 #[derive(Debug)]
-pub(super) struct Opened {
+pub(super) struct RecoveredLog {
     pub(super) replay: Replay,
-    pub(super) files: SegmentFiles,
+    pub(super) files: SegmentFileWorker,
     /// The segment to append to. `tail` is the offset of the next write in that segment.
     pub(super) active: OpenSegment,
     pub(super) tail: u32,
-    pub(super) cuts: Vec<Cut>,
+    pub(super) cuts: Vec<TailTruncation>,
 }
 
 /// Creates `dir` if necessary, and locks it so that no other process can open the log.
@@ -67,7 +67,7 @@ pub(super) fn lock(env: &Env, dir: &Path) -> Result<Box<dyn DirLock>, LogError> 
 }
 
 /// Recovers the log in `dir`. Blocks.
-pub(super) fn open(env: &Env, dir: &Path, config: &LogConfig) -> Result<Opened, LogError> {
+pub(super) fn open(env: &Env, dir: &Path, config: &LogConfig) -> Result<RecoveredLog, LogError> {
     let disk = &*env.disk;
     let names = disk.list(dir).at("list directory", dir)?;
     let ids: Vec<u64> = names.iter().filter_map(|name| segment::id_of(name)).collect();
@@ -84,7 +84,7 @@ pub(super) fn open(env: &Env, dir: &Path, config: &LogConfig) -> Result<Opened, 
     let named = manifest.segments.iter().map(|segment| segment.id);
     let next_id = named.chain(ids).max().unwrap_or(0).saturating_add(1);
     let (sealed, open) =
-        manifest.segments.iter().copied().partition(|name: &SegmentName| name.end.is_some());
+        manifest.segments.iter().copied().partition(|name: &SegmentDescriptor| name.end.is_some());
     let mut recovery = Recovery {
         env,
         dir,
@@ -96,7 +96,7 @@ pub(super) fn open(env: &Env, dir: &Path, config: &LogConfig) -> Result<Opened, 
         cuts: Vec::new(),
         replay: Replay::default(),
         buffer: Vec::new(),
-        files: SegmentFiles::new(env, dir.to_owned(), manifest, file, next_id, ballast),
+        files: SegmentFileWorker::new(env, dir.to_owned(), manifest, file, next_id, ballast),
     };
     recovery.read()?;
     recovery.finish()
@@ -115,9 +115,9 @@ fn check_unnamed(
         let path = segment::path(dir, id);
         let bytes = disk::read_file(disk, &path).at("read segment", &path)?;
         let Some((own, salt)) = read_header(&path, &bytes)? else { continue };
-        let name = SegmentName { id: own, salt, bytes: 0, end: None };
+        let name = SegmentDescriptor { id: own, salt, bytes: 0, end: None };
         let used = |mark: Position| mark.segment >= id;
-        if Walk::new(&bytes, name.start(), None).marks().any(used) {
+        if SegmentScan::new(&bytes, name.start(), None).marks().any(used) {
             let what = format!("the manifest is older than {}", path.display());
             return Err(LogError::damage(&dir.join(MANIFEST), 0u64, what));
         }
@@ -129,15 +129,15 @@ struct Recovery<'a> {
     env: &'a Env,
     dir: &'a Path,
     config: &'a LogConfig,
-    sealed: Vec<SegmentName>,
-    open: Vec<SegmentName>,
+    sealed: Vec<SegmentDescriptor>,
+    open: Vec<SegmentDescriptor>,
     /// The records that were read from each unsealed segment.
-    walks: Vec<Walk>,
+    walks: Vec<SegmentScan>,
     /// Everything before this position is certainly durable.
     durable: Position,
-    cuts: Vec<Cut>,
+    cuts: Vec<TailTruncation>,
     replay: Replay,
-    files: SegmentFiles,
+    files: SegmentFileWorker,
     /// The read buffer, which is reused for each segment.
     buffer: Vec<u8>,
 }
@@ -180,7 +180,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    fn walk(&mut self, name: &SegmentName) -> Result<Walk, LogError> {
+    fn walk(&mut self, name: &SegmentDescriptor) -> Result<SegmentScan, LogError> {
         let path = self.path(name.id);
         match disk::read_file_into(&*self.env.disk, &path, &mut self.buffer) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
@@ -194,23 +194,23 @@ impl Recovery<'_> {
         if size < u64::from(name.end.unwrap_or(name.bytes)) || size > u64::from(name.bytes) {
             return Err(LogError::damage(&path, size, "the file size does not match the manifest"));
         }
-        Ok(Walk::new(bytes, name.start(), name.end))
+        Ok(SegmentScan::new(bytes, name.start(), name.end))
     }
 
-    fn replay(&mut self, name: &SegmentName, walk: &Walk) -> Result<(), LogError> {
+    fn replay(&mut self, name: &SegmentDescriptor, walk: &SegmentScan) -> Result<(), LogError> {
         self.replay.segments.insert(*name);
         self.replay
             .walk(walk)
             .map_err(|(offset, what)| LogError::damage(&self.path(name.id), offset, what))
     }
 
-    fn note(&mut self, walk: &Walk, verdict: &Verdict) {
+    fn note(&mut self, walk: &SegmentScan, verdict: &TailVerdict) {
         let reason = match verdict {
-            Verdict::Clean => return,
-            Verdict::Torn => CutReason::Torn,
-            Verdict::InDoubt(lost) => {
+            TailVerdict::Clean => return,
+            TailVerdict::Torn => TruncationReason::Torn,
+            TailVerdict::InDoubt(lost) => {
                 self.replay.doubt(lost);
-                CutReason::InDoubt
+                TruncationReason::InDoubt
             }
         };
         let file = self.path(walk.segment);
@@ -218,11 +218,11 @@ impl Recovery<'_> {
             file = %file.display(), offset = walk.stop, ?reason,
             "end of the log was cut"
         );
-        self.cuts.push(Cut { file, offset: u64::from(walk.stop), reason });
+        self.cuts.push(TailTruncation { file, offset: u64::from(walk.stop), reason });
     }
 
     /// Rewrites the records that may not be durable, and replaces the manifest (steps 3 and 4).
-    fn finish(mut self) -> Result<Opened, LogError> {
+    fn finish(mut self) -> Result<RecoveredLog, LogError> {
         let from = self.rewrite_from()?;
         let (active, tail, from) = match self.rewrite(from)? {
             Some((active, tail)) => (active, tail, from),
@@ -245,7 +245,7 @@ impl Recovery<'_> {
         self.files.replace(names)?;
         self.give_back(&sealed_now);
         let Self { replay, files, cuts, .. } = self;
-        Ok(Opened { replay, files, active, tail, cuts })
+        Ok(RecoveredLog { replay, files, active, tail, cuts })
     }
 
     /// Returns the position from which records are rewritten, which is normally the highest durable
@@ -254,7 +254,7 @@ impl Recovery<'_> {
     fn rewrite_from(&self) -> Result<Position, LogError> {
         let Some(first) = self.open.first() else { return Ok(Position::default()) };
         let start = first.start().at;
-        let content = |walk: &Walk| u64::from(walk.stop - SEGMENT_HEADER_BYTES);
+        let content = |walk: &SegmentScan| u64::from(walk.stop - SEGMENT_HEADER_BYTES);
         let little = self.config.segment_bytes / 8;
         if self.durable <= start || self.walks.iter().map(content).sum::<u64>() <= little {
             return Ok(start);
@@ -277,11 +277,11 @@ impl Recovery<'_> {
 
     /// Returns the unsealed segments that have records before `from`, each sealed after those
     /// records.
-    fn sealed_by(&self, from: Position) -> impl Iterator<Item = SegmentName> {
+    fn sealed_by(&self, from: Position) -> impl Iterator<Item = SegmentDescriptor> {
         self.open.iter().zip(&self.walks).filter_map(move |(name, walk)| {
             let below = Position { segment: name.id, offset: walk.stop }.min(from);
             let keep = below.segment == name.id && below.offset > SEGMENT_HEADER_BYTES;
-            keep.then_some(SegmentName { end: Some(below.offset), ..*name })
+            keep.then_some(SegmentDescriptor { end: Some(below.offset), ..*name })
         })
     }
 
@@ -354,7 +354,7 @@ impl Recovery<'_> {
         let entries = LogReader { disk, dir, group: id, wanted }.read()?;
         let Some(group) = self.replay.groups.get_mut(&id) else { return Ok(()) };
         for entry in &entries {
-            let mut sink = LiveCounts { segments: &mut self.replay.segments, batch: 0 };
+            let mut sink = LiveEntryCountUpdater { segments: &mut self.replay.segments, batch: 0 };
             group.place(entry.index, entry.term, encoder.place().at, &mut sink);
             encoder.entry(id, entry);
         }
@@ -374,7 +374,7 @@ impl Recovery<'_> {
             return Ok(Some(segment));
         }
         // The disk is full. Remove the unused spare segment to free its space, and try again.
-        let empty = |walk: &&Walk| !walk.has_content() && walk.tail.nonzero_end.is_none();
+        let empty = |walk: &&SegmentScan| !walk.has_content() && walk.tail.nonzero_end.is_none();
         let empty: Vec<u64> = self.walks.iter().filter(empty).map(|walk| walk.segment).collect();
         let names = self.files.segments().to_vec();
         self.files.replace(names.into_iter().filter(|name| !empty.contains(&name.id)).collect())?;
@@ -423,12 +423,12 @@ impl Recovery<'_> {
     }
 
     fn in_doubt(&self) -> bool {
-        self.cuts.iter().any(|cut| cut.reason == CutReason::InDoubt)
+        self.cuts.iter().any(|cut| cut.reason == TruncationReason::InDoubt)
     }
 
     /// Encodes the records that must follow those of `walk` before the log appends to that segment:
     /// the groups' states if entries are in doubt, and an end record if one is needed.
-    fn additions(&self, name: &SegmentName, walk: &Walk) -> Encoder {
+    fn additions(&self, name: &SegmentDescriptor, walk: &SegmentScan) -> Encoder {
         let mut added = Encoder::new(name.place(walk.stop), self.durable);
         if self.in_doubt() {
             for (id, group) in &self.replay.groups {
@@ -443,7 +443,7 @@ impl Recovery<'_> {
     }
 
     /// Truncates the files of the `sealed` segments to free the space after their last record.
-    fn give_back(&self, sealed: &[SegmentName]) {
+    fn give_back(&self, sealed: &[SegmentDescriptor]) {
         for name in sealed {
             let path = self.path(name.id);
             let cut = self

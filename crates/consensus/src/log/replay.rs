@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::index::{GroupIndex, LiveCounts};
+use super::index::{GroupIndex, LiveEntryCountUpdater};
 use super::record::{Position, RecordKind};
 use super::segment::Segments;
-use super::state::Doubt;
+use super::state::PossibleEntryLoss;
 use super::torn_write::LostRecords;
-use super::walk::{Located, Walk};
+use super::walk::{ScannedRecord, SegmentScan};
 use crate::id::{GroupId, NodeId};
 
 #[derive(Debug, Default)]
@@ -21,20 +21,20 @@ pub(super) struct Replay {
 impl Replay {
     /// Replays all records of a segment. If a record contradicts earlier records, returns its
     /// offset and the reason.
-    pub(super) fn walk(&mut self, walk: &Walk) -> Result<(), (u32, &'static str)> {
+    pub(super) fn walk(&mut self, walk: &SegmentScan) -> Result<(), (u32, &'static str)> {
         for record in &walk.records {
             self.record(walk.segment, record).map_err(|what| (record.offset, what))?;
         }
         Ok(())
     }
 
-    fn record(&mut self, segment: u64, record: &Located) -> Result<(), &'static str> {
+    fn record(&mut self, segment: u64, record: &ScannedRecord) -> Result<(), &'static str> {
         let header = &record.header;
         if header.kind == RecordKind::End {
             return Ok(());
         }
         let group = self.groups.entry(header.group).or_default();
-        let sink = &mut LiveCounts { segments: &mut self.segments, batch: 0 };
+        let sink = &mut LiveEntryCountUpdater { segments: &mut self.segments, batch: 0 };
         let point = (header.index, header.term);
         match header.kind {
             RecordKind::Entry => {
@@ -119,7 +119,7 @@ impl Replay {
             // A lost entry of a later term matters even at a lower index, because it had replaced
             // all entries from that index on.
             if index > last || seen.term > last_term {
-                group.raise_doubt(Doubt { index: index.max(last.next()), term });
+                group.raise_doubt(PossibleEntryLoss { index: index.max(last.next()), term });
             }
         }
     }
@@ -138,7 +138,7 @@ impl Replay {
             let commit = hard.commit;
             hard.commit = commit.clamp(group.state.purged.0, last);
             if commit > last {
-                group.raise_doubt(Doubt { index: commit, term: last_term });
+                group.raise_doubt(PossibleEntryLoss { index: commit, term: last_term });
             }
             group.placed = group.state;
         }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use quorate_env::DiskFile;
 
 use super::error::LogError;
-use super::record::{Place, Position, u32_at, u64_at};
+use super::record::{Position, SaltedPosition, u32_at, u64_at};
 
 /// The format version of segment files and of the manifest.
 pub(super) const FORMAT: u32 = 1;
@@ -26,7 +26,7 @@ const SUFFIX: &str = ".log";
 
 /// A segment's id, salt and size, as in the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SegmentName {
+pub(super) struct SegmentDescriptor {
     /// The segment's id. Ids are never reused, and later segments have higher ids.
     pub(super) id: u64,
     /// A random value that is included in the checksum of every record header in the segment.
@@ -37,15 +37,15 @@ pub(super) struct SegmentName {
     pub(super) end: Option<u32>,
 }
 
-impl SegmentName {
+impl SegmentDescriptor {
     /// Returns the position of the segment's first record, together with the segment's salt.
-    pub(super) fn start(&self) -> Place {
+    pub(super) fn start(&self) -> SaltedPosition {
         self.place(SEGMENT_HEADER_BYTES)
     }
 
     /// Returns the position at `offset` in this segment, together with the segment's salt.
-    pub(super) fn place(&self, offset: u32) -> Place {
-        Place { at: Position { segment: self.id, offset }, salt: self.salt }
+    pub(super) fn place(&self, offset: u32) -> SaltedPosition {
+        SaltedPosition { at: Position { segment: self.id, offset }, salt: self.salt }
     }
 
     /// Encodes the header of the segment's file.
@@ -105,7 +105,7 @@ pub(super) fn id_of(name: &str) -> Option<u64> {
 /// An open segment, ready to be written to.
 pub(super) struct OpenSegment {
     /// The segment's id, salt and size.
-    pub(super) name: SegmentName,
+    pub(super) name: SegmentDescriptor,
     /// The path of the segment's file.
     pub(super) path: PathBuf,
     /// The open handle of the segment's file.
@@ -120,9 +120,9 @@ impl std::fmt::Debug for OpenSegment {
 
 /// The in-memory metadata that determines when a segment can be removed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Segment {
+pub(super) struct SegmentLiveness {
     /// The segment's id, salt and size.
-    pub(super) name: SegmentName,
+    pub(super) name: SegmentDescriptor,
     /// The number of entries in the segment that are still part of some group's log.
     pub(super) live: u64,
     /// The ticket of the latest batch that removed an entry in this segment. The segment must be
@@ -130,25 +130,25 @@ pub(super) struct Segment {
     pub(super) dead_since: u64,
 }
 
-impl Segment {
+impl SegmentLiveness {
     /// Creates the metadata of a segment that has no live entries yet.
-    pub(super) fn new(name: SegmentName) -> Self {
+    pub(super) fn new(name: SegmentDescriptor) -> Self {
         Self { name, live: 0, dead_since: 0 }
     }
 }
 
 /// All segments that contain records or soon will.
 #[derive(Debug, Default)]
-pub(super) struct Segments(pub(super) BTreeMap<u64, Segment>);
+pub(super) struct Segments(pub(super) BTreeMap<u64, SegmentLiveness>);
 
 impl Segments {
     /// Adds a segment.
-    pub(super) fn insert(&mut self, name: SegmentName) {
-        self.0.insert(name.id, Segment::new(name));
+    pub(super) fn insert(&mut self, name: SegmentDescriptor) {
+        self.0.insert(name.id, SegmentLiveness::new(name));
     }
 
     /// Returns the id, salt and size of segment `id`.
-    pub(super) fn name(&self, id: u64) -> Option<SegmentName> {
+    pub(super) fn name(&self, id: u64) -> Option<SegmentDescriptor> {
         self.0.get(&id).map(|segment| segment.name)
     }
 
@@ -159,7 +159,7 @@ impl Segments {
         }
     }
 
-    /// Notes that `batch` has removed an entry in segment `id` from the log.
+    /// Decrements the live entry count of segment `id`, because `batch` has removed an entry.
     pub(super) fn release(&mut self, id: u64, batch: u64) {
         if let Some(segment) = self.0.get_mut(&id) {
             segment.live = segment.live.saturating_sub(1);
@@ -173,7 +173,7 @@ impl Segments {
     /// removed, because removing a later segment would resurrect the older entries that it has
     /// replaced.
     pub(super) fn dead_prefix(&self, durable: Position, settled: u64) -> Vec<u64> {
-        let dead = |segment: &&Segment| {
+        let dead = |segment: &&SegmentLiveness| {
             segment.live == 0 && segment.dead_since <= settled && segment.name.id < durable.segment
         };
         self.0.values().take_while(dead).map(|segment| segment.name.id).collect()

@@ -14,15 +14,16 @@ pub(super) const STATE_BYTES: usize = 40;
 /// The node must vote only for candidates whose log reaches (`term`, `index`), until a leader has
 /// replicated up to `index` to this node or all voters have reported their log positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Doubt {
+pub struct PossibleEntryLoss {
     /// The highest entry that may have been lost.
     pub index: Index,
     /// The term of that entry or, if it is unknown, the highest term that the node had seen.
     pub term: Term,
 }
 
+/// The state that the log stores for one Raft group besides its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct State {
+pub(super) struct GroupMetadata {
     /// The group's current term, vote and commit index.
     pub(super) hard: HardState,
     /// The index and term of the last entry that compaction has removed, or (0, 0).
@@ -30,10 +31,10 @@ pub(super) struct State {
     /// The index of the last entry, or the compaction index if there are no entries.
     pub(super) last: Index,
     /// The highest entry that recovery may have lost, until that doubt is resolved.
-    pub(super) doubt: Option<Doubt>,
+    pub(super) doubt: Option<PossibleEntryLoss>,
 }
 
-impl State {
+impl GroupMetadata {
     /// Applies an installed snapshot, so that the log is empty and continues after `to`.
     pub(super) fn reset(&mut self, to: (Index, Term)) {
         self.purged = to;
@@ -92,12 +93,13 @@ impl State {
         (header, data)
     }
 
-    /// The inverse of [`State::record`].
+    /// Decodes a state record that [`GroupMetadata::record`] has encoded.
     pub(super) fn decode(header: &Header, data: &[u8]) -> Option<Self> {
         if data.len() != STATE_BYTES {
             return None;
         }
-        let doubt = Doubt { index: Index(u64_at(data, 24)?), term: Term(u64_at(data, 32)?) };
+        let doubt =
+            PossibleEntryLoss { index: Index(u64_at(data, 24)?), term: Term(u64_at(data, 32)?) };
         Some(Self {
             hard: HardState {
                 term: header.term,

@@ -13,6 +13,7 @@ use quorate_env::{BLOCK_BYTES, Blocks, DiskFile};
 /// The maximum number of blocks in one write call.
 const BLOCKS_MAX: usize = 256;
 
+/// A cached copy of the log's last, partly written disk block.
 #[derive(Debug)]
 pub(super) struct LastBlock {
     /// The file offset at which the last successful write ended, or `None` if it is unknown.

@@ -23,12 +23,12 @@
 use std::collections::BTreeMap;
 
 use super::record::{HEADER_BYTES, Header, Position, RecordKind};
-use super::walk::{BLOCK_BYTES, Walk};
+use super::walk::{BLOCK_BYTES, SegmentScan};
 use crate::id::{GroupId, Index, NodeId, Term};
 
 /// Why recovery has truncated the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CutReason {
+pub enum TruncationReason {
     /// The last write is incomplete, so it was never fsynced and no acknowledged entry is lost.
     Torn,
     /// Blocks of the last write are missing. It was probably never fsynced, but that is not
@@ -40,24 +40,24 @@ pub enum CutReason {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LostRecords {
     /// The truncated entries of each group for which at least one record header has survived.
-    pub(super) seen: BTreeMap<GroupId, CutEntries>,
+    pub(super) seen: BTreeMap<GroupId, TruncatedEntries>,
     /// Each group's highest term and vote in the truncated records whose headers have survived.
     pub(super) votes: BTreeMap<GroupId, (Term, NodeId)>,
     /// The number of records whose headers are lost. Any group may have lost this many entries in
     /// addition to those in `seen`.
-    pub(super) missing: Missing,
+    pub(super) missing: LostRecordCount,
 }
 
 /// How many records of a torn write are missing entirely, including their headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Missing {
+pub(super) enum LostRecordCount {
     /// The exact number, computed from the record count in the write's end record.
     Counted(u64),
     /// A lower bound. The end record is missing too, so the write probably never completed.
     Some(u64),
 }
 
-impl Default for Missing {
+impl Default for LostRecordCount {
     fn default() -> Self {
         Self::Counted(0)
     }
@@ -65,7 +65,7 @@ impl Default for Missing {
 
 /// Summarizes one group's truncated entries, based on the record headers that have survived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct CutEntries {
+pub(super) struct TruncatedEntries {
     /// The index of the entry at the truncation point, if that entry's header has survived.
     pub(super) first: Option<Index>,
     /// The highest entry index in any surviving header.
@@ -78,7 +78,7 @@ pub(super) struct CutEntries {
 
 /// The classification of the end of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum TailVerdict {
     /// The segment ends with a valid record, so nothing is truncated.
     Clean,
     /// An incomplete write is truncated. It was never fsynced, so no acknowledged entry is lost.
@@ -90,7 +90,7 @@ pub(super) enum Verdict {
 
 /// The position and description of corruption that prevents recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Damage {
+pub(super) struct LogCorruption {
     /// The segment and the first bad byte.
     pub(super) at: Position,
     /// A description of the corruption.
@@ -99,14 +99,17 @@ pub(super) struct Damage {
 
 /// Classifies the end of each unsealed segment, in order. Everything before `durable` is known to
 /// be durable, because it is the highest of all durable marks and ends of sealed segments.
-pub(super) fn classify_end(walks: &[Walk], durable: Position) -> Result<Vec<Verdict>, Damage> {
-    let last = walks.iter().rposition(Walk::has_content).unwrap_or(0);
+pub(super) fn classify_end(
+    walks: &[SegmentScan],
+    durable: Position,
+) -> Result<Vec<TailVerdict>, LogCorruption> {
+    let last = walks.iter().rposition(SegmentScan::has_content).unwrap_or(0);
     let mut verdicts = Vec::with_capacity(walks.len());
     for (i, walk) in walks.iter().enumerate() {
         let at = Position { segment: walk.segment, offset: walk.stop };
         if at < durable && (i >= last || durable.segment == walk.segment) {
             let what = "a record that had been synced to disk is no longer valid";
-            return Err(Damage { at, what });
+            return Err(LogCorruption { at, what });
         }
         if i < last {
             verdicts.push(followed(walk, walks.get(i + 1..).unwrap_or_default())?);
@@ -119,19 +122,19 @@ pub(super) fn classify_end(walks: &[Walk], durable: Position) -> Result<Vec<Verd
 
 /// Classifies a segment that is followed by segments with records. The segment must end exactly at
 /// the durable mark of the first write in the next segment.
-fn followed(walk: &Walk, later: &[Walk]) -> Result<Verdict, Damage> {
+fn followed(walk: &SegmentScan, later: &[SegmentScan]) -> Result<TailVerdict, LogCorruption> {
     let at = Position { segment: walk.segment, offset: walk.stop };
     let named =
-        later.iter().flat_map(Walk::marks).filter(|mark| mark.segment == walk.segment).max();
+        later.iter().flat_map(SegmentScan::marks).filter(|mark| mark.segment == walk.segment).max();
     match named {
-        Some(mark) if mark == at => Ok(Verdict::Clean),
-        _ => Err(Damage { at, what: "records are missing before the next segment" }),
+        Some(mark) if mark == at => Ok(TailVerdict::Clean),
+        _ => Err(LogCorruption { at, what: "records are missing before the next segment" }),
     }
 }
 
-fn tail(walk: &Walk, at: Position) -> Result<Verdict, Damage> {
+fn tail(walk: &SegmentScan, at: Position) -> Result<TailVerdict, LogCorruption> {
     let tail = &walk.tail;
-    let Some(nonzero_end) = tail.nonzero_end else { return Ok(Verdict::Clean) };
+    let Some(nonzero_end) = tail.nonzero_end else { return Ok(TailVerdict::Clean) };
     let reach = match &tail.broken {
         Some(header) => header.end(at.offset),
         None => at.offset.checked_add(HEADER_BYTES),
@@ -140,19 +143,19 @@ fn tail(walk: &Walk, at: Position) -> Result<Verdict, Damage> {
     // The write is torn only if nothing follows the invalid record. An all-zero header with data
     // after it is not a torn write, because a write starts with its first byte.
     if tail.behind.is_empty() && stops_inside {
-        return Ok(Verdict::Torn);
+        return Ok(TailVerdict::Torn);
     }
     if tail.lost_block {
-        return Ok(Verdict::InDoubt(lost(walk)));
+        return Ok(TailVerdict::InDoubt(lost(walk)));
     }
     let what = match tail.behind.is_empty() {
         true => "a record is not valid, and this is not a torn write",
         false => "a record is not valid, but later ones are valid",
     };
-    Err(Damage { at, what })
+    Err(LogCorruption { at, what })
 }
 
-fn lost(walk: &Walk) -> LostRecords {
+fn lost(walk: &SegmentScan) -> LostRecords {
     let mut lost = LostRecords { missing: missing(walk), ..LostRecords::default() };
     let broken = walk.tail.broken.iter().map(|header| (header, true));
     for (header, is_first) in broken.chain(walk.tail.behind.iter().map(|header| (header, false))) {
@@ -162,23 +165,23 @@ fn lost(walk: &Walk) -> LostRecords {
 }
 
 /// Counts the records whose headers are lost too. One lost block may contain several small records.
-fn missing(walk: &Walk) -> Missing {
+fn missing(walk: &SegmentScan) -> LostRecordCount {
     let tail = &walk.tail;
     let ends = || tail.behind.iter().filter(|header| header.kind == RecordKind::End);
     let Some(start) = ends().map(|end| end.aux).min() else {
-        return Missing::Some(u64::from(tail.broken.is_none()).max(before_fragment(walk)));
+        return LostRecordCount::Some(u64::from(tail.broken.is_none()).max(before_fragment(walk)));
     };
     let written: u64 = ends().map(|end| end.index.0).sum();
     let is_of_it = |header: &Header| header.kind != RecordKind::End;
     let records = walk.records.iter().filter(|record| u64::from(record.offset) >= start);
     let valid = records.filter(|record| is_of_it(&record.header)).count() as u64;
     let seen = tail.broken.iter().chain(&tail.behind).filter(|it| is_of_it(it)).count() as u64;
-    Missing::Counted(written.saturating_sub(valid + seen))
+    LostRecordCount::Counted(written.saturating_sub(valid + seen))
 }
 
 /// Estimates the number of lost records if only the last part of a header has survived. That header
 /// belongs to the write's end record, and its first part was in the lost block.
-fn before_fragment(walk: &Walk) -> u64 {
+fn before_fragment(walk: &SegmentScan) -> u64 {
     let tail = &walk.tail;
     let Some(end) = tail.nonzero_end.filter(|_| tail.behind.is_empty()) else { return 0 };
     let from = match &tail.broken {
@@ -214,17 +217,21 @@ impl LostRecords {
     }
 }
 
-impl CutEntries {
+impl TruncatedEntries {
     /// Returns the highest index that may have been lost. `last` is the last index after
     /// truncation.
-    pub(super) fn reach(&self, last: Index, missing: Missing) -> Index {
+    pub(super) fn reach(&self, last: Index, missing: LostRecordCount) -> Index {
         // The entries of one write are consecutive.
         let before = self.first.map_or(last, Index::prev);
         let follow = |count: u64| Index(before.0 + self.entries + count);
         match missing {
             // The indexes jump ahead if a snapshot has replaced the earlier entries.
-            Missing::Counted(count) if self.index > follow(count) => Index(self.index.0 + count),
-            Missing::Counted(count) | Missing::Some(count) => self.index.max(follow(count)),
+            LostRecordCount::Counted(count) if self.index > follow(count) => {
+                Index(self.index.0 + count)
+            }
+            LostRecordCount::Counted(count) | LostRecordCount::Some(count) => {
+                self.index.max(follow(count))
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Iterates over the records of one segment. After the first invalid record, the iterator searches
-//! for remains of later records.
+//! Scans the records of one segment. After the first invalid record, the scan searches for remains
+//! of later records.
 
-use super::record::{ALIGN, HEADER_BYTES, Header, Place, Position, RecordKind};
-use super::state::State;
+use super::record::{ALIGN, HEADER_BYTES, Header, Position, RecordKind, SaltedPosition};
+use super::state::GroupMetadata;
 use crate::planted::{self, Planted};
 
 /// The smallest unit in which a disk persists or loses the parts of a write.
@@ -10,31 +10,31 @@ pub(super) const BLOCK_BYTES: u32 = 512;
 
 /// A valid record and its offset in the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Located {
+pub(super) struct ScannedRecord {
     /// The record's offset in the segment.
     pub(super) offset: u32,
     /// The record's header.
     pub(super) header: Header,
     /// The decoded group state, if the record is a [`RecordKind::State`].
-    pub(super) state: Option<State>,
+    pub(super) state: Option<GroupMetadata>,
 }
 
 /// The result of scanning one segment's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Walk {
+pub(super) struct SegmentScan {
     /// The segment's id.
     pub(super) segment: u64,
     /// The consecutive valid records from the start of the segment.
-    pub(super) records: Vec<Located>,
+    pub(super) records: Vec<ScannedRecord>,
     /// The offset at which the consecutive valid records end.
     pub(super) stop: u32,
     /// Describes the bytes after the consecutive valid records.
-    pub(super) tail: Remainder,
+    pub(super) tail: TrailingBytes,
 }
 
 /// Describes the bytes after a segment's consecutive valid records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Remainder {
+pub(super) struct TrailingBytes {
     /// The header of the first invalid record, if only that record's data is invalid.
     pub(super) broken: Option<Header>,
     /// The valid headers that were found after the first invalid record.
@@ -46,10 +46,10 @@ pub(super) struct Remainder {
     pub(super) lost_block: bool,
 }
 
-impl Walk {
+impl SegmentScan {
     /// Scans `bytes`, the content of a segment file, from `start`. `end` is the offset at which the
     /// records must end, if the segment is sealed.
-    pub(super) fn new(bytes: &[u8], start: Place, end: Option<u32>) -> Self {
+    pub(super) fn new(bytes: &[u8], start: SaltedPosition, end: Option<u32>) -> Self {
         let limit = end.unwrap_or_else(|| u32::try_from(bytes.len()).unwrap_or(u32::MAX));
         let bytes = bytes.get(..limit as usize).unwrap_or(bytes);
         let mut place = start;
@@ -68,11 +68,11 @@ impl Walk {
             && let Some(header) = broken.filter(|header| is_torn_entry(bytes, place, header))
             && let Some(next) = header.end(place.at.offset)
         {
-            records.push(Located { offset: place.at.offset, header, state: None });
+            records.push(ScannedRecord { offset: place.at.offset, header, state: None });
             place.at.offset = next;
             broken = None;
         }
-        let tail = Remainder { broken, ..Remainder::look(bytes, place) };
+        let tail = TrailingBytes { broken, ..TrailingBytes::look(bytes, place) };
         Self { segment: start.at.segment, records, stop: place.at.offset, tail }
     }
 
@@ -89,8 +89,8 @@ impl Walk {
     }
 }
 
-impl Remainder {
-    fn look(bytes: &[u8], stop: Place) -> Self {
+impl TrailingBytes {
+    fn look(bytes: &[u8], stop: SaltedPosition) -> Self {
         let rest = bytes.get(stop.at.offset as usize..).unwrap_or_default();
         let Some(nonzero) = last_nonzero(rest) else { return Self::default() };
         let end = stop.at.offset + u32::try_from(nonzero).unwrap_or(u32::MAX - stop.at.offset) + 1;
@@ -143,27 +143,27 @@ fn lost_block(bytes: &[u8], missing: std::ops::Range<u32>) -> bool {
     false
 }
 
-fn header_at(bytes: &[u8], place: Place) -> Option<Header> {
+fn header_at(bytes: &[u8], place: SaltedPosition) -> Option<Header> {
     Header::decode(bytes.get(place.at.offset as usize..)?, place)
 }
 
 /// Returns true if only zeros follow the entry at `place`. Used only by a bug that tests inject.
-fn is_torn_entry(bytes: &[u8], place: Place, header: &Header) -> bool {
-    let end = Remainder::look(bytes, place).nonzero_end.unwrap_or(0);
+fn is_torn_entry(bytes: &[u8], place: SaltedPosition, header: &Header) -> bool {
+    let end = TrailingBytes::look(bytes, place).nonzero_end.unwrap_or(0);
     let last =
         header.end(place.at.offset).is_some_and(|it| end <= it && it as usize <= bytes.len());
     last && header.kind == RecordKind::Entry
 }
 
 /// Returns the record that `header` begins, if the record's data is complete and valid too.
-fn whole(bytes: &[u8], offset: u32, header: Header) -> Option<Located> {
+fn whole(bytes: &[u8], offset: u32, header: Header) -> Option<ScannedRecord> {
     let data = bytes.get((offset + HEADER_BYTES) as usize..)?;
     let data = data.get(..header.data_bytes as usize)?;
     if header.end(offset)? as usize > bytes.len() || crc32c::crc32c(data) != header.data_crc {
         return None;
     }
     let state = match header.kind {
-        RecordKind::State => Some(State::decode(&header, data)?),
+        RecordKind::State => Some(GroupMetadata::decode(&header, data)?),
         RecordKind::Entry => None,
         RecordKind::HardState
         | RecordKind::Purge
@@ -171,7 +171,7 @@ fn whole(bytes: &[u8], offset: u32, header: Header) -> Option<Located> {
         | RecordKind::End
         | RecordKind::Settled => data.is_empty().then_some(None)?,
     };
-    Some(Located { offset, header, state })
+    Some(ScannedRecord { offset, header, state })
 }
 
 #[cfg(test)]

@@ -11,9 +11,9 @@ use quorate_env::{BLOCK_BYTES, Clock, DiskFile};
 use super::batch::LogBatch;
 use super::encoder::Encoder;
 use super::error::{WriteFailure, is_full};
-use super::record::{Place, Position};
+use super::record::{Position, SaltedPosition};
 use super::segment::OpenSegment;
-use super::state::State;
+use super::state::GroupMetadata;
 use super::tail::LastBlock;
 use crate::id::GroupId;
 
@@ -42,11 +42,11 @@ pub(super) struct WriteJob {
     /// The new segment to switch to before writing, if the batches don't fit into the active one.
     pub(super) rotate: Option<OpenSegment>,
     /// The groups' states, for the start of a new segment.
-    pub(super) heads: Vec<(GroupId, State)>,
+    pub(super) heads: Vec<(GroupId, GroupMetadata)>,
     /// The batches to write, in the order of submission.
     pub(super) batches: Vec<LogBatch>,
     /// The position of the write's first record.
-    pub(super) start: Place,
+    pub(super) start: SaltedPosition,
     /// The offset in the segment at which the write ends.
     pub(super) end: u32,
     /// Everything before this position is durable.

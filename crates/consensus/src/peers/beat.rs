@@ -17,12 +17,12 @@ use std::time::Duration;
 use quorate_env::Env;
 use quorate_env::clock::Sleep;
 
-/// After this many beats without anything received, a connection is given up. A busy machine may be
-/// late by a beat or two.
+/// A connection is closed after this many keepalive intervals without received data. A busy peer
+/// may be late by an interval or two.
 const SILENT_BEATS_MAX: u32 = 5;
 
 /// The keepalive state of one end of a connection.
-pub(super) struct Beat {
+pub(super) struct KeepaliveTimer {
     env: Env,
     every: Duration,
     timer: Sleep,
@@ -34,7 +34,7 @@ pub(super) struct Beat {
     stretches: (u8, u8),
 }
 
-impl Beat {
+impl KeepaliveTimer {
     /// Starts the keepalive timer of a new connection. Both ends must use the same interval
     /// `every`.
     pub(super) fn new(env: &Env, every: Duration) -> Self {

@@ -12,13 +12,14 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
 
-use super::beat::Beat;
+use super::beat::KeepaliveTimer;
 use super::frame::{Deframer, FrameKind, TURN_BYTES_MAX};
 use super::outbox::Outbox;
 
 /// The most bytes of a message in one frame.
 const PART_BYTES: usize = 256 * 1024;
-/// How much is read at once. A machine may have thousands of these connections.
+/// The buffer space to reserve for reading. It is small because a node may have thousands of these
+/// connections.
 const READ_BYTES: usize = 16 * 1024;
 
 /// One end of a connection. Whenever its task wakes, the owner calls [`receive`](Self::receive),
@@ -28,7 +29,7 @@ pub struct Connection {
     stream: Box<dyn Stream>,
     beat_every: Duration,
     /// The keepalive state; `None` while keepalives are suspended.
-    beat: Option<Beat>,
+    beat: Option<KeepaliveTimer>,
     waiting: VecDeque<Bytes>,
     sending: Outbox,
     buffer: BytesMut,
@@ -65,7 +66,7 @@ impl Connection {
             env: env.clone(),
             stream,
             beat_every,
-            beat: Some(Beat::new(env, beat_every)),
+            beat: Some(KeepaliveTimer::new(env, beat_every)),
             waiting: VecDeque::new(),
             sending: Outbox::default(),
             buffer: BytesMut::new(),
@@ -101,7 +102,7 @@ impl Connection {
 
     /// Resumes keepalives.
     pub fn wake(&mut self) {
-        self.beat = Some(Beat::new(&self.env, self.beat_every));
+        self.beat = Some(KeepaliveTimer::new(&self.env, self.beat_every));
     }
 
     /// Returns the next complete message, if any, in parts, because joining a large one is slow.
@@ -140,7 +141,7 @@ impl Connection {
                 ));
             }
             self.turn_bytes += read;
-            self.beat.iter_mut().for_each(Beat::heard);
+            self.beat.iter_mut().for_each(KeepaliveTimer::heard);
         }
     }
 
@@ -177,7 +178,7 @@ impl Connection {
             }
             self.sending.advance(written);
             self.turn_bytes += written;
-            self.beat.iter_mut().for_each(Beat::spoke);
+            self.beat.iter_mut().for_each(KeepaliveTimer::spoke);
         }
         // An encrypted stream may still hold bytes that it has accepted.
         Ok(Pin::new(&mut self.stream).poll_flush(cx)?.is_ready())

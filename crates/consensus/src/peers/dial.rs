@@ -11,9 +11,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::nonce::Nonce;
 use super::secret::{ACCEPTOR, DIALLER};
-use super::{Hello, Purpose, Secret, Welcome, encrypted};
+use super::{ConnectionPurpose, Hello, Secret, Welcome, encrypted};
 
-/// The longest message of a handshake.
+/// The maximum size of a handshake message.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 4096;
 /// The timeout for a handshake.
 pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
@@ -31,7 +31,7 @@ pub enum DialError {
     /// The other side has another secret, or is not a Quorate node.
     #[error("{0}")]
     Stranger(String),
-    /// The other side refuses us.
+    /// The peer has rejected the connection for this reason.
     #[error("refused: {0}")]
     Refused(String),
     /// The connection attempt timed out.
@@ -52,17 +52,17 @@ impl DialError {
     }
 }
 
-/// A connection that was accepted.
-pub struct Dialled {
+/// An outgoing connection whose handshake the peer has accepted.
+pub struct DialledConnection {
     /// The accepting node's information about itself.
     pub welcome: Welcome,
-    /// The connection.
+    /// The stream to the peer, ready for the data that follows the handshake.
     pub stream: Box<dyn Stream>,
     /// Whether the connection is encrypted.
     pub is_encrypted: bool,
 }
 
-impl std::fmt::Debug for Dialled {
+impl std::fmt::Debug for DialledConnection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Dialled({:?})", self.welcome)
     }
@@ -93,8 +93,8 @@ pub async fn dial(
     secret: &Secret,
     addr: &str,
     hello: Hello,
-) -> Result<Dialled, DialError> {
-    let limit = if hello.purpose == Purpose::Join { JOIN_TIME } else { HANDSHAKE_TIME };
+) -> Result<DialledConnection, DialError> {
+    let limit = if hello.purpose == ConnectionPurpose::Join { JOIN_TIME } else { HANDSHAKE_TIME };
     timeout(env, limit, dial_any(env, secret, addr, &hello)).await.unwrap_or(Err(DialError::Slow))
 }
 
@@ -105,7 +105,7 @@ async fn dial_any(
     secret: &Secret,
     addr: &str,
     hello: &Hello,
-) -> Result<Dialled, DialError> {
+) -> Result<DialledConnection, DialError> {
     let addrs = env.net.resolve(addr).await?;
     if let [addr] = &addrs[..] {
         return dial_one(env, secret, addr, hello).await;
@@ -115,7 +115,7 @@ async fn dial_any(
         "the host name does not resolve to any address",
     ));
     for addr in &addrs {
-        // An address that does not answer must not use up the time of the others.
+        // Limit each attempt, so that an unresponsive address leaves time for the other addresses.
         let one = timeout(env, ONE_OF_SEVERAL_TIME, dial_one(env, secret, addr, hello)).await;
         match one.unwrap_or(Err(DialError::Slow)) {
             Ok(dialled) => return Ok(dialled),
@@ -132,7 +132,7 @@ async fn dial_one(
     secret: &Secret,
     addr: &str,
     hello: &Hello,
-) -> Result<Dialled, DialError> {
+) -> Result<DialledConnection, DialError> {
     let stream = env.net.connect(addr).await?;
     shake(env, secret, stream, hello).await
 }
@@ -161,7 +161,7 @@ async fn shake(
     secret: &Secret,
     mut stream: Box<dyn Stream>,
     hello: &Hello,
-) -> Result<Dialled, DialError> {
+) -> Result<DialledConnection, DialError> {
     let nonce = Nonce::draw(env, hello.info.run).offering(secret, b"");
     let said = hello.encode(&nonce);
     stream.write_all(&PEER_MAGIC).await?;
@@ -184,7 +184,7 @@ async fn shake(
     let welcome = welcome.map_err(|error| DialError::Stranger(error.to_string()))?;
     let verdict = take_message(&mut stream).await?;
     match verdict.split_first() {
-        Some((1, _)) => Ok(Dialled { welcome, stream, is_encrypted: offer.is_some() }),
+        Some((1, _)) => Ok(DialledConnection { welcome, stream, is_encrypted: offer.is_some() }),
         Some((_, reason)) => Err(DialError::Refused(String::from_utf8_lossy(reason).into_owned())),
         None => Err(DialError::Stranger(
             "the peer neither accepted nor rejected the handshake".to_owned(),
@@ -197,7 +197,7 @@ async fn shake(
 /// removes the offer.
 fn answer(
     secret: &Secret,
-    said: encrypted::Messages<'_>,
+    said: encrypted::HandshakeTranscript<'_>,
     proof: &[u8],
 ) -> Result<Vec<u8>, DialError> {
     if let [_, []] = said {

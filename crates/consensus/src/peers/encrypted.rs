@@ -15,8 +15,8 @@ use super::Secret;
 use super::dial::{DialError, put_message, take_message};
 use super::secret::{ENCRYPTED_ACCEPTOR, ENCRYPTED_DIALLER};
 
-/// HELLO and WELCOME, as they were sent.
-pub(super) type Messages<'a> = [&'a [u8]; 2];
+/// The exact bytes of the HELLO and WELCOME messages, which the authentication proofs cover.
+pub(super) type HandshakeTranscript<'a> = [&'a [u8]; 2];
 
 fn no_cipher() -> io::Error {
     io::Error::new(
@@ -31,7 +31,7 @@ pub(super) async fn dialled(
     secret: &Secret,
     stream: Box<dyn Stream>,
     shown: Shown,
-    [hello, welcome]: Messages<'_>,
+    [hello, welcome]: HandshakeTranscript<'_>,
 ) -> Result<Box<dyn Stream>, DialError> {
     let handshake = async {
         let cipher = secret.cipher().ok_or_else(no_cipher)?;
@@ -59,7 +59,7 @@ pub(super) async fn dialled(
 pub(super) async fn accepted(
     secret: &Secret,
     stream: Box<dyn Stream>,
-    [hello, welcome]: Messages<'_>,
+    [hello, welcome]: HandshakeTranscript<'_>,
 ) -> io::Result<Option<Box<dyn Stream>>> {
     let cipher = secret.cipher().ok_or_else(no_cipher)?;
     let Encrypted { mut stream, binding } = cipher.accepted(stream).await?;

@@ -9,7 +9,7 @@ use crate::codec::DecodeError;
 /// The largest payload of a frame: an entry with its message around it, or a part of a snapshot.
 pub const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Bytes in front of the payload.
+/// The size of a frame header, which precedes the payload.
 pub(super) const HEADER_BYTES: usize = 9;
 
 /// How many bytes a connection checksums, encrypts, sends or receives before it yields to other

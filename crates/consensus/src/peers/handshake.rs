@@ -39,10 +39,10 @@ pub const WIRE_FORMAT: u64 = 2;
 
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
-    /// A control link.
+pub enum ConnectionPurpose {
+    /// A link for small, urgent messages such as heartbeats and votes.
     Control,
-    /// A bulk link.
+    /// A link for large messages such as appends and snapshots.
     Bulk,
     /// Only requests the other node's handshake information.
     Probe,
@@ -60,12 +60,12 @@ pub enum Purpose {
     /// Connects one root group member to another, to reach that node's replica of this shard. After
     /// the handshake, the caller takes over the connection.
     Shard(u16),
-    /// Like [`Purpose::Probe`], but the memory limit in the reply is the highest cluster-wide limit
-    /// that the other node can adopt.
+    /// Like [`ConnectionPurpose::Probe`], but the memory limit in the reply is the highest
+    /// cluster-wide limit that the other node can adopt.
     MemoryCapacity,
 }
 
-impl Purpose {
+impl ConnectionPurpose {
     fn put(self, out: &mut Vec<u8>) {
         match self {
             Self::Control => out.push(1),
@@ -104,11 +104,11 @@ impl Purpose {
     }
 }
 
-/// The first message of the dialling side.
+/// The handshake message that the connecting node sends first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The purpose of the connection.
-    pub purpose: Purpose,
+    pub purpose: ConnectionPurpose,
     /// The connecting node's information about itself.
     pub info: NodeInfo,
     /// The member that the connecting node expects to reach; 0 for any node.
@@ -117,7 +117,7 @@ pub struct Hello {
     pub to_instance: u64,
 }
 
-/// What the accepting side says about itself.
+/// The accepting node's response to HELLO, which describes that node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Welcome {
     /// The accepting node's information about itself.
@@ -182,7 +182,7 @@ pub(super) enum HelloError {
 
 impl Hello {
     /// Creates a HELLO for whichever node is listening at the address.
-    pub fn to_anyone(info: NodeInfo, purpose: Purpose) -> Self {
+    pub fn to_anyone(info: NodeInfo, purpose: ConnectionPurpose) -> Self {
         Self { purpose, info, to: NodeId(0), to_instance: 0 }
     }
 
@@ -204,7 +204,7 @@ impl Hello {
         if format != WIRE_FORMAT {
             return Err(HelloError::Format(format));
         }
-        let purpose = Purpose::read(&mut reader)?;
+        let purpose = ConnectionPurpose::read(&mut reader)?;
         let info = read_info(&mut reader)?;
         let mut hello =
             Self { purpose, info, to: NodeId(reader.varint()?), to_instance: reader.varint()? };
@@ -266,7 +266,7 @@ mod tests {
             formats: Formats { lowest: 1, highest: 2 },
             sharding: Sharding::Root { shards: 4 },
         };
-        Hello { purpose: Purpose::Bulk, info, to: NodeId(1), to_instance: 4 }
+        Hello { purpose: ConnectionPurpose::Bulk, info, to: NodeId(1), to_instance: 4 }
     }
 
     #[test]
@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn the_word_of_a_take_over_names_both_clusters() {
         let nonce = Nonce::of(hello().info.run, [0; 4]);
-        let purpose = Purpose::TakenOver { old: ClusterId(5), by: ClusterId(9) };
+        let purpose = ConnectionPurpose::TakenOver { old: ClusterId(5), by: ClusterId(9) };
         let said = Hello { purpose, ..hello() };
         assert_eq!(said.encode(&nonce)[..5], [2, 6, 5, 9, 7]);
         assert_eq!(Hello::decode(said.encode(&nonce).into()), Ok((said, nonce)));

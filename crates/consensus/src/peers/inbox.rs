@@ -21,9 +21,9 @@ const SNAPSHOT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The kind of traffic on a connection, which determines the limits that apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TrafficKind {
-    /// Messages only.
+    /// The connection delivers messages, but no snapshots.
     Messages,
-    /// Messages and parts of snapshots.
+    /// The connection delivers messages and snapshot chunks.
     Snapshots,
 }
 
@@ -36,7 +36,7 @@ pub enum Event {
         from: NodeId,
         /// The kind of frame.
         kind: FrameKind,
-        /// Its payload.
+        /// The frame's payload.
         payload: Bytes,
     },
     /// Our connection to a member is ready.
@@ -46,7 +46,7 @@ pub enum Event {
 }
 
 #[derive(Default)]
-struct State {
+struct InboxState {
     events: VecDeque<Event>,
     bytes: usize,
     snapshot_bytes: usize,
@@ -60,7 +60,7 @@ struct State {
     snapshot_bytes_max: usize,
 }
 
-/// One of the connections that a node has opened for a link.
+/// Identifies one of the successive connections that a peer has opened for a link.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ConnectionId {
     link: (NodeId, LinkKind),
@@ -68,9 +68,9 @@ pub(super) struct ConnectionId {
     number: u64,
 }
 
-/// A queue between the connections and their owner, on one thread.
+/// A single-threaded queue that passes received frames and link events to the event loop.
 #[derive(Clone)]
-pub struct Inbox(Rc<RefCell<State>>);
+pub struct Inbox(Rc<RefCell<InboxState>>);
 
 impl Default for Inbox {
     fn default() -> Self {
@@ -182,7 +182,7 @@ impl Inbox {
     }
 }
 
-impl State {
+impl InboxState {
     fn wake_writers(&mut self) {
         if self.bytes <= self.bytes_max {
             self.writers.drain(..).for_each(Waker::wake);

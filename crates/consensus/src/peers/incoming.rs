@@ -12,7 +12,7 @@ use quorate_env::mux::PEER_MAGIC;
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::beat::Beat;
+use super::beat::KeepaliveTimer;
 use super::dial::{HANDSHAKE_TIME, put_message, take_message};
 use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::inbox::TrafficKind;
@@ -20,20 +20,22 @@ use super::node_info::NodeInfo;
 use super::nonce::Nonce;
 use super::secret::{ACCEPTOR, DIALLER};
 use super::{
-    Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome, encrypted, frame,
+    AdmissionPolicy, ConnectionPurpose, Event, FrameKind, Hello, Inbox, LinkKind, Secret, Welcome,
+    encrypted, frame,
 };
 
-/// How much is read at once.
+/// The initial size of a connection's read buffer, and the minimum space reserved when it grows.
 const READ_BYTES: usize = 64 * 1024;
-/// How much is read at once when frames are large.
+/// The most buffer space that is reserved in advance because the previous frame was large.
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
 /// Serves one connection until it ends. Each end sends something every `beat_every`. A connection
-/// for [`Purpose::Relay`] or [`Purpose::Shard`] is returned after its handshake instead.
+/// for [`ConnectionPurpose::Relay`] or [`ConnectionPurpose::Shard`] is returned after its handshake
+/// instead.
 pub async fn accept(
     env: &Env,
     secret: &Secret,
-    admission: &dyn Admission,
+    admission: &dyn AdmissionPolicy,
     inbox: &Inbox,
     beat_every: Duration,
     stream: Box<dyn Stream>,
@@ -45,14 +47,14 @@ pub async fn accept(
     let (hello, mut stream) =
         shaken.inspect_err(|error| tracing::debug!(%addr, %error, "handshake failed")).ok()??;
     match hello.purpose {
-        Purpose::Control | Purpose::Bulk => {
-            let beat = Beat::new(env, beat_every);
-            let _speaking = ActiveSender::of(admission, &hello.info);
+        ConnectionPurpose::Control | ConnectionPurpose::Bulk => {
+            let beat = KeepaliveTimer::new(env, beat_every);
+            let _speaking = ConnectedPeerGuard::of(admission, &hello.info);
             if let Err(error) = read_frames(admission, inbox, &hello, beat, stream).await {
                 tracing::debug!(from = hello.info.node.0, %error, "peer connection ended");
             }
         }
-        Purpose::Join => {
+        ConnectionPurpose::Join => {
             let verdict = match admission.add_member(hello.info).await {
                 Ok(()) => vec![1],
                 Err(reason) => [&[0][..], reason.as_bytes()].concat(),
@@ -61,14 +63,16 @@ pub async fn accept(
                 tracing::debug!(%addr, %error, "the node that asked to be added has disconnected");
             }
         }
-        Purpose::Probe | Purpose::MemoryCapacity | Purpose::TakenOver { .. } => {}
-        Purpose::Relay | Purpose::Shard(_) => return Some((hello, stream)),
+        ConnectionPurpose::Probe
+        | ConnectionPurpose::MemoryCapacity
+        | ConnectionPurpose::TakenOver { .. } => {}
+        ConnectionPurpose::Relay | ConnectionPurpose::Shard(_) => return Some((hello, stream)),
     }
     None
 }
 
 /// Accepts a relay or shard connection only from this cluster, and only if it names this member.
-fn admit_relay(admission: &dyn Admission, hello: &Hello) -> Result<(), String> {
+fn admit_relay(admission: &dyn AdmissionPolicy, hello: &Hello) -> Result<(), String> {
     let own = admission.info();
     if own.cluster.0 == 0 || (own.cluster, own.node) != (hello.info.cluster, hello.to) {
         return Err(format!("another node answers at its address: {}", own.name));
@@ -81,7 +85,7 @@ fn admit_relay(admission: &dyn Admission, hello: &Hello) -> Result<(), String> {
 async fn shake(
     env: &Env,
     secret: &Secret,
-    admission: &dyn Admission,
+    admission: &dyn AdmissionPolicy,
     mut stream: Box<dyn Stream>,
 ) -> io::Result<Option<(Hello, Box<dyn Stream>)>> {
     let mut magic = [0; PEER_MAGIC.len()];
@@ -98,7 +102,7 @@ async fn shake(
         }
     };
     let mut info = admission.info();
-    if hello.purpose == Purpose::MemoryCapacity {
+    if hello.purpose == ConnectionPurpose::MemoryCapacity {
         info.max_memory_bytes = admission.memory_capacity_bytes();
     }
     let Some(mut stream) = prove(env, secret, info, stream, (&said, nonce)).await? else {
@@ -106,13 +110,13 @@ async fn shake(
     };
     let verdict = match hello.purpose {
         _ if let Some(why) = admission.info().sharding.mismatch(hello.info.sharding) => Err(why),
-        Purpose::Control | Purpose::Bulk | Purpose::TakenOver { .. } => {
-            admission.admit(hello.clone()).await
-        }
-        Purpose::Probe | Purpose::MemoryCapacity => Ok(()),
-        Purpose::Relay | Purpose::Shard(_) => admit_relay(admission, &hello),
+        ConnectionPurpose::Control
+        | ConnectionPurpose::Bulk
+        | ConnectionPurpose::TakenOver { .. } => admission.admit(hello.clone()).await,
+        ConnectionPurpose::Probe | ConnectionPurpose::MemoryCapacity => Ok(()),
+        ConnectionPurpose::Relay | ConnectionPurpose::Shard(_) => admit_relay(admission, &hello),
         // The caller sends the verdict once the membership change is committed.
-        Purpose::Join => return Ok(Some((hello, stream))),
+        ConnectionPurpose::Join => return Ok(Some((hello, stream))),
     };
     match verdict {
         Ok(()) => put_message(&mut stream, &[1]).await?,
@@ -157,20 +161,22 @@ async fn prove(
 }
 
 pub(super) async fn read_frames(
-    admission: &dyn Admission,
+    admission: &dyn AdmissionPolicy,
     inbox: &Inbox,
     hello: &Hello,
-    beat: Beat,
+    beat: KeepaliveTimer,
     stream: Box<dyn Stream>,
 ) -> io::Result<()> {
     let from = hello.info.node;
-    let link = if hello.purpose == Purpose::Bulk { LinkKind::Bulk } else { LinkKind::Control };
+    let link =
+        if hello.purpose == ConnectionPurpose::Bulk { LinkKind::Bulk } else { LinkKind::Control };
     let source = inbox.connect(from, hello.info.run, link);
     let buffer = BytesMut::with_capacity(READ_BYTES);
     let unsent = Vec::new();
     let (freight, frame_bytes, turn_bytes) = (TrafficKind::Messages, 0, 0);
     let mut deframer = Deframer::default();
-    let mut incoming = Incoming { stream, buffer, frame_bytes, turn_bytes, freight, beat, unsent };
+    let mut incoming =
+        IncomingConnection { stream, buffer, frame_bytes, turn_bytes, freight, beat, unsent };
     loop {
         loop {
             match deframer.take(&mut incoming.buffer) {
@@ -198,27 +204,27 @@ pub(super) async fn read_frames(
     }
 }
 
-/// A guard that registers an incoming connection with [`Admission`] until it is dropped.
-struct ActiveSender<'a> {
-    admission: &'a dyn Admission,
+/// A guard that registers an incoming connection with [`AdmissionPolicy`] until it is dropped.
+struct ConnectedPeerGuard<'a> {
+    admission: &'a dyn AdmissionPolicy,
     info: &'a NodeInfo,
 }
 
-impl<'a> ActiveSender<'a> {
-    fn of(admission: &'a dyn Admission, info: &'a NodeInfo) -> Self {
+impl<'a> ConnectedPeerGuard<'a> {
+    fn of(admission: &'a dyn AdmissionPolicy, info: &'a NodeInfo) -> Self {
         admission.speaks(info, true);
         Self { admission, info }
     }
 }
 
-impl Drop for ActiveSender<'_> {
+impl Drop for ConnectedPeerGuard<'_> {
     fn drop(&mut self) {
         self.admission.speaks(self.info, false);
     }
 }
 
 /// An incoming connection that delivers frames. This end sends only keepalives on it.
-struct Incoming {
+struct IncomingConnection {
     stream: Box<dyn Stream>,
     buffer: BytesMut,
     /// Size of the last frame. The next one is often as large, and a buffer that must grow is
@@ -227,11 +233,11 @@ struct Incoming {
     /// The bytes read since this connection last yielded to other tasks.
     turn_bytes: usize,
     freight: TrafficKind,
-    beat: Beat,
+    beat: KeepaliveTimer,
     unsent: Vec<u8>,
 }
 
-impl Incoming {
+impl IncomingConnection {
     /// Reads into the buffer; 0 means that the connection has ended.
     fn poll(
         &mut self,

@@ -13,12 +13,14 @@ use bytes::{Bytes, BytesMut};
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::beat::Beat;
+use super::beat::KeepaliveTimer;
 use super::dial::{DialError, dial};
 use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::outbox::Outbox;
 use super::sharding::PASSING_REFUSAL;
-use super::{Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome};
+use super::{
+    AdmissionPolicy, ConnectionPurpose, Event, FrameKind, Hello, Inbox, LinkKind, Secret, Welcome,
+};
 use crate::{NodeId, Share};
 
 /// The most bytes that may be queued on one link. Further frames are dropped, and only Raft
@@ -29,7 +31,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The member that a link connects to.
 #[derive(Clone, Debug)]
-pub(super) struct Target {
+pub(super) struct LinkTarget {
     pub(super) node: NodeId,
     pub(super) instance: u64,
     pub(super) addr: String,
@@ -40,14 +42,14 @@ pub(super) struct Target {
 pub(super) struct LinkContext {
     pub(super) env: Env,
     pub(super) secret: Secret,
-    pub(super) admission: Rc<dyn Admission>,
+    pub(super) admission: Rc<dyn AdmissionPolicy>,
     pub(super) inbox: Inbox,
     pub(super) beat_every: Duration,
 }
 
 /// A connection to one member for one kind of traffic, opened again whenever it breaks.
 pub(super) struct Link {
-    to: Target,
+    to: LinkTarget,
     queue: RefCell<Outbox>,
     /// The queue limit for Raft messages, which Raft retries. Other frames are not retried, so they
     /// are subject only to their senders' limits and to `QUEUE_BYTES_MAX`.
@@ -58,7 +60,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(to: Target, share: Share) -> Rc<Self> {
+    pub(super) fn new(to: LinkTarget, share: Share) -> Rc<Self> {
         Rc::new(Self {
             to,
             queue: RefCell::default(),
@@ -115,7 +117,7 @@ impl Link {
     }
 }
 
-/// Connects again and again until the link is closed.
+/// Connects to the link's member and sends frames, and reconnects until the link is closed.
 pub(super) async fn run(link: Rc<Link>, parts: LinkContext) {
     let mut backoff = BACKOFF_MIN;
     let mut last_error = String::new();
@@ -128,7 +130,7 @@ pub(super) async fn run(link: Rc<Link>, parts: LinkContext) {
                 last_error.clear();
                 link.up.set(true);
                 parts.inbox.push(Event::Up(link.to.node, link.to.link_kind));
-                let beat = Beat::new(&parts.env, parts.beat_every);
+                let beat = KeepaliveTimer::new(&parts.env, parts.beat_every);
                 let stretch = || parts.admission.stretch(link.to.node);
                 let ended = pump(&link, stream, beat, &stretch).await;
                 link.up.set(false);
@@ -167,8 +169,8 @@ pub(super) async fn run(link: Rc<Link>, parts: LinkContext) {
 
 async fn dial_once(link: &Link, parts: &LinkContext) -> Result<Box<dyn Stream>, DialError> {
     let purpose = match link.to.link_kind {
-        LinkKind::Control => Purpose::Control,
-        LinkKind::Bulk => Purpose::Bulk,
+        LinkKind::Control => ConnectionPurpose::Control,
+        LinkKind::Bulk => ConnectionPurpose::Bulk,
     };
     let info = parts.admission.info_for(link.to.node);
     let hello = Hello { purpose, info, to: link.to.node, to_instance: link.to.instance };
@@ -201,11 +203,11 @@ async fn dial_once(link: &Link, parts: &LinkContext) -> Result<Box<dyn Stream>, 
 pub(super) async fn pump(
     link: &Link,
     stream: Box<dyn Stream>,
-    beat: Beat,
+    beat: KeepaliveTimer,
     stretch: &dyn Fn() -> u32,
 ) -> io::Result<()> {
     let (beats, deframer, sending) = Default::default();
-    let mut pump = Pump { stream, beat, beats, deframer, sending };
+    let mut pump = OutgoingConnection { stream, beat, beats, deframer, sending };
     poll_fn(|cx| {
         if link.closed.get() {
             return Poll::Ready(Ok(()));
@@ -231,16 +233,16 @@ pub(super) async fn pump(
 }
 
 /// An established outgoing connection.
-struct Pump {
+struct OutgoingConnection {
     stream: Box<dyn Stream>,
-    beat: Beat,
+    beat: KeepaliveTimer,
     /// The received bytes of an incomplete keepalive frame from the acceptor.
     beats: BytesMut,
     deframer: Deframer,
     sending: Outbox,
 }
 
-impl Pump {
+impl OutgoingConnection {
     fn is_idle(&self) -> bool {
         self.sending.bytes() == 0
     }

@@ -12,20 +12,21 @@ use super::frame::{self, FRAME_BYTES_MAX, FrameKind, HEADER_BYTES, TURN_BYTES_MA
 /// When an outbox is empty, its memory above this size is freed.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
+/// The frames that wait to be written to one connection.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     /// The queued data up to the end of the last large frame. No part is empty.
-    parts: VecDeque<Part>,
+    parts: VecDeque<OutboxChunk>,
     /// The small frames that follow `parts`, coalesced in one buffer.
     last: Vec<u8>,
-    /// How much of `last` was sent.
+    /// The number of bytes of `last` that have been sent.
     sent: usize,
     /// The unsent bytes in `parts`.
     part_bytes: usize,
 }
 
 #[derive(Debug)]
-enum Part {
+enum OutboxChunk {
     Ready(Bytes),
     /// The header of a large frame whose checksum `sum` does not cover the `unchecked` payload yet.
     Header {
@@ -37,7 +38,7 @@ enum Part {
 }
 
 impl Outbox {
-    /// The bytes that are not sent.
+    /// Returns the number of queued bytes that have not been sent yet.
     pub(super) fn bytes(&self) -> usize {
         self.part_bytes + self.last.len() - self.sent
     }
@@ -80,11 +81,11 @@ impl Outbox {
         self.part_bytes += written.len() + tail.len();
         let unchecked = [written.slice(start + HEADER_BYTES..), tail];
         let payload_bytes = unchecked.iter().map(Bytes::len).sum();
-        let ready = |bytes: Bytes| (!bytes.is_empty()).then_some(Part::Ready(bytes));
+        let ready = |bytes: Bytes| (!bytes.is_empty()).then_some(OutboxChunk::Ready(bytes));
         let payload = unchecked.clone().map(ready);
         self.parts.extend(ready(written.slice(..start)));
         let sum = frame::empty_sum(kind);
-        self.parts.push_back(Part::Header { kind, payload_bytes, sum, unchecked });
+        self.parts.push_back(OutboxChunk::Header { kind, payload_bytes, sum, unchecked });
         self.parts.extend(payload.into_iter().flatten());
     }
 
@@ -97,7 +98,7 @@ impl Outbox {
     /// count.
     pub(super) fn check(&mut self, bytes_max: usize) -> usize {
         let Some(first) = self.parts.front_mut() else { return 0 };
-        let Part::Header { kind, payload_bytes, sum, unchecked } = first else { return 0 };
+        let OutboxChunk::Header { kind, payload_bytes, sum, unchecked } = first else { return 0 };
         let mut checked = 0;
         for bytes in &mut *unchecked {
             let piece = bytes.split_to(bytes.len().min(bytes_max - checked));
@@ -106,7 +107,7 @@ impl Outbox {
         }
         if unchecked.iter().all(Bytes::is_empty) {
             let header = frame::header(*kind, *payload_bytes, *sum);
-            *first = Part::Ready(Bytes::copy_from_slice(&header));
+            *first = OutboxChunk::Ready(Bytes::copy_from_slice(&header));
         }
         checked
     }
@@ -114,15 +115,15 @@ impl Outbox {
     /// Returns the next bytes to send; empty until [`Outbox::check`] completes a pending checksum.
     pub(super) fn chunk(&self) -> &[u8] {
         match self.parts.front() {
-            Some(Part::Ready(bytes)) => bytes,
-            Some(Part::Header { .. }) => &[],
+            Some(OutboxChunk::Ready(bytes)) => bytes,
+            Some(OutboxChunk::Header { .. }) => &[],
             None => self.last.get(self.sent..).unwrap_or_default(),
         }
     }
 
     /// Marks the first `count` bytes of the current chunk as sent.
     pub(super) fn advance(&mut self, count: usize) {
-        if let Some(Part::Ready(bytes)) = self.parts.front_mut() {
+        if let Some(OutboxChunk::Ready(bytes)) = self.parts.front_mut() {
             bytes.advance(count);
             self.part_bytes -= count;
             if bytes.is_empty() {

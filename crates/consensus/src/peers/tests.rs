@@ -19,20 +19,20 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::dial::{put_message, take_message};
 use super::*;
 
-/// A cipher that encrypts nothing. Its binding is the number of a connection.
-struct Stub {
+/// A cipher that encrypts nothing, and derives its channel binding from `connection`.
+struct StubCipher {
     connection: u8,
     is_required: bool,
 }
 
-impl Stub {
+impl StubCipher {
     fn encrypted(&self, stream: Box<dyn Stream>) -> Encrypting {
         let binding = [self.connection; 32];
         Box::pin(std::future::ready(Ok(Encrypted { stream, binding })))
     }
 }
 
-impl Cipher for Stub {
+impl Cipher for StubCipher {
     fn shows(&self) -> Shown {
         Shown::Key
     }
@@ -55,12 +55,12 @@ fn plain() -> Secret {
 }
 
 fn encrypting(connection: u8) -> Secret {
-    Secret::new(WORDS).encrypted_by(Arc::new(Stub { connection, is_required: false }))
+    Secret::new(WORDS).encrypted_by(Arc::new(StubCipher { connection, is_required: false }))
 }
 
-struct Open;
+struct AdmitAllPeers;
 
-impl Admission for Open {
+impl AdmissionPolicy for AdmitAllPeers {
     fn info(&self) -> NodeInfo {
         NodeInfo { cluster: ClusterId(1), node: NodeId(7), run: 5, ..NodeInfo::default() }
     }
@@ -96,24 +96,24 @@ fn meet(
     dialler: Secret,
     acceptor: Secret,
     change: Option<fn(&mut [Vec<u8>; 2])>,
-) -> Result<Dialled, DialError> {
+) -> Result<DialledConnection, DialError> {
     Executor::new().unwrap().run(async move {
         let (env, network) = (env(), Network::new());
         let (host, near) = (network.host("acceptor"), in_network(&env, network.host("acceptor")));
         env.tasks.spawn(Box::pin(async move {
             let stream = next(&host, "acceptor:1").await.unwrap();
             let beat = Duration::from_secs(9);
-            accept(&near, &acceptor, &Open, &Inbox::default(), beat, stream).await;
+            accept(&near, &acceptor, &AdmitAllPeers, &Inbox::default(), beat, stream).await;
         }));
         if let Some(change) = change {
             let (host, tasks) = (network.host("between"), Arc::clone(&env.tasks));
             env.tasks.spawn(Box::pin(async move {
-                // It fails when one side closes the connection.
+                // Ignore the error, because the relay fails when either side closes the connection.
                 drop(relay(tasks, host, change).await);
             }));
         }
         let addr = if change.is_some() { "between:1" } else { "acceptor:1" };
-        let hello = Hello::to_anyone(Open.info(), Purpose::Probe);
+        let hello = Hello::to_anyone(AdmitAllPeers.info(), ConnectionPurpose::Probe);
         // Lets the tasks above start listening.
         quorate_env::tasks::yield_now().await;
         dial(&in_network(&env, network.host("dialler")), &dialler, addr, hello).await
@@ -151,7 +151,7 @@ fn two_members_encrypt_as_soon_as_both_can() {
     ] {
         let dialled = meet(dialler, acceptor, None).unwrap();
         assert_eq!(dialled.is_encrypted, is_encrypted);
-        assert_eq!(dialled.welcome.info, Open.info());
+        assert_eq!(dialled.welcome.info, AdmitAllPeers.info());
     }
 }
 
@@ -159,7 +159,7 @@ fn two_members_encrypt_as_soon_as_both_can() {
 fn members_encrypt_if_only_one_of_their_secret_files_has_a_byte_order_mark() {
     let marked = || {
         let words = [b"\xef\xbb\xbf", WORDS].concat();
-        Secret::new(&words).encrypted_by(Arc::new(Stub { connection: 1, is_required: false }))
+        Secret::new(&words).encrypted_by(Arc::new(StubCipher { connection: 1, is_required: false }))
     };
     assert!(meet(marked(), encrypting(1), None).unwrap().is_encrypted);
     assert!(meet(encrypting(1), marked(), None).unwrap().is_encrypted);
@@ -169,7 +169,7 @@ fn members_encrypt_if_only_one_of_their_secret_files_has_a_byte_order_mark() {
 fn another_secret_is_reported_as_such_whether_or_not_the_members_can_encrypt() {
     let other = |encrypts: bool| {
         let secret = Secret::new(b"what others know");
-        let stub = Stub { connection: 1, is_required: false };
+        let stub = StubCipher { connection: 1, is_required: false };
         if encrypts { secret.encrypted_by(Arc::new(stub)) } else { secret }
     };
     for (dialler, acceptor) in
@@ -205,8 +205,9 @@ fn an_attacker_who_removes_an_offer_gets_no_plain_connection() {
 
 #[test]
 fn a_node_that_requires_certificates_refuses_members_that_cannot_encrypt() {
-    let wants =
-        || Secret::new(WORDS).encrypted_by(Arc::new(Stub { connection: 1, is_required: true }));
+    let wants = || {
+        Secret::new(WORDS).encrypted_by(Arc::new(StubCipher { connection: 1, is_required: true }))
+    };
     for (dialler, acceptor) in [(wants(), plain()), (plain(), wants())] {
         let error = meet(dialler, acceptor, None).unwrap_err().to_string();
         assert!(error.contains("certificate"), "{error}");
@@ -224,13 +225,13 @@ fn a_frame_that_arrives_on_a_replaced_connection_does_not_follow_those_of_the_ne
             while let Ok(stream) = poll_fn(|cx| listener.poll_accept(cx)).await {
                 let (env, inbox, beat) = (near.clone(), theirs.clone(), Duration::from_secs(9));
                 near.tasks.spawn(Box::pin(async move {
-                    accept(&env, &plain(), &Open, &inbox, beat, stream).await;
+                    accept(&env, &plain(), &AdmitAllPeers, &inbox, beat, stream).await;
                 }));
             }
         }));
         let far = in_network(&env, network.host("dialler"));
         let open = async || {
-            let hello = Hello::to_anyone(Open.info(), Purpose::Bulk);
+            let hello = Hello::to_anyone(AdmitAllPeers.info(), ConnectionPurpose::Bulk);
             dial(&far, &plain(), "acceptor:1", hello).await.unwrap().stream
         };
         let send = async |stream: &mut Box<dyn Stream>, payload: u8| {
@@ -247,7 +248,7 @@ fn a_frame_that_arrives_on_a_replaced_connection_does_not_follow_those_of_the_ne
         send(&mut new, 2).await;
         assert_eq!(next().await, 2);
         send(&mut old, 1).await;
-        // The acceptor closes it.
+        // Wait until the acceptor closes the old connection.
         drop(old.read_to_end(&mut Vec::new()).await);
         send(&mut new, 3).await;
         assert_eq!(next().await, 3);

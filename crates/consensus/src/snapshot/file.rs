@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use quorate_env::{Disk, DiskFile, OpenMode};
 
-use self::reader::Source;
+use self::reader::SnapshotInput;
 use crate::codec::{put_bytes, put_varint};
 use crate::tail::SnapshotMark;
 use crate::{GroupId, Index};
@@ -149,7 +149,7 @@ impl SnapshotStore {
             if index.is_some() && index < newest {
                 let path = self.dir.join(file);
                 match self.disk.remove_gently(&path) {
-                    // Another thread has already removed it.
+                    // Another thread has already removed this snapshot file.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     removed => removed.map_err(|source| failed(&path, source))?,
                 }
@@ -218,7 +218,7 @@ impl SnapshotStore {
     /// # Errors
     /// [`SnapshotError`].
     pub fn reader(&self, path: &Path) -> Result<SnapshotReader, SnapshotError> {
-        let mut reader = SnapshotReader::of(Source::File(self.open_file(path)?), name(path));
+        let mut reader = SnapshotReader::of(SnapshotInput::File(self.open_file(path)?), name(path));
         reader.read_header(self.group)?;
         Ok(reader)
     }

@@ -5,7 +5,7 @@ use crate::{Index, NodeId, Term};
 
 /// Describes a snapshot transfer whose last piece has arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Arrival {
+pub struct CompletedTransfer {
     /// The sender.
     pub from: NodeId,
     /// The sender's term.
@@ -61,7 +61,7 @@ impl<S: Sink> Receiver<S> {
         from: NodeId,
         piece: &Piece,
         open: impl FnOnce() -> Result<S, S::Error>,
-    ) -> Result<Option<(Arrival, S)>, S::Error> {
+    ) -> Result<Option<(CompletedTransfer, S)>, S::Error> {
         let Piece { term, index, transfer, offset, .. } = *piece;
         let this = ExpectedPiece { from, transfer, offset };
         if offset == 0 {
@@ -74,7 +74,7 @@ impl<S: Sink> Receiver<S> {
         };
         sink.take(piece)?;
         if piece.is_last() {
-            return Ok(Some((Arrival { from, term, index, transfer }, sink)));
+            return Ok(Some((CompletedTransfer { from, term, index, transfer }, sink)));
         }
         self.incoming =
             Some((ExpectedPiece { offset: offset + piece.bytes.len() as u64, ..this }, sink));
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
     use crate::GroupId;
 
-    /// Fails at a piece that begins with `!`.
+    /// A test sink that rejects any piece that begins with `!`.
     impl Sink for Vec<u8> {
         type Error = ();
 

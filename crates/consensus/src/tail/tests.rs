@@ -12,7 +12,10 @@ const LIMIT_BYTES: usize = 10 * ENTRY_BYTES;
 
 fn batch(indexes: std::ops::RangeInclusive<u64>, change_at: u64) -> LogBatch {
     let entry = |index| {
-        let change = Change { steps: vec![MemberChange::Promote(NodeId(9))], context: "".into() };
+        let change = ConfigurationChange {
+            steps: vec![MemberChange::Promote(NodeId(9))],
+            context: "".into(),
+        };
         let (kind, data) = if index == change_at {
             (message::kind::CHANGE, change.encode())
         } else {
@@ -24,15 +27,16 @@ fn batch(indexes: std::ops::RangeInclusive<u64>, change_at: u64) -> LogBatch {
     LogBatch { group: GROUP, entries, sync: true, ..LogBatch::default() }
 }
 
-/// A log of the entries 1 to `LAST`, one of which is a change, and a tail that has read nothing
-/// yet.
-fn tail(change_at: u64) -> Tail {
+/// Returns a storage with an empty cache. Its log contains the entries 1 to `LAST`, with a
+/// membership change at `change_at`.
+fn tail(change_at: u64) -> CachedRaftStorage {
     let (mut log, _) = World::new().open().unwrap();
     for first in (1..=LAST).step_by(2) {
         write(&mut log, batch(first..=first + 1, change_at));
     }
     let log = Rc::new(RefCell::new(log));
-    let mut tail = Tail::new(GROUP, log, HardState::default(), Configuration::default());
+    let mut tail =
+        CachedRaftStorage::new(GROUP, log, HardState::default(), Configuration::default());
     tail.bytes_max = LIMIT_BYTES;
     tail
 }

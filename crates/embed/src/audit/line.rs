@@ -66,7 +66,7 @@ struct RecordFields<'a> {
 }
 
 #[derive(Serialize)]
-struct DroppedFields {
+struct DroppedLineCount {
     lines: u64,
 }
 
@@ -90,7 +90,7 @@ pub(super) fn put(out: &mut Vec<u8>, wall_ms: u64, node: &str, record: &Record, 
 
 /// Appends a `dropped` record, which reports that `lines` audit records were lost.
 pub(super) fn put_dropped(out: &mut Vec<u8>, wall_ms: u64, node: &str, lines: u64) {
-    let fields = DroppedFields { lines };
+    let fields = DroppedLineCount { lines };
     append(out, &Line { time: time(wall_ms), node, event: "dropped", fields });
 }
 

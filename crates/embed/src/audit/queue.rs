@@ -27,9 +27,9 @@ pub(super) const REFUSALS_BURST: u32 = 10_000;
 
 /// A token bucket, represented by the time at which the bucket will be full again.
 #[derive(Debug, Default)]
-struct Bucket(Mono);
+struct TokenBucket(Mono);
 
-impl Bucket {
+impl TokenBucket {
     fn take(&mut self, now: Mono) -> bool {
         let has_token = self.0.since(now) < REFUSAL_INTERVAL * REFUSALS_BURST;
         if has_token {
@@ -39,14 +39,15 @@ impl Bucket {
     }
 }
 
+/// The audit log lines that wait to be written, and the rate limits for adding more.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     lines: Vec<u8>,
     /// The number of dropped lines that no `dropped` record has reported yet.
     unreported: u64,
-    logins: Bucket,
-    denials: Bucket,
-    flushes: Bucket,
+    logins: TokenBucket,
+    denials: TokenBucket,
+    flushes: TokenBucket,
     pub(super) stats: AuditStats,
 }
 

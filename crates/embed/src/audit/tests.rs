@@ -13,16 +13,16 @@ use serde_json::Value;
 use super::queue::REFUSALS_BURST;
 use super::*;
 
-fn open(settings: AuditLog) -> Arc<Log> {
-    Arc::new(Log::open(settings, quorate_env::real::env().clock, "n1").unwrap())
+fn open(settings: AuditLog) -> Arc<AuditLogWriter> {
+    Arc::new(AuditLogWriter::open(settings, quorate_env::real::env().clock, "n1").unwrap())
 }
 
-fn write(log: &Log, action: &str) -> bool {
+fn write(log: &AuditLogWriter, action: &str) -> bool {
     log.put(&Record::new(Subject::Users, action), Outcome::Ok);
     log.flush()
 }
 
-/// One field of all lines of a file.
+/// Returns the value of `field` from each JSON line of the file at `path`.
 fn column(path: &Path, field: &str) -> Vec<Value> {
     let parse = |line| serde_json::from_str::<Value>(line).unwrap_or_default()[field].clone();
     fs::read_to_string(path).unwrap().lines().map(parse).collect()

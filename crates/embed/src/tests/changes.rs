@@ -13,23 +13,27 @@ use tokio::sync::oneshot;
 use super::LONG;
 use crate::Error;
 use crate::requests::{self, MembershipChange, Request};
-use crate::versioned::local::Local;
+use crate::versioned::local::InProcessClient;
 
 type AdminResult = Result<AdminReply, quorate_api::Error>;
 
-/// Gives prepared answers, one after the other, and counts the requests.
+/// The replies that the fake node returns in order, and the requests that it has received.
 #[derive(Default)]
-struct Script {
+struct ScriptedAdminReplies {
     answers: RefCell<VecDeque<AdminResult>>,
     asked: RefCell<Vec<AdminRequest>>,
 }
 
-/// The result for a caller when the node gives these answers, and how often the node was asked.
+/// Requests a promotion from a fake node that returns `answers`. Returns the caller's result and
+/// the number of attempts.
 fn told(
     answers: impl Into<VecDeque<AdminResult>>,
     patience: Duration,
 ) -> (Result<AdminReply, Error>, usize) {
-    let script = Rc::new(Script { answers: RefCell::new(answers.into()), ..Script::default() });
+    let script = Rc::new(ScriptedAdminReplies {
+        answers: RefCell::new(answers.into()),
+        ..ScriptedAdminReplies::default()
+    });
     let asked = Rc::clone(&script);
     let administer = move |request| -> Administering {
         asked.asked.borrow_mut().push(request);
@@ -45,7 +49,7 @@ fn told(
         let (requests, asked) = requests::channel();
         let env = quorate_env::real::env();
         let tasks = std::sync::Arc::clone(&env.tasks);
-        let local = Local { env, handle: quorate_api::handle::channel().0 };
+        let local = InProcessClient { env, handle: quorate_api::handle::channel().0 };
         tasks.spawn(Box::pin(requests::serve(
             local,
             node,

@@ -4,7 +4,7 @@ use super::{alone, run, stable_leader};
 use crate::testkit::Cluster;
 use crate::{Error, ErrorKind, Message};
 
-/// Channel, pattern and payload as text.
+/// Formats the channel, pattern and payload of `message` as text.
 fn shown(message: &Message) -> String {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let pattern = message.pattern.as_deref().map(|pattern| text(pattern) + ">").unwrap_or_default();
@@ -69,7 +69,8 @@ fn a_subscription_that_is_not_read_ends_with_a_reason() {
         let store = node.store();
         let mut idle = store.subscribe(["a"]).await.unwrap();
         let payload = vec![b'x'; 1 << 20];
-        // Messages between the threads count towards the node's limit.
+        // Publish until the node cancels the idle subscription. Messages in transit to the
+        // subscriber's thread count towards the backlog limit.
         while store.publish("a", &payload).await != Ok(0) {}
         let end = loop {
             if let Err(end) = idle.next().await {

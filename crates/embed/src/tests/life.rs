@@ -84,7 +84,7 @@ fn a_reader_of_events_is_answered_before_anything_happens_and_told_what_happens_
     let n1 = Builder::new("n1").listen("127.0.0.1:0").bootstrap().start_blocking().unwrap();
     let addr = n1.as_async().addrs()[0].clone();
     let mut stream = connect(&addr);
-    // Without any events, a node sends a sign of life every five seconds.
+    // Without any events, a node sends a keepalive every five seconds.
     stream.set_read_timeout(Some(time_limit(std::time::Duration::from_secs(4)))).unwrap();
     write!(stream, "GET /v1/events HTTP/1.1\r\nHost: {addr}\r\n\r\n").unwrap();
     let mut read_until = |end: &str| {
@@ -139,7 +139,7 @@ fn a_call_that_is_given_up_does_no_harm() {
             completed += i64::from(polled.await.is_ready());
         }
         assert!(completed < 100, "no call was abandoned");
-        // These requests were sent before this one.
+        // The abandoned increments were sent before this request, so the sum includes them.
         let sum = store.increment("n", 0).await.unwrap();
         assert!((completed..=100).contains(&sum), "{sum}");
         node.shutdown().await.unwrap();

@@ -72,7 +72,7 @@ fn a_learner_that_is_there_takes_a_voters_place() {
         let n2 = builder(&network, "n2").join(["n1"]).start().await.unwrap();
         let _n3 = builder(&network, "n3").join(["n1"]).start().await.unwrap();
         let _n4 = builder(&network, "n4").join(["n1"]).learner().start().await.unwrap();
-        // This works through a follower, too.
+        // A follower also accepts the request to replace a member.
         n2.store().timeout(LONG).replace_member("n3", "n4", "n4").await.unwrap();
         assert_eq!(voters(&n2.store()).await, ["n1", "n2", "n4"]);
         n1.store().timeout(LONG).set("k", "v").await.unwrap();
@@ -113,7 +113,7 @@ fn a_voter_takes_nobodys_place_and_is_made_no_learner_by_adding_it_and_that_is_s
             assert_rejected(store.replace_member("n3", "n2", "n2").await, "is already a voter");
             assert_rejected(store.replace_member("n2", "n2", "n2").await, "replace itself");
             assert_rejected(store.add_learner("n2", "n2").await, "quorate member demote n2");
-            // It is already a member, so this succeeds.
+            // Adding n2 succeeds, because n2 is already a member.
             store.add_member("n2", "n2").await.unwrap();
         }
         assert_eq!(voters(&n1.store()).await, ["n1", "n2", "n3"]);

@@ -7,17 +7,17 @@ use super::{LONG, run};
 use crate::testkit::Cluster;
 use crate::{Error, ErrorKind, Expected, Put, Swap};
 
-/// Tells clients to stop when it is dropped.
-struct Ending<'a>(&'a AtomicBool);
+/// A guard that tells the client threads to stop when it is dropped.
+struct StopClientsOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Ending<'_> {
+impl Drop for StopClientsOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-/// Increments a counter on a follower, while leaders die and links break. Returns how many
-/// increments were acknowledged, and how many have an unknown outcome.
+/// Increments a counter through n1 while leaders crash and links break. Returns the number of
+/// acknowledged increments, the number with an unknown outcome, and the counter's final value.
 fn storm(exactly_once: bool) -> (i64, i64, i64) {
     let mut cluster =
         run(Cluster::start_with(3, move |builder| builder.exactly_once(exactly_once))).unwrap();
@@ -38,7 +38,7 @@ fn storm(exactly_once: bool) -> (i64, i64, i64) {
         };
         let clients: Vec<_> = (0..4).map(|_| scope.spawn(client)).collect();
         // This stops the clients even if the code below panics.
-        let ending = Ending(&stop);
+        let ending = StopClientsOnDrop(&stop);
         for round in 0..4 {
             let leader = run(cluster.leader()).unwrap();
             match (leader.as_str(), round % 2) {
@@ -118,8 +118,8 @@ fn a_repeated_swap_by_value_gets_the_first_ones_answer() {
         let swap = || named.compare_and_swap("k", Expected::Value("a".into()), "b");
         let first = swap().await.unwrap();
         assert!(matches!(first, Swap::Done(_)), "{first:?}");
-        // The key has another value by now. But the cluster remembers that this call had changed
-        // it.
+        // The key no longer has the expected value, but the repeated idempotency key makes the
+        // cluster return the first call's result.
         assert_eq!(swap().await.unwrap(), first);
         assert_eq!(store.get_entry("k").await.unwrap().unwrap().revision, first.done().unwrap());
         let brief = std::time::Duration::from_secs(60);
@@ -143,7 +143,8 @@ fn a_swap_by_value_under_a_fresh_name_is_never_taken_for_another_request() {
                 for n in 0..50 {
                     let old = store.get("k").unwrap().unwrap();
                     let named = store.as_async().idempotency_key(format!("{thread} {n}"));
-                    // Another client may be faster. Then the answer is that the value differs.
+                    // If another client changes the key first, the result is `Swap::Differs`, not
+                    // an error.
                     let swap = run(named.compare_and_swap("k", Expected::Value(old), "0"));
                     assert!(swap.is_ok(), "{swap:?}");
                 }

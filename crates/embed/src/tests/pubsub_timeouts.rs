@@ -11,11 +11,11 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::ErrorKind;
 use crate::requests::{self, Request};
-use crate::versioned::local::Local;
+use crate::versioned::local::InProcessClient;
 
-struct Stalled;
+struct StalledPubSub;
 
-impl Channels for Stalled {
+impl Channels for StalledPubSub {
     fn publish(&self, _: Message) -> usize {
         0
     }
@@ -44,13 +44,13 @@ impl Channels for Stalled {
 
 #[test]
 fn publishing_and_subscribing_end_at_the_timeout() {
-    let node = Rc::new(Stub { channels: Box::new(|| Rc::new(Stalled)), ..Stub::default() });
+    let node = Rc::new(Stub { channels: Box::new(|| Rc::new(StalledPubSub)), ..Stub::default() });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async move {
         let (requests, asked) = requests::channel();
         let env = quorate_env::real::env();
         let tasks = std::sync::Arc::clone(&env.tasks);
-        let local = Local { env, handle: quorate_api::handle::channel().0 };
+        let local = InProcessClient { env, handle: quorate_api::handle::channel().0 };
         tasks.spawn(Box::pin(requests::serve(
             local,
             node,

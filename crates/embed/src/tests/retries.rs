@@ -29,7 +29,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::LONG;
 use crate::end::StopReason;
 use crate::requests;
-use crate::versioned::local::Local;
+use crate::versioned::local::InProcessClient;
 use crate::{Builder, ErrorKind, Network, Store};
 
 /// The reply after the scripted failures. An error reply ends a request of any type.
@@ -37,12 +37,12 @@ const EXECUTED: &str = "the fake node has executed the request";
 
 /// The failures with which the fake node responds to the next submissions.
 #[derive(Default)]
-struct Script {
+struct ScriptedFailures {
     failures: VecDeque<Error>,
     submissions: usize,
 }
 
-impl Script {
+impl ScriptedFailures {
     fn next_failure(&mut self) -> Option<Error> {
         self.submissions += 1;
         self.failures.pop_front()
@@ -50,7 +50,7 @@ impl Script {
 }
 
 struct ScriptedSession {
-    script: Rc<RefCell<Script>>,
+    script: Rc<RefCell<ScriptedFailures>>,
     answers: VecDeque<Answer>,
 }
 
@@ -100,7 +100,7 @@ impl Session for ScriptedSession {
     }
 }
 
-fn fake_node(script: &Rc<RefCell<Script>>) -> Rc<dyn Api> {
+fn fake_node(script: &Rc<RefCell<ScriptedFailures>>) -> Rc<dyn Api> {
     let (of_sessions, of_administration) = (Rc::clone(script), Rc::clone(script));
     let open = move || -> Box<dyn Session> {
         Box::new(ScriptedSession { script: Rc::clone(&of_sessions), answers: VecDeque::new() })
@@ -129,7 +129,7 @@ impl FrontEnds {
         env.tasks.spawn(Box::pin(handle::serve(Rc::clone(&node), of_handle, spawn)));
 
         let (requests, of_store) = requests::channel();
-        let local = Local { env: env.clone(), handle: handle.clone() };
+        let local = InProcessClient { env: env.clone(), handle: handle.clone() };
         let serving =
             requests::serve(local, Rc::clone(&node), Weak::new(), Duration::ZERO, of_store);
         env.tasks.spawn(Box::pin(serving));
@@ -222,7 +222,7 @@ impl Request {
 /// number of submissions.
 fn with_failures<T>(failures: &[Error], client: impl AsyncFnOnce(FrontEnds) -> T) -> (T, usize) {
     let failures = failures.iter().cloned().collect();
-    let script = Rc::new(RefCell::new(Script { failures, submissions: 0 }));
+    let script = Rc::new(RefCell::new(ScriptedFailures { failures, submissions: 0 }));
     let node = fake_node(&script);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let result = tokio::task::LocalSet::new()
@@ -298,7 +298,8 @@ fn a_lock_is_retried_four_times_for_a_network_client_and_until_the_timeout_in_th
 #[test]
 fn an_undelivered_element_returns_after_a_suspect_batch_but_not_after_an_unknown_outcome() {
     let submissions_after = |failure: Error| {
-        let script = Script { failures: [failure.clone(), failure].into(), submissions: 0 };
+        let script =
+            ScriptedFailures { failures: [failure.clone(), failure].into(), submissions: 0 };
         let script = Rc::new(RefCell::new(script));
         let args = OwnedArgs::new(["BLPOP", "jobs", "0"]);
         let pop = Pop::of(0, command::spec(CommandId::Blpop), args.as_args()).unwrap();

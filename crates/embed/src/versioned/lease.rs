@@ -10,7 +10,9 @@ use quorate_api::versioned::{Client as _, first};
 use quorate_env::{Clock, Mono};
 use tokio::sync::watch;
 
-use super::{LeaseGrant, LeaseKeepAlive, LeaseRevoke, Local, Put, Refusal, Request, Versioned};
+use super::{
+    InProcessClient, LeaseGrant, LeaseKeepAlive, LeaseRevoke, Put, Refusal, Request, Versioned,
+};
 use crate::{Error, Store};
 
 /// The pause after a renewal that has failed.
@@ -123,7 +125,7 @@ impl Lease {
 }
 
 struct LeaseRenewer {
-    local: Local,
+    local: InProcessClient,
     store: Store,
     id: i64,
     ttl: Duration,

@@ -12,12 +12,12 @@ use quorate_env::tasks::Task;
 
 /// An in-process client of the node. It has all permissions, as the application is trusted.
 #[derive(Clone)]
-pub(crate) struct Local {
+pub(crate) struct InProcessClient {
     pub(crate) env: Env,
     pub(crate) handle: Handle,
 }
 
-impl Client for Local {
+impl Client for InProcessClient {
     type Watcher = Watcher;
 
     async fn call(&self, call: OwnedCall) -> Answer {

@@ -13,7 +13,7 @@ use quorate_api::{Answer, Api as _, Backup, Consistency, Error, OwnedCall};
 use quorate_engine::{EngineError, View};
 use quorate_env::tasks::Job;
 use quorate_keyspace::snapshot::Export;
-use quorate_replica::{Replica, Stop};
+use quorate_replica::{FatalError, Replica};
 use tokio::sync::{mpsc, oneshot};
 
 use super::file::{BLOCK_BYTES, Header, Kind, Packer};
@@ -301,7 +301,7 @@ async fn send_chunk<P: ChunkSource>(
 fn report_failure<P: ChunkSource>(node: &Node, failed: &StreamError) -> Error {
     tracing::warn!(%failed, "{} failed", P::NAME);
     if let StreamError::State(damage @ EngineError::Damage(_)) = failed {
-        node.driver.borrow_mut().replica.found_damage(Stop::from(damage).0);
+        node.driver.borrow_mut().replica.found_damage(FatalError::from(damage).0);
     }
     Error::not_applied(failed.to_string())
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::DecodeError;
 use quorate_consensus::peers::{Event, FrameKind, LinkKind};
-use quorate_replica::Stop;
+use quorate_replica::FatalError;
 use quorate_replica::frames::Frame;
 
 use crate::config::GROUP;
@@ -16,7 +16,7 @@ use crate::requests::codec::decode_request;
 
 impl Driver {
     /// Handles all queued peer frames and connection events. Returns true if there were any.
-    pub(crate) fn handle_peer_events(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+    pub(crate) fn handle_peer_events(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
         let mut did_work = false;
         while let Some(event) = self.inbox.pop() {
             did_work = true;

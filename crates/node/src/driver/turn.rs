@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use quorate_env::Mono;
 use quorate_env::clock::Sleep;
-use quorate_replica::Stop;
+use quorate_replica::FatalError;
 use quorate_replica::divergence::NOTING_MAX;
-use quorate_replica::effects::{Applied, Effect};
+use quorate_replica::effects::{AppliedEntry, Effect};
 
 use crate::driver::Driver;
 use crate::health::Health;
@@ -24,7 +24,7 @@ const TURN_TIME_MAX: Duration = Duration::from_millis(2);
 
 impl Driver {
     /// Runs one event loop iteration. Returns `Ready` with the reason once the node has stopped.
-    pub(crate) fn poll_turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Poll<Stop> {
+    pub(crate) fn poll_turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Poll<FatalError> {
         if self.replica.stopped().is_none()
             && let Err(stop) = self.turn(cx, tick)
         {
@@ -35,13 +35,13 @@ impl Driver {
             return Poll::Pending;
         }
         if let Some(reason) = self.replica.stopped() {
-            return Poll::Ready(Stop(reason.to_owned()));
+            return Poll::Ready(FatalError(reason.to_owned()));
         }
         self.replica.sleep(cx.waker().clone());
         Poll::Pending
     }
 
-    fn turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Result<(), Stop> {
+    fn turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Result<(), FatalError> {
         let until = self.local.now() + TURN_TIME_MAX;
         let mut has_more_work = false;
         loop {
@@ -97,7 +97,7 @@ impl Driver {
     }
 
     /// Runs the periodic work of every component.
-    fn tick(&mut self) -> Result<(), Stop> {
+    fn tick(&mut self) -> Result<(), FatalError> {
         self.health.gossip.check_clock(&self.local, &mut self.replica);
         self.replica.tick_commands()?;
         self.update_resource_share();
@@ -157,7 +157,7 @@ impl Driver {
         self.handle_effects()
     }
 
-    fn advance_until(&mut self, until: Mono) -> Result<bool, Stop> {
+    fn advance_until(&mut self, until: Mono) -> Result<bool, FatalError> {
         let mut did_work = false;
         while self.replica.advance()? {
             did_work = true;
@@ -170,7 +170,7 @@ impl Driver {
     }
 
     /// Executes the replica's pending side effects, and resumes the replica after each one.
-    pub(crate) fn handle_effects(&mut self) -> Result<(), Stop> {
+    pub(crate) fn handle_effects(&mut self) -> Result<(), FatalError> {
         while let Some(effect) = self.replica.next_effect() {
             self.handle_effect(effect)?;
             self.replica.proceed()?;
@@ -178,10 +178,10 @@ impl Driver {
         Ok(())
     }
 
-    fn handle_effect(&mut self, effect: Effect) -> Result<(), Stop> {
+    fn handle_effect(&mut self, effect: Effect) -> Result<(), FatalError> {
         match effect {
             Effect::Applied(applied) => {
-                let Applied { entry, before, leads } = *applied;
+                let AppliedEntry { entry, before, leads } = *applied;
                 self.requests.confirm_removals(&entry);
                 self.membership.settle_changes(
                     &mut self.local,
@@ -254,7 +254,7 @@ impl Driver {
 
     /// Handles the results of jobs that worker threads have completed. Returns true if any work was
     /// done.
-    fn handle_job_results(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+    fn handle_job_results(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
         let mut did_work = false;
         while let Poll::Ready(Some(finished)) = self.mailbox.poll(cx) {
             did_work = true;

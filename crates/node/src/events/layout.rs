@@ -4,7 +4,7 @@
 use quorate_api::EventKind;
 use quorate_api::placement::Move;
 use quorate_api::shards::Split;
-use quorate_replica::shards::{Layout, SplitWish};
+use quorate_replica::shards::{Layout, RequestedSplitOutcome};
 
 use super::Difference;
 
@@ -85,13 +85,17 @@ fn describe_split_plan(plan: &Split, layout: &Layout) -> String {
     format!("shard {child} gets {keys} of {parent}, on {machines}, because {reason}")
 }
 
-fn describe_split_end(plan: &Split, wish: SplitWish, after: &Layout) -> (EventKind, String) {
+fn describe_split_end(
+    plan: &Split,
+    wish: RequestedSplitOutcome,
+    after: &Layout,
+) -> (EventKind, String) {
     let child = plan.child;
     let keys = moved_keys(plan);
     let parent = plan.parent.name();
     if after.made_by.contains(&plan.number) {
         (EventKind::SplitEnded, format!("shard {child} serves {keys}"))
-    } else if wish == SplitWish::Adopt {
+    } else if wish == RequestedSplitOutcome::Adopt {
         let why = format!("an operator has given shard {child} up");
         (EventKind::SplitCancelled, format!("{parent} serves {keys} again: {why}"))
     } else {
@@ -137,7 +141,7 @@ mod tests {
         });
         let none = Layout::default();
         let plan = Layout { split, ..Layout::default() };
-        let adopted = Layout { wish: SplitWish::Adopt, ..plan.clone() };
+        let adopted = Layout { wish: RequestedSplitOutcome::Adopt, ..plan.clone() };
         let [from, to] = ["a", "b"].map(|name| Some(name.to_owned()));
         let moves = vec![Move { shard: child, from, to, reason: "so".to_owned(), begun_in: 2 }];
         let placed = Layout { placement: vec![vec!["b".to_owned()]], ..none.clone() };

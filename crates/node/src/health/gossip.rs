@@ -15,7 +15,7 @@ use quorate_consensus::{GroupRole, Index, NodeId};
 use quorate_env::Mono;
 use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
-use quorate_replica::{MemoryPressure, Replica, Witness};
+use quorate_replica::{ClockEvidence, MemoryPressure, Replica};
 
 use super::gossip_interval::GossipInterval;
 use crate::health::machines::Machines;
@@ -229,14 +229,14 @@ impl Gossip {
     }
 
     /// Compares this node's wall-clock time `wall_ms` with the other voters' clocks. The returned
-    /// [`Witness`] indicates whether a majority confirms this node's time.
+    /// [`ClockEvidence`] indicates whether a majority confirms this node's time.
     fn classify_clock(
         &self,
         own: NodeId,
         voters: &[NodeId],
         now: Mono,
         wall_ms: u64,
-    ) -> (ClockStatus, Witness) {
+    ) -> (ClockStatus, ClockEvidence) {
         let others = self.last_reports.iter().filter(|(node, last)| {
             **node != own && voters.contains(node) && now.since(last.at) < FRESH
         });
@@ -247,9 +247,9 @@ impl Gossip {
             if theirs_ms.abs_diff(wall_ms) > CLOCK_SKEW_MS_MAX { far += 1 } else { near += 1 }
         }
         let witness = match voters.len() {
-            0 | 1 => Witness::Nobody,
-            all if near > all / 2 => Witness::Majority,
-            _ => Witness::Contradiction,
+            0 | 1 => ClockEvidence::Nobody,
+            all if near > all / 2 => ClockEvidence::Majority,
+            _ => ClockEvidence::Contradiction,
         };
         (ClockStatus::classify_clock(voters.len(), near, far), witness)
     }

@@ -23,7 +23,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::peers::Sharding;
 use quorate_env::Mono;
-use quorate_replica::presentation::{PRESENTATION_FORMAT, Presentation};
+use quorate_replica::presentation::{PRESENTATION_FORMAT, TopologySettings};
 use quorate_replica::{CrossSlotHistory, MemoryPressure, Replica};
 
 use crate::cluster_settings::{ClusterSettings, LIMIT_VERSION, SETTINGS};
@@ -66,7 +66,7 @@ pub(crate) struct Machines {
     /// The applied index of each member. Only members of an unsharded cluster report it.
     applied: BTreeMap<NodeId, u64>,
     /// How each member presents the cluster's topology to Redis clients.
-    pub(crate) presentations: BTreeMap<NodeId, Presentation>,
+    pub(crate) presentations: BTreeMap<NodeId, TopologySettings>,
     /// The free space on this member's data volume. `None` until the first measurement.
     pub(crate) free_disk_bytes: Option<u64>,
     /// The memory pressure that this member sent in its last health report.

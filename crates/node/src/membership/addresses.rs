@@ -6,10 +6,10 @@ use std::rc::Rc;
 
 use quorate_api::limits::MEMBERS_MAX;
 use quorate_consensus::peers::{NodeInfo, Peers};
-use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, Members, Note};
+use quorate_replica::members::{DesiredRole, Member, Members, MetadataChange};
 
 use crate::local::LocalNode;
 use crate::pubsub::Hub;
@@ -215,7 +215,11 @@ impl AddressBook {
 
     /// Returns a membership change that writes one member's new addresses to the member table, if
     /// any member, including the leader, has changed its addresses.
-    pub(crate) fn new_address(&mut self, local: &LocalNode, replica: &Replica) -> Option<Change> {
+    pub(crate) fn new_address(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+    ) -> Option<ConfigurationChange> {
         let own = local.info(replica);
         let differs = |known: &Member| *known != member_of(&own, known.desired_role);
         if replica.members().get(own.node).is_some_and(differs) {
@@ -242,7 +246,10 @@ impl AddressBook {
         } else {
             MemberChange::Promote(node)
         };
-        Some(Change { steps: vec![step], context: Note::Put(node, member).encode() })
+        Some(ConfigurationChange {
+            steps: vec![step],
+            context: MetadataChange::Put(node, member).encode(),
+        })
     }
 
     /// Connects to a peer that is not in the local member table yet. The table may be outdated, and

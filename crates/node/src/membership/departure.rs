@@ -8,7 +8,7 @@
 //! caller receive a response, and the removed member may stop.
 
 use quorate_api::Error;
-use quorate_consensus::{Body, Committed, Configuration, Index, Term};
+use quorate_consensus::{CommittedEntry, Configuration, EntryBody, Index, Term};
 use quorate_replica::Replica;
 
 use super::{AwaitedEntry, PendingChange};
@@ -119,11 +119,14 @@ impl Membership {
         local: &mut LocalNode,
         replica: &Replica,
         registration: &mut Registration,
-        entry: &Committed,
+        entry: &CommittedEntry,
     ) {
         let departure = &mut self.departure;
         let is_first = std::mem::replace(&mut departure.term, entry.term) != entry.term;
-        if is_first || entry.body != Body::Empty || departure.unconfirmed_index.take().is_none() {
+        if is_first
+            || entry.body != EntryBody::Empty
+            || departure.unconfirmed_index.take().is_none()
+        {
             return;
         }
         self.send_removal_notices(replica, Vec::new());

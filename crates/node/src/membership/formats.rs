@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use quorate_consensus::peers::{Formats, NodeInfo};
-use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::format::mismatch;
-use quorate_replica::members::Note;
+use quorate_replica::members::MetadataChange;
 use quorate_replica::presentation::PRESENTATION_FORMAT;
 
 use crate::local::LocalNode;
@@ -35,7 +35,11 @@ impl MemberFormats {
     /// Returns the change that upgrades to the next cluster format, if all members are reachable
     /// and support it. The upgrade is irreversible, so it waits even for a briefly unreachable
     /// member.
-    pub(crate) fn next_format(&self, local: &LocalNode, replica: &Replica) -> Option<Change> {
+    pub(crate) fn next_format(
+        &self,
+        local: &LocalNode,
+        replica: &Replica,
+    ) -> Option<ConfigurationChange> {
         // Format 5 without a stored presentation changes the Cluster map. The entry that stores the
         // presentation therefore also raises the format, and takes format 4 directly to format 6.
         let needs_presentation = !local.is_shard()
@@ -43,15 +47,18 @@ impl MemberFormats {
             && replica.format() + 1 >= ONE_MASTER_FORMAT;
         let next = replica.format() + 1;
         let note = if needs_presentation && self.all_support(local, replica, PRESENTATION_FORMAT) {
-            Note::Presentation(presentation::of_cluster(&local.config, replica))
+            MetadataChange::Presentation(presentation::of_cluster(&local.config, replica))
         } else if self.all_support(local, replica, next) {
-            Note::Format(next)
+            MetadataChange::Format(next)
         } else {
             return None;
         };
         // Promoting the leader, which is already a voter, is a no-op. The change only replicates
         // the note.
-        Some(Change { steps: vec![MemberChange::Promote(replica.node())], context: note.encode() })
+        Some(ConfigurationChange {
+            steps: vec![MemberChange::Promote(replica.node())],
+            context: note.encode(),
+        })
     }
 
     /// Returns true if the group already uses `format`, or can be upgraded to it now.

@@ -8,11 +8,11 @@ use std::time::Duration;
 use quorate_api::EventKind;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Change, Index, MemberChange, NodeId, Term};
+use quorate_consensus::{ConfigurationChange, Index, MemberChange, NodeId, Term};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
-use quorate_replica::members::{DesiredRole, Member, Note};
+use quorate_replica::members::{DesiredRole, Member, MetadataChange};
 
 use super::policy::{Failure, ObservedMember, REBALANCE_INTERVAL, Role, Situation, Step, decide};
 use super::stalls::Stalls;
@@ -98,9 +98,9 @@ fn role(replica: &Replica, node: NodeId, member: &Member) -> Option<Role> {
 }
 
 /// Builds the membership change that removes a non-voting member and allows its name to be reused.
-pub(super) fn forget(node: NodeId, reason: String) -> Change {
-    let context = Note::Forgotten(node, reason).encode();
-    Change { steps: vec![MemberChange::Remove(node)], context }
+pub(super) fn forget(node: NodeId, reason: String) -> ConfigurationChange {
+    let context = MetadataChange::Forgotten(node, reason).encode();
+    ConfigurationChange { steps: vec![MemberChange::Remove(node)], context }
 }
 
 impl Healing {
@@ -287,16 +287,16 @@ impl Healing {
                     steps.remove(0);
                 }
                 observations.since_swap = Duration::ZERO;
-                Change { steps, context: Note::Reason(new, reason).encode() }
+                ConfigurationChange { steps, context: MetadataChange::Reason(new, reason).encode() }
             }
             Step::Promote(new) => {
-                let context = Note::Reason(new, reason).encode();
-                Change { steps: vec![MemberChange::Promote(new)], context }
+                let context = MetadataChange::Reason(new, reason).encode();
+                ConfigurationChange { steps: vec![MemberChange::Promote(new)], context }
             }
             Step::Demote(old) => {
                 assert_ne!(old, replica.node(), "the policy never demotes the leader");
-                let context = Note::Reason(old, reason).encode();
-                Change { steps: vec![MemberChange::AddLearner(old)], context }
+                let context = MetadataChange::Reason(old, reason).encode();
+                ConfigurationChange { steps: vec![MemberChange::AddLearner(old)], context }
             }
             Step::Forget(old) if replica.is_needed_by_shards(old) => return,
             Step::Forget(old) => forget(old, reason),

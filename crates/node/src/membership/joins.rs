@@ -3,9 +3,9 @@
 use quorate_api::limits::MEMBERS_MAX;
 use quorate_api::{AdminReply, Error, duration};
 use quorate_consensus::peers::{NodeInfo, Sharding};
-use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, Note};
+use quorate_replica::members::{DesiredRole, Member, MetadataChange};
 use tokio::sync::oneshot;
 
 use crate::local::LocalNode;
@@ -151,10 +151,10 @@ impl Membership {
             Err(why) => return respond(reply_to, refused(why)),
         };
         let node = members.next_node();
-        let context = Note::Put(node, member_of(info, desired_role)).encode();
+        let context = MetadataChange::Put(node, member_of(info, desired_role)).encode();
         self.propose_change(
             replica,
-            &Change { steps: vec![MemberChange::AddLearner(node)], context },
+            &ConfigurationChange { steps: vec![MemberChange::AddLearner(node)], context },
             reply_to,
         );
     }
@@ -304,9 +304,10 @@ impl Membership {
         }
         match desired_role_of(replica, info) {
             Ok(desired_role) => {
-                let context = Note::Put(node, Member { desired_role, ..row.clone() }).encode();
+                let context =
+                    MetadataChange::Put(node, Member { desired_role, ..row.clone() }).encode();
                 let steps = vec![MemberChange::AddLearner(node)];
-                self.propose_change(replica, &Change { steps, context }, reply_to);
+                self.propose_change(replica, &ConfigurationChange { steps, context }, reply_to);
             }
             Err(why) => respond(reply_to, refused(why)),
         }
@@ -328,9 +329,9 @@ impl Membership {
         let is_successor = had_vote && replica.members().policy().is_some();
         let desired_role = if is_successor { DesiredRole::Replaces(old) } else { desired_role };
         let node = replica.members().next_node();
-        let context = Note::Replace(old, node, member_of(info, desired_role)).encode();
+        let context = MetadataChange::Replace(old, node, member_of(info, desired_role)).encode();
         let steps = vec![MemberChange::Remove(old), MemberChange::AddLearner(node)];
-        self.propose_change(replica, &Change { steps, context }, reply_to);
+        self.propose_change(replica, &ConfigurationChange { steps, context }, reply_to);
     }
 }
 

@@ -12,9 +12,9 @@
 use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::peers::{ClusterId, IN_A_SPLIT, NodeInfo, Sharding};
-use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Note};
+use quorate_replica::members::{DesiredRole, MetadataChange};
 use quorate_replica::split::{Stage, Step};
 use tokio::sync::oneshot;
 
@@ -102,13 +102,16 @@ pub(super) fn check_caller(
 
 /// Returns the membership change that removes a learner left over from a finished or cancelled
 /// shard split.
-pub(super) fn remove_leftover_learner(replica: &Replica) -> Option<Change> {
+pub(super) fn remove_leftover_learner(replica: &Replica) -> Option<ConfigurationChange> {
     let (node, _) = replica.members().forking().next()?;
     replica.catalog().split().is_none_or(|it| !it.stage.is_open()).then(|| drop_learner(node))
 }
 
-fn drop_learner(node: NodeId) -> Change {
-    Change { steps: vec![MemberChange::Remove(node)], context: Note::Gone(node).encode() }
+fn drop_learner(node: NodeId) -> ConfigurationChange {
+    ConfigurationChange {
+        steps: vec![MemberChange::Remove(node)],
+        context: MetadataChange::Gone(node).encode(),
+    }
 }
 
 impl Membership {
@@ -191,8 +194,9 @@ impl Membership {
             }
             None => {
                 let node = replica.members().next_node();
-                let context = Note::OfSplit(Step::Join(node, row)).encode();
-                let change = Change { steps: vec![MemberChange::AddLearner(node)], context };
+                let context = MetadataChange::OfSplit(Step::Join(node, row)).encode();
+                let change =
+                    ConfigurationChange { steps: vec![MemberChange::AddLearner(node)], context };
                 self.propose_change(replica, &change, reply_to);
             }
         }

@@ -3,9 +3,9 @@
 use quorate_api::Caution;
 use quorate_api::limits::VOTERS_MAX;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Change, Configuration, Group, MemberChange, NodeId};
+use quorate_consensus::{Configuration, ConfigurationChange, Group, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, Note};
+use quorate_replica::members::{DesiredRole, Member, MetadataChange};
 
 use crate::health::gossip::Gossip;
 
@@ -62,7 +62,7 @@ pub(crate) fn has_caught_up(replica: &Replica, node: NodeId) -> bool {
 
 /// Returns the next membership change that promotes a caught-up learner or completes a voter's
 /// replacement.
-pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Change> {
+pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<ConfigurationChange> {
     if let Some((old, new)) = voting_successor(replica)
         && let Some(change) = finish_replacement(replica, gossip, old, new)
     {
@@ -76,13 +76,13 @@ pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Change
     ready.retain(|node| has_caught_up(replica, *node));
     if planted::is(Planted::MembersWithoutJoint) && has_vacancy && ready.len() > 1 {
         let steps = ready.iter().map(|node| MemberChange::Promote(*node)).collect();
-        return Some(Change { steps, context: Note::None.encode() });
+        return Some(ConfigurationChange { steps, context: MetadataChange::None.encode() });
     }
     for node in ready {
         match replica.members().get(node).map(|member| member.desired_role) {
             Some(DesiredRole::Vote) if has_vacancy => {
                 let steps = vec![MemberChange::Promote(node)];
-                return Some(Change { steps, context: Note::None.encode() });
+                return Some(ConfigurationChange { steps, context: MetadataChange::None.encode() });
             }
             Some(DesiredRole::Replaces(old)) => {
                 if let Some(change) = succession(replica, gossip, old, node, has_vacancy) {
@@ -103,7 +103,7 @@ fn succession(
     old: NodeId,
     new: NodeId,
     has_vacancy: bool,
-) -> Option<Change> {
+) -> Option<ConfigurationChange> {
     if replica.is_needed_by_shards(old) {
         return None;
     }
@@ -117,20 +117,25 @@ fn succession(
             None if configuration.voters.len().is_multiple_of(2) => MemberChange::Promote(new),
             None => MemberChange::AddLearner(new),
         };
-        return Some(Change { steps: vec![step], context: Note::Succeed(old, new).encode() });
+        return Some(ConfigurationChange {
+            steps: vec![step],
+            context: MetadataChange::Succeed(old, new).encode(),
+        });
     }
     if !configuration.is_voter(old) {
         // `old` was removed or demoted meanwhile, so only the promotion is left.
         let member = replica.members().get(new)?.clone();
-        let context = Note::Put(new, Member { desired_role: DesiredRole::Vote, ..member }).encode();
-        return has_vacancy.then(|| Change { steps: vec![MemberChange::Promote(new)], context });
+        let context =
+            MetadataChange::Put(new, Member { desired_role: DesiredRole::Vote, ..member }).encode();
+        return has_vacancy
+            .then(|| ConfigurationChange { steps: vec![MemberChange::Promote(new)], context });
     }
     if configuration.voters == [old] {
         // A sole voter has no target for a leadership transfer, so promote `new` first.
         // `finish_replacement` then removes `old`.
-        return Some(Change {
+        return Some(ConfigurationChange {
             steps: vec![MemberChange::Promote(new)],
-            context: Note::None.encode(),
+            context: MetadataChange::None.encode(),
         });
     }
     let mut after = configuration.clone();
@@ -146,7 +151,7 @@ fn succession(
         return None;
     }
     let steps = vec![MemberChange::Promote(new), MemberChange::Remove(old)];
-    Some(Change { steps, context: Note::Succeed(old, new).encode() })
+    Some(ConfigurationChange { steps, context: MetadataChange::Succeed(old, new).encode() })
 }
 
 /// Finds an unfinished replacement in which the new member is already a voter. Returns (old, new).
@@ -165,13 +170,14 @@ fn finish_replacement(
     gossip: &Gossip,
     old: NodeId,
     new: NodeId,
-) -> Option<Change> {
+) -> Option<ConfigurationChange> {
     let mut after = replica.configuration().clone();
     if !after.is_voter(old) {
         // `old` was removed or demoted meanwhile, so the replacement is complete.
         let member = replica.members().get(new)?.clone();
-        let context = Note::Put(new, Member { desired_role: DesiredRole::Vote, ..member }).encode();
-        return Some(Change { steps: vec![MemberChange::Promote(new)], context });
+        let context =
+            MetadataChange::Put(new, Member { desired_role: DesiredRole::Vote, ..member }).encode();
+        return Some(ConfigurationChange { steps: vec![MemberChange::Promote(new)], context });
     }
     after.voters.retain(|voter| *voter != old);
     if !missing_for_majority(replica, &after).is_empty() {
@@ -182,5 +188,5 @@ fn finish_replacement(
         return None;
     }
     let steps = vec![MemberChange::Remove(old)];
-    Some(Change { steps, context: Note::Succeed(old, new).encode() })
+    Some(ConfigurationChange { steps, context: MetadataChange::Succeed(old, new).encode() })
 }

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use quorate_api::name::check_name;
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
-use quorate_replica::members::Note;
+use quorate_replica::members::MetadataChange;
 use quorate_replica::members::policy::POLICY_FORMAT;
 
 use crate::local::LocalNode;
@@ -58,7 +58,7 @@ impl Zones {
 
     /// Returns the change that updates one member's zone in the member table. If the proposal
     /// fails, the member reports its zone again.
-    pub(super) fn next_change(&mut self, replica: &Replica) -> Option<Change> {
+    pub(super) fn next_change(&mut self, replica: &Replica) -> Option<ConfigurationChange> {
         if self.reported.is_empty() || replica.is_changing_members() {
             return None;
         }
@@ -67,7 +67,10 @@ impl Zones {
                 // Promoting the leader, which is already a voter, is a no-op. The change only
                 // replicates the zone.
                 let steps = vec![MemberChange::Promote(replica.node())];
-                return Some(Change { steps, context: Note::Zone(node, zone).encode() });
+                return Some(ConfigurationChange {
+                    steps,
+                    context: MetadataChange::Zone(node, zone).encode(),
+                });
             }
         }
         None

@@ -12,7 +12,7 @@ use quorate_api::{Delivery, Error, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_env::tasks::{Job, Lane, Tasks};
-use quorate_replica::{Inquirer, Listeners};
+use quorate_replica::{PubSubQueryFn, SubscriberCounts};
 
 use super::delivery::Queue;
 use super::directory::Directory;
@@ -170,8 +170,8 @@ fn cost(topic: &Topic) -> usize {
     topic.name.len() + SUBSCRIPTION_BYTES
 }
 
-impl Listeners for Hub {
-    fn frozen(&self) -> Inquirer {
+impl SubscriberCounts for Hub {
+    fn frozen(&self) -> PubSubQueryFn {
         let directory = self.directory();
         Box::new(move |inquiry, spend| directory.answer(inquiry, spend))
     }

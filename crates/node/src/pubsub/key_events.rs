@@ -10,7 +10,7 @@ use quorate_consensus::Index;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes};
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Change, KeyChange};
-use quorate_replica::effects::Changed;
+use quorate_replica::effects::KeyChanges;
 use tokio::sync::watch;
 
 use super::Hub;
@@ -111,7 +111,7 @@ impl Demand {
 impl Hub {
     /// Delivers the keyspace events in `changed` to local subscribers, or buffers them if this
     /// member belongs to a shard. Events that `changed` reports as missing are counted as dropped.
-    pub(crate) fn tell_key_events(&self, changed: &Changed, enabled: KeyEvents, now: Mono) {
+    pub(crate) fn tell_key_events(&self, changed: &KeyChanges, enabled: KeyEvents, now: Mono) {
         let channels = u8::from(enabled.has(b'K')) * KEYSPACE_CHANNEL
             + u8::from(enabled.has(b'E')) * KEYEVENT_CHANNEL;
         let events = changed.changes.iter().filter_map(|change| match change {

@@ -11,9 +11,9 @@ use quorate_api::placement::LayoutStatus;
 use quorate_api::quota::QUOTAS_FORMAT;
 use quorate_api::shards::Split;
 use quorate_api::{AdminReply, Error, duration};
-use quorate_consensus::{Change, MemberChange};
-use quorate_replica::members::Note;
-use quorate_replica::shards::{Layout, SplitWish};
+use quorate_consensus::{ConfigurationChange, MemberChange};
+use quorate_replica::members::MetadataChange;
+use quorate_replica::shards::{Layout, RequestedSplitOutcome};
 use quorate_replica::{CrossSlotHistory, CrossSlotKind, Replica};
 
 use super::voters::Action;
@@ -150,12 +150,12 @@ pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
         // can't confuse this split with a cancelled one.
         let layout = Arc::make_mut(&mut layout);
         layout.split = Some(Split { number: layout.version, ..plan });
-        layout.wish = SplitWish::GoOn;
+        layout.wish = RequestedSplitOutcome::GoOn;
     }
     // Promoting the leader, which is already a voter, is a no-op. The change only replicates the
     // layout.
     let steps = vec![MemberChange::Promote(replica.node())];
-    Action::Propose(Change { steps, context: Note::Layout(layout).encode() })
+    Action::Propose(ConfigurationChange { steps, context: MetadataChange::Layout(layout).encode() })
 }
 
 /// Checks that a new split plan has a valid shard ID, valid slots and a valid set of nodes.

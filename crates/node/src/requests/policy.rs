@@ -1,9 +1,9 @@
 //! Validates requests to set or remove the member policy.
 
 use quorate_api::{AdminReply, MemberPolicy};
-use quorate_consensus::{Change, MemberChange};
+use quorate_consensus::{ConfigurationChange, MemberChange};
 use quorate_replica::Replica;
-use quorate_replica::members::Note;
+use quorate_replica::members::MetadataChange;
 use quorate_replica::members::policy::POLICY_FORMAT;
 
 use super::voters::Action;
@@ -46,5 +46,8 @@ pub(super) fn set_policy(replica: &Replica, policy: Option<MemberPolicy>) -> Act
     // Promoting the leader, which is already a voter, is a no-op. The change only replicates the
     // policy.
     let steps = vec![MemberChange::Promote(replica.node())];
-    Action::Propose(Change { steps, context: Note::Policy(policy, learners).encode() })
+    Action::Propose(ConfigurationChange {
+        steps,
+        context: MetadataChange::Policy(policy, learners).encode(),
+    })
 }

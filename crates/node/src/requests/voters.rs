@@ -3,9 +3,9 @@
 use quorate_api::error::cause::Cause;
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::{AdminReply, AdminRequest, Caution};
-use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, Note};
+use quorate_replica::members::{DesiredRole, Member, MetadataChange};
 
 use crate::membership::healing::is_spare;
 use crate::membership::votes::{check_majority_without, has_caught_up};
@@ -14,7 +14,7 @@ use crate::outcome::{Outcome, refused};
 /// The leader's next action for an administrative request.
 pub(crate) enum Action {
     Respond(Outcome),
-    Propose(Change),
+    Propose(ConfigurationChange),
     /// The request removes or demotes the leader, so leadership must be transferred before it is
     /// executed.
     TransferFirst(AdminRequest),
@@ -43,8 +43,8 @@ pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action
         let request = AdminRequest::Leave { member: member.to_owned(), caution };
         return Action::TransferFirst(request);
     }
-    let context = Note::Gone(node).encode();
-    Action::Propose(Change { steps: vec![MemberChange::Remove(node)], context })
+    let context = MetadataChange::Gone(node).encode();
+    Action::Propose(ConfigurationChange { steps: vec![MemberChange::Remove(node)], context })
 }
 
 /// Handles a request to make `member` a permanent learner.
@@ -72,8 +72,9 @@ pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Actio
         }
     }
     let context =
-        Note::Put(node, Member { desired_role: DesiredRole::StaysLearner, ..row }).encode();
-    Action::Propose(Change { steps: vec![MemberChange::AddLearner(node)], context })
+        MetadataChange::Put(node, Member { desired_role: DesiredRole::StaysLearner, ..row })
+            .encode();
+    Action::Propose(ConfigurationChange { steps: vec![MemberChange::AddLearner(node)], context })
 }
 
 /// Handles a request to promote a learner, either immediately or once it has caught up. With a
@@ -102,8 +103,9 @@ pub(crate) fn promote(replica: &Replica, member: &str) -> Action {
     } else {
         MemberChange::AddLearner(node)
     };
-    let context = Note::Put(node, Member { desired_role: DesiredRole::Vote, ..row }).encode();
-    Action::Propose(Change { steps: vec![step], context })
+    let context =
+        MetadataChange::Put(node, Member { desired_role: DesiredRole::Vote, ..row }).encode();
+    Action::Propose(ConfigurationChange { steps: vec![step], context })
 }
 
 fn row(replica: &Replica, member: &str) -> Option<(NodeId, Member)> {

@@ -7,7 +7,7 @@ use quorate_api::prefix::PrefixSet;
 use quorate_api::shards::Slots;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Error};
 use quorate_engine::EngineError;
-use quorate_replica::Neighbours;
+use quorate_replica::NodeUsageCounters;
 use tokio::sync::oneshot;
 
 use crate::driver::Driver;
@@ -19,7 +19,7 @@ impl Node {
     /// Makes this member share the process's resource limits with the other local members until it
     /// is dropped. Call this on the root group's member first, because that member registers the
     /// shard members in [`Node::config_of_shard`].
-    pub fn share_process(&self, neighbours: Neighbours) {
+    pub fn share_process(&self, neighbours: NodeUsageCounters) {
         let Driver { local, replica, tracking, health, .. } = &mut *self.driver.borrow_mut();
         tracking.keep_to(local.config.share, local.is_shard());
         replica.share_process(neighbours, !local.is_shard());
@@ -109,7 +109,7 @@ impl Driver {
     pub(crate) fn update_resource_share(&mut self) {
         let Self { local, replica, membership, inbox, tracking, health, volume, .. } = self;
         health.gossip.machines.free_disk_bytes = volume.reported_free_bytes();
-        let Some(share) = replica.neighbours().map(Neighbours::share) else { return };
+        let Some(share) = replica.neighbours().map(NodeUsageCounters::share) else { return };
         if share != local.config.share {
             local.config.share = share;
             replica.keep_to(share, local.config.own_snapshot_log_bytes());

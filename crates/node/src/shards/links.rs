@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_api::shards::ShardId;
 use quorate_consensus::Share;
-use quorate_consensus::peers::{Admission as _, NodeInfo, Purpose};
+use quorate_consensus::peers::{AdmissionPolicy as _, ConnectionPurpose, NodeInfo};
 use quorate_env::Stream;
 
 use crate::admission::PeerAdmission;
@@ -33,7 +33,7 @@ impl Node {
     /// # Errors
     /// A human-readable reason why the connection failed.
     pub async fn dial_shard(&self, name: &str, shard: ShardId) -> Result<Box<dyn Stream>, String> {
-        self.dial_member(name, Purpose::Shard(shard.0)).await
+        self.dial_member(name, ConnectionPurpose::Shard(shard.0)).await
     }
 
     /// Serves a peer connection like [`Node::serve_peer`]. If the peer opened it to access a shard,
@@ -43,7 +43,7 @@ impl Node {
         stream: Box<dyn Stream>,
     ) -> Option<(Box<dyn Stream>, Option<Visitor>)> {
         let (hello, stream) = self.peers.serve(stream).await?;
-        let Purpose::Shard(shard) = hello.purpose else { return Some((stream, None)) };
+        let ConnectionPurpose::Shard(shard) = hello.purpose else { return Some((stream, None)) };
         Some((stream, Some(Visitor { shard: ShardId(shard), info: hello.info })))
     }
 

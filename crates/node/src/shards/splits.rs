@@ -9,10 +9,10 @@ use std::time::Duration;
 use quorate_api::AdminReply;
 use quorate_api::namespace::{NAMESPACES_FORMAT, Namespaces};
 use quorate_api::shards::{ShardId, Split};
-use quorate_consensus::{Change, Group, MemberChange};
+use quorate_consensus::{ConfigurationChange, Group, MemberChange};
 use quorate_replica::Replica;
-use quorate_replica::members::Note;
-use quorate_replica::shards::{Layout, SplitWish};
+use quorate_replica::members::MetadataChange;
+use quorate_replica::shards::{Layout, RequestedSplitOutcome};
 use quorate_replica::split::{SplitRecord, Stage, Step};
 use tokio::sync::oneshot;
 
@@ -114,7 +114,8 @@ impl Node {
             // Promoting this member, which is already a voter, changes nothing. The membership
             // change only serves to carry the split step in its context.
             let steps = vec![MemberChange::Promote(driver.replica.node())];
-            let change = Change { steps, context: Note::OfSplit(step).encode() };
+            let change =
+                ConfigurationChange { steps, context: MetadataChange::OfSplit(step).encode() };
             driver.membership.propose_change(&mut driver.replica, &change, reply_sender);
         });
         let is_applied = answer.await == Ok(Ok(AdminReply::Done));
@@ -187,13 +188,16 @@ fn next_step(replica: &Replica, own: ShardId, layout: &Layout, now_ms: u64) -> O
         _ => (None, None),
     };
     let step = match (stage, wish) {
-        (Some(Stage::Joining), Some(SplitWish::GoOn)) => {
+        (Some(Stage::Joining), Some(RequestedSplitOutcome::GoOn)) => {
             split_if_ready(replica, &record?.plan, now_ms)?
         }
-        (Some(Stage::Joining), Some(SplitWish::Cancel | SplitWish::Adopt)) => Step::Cancel,
+        (
+            Some(Stage::Joining),
+            Some(RequestedSplitOutcome::Cancel | RequestedSplitOutcome::Adopt),
+        ) => Step::Cancel,
         // After a restore, this group can have an open split that the root group does not know.
         (Some(Stage::Joining), None) if newer_plan.is_some() => Step::Cancel,
-        (Some(Stage::Made { .. }), Some(SplitWish::Adopt)) => Step::Adopt,
+        (Some(Stage::Made { .. }), Some(RequestedSplitOutcome::Adopt)) => Step::Adopt,
         (Some(Stage::Made { .. }), _) if layout.made_by.contains(&number) => Step::End,
         (Some(Stage::Joining | Stage::Made { .. }), _) => return None,
         (None | Some(Stage::Ended | Stage::Cancelled | Stage::Forked { .. }), _) => {

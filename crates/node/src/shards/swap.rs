@@ -1,9 +1,9 @@
 //! Replaces a voter of a shard with a learner in one joint configuration change.
 
 use quorate_api::{AdminReply, Error};
-use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, Note};
+use quorate_replica::members::{DesiredRole, Member, MetadataChange};
 use tokio::sync::oneshot;
 
 use crate::driver::Driver;
@@ -32,7 +32,7 @@ impl Node {
     }
 }
 
-fn swap(replica: &Replica, old: NodeId, new: NodeId) -> Result<Change, &'static str> {
+fn swap(replica: &Replica, old: NodeId, new: NodeId) -> Result<ConfigurationChange, &'static str> {
     let mut after = replica.configuration().clone();
     if !after.voters.contains(&old) || !after.learners.contains(&new) || old == replica.node() {
         return Err("the members' roles have changed");
@@ -50,8 +50,8 @@ fn swap(replica: &Replica, old: NodeId, new: NodeId) -> Result<Change, &'static 
     // while it is a voter.
     let row = replica.members().get(old).ok_or("the old voter has left")?;
     let demoted = Member { desired_role: DesiredRole::StaysLearner, ..row.clone() };
-    Ok(Change {
+    Ok(ConfigurationChange {
         steps: vec![MemberChange::Promote(new), MemberChange::AddLearner(old)],
-        context: Note::Put(old, demoted).encode(),
+        context: MetadataChange::Put(old, demoted).encode(),
     })
 }

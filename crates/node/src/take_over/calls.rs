@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use quorate_consensus::NodeId;
-use quorate_consensus::peers::{ClusterId, DialError, Hello, Purpose, all_addrs, dial};
+use quorate_consensus::peers::{ClusterId, ConnectionPurpose, DialError, Hello, all_addrs, dial};
 use quorate_replica::Replica;
 
 use crate::local::LocalNode;
@@ -67,7 +67,7 @@ impl Calls {
             return;
         }
         drop(all);
-        let hello = Hello::to_anyone(local.info(replica), Purpose::TakenOver { old, by });
+        let hello = Hello::to_anyone(local.info(replica), ConnectionPurpose::TakenOver { old, by });
         let env = local.env.clone();
         let secret = local.config.secret.clone();
         let all = Rc::clone(&self.0);

@@ -20,8 +20,8 @@ fn received(queue: &Invalidations) -> String {
 }
 
 /// Builds the changes of a log entry in which each command writes one key, with an optional author.
-fn written(keys: &[(&str, Option<ClientId>)]) -> Changed {
-    let mut changed = Changed::default();
+fn written(keys: &[(&str, Option<ClientId>)]) -> KeyChanges {
+    let mut changed = KeyChanges::default();
     for (revision, (key, author)) in (0..).zip(keys) {
         let key = (0, key.as_bytes().into());
         changed.changes.push(Change::Key { revision, key, kind: KeyChange::Written });
@@ -64,7 +64,7 @@ fn a_gap_a_snapshot_and_too_much_work_invalidate_everything() {
         let mut tracking = Tracking::default();
         let (id, queue) = register(&mut tracking);
         tracking.read(id, &[b"a"]);
-        tracking.changed(&Changed { changes, ..Changed::default() });
+        tracking.changed(&KeyChanges { changes, ..KeyChanges::default() });
         assert_eq!((received(&queue), tracking.figures().keys), ("all".to_owned(), 0));
     }
 }

@@ -22,7 +22,9 @@ use quorate_env::Env;
 use quorate_env::disk::read_file;
 use quorate_node::directory::{Member, SplitRecord};
 use quorate_node::identity::{self, FILE, Identity};
-use quorate_node::shards::{Layout, SplitWish, Stage, cluster_of_shard, directory_of, shards_in};
+use quorate_node::shards::{
+    Layout, RequestedSplitOutcome, Stage, cluster_of_shard, directory_of, shards_in,
+};
 
 use super::{BEFORE, RecoverError, StoredState, Survivor, Tell, stored, take_place, unusable};
 use crate::owners;
@@ -54,7 +56,7 @@ pub(super) fn read(
     let dir = directory_of(dir, shard);
     let (_, found) = stored(env, &dir, tell)?;
     let layout = root.machine.catalog().layout().cloned().unwrap_or_default();
-    let plan = layout.split.as_ref().filter(|_| layout.wish != SplitWish::Adopt);
+    let plan = layout.split.as_ref().filter(|_| layout.wish != RequestedSplitOutcome::Adopt);
     let is_given_up = |number| {
         number <= layout.version
             && !layout.made_by.contains(&number)

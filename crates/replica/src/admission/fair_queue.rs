@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// How far a served flow may be ahead of the clock. This bounds the head start of a new flow.
 const LEAD_MAX: u64 = 1024 * 1024;
 
-struct Flow<V> {
+struct FlowState<V> {
     /// The virtual time up to which the flow has been served.
     served_until: u64,
     /// The virtual time at which the flow's next request would finish.
@@ -19,7 +19,7 @@ struct Flow<V> {
 }
 
 pub(super) struct FairQueue<K, V> {
-    flows: BTreeMap<K, Flow<V>>,
+    flows: BTreeMap<K, FlowState<V>>,
     by_finish: BTreeMap<(u64, u64), K>,
     /// The flows that have not been served yet.
     by_arrival: BTreeMap<u64, K>,
@@ -65,7 +65,7 @@ impl<K: Ord + Clone, V: Default> FairQueue<K, V> {
             let (finish, arrival) = (self.clock + cost, self.arrivals);
             self.by_finish.insert((finish, arrival), key.clone());
             self.by_arrival.insert(arrival, key.clone());
-            Flow { served_until: self.clock, finish, arrival, value: V::default() }
+            FlowState { served_until: self.clock, finish, arrival, value: V::default() }
         });
         &mut flow.value
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_env::Mono;
 
-use super::window::{SIZE_MIN, Window};
+use super::window::{AdmissionWindow, SIZE_MIN};
 
 /// The time that admitted writes should spend in queues, beyond the latency of an idle group.
 const QUEUE_TIME: Duration = Duration::from_millis(60);
@@ -23,7 +23,7 @@ const LATENCY_STEP_MAX: Duration = Duration::from_millis(25);
 const REMEASURE_ROUNDS: u32 = 40;
 
 #[derive(Clone, Copy, Debug)]
-struct Round {
+struct MeasurementRound {
     began: Mono,
     /// The round ends when the window's completed cost reaches this value.
     end: u64,
@@ -33,9 +33,9 @@ struct Round {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Sizing {
-    round: Option<Round>,
-    /// The window's admitted cost at the previous call of [`Sizing::observe`].
+pub(super) struct WindowSizer {
+    round: Option<MeasurementRound>,
+    /// The window's admitted cost at the previous call of [`WindowSizer::observe`].
     admitted: u64,
     idle_latency: Option<Duration>,
     /// The largest size that a round has justified since `decayed_at`.
@@ -47,10 +47,10 @@ pub(super) struct Sizing {
     size_before_draining: Option<u64>,
 }
 
-impl Sizing {
+impl WindowSizer {
     /// Ends or begins a round. Must be called soon after writes are admitted or answered.
     #[inline]
-    pub(super) fn observe(&mut self, window: &Window, now: impl Fn() -> Mono) {
+    pub(super) fn observe(&mut self, window: &AdmissionWindow, now: impl Fn() -> Mono) {
         if let Some(round) = self.round.take_if(|round| window.completed.get() >= round.end)
             && !window.has_failure.get()
         {
@@ -64,12 +64,13 @@ impl Sizing {
             if self.size_before_draining.is_some() && !is_uncongested {
                 return;
             }
-            self.round = Some(Round { began: now(), end: self.admitted, cost, is_uncongested });
+            self.round =
+                Some(MeasurementRound { began: now(), end: self.admitted, cost, is_uncongested });
             window.has_failure.set(false);
         }
     }
 
-    fn resize(&mut self, window: &Window, round: Round, took: Duration) {
+    fn resize(&mut self, window: &AdmissionWindow, round: MeasurementRound, took: Duration) {
         let latency = self.idle_latency.get_or_insert(took.min(QUEUE_TIME));
         // Only an uncongested round may raise the estimate. Otherwise the window's own queue would
         // justify an ever larger window.
@@ -96,7 +97,7 @@ impl Sizing {
         }
     }
 
-    pub(super) fn on_tick(&mut self, window: &Window, now: Mono) {
+    pub(super) fn on_tick(&mut self, window: &AdmissionWindow, now: Mono) {
         if now.since(self.decayed_at) >= DECAY_INTERVAL {
             self.decayed_at = now;
             let confirmed = std::mem::take(&mut self.confirmed);
@@ -111,21 +112,21 @@ mod tests {
     use std::collections::VecDeque;
 
     use super::*;
-    use crate::admission::demand::Demand;
-    use crate::admission::window::{Applicant, Outcome, Permit};
+    use crate::admission::demand::WriteDemand;
+    use crate::admission::window::{ApplicantState, MeasuredCost, WritePermit};
 
     /// An endless load on a group that processes writes at a fixed rate, and then takes a fixed
     /// time to commit each.
     #[derive(Default)]
-    struct Model {
-        window: Window,
-        sizing: Sizing,
+    struct SimulatedLoad {
+        window: AdmissionWindow,
+        sizing: WindowSizer,
         now_us: u64,
         busy_until_us: u64,
-        in_flight: VecDeque<(u64, Permit)>,
+        in_flight: VecDeque<(u64, WritePermit)>,
     }
 
-    impl Model {
+    impl SimulatedLoad {
         /// Returns the throughput in MB/s, and the longest latency in milliseconds.
         fn run(&mut self, seconds: u64, mb_per_second: u64, latency_ms: u64) -> (u64, u64) {
             let before = self.window.completed.get();
@@ -134,10 +135,10 @@ mod tests {
                 self.now_us += 1000;
                 while let Some((_, permit)) = self.in_flight.pop_front_if(|it| it.0 <= self.now_us)
                 {
-                    self.window.release(permit, Some(Outcome::default()));
+                    self.window.release(permit, Some(MeasuredCost::default()));
                 }
-                let demand = Demand { cost: 20_000, ..Demand::default() };
-                while let Some(permit) = self.window.admit(demand, Applicant::Writing) {
+                let demand = WriteDemand { cost: 20_000, ..WriteDemand::default() };
+                while let Some(permit) = self.window.admit(demand, ApplicantState::Writing) {
                     self.busy_until_us =
                         self.busy_until_us.max(self.now_us) + 20_000 / mb_per_second;
                     let done_us = self.busy_until_us + 1000 * latency_ms;
@@ -154,7 +155,7 @@ mod tests {
 
     #[test]
     fn the_window_follows_changes_of_speed_and_distance_without_building_a_queue() {
-        let mut model = Model::default();
+        let mut model = SimulatedLoad::default();
         for (rate, latency_ms) in [(200, 1), (20, 10), (50, 200), (10, 5)] {
             model.run(15, rate, latency_ms);
             let (achieved, longest_ms) = model.run(30, rate, latency_ms);

@@ -18,9 +18,9 @@ const NEWEST_FIRST_TIME: Duration = Duration::from_secs(1);
 /// During that time, one in this many turns still follows the fair order, so that nobody starves.
 const FAIR_TURN_INTERVAL: u32 = 4;
 
-/// The queue in which a session waits.
+/// Identifies the user and the connection in whose admission queue a session waits.
 #[derive(Clone, Debug)]
-pub(crate) struct Flow {
+pub(crate) struct FlowKey {
     pub(crate) user: Bytes,
     /// A hash of the client's address. HTTP and library requests all have the value 0.
     pub(crate) connection: u64,
@@ -35,9 +35,9 @@ struct UserQueue {
 }
 
 #[derive(Default)]
-pub(super) struct Turns(FairQueue<Bytes, UserQueue>);
+pub(super) struct AdmissionQueue(FairQueue<Bytes, UserQueue>);
 
-impl Turns {
+impl AdmissionQueue {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -53,13 +53,13 @@ impl Turns {
     }
 
     /// Queues a session whose next write has `cost`.
-    pub(super) fn push(&mut self, flow: Flow, cost: u64, pipeline: Pipeline) {
+    pub(super) fn push(&mut self, flow: FlowKey, cost: u64, pipeline: Pipeline) {
         let user = self.0.get_or_insert(flow.user, cost);
         user.connections.get_or_insert(flow.connection, cost).push_back((cost, pipeline));
     }
 
-    /// Removes the session whose turn it is. [`Turns::end`] must follow.
-    pub(super) fn begin(&mut self, now: Mono) -> Option<(Flow, Pipeline)> {
+    /// Removes the session whose turn it is. [`AdmissionQueue::end`] must follow.
+    pub(super) fn begin(&mut self, now: Mono) -> Option<(FlowKey, Pipeline)> {
         let name = self.0.first()?;
         let user = self.0.get_mut(&name)?;
         user.turns = user.turns.wrapping_add(1);
@@ -70,12 +70,12 @@ impl Turns {
         let sessions = user.connections.get_mut(&connection)?;
         let next = if prefers_newest { sessions.pop_back() } else { sessions.pop_front() };
         let (_, pipeline) = next.expect("a connection without sessions leaves the queue");
-        Some((Flow { user: name, connection }, pipeline))
+        Some((FlowKey { user: name, connection }, pipeline))
     }
 
     /// Charges `flow` for a turn that has admitted `served`. `again` is the session and the cost of
     /// its next write, if the session needs another turn.
-    pub(super) fn end(&mut self, flow: &Flow, served: u64, again: Option<(u64, Pipeline)>) {
+    pub(super) fn end(&mut self, flow: &FlowKey, served: u64, again: Option<(u64, Pipeline)>) {
         let Some(user) = self.0.get_mut(&flow.user) else { return };
         let Some(sessions) = user.connections.get_mut(&flow.connection) else { return };
         sessions.extend(again);
@@ -86,7 +86,7 @@ impl Turns {
     }
 
     /// Removes a session whose client has left.
-    pub(super) fn withdraw(&mut self, flow: &Flow, pipeline: &Pipeline, now: Mono) {
+    pub(super) fn withdraw(&mut self, flow: &FlowKey, pipeline: &Pipeline, now: Mono) {
         let Some(user) = self.0.get_mut(&flow.user) else { return };
         user.newest_first_until = now + NEWEST_FIRST_TIME;
         if let Some(sessions) = user.connections.get_mut(&flow.connection)
@@ -97,7 +97,7 @@ impl Turns {
         self.remove_if_empty(flow);
     }
 
-    fn remove_if_empty(&mut self, flow: &Flow) {
+    fn remove_if_empty(&mut self, flow: &FlowKey) {
         let Some(user) = self.0.get_mut(&flow.user) else { return };
         if user.connections.get_mut(&flow.connection).is_some_and(|sessions| sessions.is_empty()) {
             user.connections.remove(&flow.connection);
@@ -117,12 +117,12 @@ impl Turns {
 mod tests {
     use super::*;
 
-    fn flow(user: &'static str, connection: u64) -> Flow {
-        Flow { user: user.into(), connection }
+    fn flow(user: &'static str, connection: u64) -> FlowKey {
+        FlowKey { user: user.into(), connection }
     }
 
     /// Returns the connections that get the next `count` turns.
-    fn serve(turns: &mut Turns, count: usize, is_endless: bool) -> Vec<u64> {
+    fn serve(turns: &mut AdmissionQueue, count: usize, is_endless: bool) -> Vec<u64> {
         let turn = |_| {
             let (flow, pipeline) = turns.begin(Mono::default()).unwrap();
             turns.end(&flow, 1000, is_endless.then_some((1000, pipeline)));
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn more_connections_or_concurrent_requests_do_not_give_a_client_more_turns() {
-        let mut turns = Turns::default();
+        let mut turns = AdmissionQueue::default();
         (0..50).for_each(|_| turns.push(flow("noisy", 1), 1000, Pipeline::default()));
         turns.push(flow("noisy", 2), 1000, Pipeline::default());
         turns.push(flow("shop", 3), 1000, Pipeline::default());
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn once_a_client_has_given_up_three_of_four_turns_go_to_the_newest_request() {
-        let mut turns = Turns::default();
+        let mut turns = AdmissionQueue::default();
         let impatient = Pipeline::default();
         turns.push(flow("u", 0), 1000, impatient.clone());
         assert!(turns.has_single_session());

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use quorate_consensus::planted::{self, Planted};
 
-use super::demand::{Demand, Estimates, cost_of_time};
+use super::demand::{CostEstimates, WriteDemand, cost_of_time};
 
-/// The smallest window, which an idle replica has.
+/// The minimum size of the admission window, which is its size on an idle replica.
 pub(super) const SIZE_MIN: u64 = 256 * 1024;
 /// A write of at most this cost is *light* if its session has no other unanswered write.
 const LIGHT_COST_MAX: u32 = 4 * 1024;
@@ -17,7 +17,7 @@ const LIGHT_TOTAL_MAX: u64 = 64 * 1024;
 
 /// The part of the window that one admitted write occupies.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Permit {
+pub(crate) struct WritePermit {
     /// The cost of the write's size.
     base_cost: u32,
     /// The cost including the estimated execution time. 0 if the write occupies nothing.
@@ -26,7 +26,7 @@ pub(crate) struct Permit {
     has_bypassed: bool,
 }
 
-impl Permit {
+impl WritePermit {
     /// Returns whether the cost depends on earlier calls of the same script or command.
     #[inline]
     pub(crate) fn is_estimated(self) -> bool {
@@ -41,14 +41,14 @@ impl Permit {
 
 /// What an applied write has cost in addition to its size.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Outcome {
+pub(crate) struct MeasuredCost {
     pub(crate) execution_time: Duration,
     pub(crate) reply_bytes: usize,
 }
 
 /// The state of a session that asks for a permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Applicant {
+pub(crate) enum ApplicantState {
     /// The session has no unanswered write.
     Idle,
     Writing,
@@ -57,7 +57,7 @@ pub(crate) enum Applicant {
 }
 
 #[derive(Debug)]
-pub(crate) struct Window {
+pub(crate) struct AdmissionWindow {
     pub(super) size: Cell<u64>,
     /// The total cost of all writes that have entered the window.
     admitted: Cell<u64>,
@@ -71,10 +71,10 @@ pub(crate) struct Window {
     bypassed: Cell<u64>,
     /// Sessions wait for a turn, so no other session may take free space.
     is_contended: Cell<bool>,
-    pub(super) estimates: RefCell<Estimates>,
+    pub(super) estimates: RefCell<CostEstimates>,
 }
 
-impl Default for Window {
+impl Default for AdmissionWindow {
     fn default() -> Self {
         Self {
             size: Cell::new(SIZE_MIN),
@@ -89,7 +89,7 @@ impl Default for Window {
     }
 }
 
-impl Window {
+impl AdmissionWindow {
     #[inline]
     pub(super) fn admitted(&self) -> u64 {
         self.admitted.get()
@@ -116,7 +116,7 @@ impl Window {
 
     /// Returns the cost of a write including its estimated execution time.
     #[inline]
-    pub(crate) fn cost_of(&self, demand: Demand) -> u32 {
+    pub(crate) fn cost_of(&self, demand: WriteDemand) -> u32 {
         if demand.signature == 0 {
             return demand.cost;
         }
@@ -124,25 +124,29 @@ impl Window {
     }
 
     /// Returns whether the write runs a script or long command that has never completed here.
-    pub(crate) fn is_unmeasured(&self, permit: Permit) -> bool {
+    pub(crate) fn is_unmeasured(&self, permit: WritePermit) -> bool {
         permit.is_estimated() && !self.estimates.borrow().contains(permit.signature)
     }
 
     /// Admits a write, or returns `None` if the write's session must wait for a turn.
     #[inline]
-    pub(crate) fn admit(&self, demand: Demand, applicant: Applicant) -> Option<Permit> {
+    pub(crate) fn admit(
+        &self,
+        demand: WriteDemand,
+        applicant: ApplicantState,
+    ) -> Option<WritePermit> {
         let cost = self.cost_of(demand);
         let signature = demand.signature;
-        let permit = Permit { base_cost: demand.cost, cost, signature, has_bypassed: false };
-        if self.has_space() && (!self.is_contended.get() || applicant == Applicant::OnTurn) {
+        let permit = WritePermit { base_cost: demand.cost, cost, signature, has_bypassed: false };
+        if self.has_space() && (!self.is_contended.get() || applicant == ApplicantState::OnTurn) {
             self.admitted.update(|admitted| admitted + permit.cost());
             self.last_cost.set(permit.cost());
             return Some(permit);
         }
         let is_light = cost <= LIGHT_COST_MAX && self.bypassed.get() < LIGHT_TOTAL_MAX;
-        if cost == 0 || (applicant == Applicant::Idle && (is_light || demand.is_urgent)) {
+        if cost == 0 || (applicant == ApplicantState::Idle && (is_light || demand.is_urgent)) {
             self.bypassed.update(|bypassed| bypassed + permit.cost());
-            return Some(Permit { has_bypassed: true, ..permit });
+            return Some(WritePermit { has_bypassed: true, ..permit });
         }
         None
     }
@@ -150,7 +154,7 @@ impl Window {
     /// Releases the permit of an answered write, and returns the write's actual cost.
     /// `outcome` is `None` if the write has failed.
     #[inline]
-    pub(crate) fn release(&self, permit: Permit, outcome: Option<Outcome>) -> u64 {
+    pub(crate) fn release(&self, permit: WritePermit, outcome: Option<MeasuredCost>) -> u64 {
         if outcome.is_none() && planted::is(Planted::PermitLeaksAtElection) {
             return 0;
         }
@@ -159,7 +163,7 @@ impl Window {
         } else {
             self.completed.update(|completed| completed + permit.cost());
         }
-        let Some(Outcome { execution_time: time, reply_bytes }) = outcome else {
+        let Some(MeasuredCost { execution_time: time, reply_bytes }) = outcome else {
             self.has_failure.set(true);
             return 0;
         };

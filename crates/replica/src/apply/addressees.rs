@@ -5,22 +5,22 @@ use std::time::Duration;
 use std::vec::IntoIter;
 
 use quorate_api::Message;
-use quorate_consensus::{Committed, Index, NodeId};
+use quorate_consensus::{CommittedEntry, Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::Flush;
 
-use crate::apply::machine::Owner;
-use crate::effects::Flushed;
-use crate::session::Waiter;
-use crate::write::batch::{Batch, Writes};
+use crate::apply::machine::ReplyOwner;
+use crate::effects::DatabaseFlush;
+use crate::session::ReplyHandle;
+use crate::write::batch::{Batch, PendingWrites};
 
-/// The waiting clients of this node, in the order of their answers.
-pub(crate) struct Addressees {
+/// The clients of this node that wait for an entry's replies, in reply order.
+pub(crate) struct ReplyRecipients {
     own: NodeId,
     /// The clients of an entry that this node has proposed.
-    proposer: IntoIter<Waiter>,
+    proposer: IntoIter<ReplyHandle>,
     /// The clients of the forwarded batch whose parts are being applied.
-    forward: IntoIter<Waiter>,
+    forward: IntoIter<ReplyHandle>,
     /// For this node's group commit: how many replies the entry produces, and since when their
     /// clients have waited.
     pub(crate) answered: Option<(usize, Mono)>,
@@ -29,16 +29,16 @@ pub(crate) struct Addressees {
     /// Batches that should have been applied before this entry's batches, and now never will be.
     pub(crate) overtaken: Vec<Batch>,
     /// The database flushes (FLUSHDB, FLUSHALL) in the entry, each with the client that sent it.
-    pub(crate) flushes: Vec<Flushed>,
+    pub(crate) flushes: Vec<DatabaseFlush>,
     /// The revisions written by sessions that tag their writes, each with its session's signature.
     pub(crate) authors: Vec<(Range<u64>, u64)>,
     /// The number of writes in the entry that were not forwarded.
     pub(crate) direct_writes: u64,
 }
 
-impl Addressees {
+impl ReplyRecipients {
     /// Collects the local clients that wait for `entry`, which is about to be applied.
-    pub(crate) fn new(own: NodeId, writes: &mut Writes, entry: &Committed) -> Self {
+    pub(crate) fn new(own: NodeId, writes: &mut PendingWrites, entry: &CommittedEntry) -> Self {
         let at = (entry.index, entry.term);
         let mut ours = writes.proposed.pop_front_if(|first| (first.index, first.term) == at);
         if let Some(retained) = ours.as_mut().and_then(|ours| ours.retained.as_mut()) {
@@ -59,8 +59,14 @@ impl Addressees {
     }
 
     /// Selects the waiting clients for the entry's next `count` writes, which belong to `owner`.
-    pub(crate) fn begin(&mut self, writes: &mut Writes, owner: Owner, count: u64, now: Mono) {
-        let Owner::Origin { node, forward } = owner else { return };
+    pub(crate) fn begin(
+        &mut self,
+        writes: &mut PendingWrites,
+        owner: ReplyOwner,
+        count: u64,
+        now: Mono,
+    ) {
+        let ReplyOwner::Origin { node, forward } = owner else { return };
         writes.origins.add(Some(node), count);
         if node != self.own {
             return;
@@ -74,9 +80,9 @@ impl Addressees {
     }
 
     /// Removes and returns the client that receives the next reply for `owner`.
-    pub(crate) fn next(&mut self, owner: Owner) -> Option<Waiter> {
+    pub(crate) fn next(&mut self, owner: ReplyOwner) -> Option<ReplyHandle> {
         let waiter = self.waiters(owner)?.next();
-        if owner == Owner::Proposer && !waiter.as_ref().is_some_and(Waiter::is_placed) {
+        if owner == ReplyOwner::Proposer && !waiter.as_ref().is_some_and(ReplyHandle::is_placed) {
             self.direct_writes += 1;
         }
         waiter
@@ -84,36 +90,36 @@ impl Addressees {
 
     /// Records the database `flushes` of the request of `owner` that is answered next.
     #[cold]
-    pub(crate) fn note_flushes(&mut self, owner: Owner, index: Index, flushes: Vec<Flush>) {
-        let sender = self.peek(owner).and_then(Waiter::sender);
-        let flushed = |flush| Flushed { index, flush, sender: sender.clone() };
+    pub(crate) fn note_flushes(&mut self, owner: ReplyOwner, index: Index, flushes: Vec<Flush>) {
+        let sender = self.peek(owner).and_then(ReplyHandle::sender);
+        let flushed = |flush| DatabaseFlush { index, flush, sender: sender.clone() };
         self.flushes.extend(flushes.into_iter().map(flushed));
     }
 
     /// Records the `revisions` written by the request of `owner` that is answered next.
-    pub(crate) fn note_author(&mut self, owner: Owner, revisions: Range<u64>) {
-        let author = self.peek(owner).and_then(Waiter::signature);
+    pub(crate) fn note_author(&mut self, owner: ReplyOwner, revisions: Range<u64>) {
+        let author = self.peek(owner).and_then(ReplyHandle::signature);
         self.authors.extend(author.map(|author| (revisions, author)));
     }
 
     /// Records the execution time of the request of `owner` that is answered next.
-    pub(crate) fn note_time(&mut self, owner: Owner, took: Duration) {
+    pub(crate) fn note_time(&mut self, owner: ReplyOwner, took: Duration) {
         if let Some(waiter) = self.peek(owner) {
             waiter.executed(took);
         }
     }
 
     /// The client that `next` would return, without removing it.
-    pub(crate) fn peek(&mut self, owner: Owner) -> Option<&Waiter> {
+    pub(crate) fn peek(&mut self, owner: ReplyOwner) -> Option<&ReplyHandle> {
         self.waiters(owner)?.as_slice().first()
     }
 
     #[inline]
-    fn waiters(&mut self, owner: Owner) -> Option<&mut IntoIter<Waiter>> {
+    fn waiters(&mut self, owner: ReplyOwner) -> Option<&mut IntoIter<ReplyHandle>> {
         match owner {
-            Owner::Proposer => Some(&mut self.proposer),
-            Owner::Origin { node, .. } if node == self.own => Some(&mut self.forward),
-            Owner::Origin { .. } | Owner::Ticket(_) => None,
+            ReplyOwner::Proposer => Some(&mut self.proposer),
+            ReplyOwner::Origin { node, .. } if node == self.own => Some(&mut self.forward),
+            ReplyOwner::Origin { .. } | ReplyOwner::Ticket(_) => None,
         }
     }
 }

@@ -8,15 +8,15 @@ use quorate_engine::EngineError;
 use quorate_keyspace::{Keyspace, WatchRef};
 
 use crate::apply::error::ApplyError;
-use crate::entry::{Command, Part, Parts};
+use crate::entry::{Command, Part, PartDecoder};
 
 /// Identifies an idempotent request: client, sequence number, fingerprint.
-pub(crate) type Name<'a> = (&'a [u8], u64, u64);
+pub(crate) type IdempotencyKey<'a> = (&'a [u8], u64, u64);
 
 /// Applies a part. An idempotent request is applied only once; a repetition gets the stored reply.
 pub(crate) fn once<E: From<EngineError>>(
     keyspace: &mut Keyspace,
-    name: Option<Name<'_>>,
+    name: Option<IdempotencyKey<'_>>,
     apply: impl FnOnce(&mut Keyspace) -> Result<Reply, E>,
 ) -> Result<Reply, E> {
     let Some((client, sequence, fingerprint)) = name else { return apply(keyspace) };
@@ -31,7 +31,7 @@ pub(crate) fn once<E: From<EngineError>>(
 /// Applies the commands of a part, and returns the part's reply.
 pub(crate) fn apply(
     keyspace: &mut Keyspace,
-    parts: &Parts<'_>,
+    parts: &PartDecoder<'_>,
     part: &Part,
 ) -> Result<Reply, ApplyError> {
     match part {
@@ -60,7 +60,7 @@ pub(crate) fn watches_hold(keyspace: &Keyspace, watches: &[Watch]) -> Result<boo
 #[inline]
 pub(crate) fn command(
     keyspace: &mut Keyspace,
-    parts: &Parts<'_>,
+    parts: &PartDecoder<'_>,
     command: &Command,
 ) -> Result<Reply, EngineError> {
     if command.spec.id == CommandId::Evict && planted::is(Planted::EvictIgnoresCacheList) {

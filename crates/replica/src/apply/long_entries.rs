@@ -14,40 +14,40 @@ use std::sync::Arc;
 
 use quorate_api::limits::{UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
 use quorate_api::{Error, Reply};
-use quorate_consensus::{Committed, NodeId};
+use quorate_consensus::{CommittedEntry, NodeId};
 
 use crate::apply::error::ApplyError;
-use crate::apply::machine::{Machine, Output, Owner};
+use crate::apply::machine::{ApplyOutput, ReplyOwner, StateMachine};
 
-use crate::jobs::Job;
-use crate::local::Local;
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
 use crate::session::{Stopwatch, bytes_of};
-use crate::write::batch::{Proposed, Writes};
+use crate::write::batch::{PendingWrites, ProposedEntry};
 use crate::write::placed::BatchReads;
 
 /// Moves the state machine to a worker thread to apply `entry`. `copy` serves reads meanwhile.
 pub(super) fn apply_on_lane(
-    on: &mut Local,
-    writes: &Writes,
-    copy: Machine,
-    entry: Committed,
+    on: &mut ReplicaContext,
+    writes: &PendingWrites,
+    copy: StateMachine,
+    entry: CommittedEntry,
     placed: Vec<BatchReads>,
 ) {
     tracing::debug!(index = entry.index.0, "a long entry");
     on.note_spent();
     let mut machine = std::mem::replace(&mut on.machine, copy);
     machine.keyspace_mut().lend_listeners(on.machine.keyspace_mut());
-    let is_ours = |one: &Proposed| (one.index, one.term) == (entry.index, entry.term);
+    let is_ours = |one: &ProposedEntry| (one.index, one.term) == (entry.index, entry.term);
     let is_proposer = writes.proposed.iter().any(is_ours);
-    let mut kept = KeptAnswers::new(on.node, is_proposer, on.settings.max_memory_bytes);
+    let mut kept = BufferedReplies::new(on.node, is_proposer, on.settings.max_memory_bytes);
     let clock = Arc::clone(&on.env.clock);
     on.jobs.run(&*on.lanes.long_entries, move || {
         let mut stopwatch = Stopwatch::start(&*clock);
         let applied = machine.apply(&entry, &placed, &mut |owner, told| {
-            if let Output::Answer(_) = told
+            if let ApplyOutput::Answer(_) = told
                 && let Some(took) = stopwatch.lap()
             {
-                kept.push(owner, Output::Took(took));
+                kept.push(owner, ApplyOutput::Took(took));
             }
             kept.push(owner, told);
         });
@@ -56,7 +56,12 @@ pub(super) fn apply_on_lane(
             // budget.
             machine.keyspace_mut().take_spent();
         }
-        Job::AppliedOnLane(Box::new(Returned { machine, entry, answers: kept.answers, applied }))
+        JobResult::AppliedOnLane(Box::new(LongEntryResult {
+            machine,
+            entry,
+            answers: kept.answers,
+            applied,
+        }))
     });
 }
 
@@ -64,17 +69,17 @@ pub(super) fn apply_on_lane(
 const LONG_BYTES: usize = 1024;
 
 /// The state machine and the entry's results, which the worker thread returns to the event loop.
-pub(crate) struct Returned {
-    pub(super) machine: Machine,
-    pub(super) entry: Committed,
-    pub(super) answers: Vec<(Owner, Output)>,
+pub(crate) struct LongEntryResult {
+    pub(super) machine: StateMachine,
+    pub(super) entry: CommittedEntry,
+    pub(super) answers: Vec<(ReplyOwner, ApplyOutput)>,
     pub(super) applied: Result<(), ApplyError>,
 }
 
 /// The replies of an entry that a worker thread applies. They stay in memory until the entry is
 /// complete, so only the replies for this node's clients are kept.
-struct KeptAnswers {
-    answers: Vec<(Owner, Output)>,
+struct BufferedReplies {
+    answers: Vec<(ReplyOwner, ApplyOutput)>,
     node: NodeId,
     is_proposer: bool,
     /// The memory of the replies, without their long values.
@@ -85,7 +90,7 @@ struct KeptAnswers {
     value_bytes_max: u64,
 }
 
-impl KeptAnswers {
+impl BufferedReplies {
     /// Long values may take the node's whole memory limit: they were part of the data already, or
     /// the leader counted them before they were read from a disk. A lower limit would drop replies,
     /// and a dropped reply may be a lost job.
@@ -101,18 +106,18 @@ impl KeptAnswers {
         }
     }
 
-    fn push(&mut self, owner: Owner, mut told: Output) {
+    fn push(&mut self, owner: ReplyOwner, mut told: ApplyOutput) {
         let is_ours = match owner {
-            Owner::Proposer => self.is_proposer,
-            Owner::Origin { node, .. } => node == self.node,
+            ReplyOwner::Proposer => self.is_proposer,
+            ReplyOwner::Origin { node, .. } => node == self.node,
             // The leader needs this answer to learn whether the client still waits.
-            Owner::Ticket(_) => true,
+            ReplyOwner::Ticket(_) => true,
         };
-        if let Output::Answer(Ok(reply)) = &mut told {
+        if let ApplyOutput::Answer(Ok(reply)) = &mut told {
             if !is_ours {
                 *reply = Reply::Nil;
             } else if !self.keeps(reply) {
-                told = Output::Answer(Err(Error::unknown(
+                told = ApplyOutput::Answer(Err(Error::unknown(
                     "the command was executed, but its reply was discarded because the node has \
                      reached its memory limit for replies; request less data at a time",
                 )));
@@ -161,11 +166,12 @@ fn find_long(reply: &Reply, found: &mut BTreeMap<usize, usize>) -> usize {
 mod tests {
     use super::*;
 
-    /// How many of these replies to blocked clients are kept on a node with so much memory.
+    /// Returns how many of the `replies` to blocked clients fit into the buffer on a node whose
+    /// memory limit is `max_memory_bytes`.
     fn kept(max_memory_bytes: u64, replies: impl Iterator<Item = Reply>) -> usize {
-        let mut kept = KeptAnswers::new(NodeId(1), false, max_memory_bytes);
-        replies.for_each(|reply| kept.push(Owner::Ticket(1), Output::Answer(Ok(reply))));
-        kept.answers.iter().filter(|(_, told)| matches!(told, Output::Answer(Ok(_)))).count()
+        let mut kept = BufferedReplies::new(NodeId(1), false, max_memory_bytes);
+        replies.for_each(|reply| kept.push(ReplyOwner::Ticket(1), ApplyOutput::Answer(Ok(reply))));
+        kept.answers.iter().filter(|(_, told)| matches!(told, ApplyOutput::Answer(Ok(_)))).count()
     }
 
     #[test]

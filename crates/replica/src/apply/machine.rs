@@ -10,7 +10,8 @@ use quorate_api::shards::{Ownership, ShardMap};
 use quorate_api::{Answer, CommandId, Error, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{
-    Body, Change, Committed, Configuration, Index, MemberChange, NodeId, Term,
+    CommittedEntry, Configuration, ConfigurationChange, EntryBody, Index, MemberChange, NodeId,
+    Term,
 };
 use quorate_engine::{Background, Engine, EngineError};
 use quorate_keyspace::{Budget, Flush, Keyspace, Moment, Read, blocked_on};
@@ -19,20 +20,20 @@ use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::bytes_of;
 use crate::catalog::Catalog;
-use crate::entry::{CleanupBatch, Command, Part, Parts};
-use crate::members::{self, Members, Note};
-use crate::presentation::Presentation;
+use crate::entry::{CleanupLimits, Command, Part, PartDecoder};
+use crate::members::{self, Members, MetadataChange};
+use crate::presentation::TopologySettings;
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
 use crate::rights;
 use crate::shards::{Layout, ShardRecord};
 use crate::split::{Stage, Step};
-use crate::taken_over::TakenOver;
-use crate::write::placed::{BatchReads, PlacedView, ReadCursor};
+use crate::taken_over::ReplacedClusters;
+use crate::write::placed::{BatchReads, InterleavedReadCursor, InterleavedReadView};
 
 /// Identifies the session that receives the reply to a part of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Owner {
+pub(crate) enum ReplyOwner {
     /// A session on the node that proposed the entry.
     Proposer,
     /// A session on `node`, which forwarded the part in batch `forward`.
@@ -43,7 +44,7 @@ pub(crate) enum Owner {
 
 /// A reply, or related information, that the state machine emits while it applies a part.
 #[derive(Debug)]
-pub(crate) enum Output {
+pub(crate) enum ApplyOutput {
     Answer(Answer),
     /// A blocking command has found nothing, so its client blocks with the ID `ticket`. `part` is
     /// the command's byte range in the entry.
@@ -52,7 +53,7 @@ pub(crate) enum Output {
         part: std::ops::Range<usize>,
     },
     /// A view of the state for a read of many keys. A worker thread computes the reply from it.
-    View(Box<PlacedView>),
+    View(Box<InterleavedReadView>),
     /// The reply to a change of ACL users or alarms. It is sent when the other members have applied
     /// the entry, too.
     Everywhere(Reply),
@@ -80,24 +81,24 @@ pub struct ClusterState {
     pub layout: Option<Arc<Layout>>,
 }
 
-/// An entry whose clients' parts are applied, but which `Machine::finish` has yet to end.
+/// An entry whose client requests are applied, but which still awaits `StateMachine::finish`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Unfinished {
+pub(crate) struct UnfinishedEntry {
     records_before: u64,
-    housekeep: Option<CleanupBatch>,
+    housekeep: Option<CleanupLimits>,
 }
 
-/// Receives the answers of an entry, in order.
-pub(crate) type Answers<'a> = &'a mut dyn FnMut(Owner, Output);
+/// A callback that receives the replies of an entry, in order.
+pub(crate) type ReplySink<'a> = &'a mut dyn FnMut(ReplyOwner, ApplyOutput);
 
 /// How many checkpoints of the state digest are kept for comparison with other members.
 const CHECKPOINTS: usize = 1024;
-/// Entries between two checkpoints.
+/// The number of log entries between two checkpoints of the state digest.
 const CHECKPOINT_ENTRIES: u64 = 64;
 
 /// The replicated state of one group on this node.
 #[derive(Debug)]
-pub struct Machine {
+pub struct StateMachine {
     keyspace: Keyspace,
     catalog: Catalog,
     configuration: Configuration,
@@ -110,7 +111,7 @@ pub struct Machine {
     pub(crate) blocking_results: u64,
     /// The bytes of the entries applied since this state was loaded.
     pub(crate) entry_bytes: u64,
-    /// The work of the last entry, in records.
+    /// The work that applying the last entry took, measured in records.
     pub(crate) last_records: u64,
     /// The last round of housekeeping has left work for another round.
     pub(crate) more_to_clean: bool,
@@ -121,10 +122,10 @@ pub struct Machine {
     pub(crate) tried_on_loop: Index,
 }
 
-/// The upper bound of [`Machine::held_bytes_max`], however high the memory limit is.
+/// The upper bound of [`StateMachine::held_bytes_max`], however high the memory limit is.
 pub(crate) const HELD_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-impl Machine {
+impl StateMachine {
     /// Opens the state machine whose state is stored in `engine`.
     ///
     /// # Errors
@@ -244,7 +245,7 @@ impl Machine {
         Index(self.keyspace.applied())
     }
 
-    /// The term of the last entry applied since start; 0 before.
+    /// The term of the last entry applied since startup, or 0 if none has been applied.
     pub(crate) fn applied_term(&self) -> Term {
         self.applied_term
     }
@@ -259,7 +260,7 @@ impl Machine {
         Some(self.digest_at(round).map_or((newest, digest), |digest| (round, digest)))
     }
 
-    /// The digest at `index`, if it is remembered.
+    /// Returns the state digest at `index`, if a checkpoint for that index is still stored.
     pub(crate) fn digest_at(&self, index: Index) -> Option<u64> {
         let found = self.checkpoints.binary_search_by_key(&index, |(at, _)| *at).ok()?;
         self.checkpoints.get(found).map(|(_, digest)| *digest)
@@ -272,7 +273,7 @@ impl Machine {
         initial_members: &[(NodeId, members::Member)],
         format: u64,
         shards: Option<ShardRecord>,
-        presentation: Option<Presentation>,
+        presentation: Option<TopologySettings>,
     ) -> Result<(), ApplyError> {
         self.keyspace.begin(Moment { index: 1, timestamp_ms: 0, seed: 0 });
         self.catalog.bootstrap(&mut self.keyspace, initial_members)?;
@@ -301,7 +302,7 @@ impl Machine {
         node: (NodeId, &members::Member),
         index: Index,
         note: Bytes,
-        taken_over: Option<TakenOver>,
+        taken_over: Option<ReplacedClusters>,
         now_ms: u64,
     ) -> Result<Option<NodeId>, ApplyError> {
         self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
@@ -370,15 +371,23 @@ impl Machine {
         Ok(())
     }
 
-    /// Returns the FORK entry, whose [replay](Machine::replay) turns the parent shard's state into
-    /// the child's. Returns `None` unless the last applied entry is a SPLIT, whose term is `term`.
-    pub fn fork_entry(&self, term: Term) -> Option<Committed> {
+    /// Returns the FORK entry, whose [replay](StateMachine::replay) turns the parent shard's state
+    /// into the child's. Returns `None` unless the last applied entry is a SPLIT, whose term is
+    /// `term`.
+    pub fn fork_entry(&self, term: Term) -> Option<CommittedEntry> {
         let Stage::Made { at, .. } = self.catalog.split()?.stage else { return None };
         let at = if planted::is(Planted::ForkOneEntryLate) { at.next() } else { at };
         let steps = self.catalog.members().forking().map(|(node, _)| MemberChange::Fork(node));
-        let change = Change { steps: steps.collect(), context: Note::OfSplit(Step::Fork).encode() };
-        let body = Body::Change { configuration: self.configuration.after(&change), change };
-        (at == self.applied()).then(|| Committed { index: at.next(), term: term.of_fork(), body })
+        let change = ConfigurationChange {
+            steps: steps.collect(),
+            context: MetadataChange::OfSplit(Step::Fork).encode(),
+        };
+        let body = EntryBody::Change { configuration: self.configuration.after(&change), change };
+        (at == self.applied()).then(|| CommittedEntry {
+            index: at.next(),
+            term: term.of_fork(),
+            body,
+        })
     }
 
     fn save_configuration(&mut self) -> Result<(), EngineError> {
@@ -390,7 +399,7 @@ impl Machine {
     ///
     /// # Errors
     /// [`ApplyError`].
-    pub fn replay(&mut self, entry: &Committed) -> Result<(), ApplyError> {
+    pub fn replay(&mut self, entry: &CommittedEntry) -> Result<(), ApplyError> {
         self.apply(entry, &[], &mut |_, _| ())
     }
 
@@ -407,20 +416,20 @@ impl Machine {
     /// Applies one entry, and answers the reads that were `placed` between its parts.
     pub(crate) fn apply(
         &mut self,
-        entry: &Committed,
+        entry: &CommittedEntry,
         placed: &[BatchReads],
-        answers: Answers<'_>,
+        answers: ReplySink<'_>,
     ) -> Result<(), ApplyError> {
         let mut open =
-            Unfinished { records_before: self.keyspace.spent().records, housekeep: None };
+            UnfinishedEntry { records_before: self.keyspace.spent().records, housekeep: None };
         match &entry.body {
-            Body::Empty => self.begin(entry, 0, 0),
-            Body::Normal(bytes) => {
+            EntryBody::Empty => self.begin(entry, 0, 0),
+            EntryBody::Normal(bytes) => {
                 open.housekeep = self.apply_parts(entry, bytes, placed, answers)?;
             }
-            Body::Change { change, configuration } => {
+            EntryBody::Change { change, configuration } => {
                 self.begin(entry, 0, 0);
-                let note = Note::decode(change.context.clone());
+                let note = MetadataChange::decode(change.context.clone());
                 let note = note.map_err(|error| ApplyError::Record("change", error))?;
                 self.catalog.apply(&mut self.keyspace, &note)?;
                 self.configuration = configuration.clone();
@@ -432,13 +441,13 @@ impl Machine {
 
     /// Applies the clients' parts of an entry within a work budget. Returns `None`, with the state
     /// unchanged, if they exceed the budget or the engine has no savepoints. Otherwise the caller
-    /// must call [`Machine::finish`].
+    /// must call [`StateMachine::finish`].
     pub(crate) fn try_parts(
         &mut self,
-        (entry, bytes): (&Committed, &Bytes),
+        (entry, bytes): (&CommittedEntry, &Bytes),
         placed: &[BatchReads],
-        answers: Answers<'_>,
-    ) -> Result<Option<Unfinished>, ApplyError> {
+        answers: ReplySink<'_>,
+    ) -> Result<Option<UnfinishedEntry>, ApplyError> {
         if !self.keyspace.set_savepoint() {
             return Ok(None);
         }
@@ -450,14 +459,18 @@ impl Machine {
             }
             applied => {
                 self.keyspace.release_savepoint();
-                Ok(Some(Unfinished { records_before, housekeep: applied? }))
+                Ok(Some(UnfinishedEntry { records_before, housekeep: applied? }))
             }
         }
     }
 
     /// Runs the entry's housekeeping, which has its own limits, and completes the entry.
-    pub(crate) fn finish(&mut self, entry: &Committed, open: Unfinished) -> Result<(), ApplyError> {
-        if let Some(CleanupBatch { expire_max, clear_max, indexing }) = open.housekeep {
+    pub(crate) fn finish(
+        &mut self,
+        entry: &CommittedEntry,
+        open: UnfinishedEntry,
+    ) -> Result<(), ApplyError> {
+        if let Some(CleanupLimits { expire_max, clear_max, indexing }) = open.housekeep {
             self.more_to_clean = self.keyspace.housekeep(expire_max, clear_max)?.more;
             self.keyspace.update_indexes(indexing)?;
             self.more_to_clean |=
@@ -477,7 +490,7 @@ impl Machine {
         Ok(())
     }
 
-    fn begin(&mut self, entry: &Committed, timestamp_ms: u64, seed: u64) {
+    fn begin(&mut self, entry: &CommittedEntry, timestamp_ms: u64, seed: u64) {
         self.keyspace.begin(Moment { index: entry.index.0, timestamp_ms, seed });
     }
 
@@ -485,17 +498,17 @@ impl Machine {
     /// which the caller must run.
     fn apply_parts(
         &mut self,
-        entry: &Committed,
+        entry: &CommittedEntry,
         bytes: &Bytes,
         placed: &[BatchReads],
-        answers: Answers<'_>,
-    ) -> Result<Option<CleanupBatch>, ApplyError> {
+        answers: ReplySink<'_>,
+    ) -> Result<Option<CleanupLimits>, ApplyError> {
         let spans = std::mem::take(&mut self.spans);
-        let (timestamp_ms, seed, mut parts) = Parts::of_entry(bytes, spans)?;
+        let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(bytes, spans)?;
         self.begin(entry, timestamp_ms, seed);
-        let mut reads = ReadCursor::new(placed);
+        let mut reads = InterleavedReadCursor::new(placed);
         // The owner of the next part, and the owner of the pipelined reads that precede that part.
-        let (mut owner, mut reader) = (Owner::Proposer, Owner::Proposer);
+        let (mut owner, mut reader) = (ReplyOwner::Proposer, ReplyOwner::Proposer);
         let mut owned = 0;
         let (mut name, mut housekeep) = (None, None);
         let tells_revisions = self.keyspace.listens_to_all();
@@ -509,10 +522,10 @@ impl Machine {
             }
             match part {
                 Part::Origin { node, forward, parts } => {
-                    owner = Owner::Origin { node, forward };
+                    owner = ReplyOwner::Origin { node, forward };
                     (owned, reader) = (parts, owner);
                     reads.enter(owner);
-                    answers(owner, Output::Batch(parts));
+                    answers(owner, ApplyOutput::Batch(parts));
                     continue;
                 }
                 Part::Once { client, sequence, fingerprint } => {
@@ -531,7 +544,7 @@ impl Machine {
                         Ok(()) => Ok(self.attempt(&parts, &command)?),
                         Err(error) => Err(error),
                     };
-                    answers(Owner::Ticket(ticket), Output::Answer(answer));
+                    answers(ReplyOwner::Ticket(ticket), ApplyOutput::Answer(answer));
                     continue;
                 }
                 // Check permissions first, so that an unauthorized user does not get a stored reply
@@ -540,7 +553,7 @@ impl Machine {
                     if let Err(error) = self.check(&parts, &part) =>
                 {
                     name = None;
-                    answers(owner, Output::Answer(Err(error)));
+                    answers(owner, ApplyOutput::Answer(Err(error)));
                 }
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. } => {
                     let bytes = start..parts.position();
@@ -551,10 +564,10 @@ impl Machine {
                 }
             }
             reads.pass();
-            if owner != Owner::Proposer {
+            if owner != ReplyOwner::Proposer {
                 owned -= 1;
                 if owned == 0 {
-                    owner = Owner::Proposer;
+                    owner = ReplyOwner::Proposer;
                 }
             }
         }
@@ -565,7 +578,7 @@ impl Machine {
     }
 
     #[inline]
-    fn check(&self, parts: &Parts<'_>, part: &Part) -> Result<(), Error> {
+    fn check(&self, parts: &PartDecoder<'_>, part: &Part) -> Result<(), Error> {
         if planted::is(Planted::MisroutedWriteApplied) || planted::is(Planted::NoCheckAtApply) {
             return Ok(());
         }
@@ -574,17 +587,21 @@ impl Machine {
 
     /// Emits the last part's database flushes, and its revisions from position `first` on.
     #[inline]
-    fn tell_of_changes(&mut self, first: Option<u64>, owner: Owner, answers: Answers<'_>) {
+    fn tell_of_changes(&mut self, first: Option<u64>, owner: ReplyOwner, answers: ReplySink<'_>) {
         if let Some(first) = first {
-            answers(owner, Output::Wrote(self.keyspace.revisions_since(first)));
+            answers(owner, ApplyOutput::Wrote(self.keyspace.revisions_since(first)));
         }
         if let Some(flushes) = self.keyspace.take_flushes() {
-            answers(owner, Output::Flushed(flushes));
+            answers(owner, ApplyOutput::Flushed(flushes));
         }
     }
 
     /// Applies the command of a blocked client again.
-    fn attempt(&mut self, parts: &Parts<'_>, command: &Command) -> Result<Reply, EngineError> {
+    fn attempt(
+        &mut self,
+        parts: &PartDecoder<'_>,
+        command: &Command,
+    ) -> Result<Reply, EngineError> {
         let reply = carry::command(&mut self.keyspace, parts, command)?;
         let call = (command.db, command.spec, parts.args(command));
         let waits_on = self.catalog.format() >= CARRIED_FORMAT
@@ -597,10 +614,10 @@ impl Machine {
     #[inline]
     fn apply_part(
         &mut self,
-        (parts, part): (&Parts<'_>, &Part),
-        name: Option<carry::Name<'_>>,
+        (parts, part): (&PartDecoder<'_>, &Part),
+        name: Option<carry::IdempotencyKey<'_>>,
         bytes: std::ops::Range<usize>,
-    ) -> Result<Output, ApplyError> {
+    ) -> Result<ApplyOutput, ApplyError> {
         let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, parts, part);
         let reply = carry::once(&mut self.keyspace, name, apply)?;
         // An idempotent request never blocks, because its stored reply is final.
@@ -611,30 +628,33 @@ impl Machine {
             if !is_nothing(&reply) {
                 self.blocking_results += 1;
             } else if blocked_on(command.spec, parts.args(command)).is_some() {
-                return Ok(Output::Waits { ticket: self.keyspace.last_revision(), part: bytes });
+                return Ok(ApplyOutput::Waits {
+                    ticket: self.keyspace.last_revision(),
+                    part: bytes,
+                });
             }
         }
         Ok(if changes_users(part) && reply != Reply::Nil {
-            Output::Everywhere(reply)
+            ApplyOutput::Everywhere(reply)
         } else {
-            Output::Answer(Ok(reply))
+            ApplyOutput::Answer(Ok(reply))
         })
     }
 
     /// Answers the reads that are placed at the present position in the entry.
     fn look(
         &self,
-        reads: &mut ReadCursor<'_>,
-        owner: Owner,
-        answers: Answers<'_>,
+        reads: &mut InterleavedReadCursor<'_>,
+        owner: ReplyOwner,
+        answers: ReplySink<'_>,
     ) -> Result<(), ApplyError> {
         while let Some(part) = reads.next()? {
             if let Err(error) = self.check(reads.parts(), &part) {
-                answers(owner, Output::Answer(Err(error)));
+                answers(owner, ApplyOutput::Answer(Err(error)));
                 continue;
             }
             if let Some(view) = reads.view(&self.keyspace, self.held_bytes_max) {
-                answers(owner, Output::View(view));
+                answers(owner, ApplyOutput::View(view));
                 continue;
             }
             let look = |command: &Command| {
@@ -642,7 +662,7 @@ impl Machine {
                 self.keyspace.look(command.db, command.spec, args).map(Read::Reply)
             };
             match outcome_of(&part, &Budget::of_an_entry(), look)? {
-                Read::Reply(reply) => answers(owner, Output::Answer(Ok(reply))),
+                Read::Reply(reply) => answers(owner, ApplyOutput::Answer(Ok(reply))),
                 Read::NeedsTimestamp(_) => unreachable!("an entry has its timestamp"),
             }
         }
@@ -651,7 +671,7 @@ impl Machine {
 
     /// Called before each part is decoded. Every few parts, gives the keyspace a prefetch hint for
     /// the upcoming commands.
-    pub(crate) fn hint(&self, parts: &mut Parts<'_>) {
+    pub(crate) fn hint(&self, parts: &mut PartDecoder<'_>) {
         if self.tried_on_loop != self.applied().next() && parts.read_ahead() {
             self.keyspace.expect(parts.upcoming());
         }

@@ -9,18 +9,18 @@ use std::ops::Range;
 
 use quorate_api::command::{Family, Flags};
 use quorate_api::limits::DATABASES;
-use quorate_consensus::{Body, Committed, Index};
+use quorate_consensus::{CommittedEntry, EntryBody, Index};
 use quorate_engine::{Fetch, Prefetch};
 use quorate_keyspace::{Access, FetchedRecords, Keyspace, Moment, reads_elements};
 
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::ApplyQueue;
-use crate::entry::{self, CleanupBatch, Part, Parts};
-use crate::jobs::{For, Job};
-use crate::local::Local;
-use crate::write::batch::Writes;
-use crate::write::cleaning::CleanupPace;
+use crate::entry::{self, CleanupLimits, Part, PartDecoder};
+use crate::jobs::{FetchPurpose, JobResult};
+use crate::local::ReplicaContext;
+use crate::write::batch::PendingWrites;
+use crate::write::cleaning::CleanupScheduler;
 use crate::write::placed::BatchReads;
 
 /// The maximum number of records that one job fetches.
@@ -35,7 +35,7 @@ pub(super) struct ReadSet {
     /// The records to prefetch. The list is valid until the databases are swapped or flushed.
     needs: Vec<Prefetch>,
     placement: [u32; DATABASES as usize],
-    housekeep: Option<Housekeep>,
+    housekeep: Option<CleanupRound>,
     /// The indexes in `needs` of the keys whose elements the entry may read.
     collections: Vec<usize>,
     /// The entry has commands on versioned keys, which may read records that are not in `needs`.
@@ -96,22 +96,22 @@ impl ReadSet {
     }
 }
 
-/// The timestamp and the bounds of a round of housekeeping.
+/// The timestamp and the limits of one housekeeping round, which removes expired keys and garbage.
 #[derive(Clone, Copy)]
-struct Housekeep {
+struct CleanupRound {
     timestamp_ms: u64,
-    limits: CleanupBatch,
+    limits: CleanupLimits,
 }
 
-impl Housekeep {
+impl CleanupRound {
     /// Fetches the records that this round reads. The entry at `index` must be the next to be
     /// applied: a dry run on an earlier state would find other records, and save no waiting.
-    fn fetch(self, on: &Local, index: Index) {
+    fn fetch(self, on: &ReplicaContext, index: Index) {
         let dry_run = on.keyspace().dry_run();
-        let CleanupBatch { expire_max, clear_max, indexing } = self.limits;
+        let CleanupLimits { expire_max, clear_max, indexing } = self.limits;
         on.read_elsewhere(move || {
             let fetched = dry_run.housekeep(self.timestamp_ms, expire_max, clear_max, indexing);
-            Job::KeysRead(index, fetched, For::Now)
+            JobResult::KeysRead(index, fetched, FetchPurpose::Now)
         });
     }
 }
@@ -122,11 +122,13 @@ fn accesses_of(
     bytes: &[u8],
     placed: &[BatchReads],
     access: &mut dyn FnMut(Access<'_>),
-) -> Option<Housekeep> {
+) -> Option<CleanupRound> {
     for (_, placed) in placed {
         placed.wanted_keys(&mut |db, key| access(Access::Read { db, key }));
     }
-    let Ok((timestamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else { return None };
+    let Ok((timestamp_ms, _, mut parts)) = PartDecoder::of_entry(bytes, Vec::new()) else {
+        return None;
+    };
     let mut housekeep = None;
     while let Ok(Some(part)) = parts.next() {
         for command in part.commands() {
@@ -152,7 +154,7 @@ fn accesses_of(
                 access(Access::Once { client: parts.client(client), sequence });
             }
             Part::Housekeep(limits) => {
-                housekeep = Some(Housekeep { timestamp_ms, limits });
+                housekeep = Some(CleanupRound { timestamp_ms, limits });
             }
             Part::Command(_) | Part::Attempt { .. } | Part::Tried { .. } | Part::Origin { .. } => {}
         }
@@ -164,9 +166,9 @@ impl ApplyQueue {
     /// Begins to fetch the records of a committed entry, unless that was done when it was proposed.
     pub(super) fn prefetch(
         &mut self,
-        on: &mut Local,
-        writes: &Writes,
-        entry: &Committed,
+        on: &mut ReplicaContext,
+        writes: &PendingWrites,
+        entry: &CommittedEntry,
     ) -> Option<ReadSet> {
         on.keyspace().may_be_cold().then_some(())?;
         // Drop all prefetches up to this index. Nothing else removes those of lost proposals.
@@ -174,20 +176,20 @@ impl ApplyQueue {
         let mut early = std::mem::replace(&mut self.early, later);
         Some(match (early.remove(&entry.index), &entry.body) {
             (Some(read_set), _) => read_set,
-            (None, Body::Normal(bytes)) => self.fetch_for(
+            (None, EntryBody::Normal(bytes)) => self.fetch_for(
                 on,
                 entry.index,
                 bytes,
                 &writes.placed_in(on.node, entry.index, entry.term),
             ),
-            (None, Body::Empty | Body::Change { .. }) => ReadSet::default(),
+            (None, EntryBody::Empty | EntryBody::Change { .. }) => ReadSet::default(),
         })
     }
 
     /// Prefetches the read set of an entry while the entry is being replicated.
     pub(crate) fn fetch_early(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         index: Index,
         bytes: &[u8],
         placed: &[BatchReads],
@@ -201,7 +203,7 @@ impl ApplyQueue {
     /// Prefetches the read set of the entry `bytes` at `index`.
     fn fetch_for(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         index: Index,
         bytes: &[u8],
         placed: &[BatchReads],
@@ -212,7 +214,9 @@ impl ApplyQueue {
             read_set.needs.chunks(FETCHED_MAX).filter_map(|needs| keyspace.fetch(needs)).collect();
         read_set.fetching = fetches.len();
         for fetch in fetches {
-            on.read_elsewhere(move || Job::KeysRead(index, fetch.run().into(), For::Later));
+            on.read_elsewhere(move || {
+                JobResult::KeysRead(index, fetch.run().into(), FetchPurpose::Later)
+            });
         }
         read_set
     }
@@ -220,9 +224,9 @@ impl ApplyQueue {
     /// True if the next entry can be applied without waiting for the disk.
     pub(super) fn is_next_known(
         &mut self,
-        on: &mut Local,
-        writes: &Writes,
-        cleanup: &mut CleanupPace,
+        on: &mut ReplicaContext,
+        writes: &PendingWrites,
+        cleanup: &mut CleanupScheduler,
     ) -> bool {
         let Some(next) = self.entries.front_mut() else { return false };
         let Some(mut read_set) = next.read_set.take_if(|it| it.fetching == 0 && !it.unreadable)
@@ -241,16 +245,16 @@ impl ApplyQueue {
     /// Caches the records that a worker thread has fetched for the entry at `index`.
     pub(crate) fn keys_read(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         index: Index,
         fetched: FetchedRecords,
-        purpose: For,
+        purpose: FetchPurpose,
     ) {
         let keyspace = on.machine.keyspace_mut();
         let first = self.entries.front().map_or(Index(0), |waiting| waiting.entry.index);
         let at = usize::try_from(index.0.wrapping_sub(first.0)).unwrap_or(usize::MAX);
         let waiting = self.entries.get_mut(at).and_then(|waiting| waiting.read_set.as_mut());
-        let is_next = purpose == For::Now && at == 0 && waiting.is_some();
+        let is_next = purpose == FetchPurpose::Now && at == 0 && waiting.is_some();
         let Some(read_set) = waiting.or(self.early.get_mut(&index)) else {
             return keyspace.admit(fetched);
         };
@@ -268,7 +272,7 @@ impl ApplyQueue {
 }
 
 /// Returns a job that reads the keys of the entry `bytes` from disk, unless all are in memory.
-pub(crate) fn fetch_named(on: &mut Local, bytes: &[u8]) -> Option<Fetch> {
+pub(crate) fn fetch_named(on: &mut ReplicaContext, bytes: &[u8]) -> Option<Fetch> {
     on.keyspace().may_be_cold().then_some(())?;
     let needs = read_set_of(on.keyspace(), bytes, &[]).needs;
     on.machine.keyspace_mut().fetch(&needs)
@@ -290,35 +294,37 @@ fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchReads]) -> Read
 /// True if all records of `entry`, the next to be applied, are in memory. Otherwise starts one job
 /// to fetch them: a cache may have dropped some, or a flush may have made them stale.
 fn fetch_missing(
-    on: &mut Local,
-    writes: &Writes,
-    cleanup: &mut CleanupPace,
-    entry: &Committed,
+    on: &mut ReplicaContext,
+    writes: &PendingWrites,
+    cleanup: &mut CleanupScheduler,
+    entry: &CommittedEntry,
     read_set: &mut ReadSet,
 ) -> bool {
     let index = entry.index;
     assert_eq!(index, on.applied().next(), "this is the state that it will find");
     if read_set.placement != on.keyspace().placement()
-        && let Body::Normal(bytes) = &entry.body
+        && let EntryBody::Normal(bytes) = &entry.body
     {
         let (has_run, placed) = (read_set.has_run, writes.placed_in(on.node, index, entry.term));
         *read_set = ReadSet { has_run, ..read_set_of(on.keyspace(), bytes, &placed) };
     }
     if let Some(fetch) = on.machine.keyspace_mut().fetch(&read_set.needs) {
-        on.read_elsewhere(move || Job::KeysRead(index, fetch.run().into(), For::Now));
+        on.read_elsewhere(move || {
+            JobResult::KeysRead(index, fetch.run().into(), FetchPurpose::Now)
+        });
         return false;
     }
     if std::mem::replace(&mut read_set.has_run, true) {
         return true;
     }
-    if let Body::Normal(bytes) = &entry.body
+    if let EntryBody::Normal(bytes) = &entry.body
         && read_set.needs_dry_run(on.keyspace(), bytes)
     {
         let (dry_run, bytes) = (on.keyspace().dry_run(), bytes.clone());
         on.read_elsewhere(move || {
             // An error is ignored here: applying the entry meets it again, and reports it.
             let (_failure, fetched) = dry_run.run(|state| run_entry(state, &bytes));
-            Job::KeysRead(index, fetched, For::Now)
+            JobResult::KeysRead(index, fetched, FetchPurpose::Now)
         });
         return false;
     }
@@ -331,7 +337,7 @@ fn fetch_missing(
 /// Executes `entry` as the next entry of `keyspace`, up to the event loop's work budget. An entry
 /// that exceeds the budget is applied on a worker thread, which may block on the disk.
 fn run_entry(keyspace: &mut Keyspace, entry: &[u8]) -> Result<(), ApplyError> {
-    let (timestamp_ms, seed, mut parts) = Parts::of_entry(entry, Vec::new())?;
+    let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(entry, Vec::new())?;
     keyspace.limit_work();
     keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed });
     while let Some(part) = parts.next()? {

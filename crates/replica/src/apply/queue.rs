@@ -1,24 +1,24 @@
 //! Queues committed entries in log order until they can be applied.
 //!
 //! ```text
-//!   the first entry is ready       ─► it is applied on the loop
+//!   the first entry is ready       ─► it is applied on the event loop
 //!   its records are on the disk    ─► it waits until they are fetched         prefetch
-//!   it is long                     ─► it is applied on a lane                 long_entries
+//!   it is long                     ─► it is applied on a worker thread        long_entries
 //! ```
 //!
-//! To reads, a waiting entry looks as if it had been committed a moment later.
+//! To reads, a queued entry looks as if it had been committed a moment later.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_consensus::{Body, Committed, Index, Share};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, Share};
 use quorate_env::Mono;
 
-use crate::apply::machine::{Output, Owner};
+use crate::apply::machine::{ApplyOutput, ReplyOwner};
 use crate::apply::prefetch::ReadSet;
-use crate::local::Local;
-use crate::write::batch::Writes;
-use crate::write::cleaning::CleanupPace;
+use crate::local::ReplicaContext;
+use crate::write::batch::PendingWrites;
+use crate::write::cleaning::CleanupScheduler;
 
 /// The engine counts as stalled after its write buffer has been full for this long. A flush, and
 /// the compaction step that it may wait for, take seconds on a slow disk.
@@ -33,16 +33,16 @@ const STEP_BYTES: usize = 256 * 1024;
 /// The log may be this large at startup.
 const BYTES_FORCED: usize = 128 * 1024 * 1024;
 
-/// A committed entry that is not applied.
+/// A committed entry that is not applied yet.
 pub(super) struct WaitingEntry {
-    pub(super) entry: Committed,
+    pub(super) entry: CommittedEntry,
     /// `None` if the engine has all records in memory.
     pub(super) read_set: Option<ReadSet>,
 }
 
 pub(crate) struct ApplyQueue {
     /// The entry that a worker thread is applying. It precedes all queued entries.
-    pub(super) on_lane: Option<Committed>,
+    pub(super) on_lane: Option<CommittedEntry>,
     pub(super) entries: VecDeque<WaitingEntry>,
     pub(super) bytes: usize,
     /// This replica's share of [`BYTES_MAX`].
@@ -51,11 +51,12 @@ pub(crate) struct ApplyQueue {
     pub(super) early: BTreeMap<Index, ReadSet>,
     /// The queue or the engine is full, so the Raft group accepts no more entries.
     crowded: bool,
-    /// Since when the engine has no space, and whether that was logged.
+    /// Since when the engine has had no space for writes. `stall_is_told` is true once that stall
+    /// has been logged.
     no_space_since: Option<Mono>,
     stall_is_told: bool,
     /// Reused memory for the answers of an entry that may be rolled back.
-    pub(super) answers: Vec<(Owner, Output)>,
+    pub(super) answers: Vec<(ReplyOwner, ApplyOutput)>,
 }
 
 impl ApplyQueue {
@@ -78,7 +79,7 @@ impl ApplyQueue {
     }
 
     /// Iterates over the committed entries that are not applied yet, in log order.
-    pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
+    pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &CommittedEntry> {
         self.on_lane.iter().chain(self.entries.iter().map(|waiting| &waiting.entry))
     }
 
@@ -98,7 +99,7 @@ impl ApplyQueue {
     }
 
     /// The entries after `index`, in order.
-    pub(crate) fn unapplied_after(&self, index: Index) -> Vec<Committed> {
+    pub(crate) fn unapplied_after(&self, index: Index) -> Vec<CommittedEntry> {
         let later = self.unapplied().rev().take_while(|entry| entry.index > index);
         let mut later: Vec<_> = later.cloned().collect();
         later.reverse();
@@ -110,8 +111,13 @@ impl ApplyQueue {
         self.entries.is_empty()
     }
 
-    /// Adds a committed entry, and returns how many wait now.
-    pub(super) fn push(&mut self, on: &mut Local, writes: &Writes, entry: Committed) -> usize {
+    /// Appends a committed entry, and returns the new length of the queue.
+    pub(super) fn push(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &PendingWrites,
+        entry: CommittedEntry,
+    ) -> usize {
         debug_assert!(
             self.unapplied().next_back().is_none_or(|last| last.index.next() == entry.index),
             "committed entries come in order, and once"
@@ -126,11 +132,11 @@ impl ApplyQueue {
     #[inline]
     pub(super) fn pop(
         &mut self,
-        on: &mut Local,
-        writes: &Writes,
-        cleanup: &mut CleanupPace,
+        on: &mut ReplicaContext,
+        writes: &PendingWrites,
+        cleanup: &mut CleanupScheduler,
         step_bytes: usize,
-    ) -> Option<Committed> {
+    ) -> Option<CommittedEntry> {
         if self.is_empty() || self.is_busy() || on.effects.are_pausing() {
             return None;
         }
@@ -157,7 +163,7 @@ impl ApplyQueue {
     }
 
     /// Tells the group whether it may accept more entries.
-    pub(crate) fn judge_crowd(&mut self, on: &mut Local) {
+    pub(crate) fn judge_crowd(&mut self, on: &mut ReplicaContext) {
         let full = !on.machine.has_space();
         self.no_space_since = full.then(|| self.no_space_since.unwrap_or_else(|| on.now()));
         let stalled = self.stalled_for(on);
@@ -179,15 +185,15 @@ impl ApplyQueue {
     }
 
     /// How long the engine has had no space, if that is longer than flushes take.
-    pub(crate) fn stalled_for(&self, on: &Local) -> Option<Duration> {
+    pub(crate) fn stalled_for(&self, on: &ReplicaContext) -> Option<Duration> {
         Some(on.now().since(self.no_space_since?)).filter(|waited| *waited >= STALLED_AFTER)
     }
 }
 
 /// Returns the payload size of a normal entry, and 0 for any other entry.
-pub(super) fn bytes_of(entry: &Committed) -> usize {
+pub(super) fn bytes_of(entry: &CommittedEntry) -> usize {
     match &entry.body {
-        Body::Normal(bytes) => bytes.len(),
-        Body::Empty | Body::Change { .. } => 0,
+        EntryBody::Normal(bytes) => bytes.len(),
+        EntryBody::Empty | EntryBody::Change { .. } => 0,
     }
 }

@@ -9,7 +9,7 @@ use quorate_api::{Args, CommandId, Error, Status};
 use quorate_consensus::log::{LogEntry, LogError, LogReader};
 use quorate_consensus::{Group, Index, NodeId};
 
-use crate::entry::Parts;
+use crate::entry::PartDecoder;
 use crate::replica::Replica;
 
 /// The most bytes of entries read for one excerpt, unless its first entry alone is larger.
@@ -76,7 +76,7 @@ fn entry(logged: &LogEntry, names: &BTreeMap<NodeId, String>) -> Entry {
 }
 
 fn add_commands(entry: &mut Entry, bytes: &[u8]) -> Option<()> {
-    let (timestamp_ms, _, mut parts) = Parts::of_entry(bytes, Vec::new()).ok()?;
+    let (timestamp_ms, _, mut parts) = PartDecoder::of_entry(bytes, Vec::new()).ok()?;
     entry.at_ms = Some(timestamp_ms);
     while let Some(part) = parts.next().ok()? {
         for command in part.commands() {

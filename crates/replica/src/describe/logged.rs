@@ -7,13 +7,13 @@ use quorate_consensus::Group;
 use quorate_consensus::log::LogEntry;
 use quorate_keyspace::DropStep;
 
-use crate::entry::{EntryError, Part, Parts};
-use crate::members::Note;
+use crate::entry::{EntryError, Part, PartDecoder};
+use crate::members::MetadataChange;
 use crate::split::Step;
 
 /// The kind of request that a logged command was a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Within {
+pub enum RequestKind {
     /// A standalone command.
     Nothing,
     /// A transaction between MULTI and EXEC.
@@ -24,7 +24,7 @@ pub enum Within {
 
 /// A write command in a log entry. The entry does not show whether the write changed anything.
 #[derive(Clone, Copy, Debug)]
-pub struct Logged<'a> {
+pub struct LoggedWrite<'a> {
     /// The database in which the command runs.
     pub db: u8,
     /// The command's definition in the command table.
@@ -32,12 +32,12 @@ pub struct Logged<'a> {
     /// The command's name and arguments, which may contain secrets.
     pub args: Args<'a>,
     /// The kind of request that contained the command.
-    pub within: Within,
+    pub within: RequestKind,
     /// The scope that the router gave the request, or `None` in an unsharded cluster.
     pub scope: Option<Scope>,
 }
 
-impl Logged<'_> {
+impl LoggedWrite<'_> {
     /// Returns whether this write continues an earlier FT.DROPINDEX. To undo that command, a
     /// restore must stop before its first step.
     pub fn is_continuation(&self) -> bool {
@@ -52,7 +52,11 @@ pub fn is_change(entry: &LogEntry) -> bool {
 
 fn step_of(entry: &LogEntry) -> Option<Step> {
     let change = Some(entry).filter(|entry| is_change(entry)).and_then(Group::change_of)?;
-    if let Ok(Note::OfSplit(step)) = Note::decode(change.context) { Some(step) } else { None }
+    if let Ok(MetadataChange::OfSplit(step)) = MetadataChange::decode(change.context) {
+        Some(step)
+    } else {
+        None
+    }
 }
 
 /// True if `entry` is FORK, the first entry of a shard that a split has created.
@@ -66,7 +70,7 @@ pub fn timestamp_ms(entry: &LogEntry) -> Option<u64> {
     if let Some(Step::Split { at_ms, .. }) = step_of(entry) {
         return Some(at_ms);
     }
-    let (timestamp_ms, ..) = Parts::of_entry(&entry.data, Vec::new()).ok()?;
+    let (timestamp_ms, ..) = PartDecoder::of_entry(&entry.data, Vec::new()).ok()?;
     (!is_change(entry)).then_some(timestamp_ms)
 }
 
@@ -74,20 +78,23 @@ pub fn timestamp_ms(entry: &LogEntry) -> Option<u64> {
 ///
 /// # Errors
 /// The entry is malformed, or was written by a later version.
-pub fn each_write(entry: &LogEntry, take: &mut dyn FnMut(Logged<'_>)) -> Result<(), EntryError> {
+pub fn each_write(
+    entry: &LogEntry,
+    take: &mut dyn FnMut(LoggedWrite<'_>),
+) -> Result<(), EntryError> {
     if is_change(entry) || entry.data.is_empty() {
         return Ok(());
     }
-    let (_, _, mut parts) = Parts::of_entry(&entry.data, Vec::new())?;
+    let (_, _, mut parts) = PartDecoder::of_entry(&entry.data, Vec::new())?;
     while let Some(part) = parts.next()? {
         let within = match part {
-            Part::Transaction { .. } => Within::Transaction,
-            Part::Tried { .. } => Within::Script,
-            _ => Within::Nothing,
+            Part::Transaction { .. } => RequestKind::Transaction,
+            Part::Tried { .. } => RequestKind::Script,
+            _ => RequestKind::Nothing,
         };
         let scope = parts.conditions().scope.map(|full| full.scope);
         for command in part.commands().iter().filter(|command| command.spec.is_write()) {
-            take(Logged {
+            take(LoggedWrite {
                 db: command.db,
                 spec: command.spec,
                 args: parts.args(command),

@@ -24,14 +24,14 @@ const FILE: &str = "differs";
 
 /// The finding that this node's state has diverged, which is saved for the next startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum DivergenceVerdict {
     /// A majority of the voters agrees on a different state.
     Outvoted,
     /// Another member has a different state, and nobody can tell which is right.
     Disputed,
 }
 
-impl Verdict {
+impl DivergenceVerdict {
     const ALL: [(&str, Self); 2] = [("outvoted", Self::Outvoted), ("disputed", Self::Disputed)];
 
     /// Reads the verdict saved in `dir`. Unknown content counts as `Disputed`, which discards no
@@ -92,7 +92,7 @@ impl StateReport {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Divergence {
+pub(crate) struct DivergenceDetector {
     pub(super) told: BTreeMap<NodeId, StateReport>,
     /// Since when this node has known that another member's state differs from its own.
     pub(super) since: Option<Mono>,
@@ -106,9 +106,9 @@ pub(crate) struct Divergence {
     pub(super) told_up_to: Index,
 }
 
-impl Divergence {
-    /// Starts with the verdict that was found on the disk.
-    pub(crate) fn new(noted: Option<Verdict>) -> Self {
+impl DivergenceDetector {
+    /// Creates the detector with the verdict that an earlier run saved on disk, if any.
+    pub(crate) fn new(noted: Option<DivergenceVerdict>) -> Self {
         Self { disputed: noted.is_some(), ..Self::default() }
     }
 

@@ -6,22 +6,23 @@ use quorate_api::namespace::NamespaceId;
 use quorate_api::scope::FullScope;
 use quorate_consensus::codec::put_varint;
 
-use super::{ACL_VERSION, EntryError, Parts, SCOPE};
+use super::{ACL_VERSION, EntryError, PartDecoder, SCOPE};
 
-/// The size of a scope with its tag, without and with a namespace and a version.
+/// The encoded size of a scope, including its tag. `QUALIFIED_SCOPE_BYTES` is the size of a scope
+/// that also has a namespace and a version.
 const SCOPE_BYTES: usize = 5;
 const QUALIFIED_SCOPE_BYTES: usize = 10;
 
-/// The preconditions of a request. [`Parts`] decodes them and the request as one part.
+/// The preconditions of a request. [`PartDecoder`] decodes them and the request as one part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Conditions {
+pub(crate) struct Preconditions {
     /// The version of the ACL permissions against which the request was checked.
     pub(crate) acl_version: AclVersion,
     /// The slots that this Raft group must own. Only requests from a router have a scope.
     pub(crate) scope: Option<FullScope>,
 }
 
-impl Conditions {
+impl Preconditions {
     /// The preconditions of a request that specifies none.
     pub(crate) const NONE: Self = Self { acl_version: AclVersion::IMPLIED, scope: None };
 
@@ -64,10 +65,13 @@ impl Conditions {
     }
 }
 
-impl Parts<'_> {
+impl PartDecoder<'_> {
     /// Decodes the preconditions whose first tag is `kind`. Also returns the tag that follows them.
-    pub(super) fn read_conditions(&mut self, mut kind: u8) -> Result<(Conditions, u8), EntryError> {
-        let mut conditions = Conditions::NONE;
+    pub(super) fn read_conditions(
+        &mut self,
+        mut kind: u8,
+    ) -> Result<(Preconditions, u8), EntryError> {
+        let mut conditions = Preconditions::NONE;
         if kind == ACL_VERSION {
             conditions.acl_version = AclVersion(self.varint()?);
             kind = self.u8()?;

@@ -5,7 +5,7 @@ use quorate_api::Spec;
 use quorate_api::command::{Cost, Flags, by_id};
 use quorate_keyspace::may_supply;
 
-use super::{COMMAND, Conditions, Part, Parts};
+use super::{COMMAND, Part, PartDecoder, Preconditions};
 
 /// An old format byte for long entries. It is read but never written, because not all builds can
 /// read it.
@@ -32,7 +32,7 @@ pub(crate) enum EntryCost {
 
 /// An estimate of the work needed to execute some parts, in a trial or when applying them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Work {
+pub(crate) struct WorkEstimate {
     /// The cost class of the most expensive part.
     pub(crate) cost: EntryCost,
     /// How many parts need a trial execution, such as scripts.
@@ -48,18 +48,18 @@ pub(crate) struct Work {
     pub(crate) pushes: bool,
 }
 
-impl Work {
+impl WorkEstimate {
     /// Estimates the work of parts that this node has encoded. For a single command, only the
     /// command's header is decoded, because this runs for every SET.
     pub(crate) fn of_parts(bytes: &[u8]) -> Self {
-        let bare = bytes.get(Conditions::length_in(bytes)..).unwrap_or_default();
+        let bare = bytes.get(Preconditions::length_in(bytes)..).unwrap_or_default();
         if let [COMMAND, _, low, high, args @ 0..0x80, ..] = *bare
             && let Some(spec) = by_id(u16::from_le_bytes([low, high]))
         {
             let scripts = usize::from(spec.flags.has(Flags::TRIED | Flags::SEEKS));
             return Self { scripts, bytes: bytes.len(), ..Self::of_command(spec, args.into()) };
         }
-        let (mut parts, mut work) = (Parts::bare(bytes, Vec::new()), Self::default());
+        let (mut parts, mut work) = (PartDecoder::bare(bytes, Vec::new()), Self::default());
         while let Ok(Some(part)) = parts.next() {
             work.add(Self::of(&part, 0));
         }
@@ -116,7 +116,7 @@ impl Work {
 const LONG_BYTES: usize = 8 * 1024 * 1024;
 
 /// True if the entry is very large, or the proposer has marked it as long. Many small commands do
-/// not make it long, because an entry is closed in time: see [`Work::is_enough`].
+/// not make it long, because an entry is closed in time: see [`WorkEstimate::is_enough`].
 pub(crate) fn is_long(entry: &[u8]) -> bool {
     // An argument takes at least two bytes, so a shorter entry can't have too many arguments.
     entry.len() > 2 * LONG_ARGS
@@ -125,7 +125,7 @@ pub(crate) fn is_long(entry: &[u8]) -> bool {
             || cost(entry) == EntryCost::Long)
 }
 
-/// The cost in the header of `entry`.
+/// Returns the cost class that the header of `entry` records.
 pub(crate) fn cost(entry: &[u8]) -> EntryCost {
     let begins = |mark: [u8; 2]| entry.get(SEED_AT..).is_some_and(|seed| seed.starts_with(&mark));
     if begins(SEED_LONG) {

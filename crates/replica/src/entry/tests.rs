@@ -17,7 +17,7 @@ fn the_bytes_of_an_entry_are_fixed() {
     put_command(&mut out, &call(&["SET", "k", "v"]).as_call());
     put_housekeep(
         &mut out,
-        CleanupBatch { expire_max: 16, clear_max: 32, indexing: Indexing::default() },
+        CleanupLimits { expire_max: 16, clear_max: 32, indexing: Indexing::default() },
     );
     seal(&mut out, 0x1122, 0x33);
     let golden = [
@@ -40,7 +40,7 @@ fn a_transaction_comes_back_with_its_watches_and_commands() {
     };
     let mut out = Vec::new();
     put_transaction(&mut out, &transaction);
-    let mut parts = Parts::bare(&out, Vec::new());
+    let mut parts = PartDecoder::bare(&out, Vec::new());
     let Some(Part::Transaction { watches, commands }) = parts.next().unwrap() else { panic!() };
     assert_eq!(watches, [watch]);
     let names: Vec<_> = commands.iter().map(|command| parts.args(command).at(0).to_vec()).collect();
@@ -87,14 +87,14 @@ fn a_forwarded_batch_is_counted_and_checked() {
     put_command(&mut out, &call(&["DEL", "k"]).as_call());
     assert_eq!(
         check_forwarded(&out),
-        Ok((2, Work { args: 5, bytes: out.len(), grows: true, ..Work::default() }))
+        Ok((2, WorkEstimate { args: 5, bytes: out.len(), grows: true, ..WorkEstimate::default() }))
     );
     let mut dangling = out.clone();
     put_once(&mut dangling, b"c", 2, 2);
     assert!(check_forwarded(&dangling).is_err());
     put_housekeep(
         &mut out,
-        CleanupBatch { expire_max: 1, clear_max: 1, indexing: Indexing::default() },
+        CleanupLimits { expire_max: 1, clear_max: 1, indexing: Indexing::default() },
     );
     assert!(check_forwarded(&out).is_err());
 }
@@ -103,7 +103,7 @@ proptest::proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
         let _checked = check_forwarded(&bytes);
-        if let Ok((_, _, mut parts)) = Parts::of_entry(&bytes, Vec::new()) {
+        if let Ok((_, _, mut parts)) = PartDecoder::of_entry(&bytes, Vec::new()) {
             while let Ok(Some(_)) = parts.next() {}
         }
     }
@@ -117,13 +117,13 @@ fn what_takes_long_is_found_by_its_arguments_not_by_its_bytes() {
         out
     };
     let large = "v".repeat(8 * LONG_ARGS);
-    assert_eq!(Work::of_parts(&part(&["SET", "k", &large])).cost, EntryCost::Short);
+    assert_eq!(WorkEstimate::of_parts(&part(&["SET", "k", &large])).cost, EntryCost::Short);
     let many = part(&[&["DEL"][..], &vec!["k"; LONG_ARGS]].concat());
-    assert_eq!(Work::of_parts(&many).cost, EntryCost::Long);
+    assert_eq!(WorkEstimate::of_parts(&many).cost, EntryCost::Long);
     let calls = vec![call(&["SET", "k", "v"]); LONG_ARGS / 2];
     let mut block = Vec::new();
     put_transaction(&mut block, &Transaction { watches: vec![], calls, idempotency: None });
-    assert_eq!(Work::of_parts(&block).cost, EntryCost::Long);
+    assert_eq!(WorkEstimate::of_parts(&block).cost, EntryCost::Long);
     let small = part(&["SET", "k", "v"]);
     let checked = |parts: &[u8]| check_forwarded(parts).map(|(answers, it)| (answers, it.cost));
     assert_eq!(checked(&small.repeat(LONG_ARGS)), Ok((LONG_ARGS, EntryCost::Short)));
@@ -152,19 +152,19 @@ fn an_entry_that_takes_long_says_so_and_is_one_that_versions_can_read_which_know
     seal(&mut out, 7, 0x1122_3344_5566_7788);
     assert!(is_long(&out));
     assert_eq!(out.first(), Some(&1), "the format of all entries");
-    let (timestamp_ms, seed, _) = Parts::of_entry(&out, Vec::new()).unwrap();
+    let (timestamp_ms, seed, _) = PartDecoder::of_entry(&out, Vec::new()).unwrap();
     assert_eq!(
         (timestamp_ms, seed >> 16),
         (7, 0x1122_3344_5566),
         "the rest of the seed is left to chance"
     );
-    // As some builds wrote it.
+    // Some earlier builds marked a long entry in its format byte instead of its seed.
     out[9..17].fill(0);
     assert!(!is_long(&out));
     out[0] = 2;
-    assert!(is_long(&out) && Parts::of_entry(&out, Vec::new()).is_ok());
+    assert!(is_long(&out) && PartDecoder::of_entry(&out, Vec::new()).is_ok());
     out[0] = 3;
-    assert!(Parts::of_entry(&out, Vec::new()).is_err());
+    assert!(PartDecoder::of_entry(&out, Vec::new()).is_err());
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn an_entry_says_whether_its_work_depends_on_what_its_keys_hold() {
         let mut body = Vec::new();
         put_command(&mut body, &call(words).as_call());
         out.extend_from_slice(&body);
-        mark(&mut out, Work::of_parts(&body).cost);
+        mark(&mut out, WorkEstimate::of_parts(&body).cost);
         seal(&mut out, 5, 7);
         out
     };

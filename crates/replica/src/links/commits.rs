@@ -12,7 +12,7 @@ use quorate_env::Mono;
 const WATCHING_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(crate) struct Commits {
+pub(crate) struct CommitNotifier {
     /// The members to notify when the given index commits, because a client there waits for it.
     owed: BTreeMap<NodeId, Index>,
     /// The members subscribed to all commits, with the last renewal time and last index announced.
@@ -23,7 +23,7 @@ pub(crate) struct Commits {
     announced: Option<Index>,
 }
 
-impl Commits {
+impl CommitNotifier {
     pub(super) fn is_empty(&self) -> bool {
         self.owed.is_empty() && self.watching.is_empty()
     }

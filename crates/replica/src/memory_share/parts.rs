@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::profile::{Profile, first_cold_class};
+use super::profile::{ColdnessHistogram, first_cold_class};
 
 /// A root group without Redis keys may grow by the free memory divided by this.
 const ROOT_GROWTH_PART: u64 = 32;
@@ -23,7 +23,7 @@ const STEPS: u64 = 64;
 
 /// The memory usage of one replica.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Holding {
+pub(super) struct ReplicaUsage {
     /// The memory in use, including keys that the shard no longer owns and an incoming snapshot.
     pub(super) used_bytes: u64,
     /// The memory of the replica's own keys that eviction can't free.
@@ -38,20 +38,20 @@ pub(super) struct Holding {
 
 /// The memory that a replica requests from its node, in bytes.
 #[derive(Debug, Default)]
-struct Claim {
+struct MemoryClaim {
     /// The memory that the replica can't free.
     kept: u64,
     /// The share that the replica gets even on a full node: `kept` plus headroom.
     least: u64,
     /// The share that the replica gets if the node has enough memory: its usage plus headroom.
     most: u64,
-    profile: Option<Profile>,
+    profile: Option<ColdnessHistogram>,
     can_evict: bool,
     is_cut_off: bool,
     is_forking: bool,
 }
 
-impl Claim {
+impl MemoryClaim {
     /// Returns `least`, raised so that the member keeps all data that is warmer than `cold_class`.
     fn floor(&self, cold_class: Option<usize>) -> u64 {
         let (Some(profile), Some(class)) = (&self.profile, cold_class) else { return self.least };
@@ -59,9 +59,9 @@ impl Claim {
     }
 }
 
-impl Holding {
+impl ReplicaUsage {
     /// Computes this replica's claim on a node that has `limit` bytes for `members` replicas.
-    fn claim(self, limit: u64, members: u64) -> Claim {
+    fn claim(self, limit: u64, members: u64) -> MemoryClaim {
         let Self { used_bytes: used, kept_bytes: kept, evicts, can_evict, is_cut_off } = self;
         let (least, most) = if evicts {
             (kept + limit / members / GROWTH_PART, with_room_to_grow(used, limit, members))
@@ -69,27 +69,27 @@ impl Holding {
             let least = kept + limit.saturating_sub(kept) / ROOT_GROWTH_PART;
             (least, least)
         };
-        Claim { kept, least, most, profile: None, can_evict, is_cut_off, is_forking: false }
+        MemoryClaim { kept, least, most, profile: None, can_evict, is_cut_off, is_forking: false }
     }
 }
 
 /// The claims of all replicas in a process. Clones share the same table.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Claims(Arc<Mutex<BTreeMap<u64, Claim>>>);
+pub(super) struct ClaimTable(Arc<Mutex<BTreeMap<u64, MemoryClaim>>>);
 
-impl Claims {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Claim>> {
+impl ClaimTable {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, MemoryClaim>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn join(&self) -> Part {
+    pub(super) fn join(&self) -> ClaimHandle {
         let mut all = self.lock();
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
-        all.insert(number, Claim::default());
-        Part {
+        all.insert(number, MemoryClaim::default());
+        ClaimHandle {
             claims: self.clone(),
             number,
-            own: Holding::default(),
+            own: ReplicaUsage::default(),
             heeds_cut_off: false,
             profile: None,
             is_forking: false,
@@ -99,29 +99,29 @@ impl Claims {
 
 /// One replica's row in the table of claims. Dropping it removes the row.
 #[derive(Debug)]
-pub(super) struct Part {
-    claims: Claims,
+pub(super) struct ClaimHandle {
+    claims: ClaimTable,
     number: u64,
-    own: Holding,
+    own: ReplicaUsage,
     /// True if this replica's share leaves memory for the claims of replicas that have no leader.
     pub(super) heeds_cut_off: bool,
     /// How cold the replica's data is. `None` without eviction, and while the node has much free
     /// memory.
-    pub(super) profile: Option<Profile>,
+    pub(super) profile: Option<ColdnessHistogram>,
     /// True if the replica is a learner that a split is about to turn into a new shard.
     pub(super) is_forking: bool,
 }
 
-impl Part {
+impl ClaimHandle {
     /// Records this replica's memory usage. Other replicas leave memory for it only if `counts` is
     /// true.
-    pub(super) fn tell(&mut self, holding: Holding, counts: bool, limit: u64, members: u64) {
+    pub(super) fn tell(&mut self, holding: ReplicaUsage, counts: bool, limit: u64, members: u64) {
         self.own = holding;
-        let claim = if counts { self.claim(limit, members) } else { Claim::default() };
+        let claim = if counts { self.claim(limit, members) } else { MemoryClaim::default() };
         self.claims.lock().insert(self.number, claim);
     }
 
-    fn claim(&self, limit: u64, members: u64) -> Claim {
+    fn claim(&self, limit: u64, members: u64) -> MemoryClaim {
         let mut claim = self.own.claim(limit, members);
         claim.is_forking = self.is_forking;
         if self.own.evicts {
@@ -176,7 +176,7 @@ impl Part {
 }
 
 /// Returns the warmest class that may be evicted, or `None` if only sizes decide.
-fn cold_class(claims: &[&Claim], limit: u64) -> Option<usize> {
+fn cold_class(claims: &[&MemoryClaim], limit: u64) -> Option<usize> {
     let profiles = Vec::from_iter(claims.iter().filter_map(|claim| claim.profile.as_ref()));
     let claimed = claims.iter().map(|claim| claim.most).fold(0, u64::saturating_add);
     let class = first_cold_class(&profiles, claimed.saturating_sub(limit))?;
@@ -202,7 +202,7 @@ fn step(limit: u64, members: u64) -> u64 {
     (limit / members / STEPS).max(1)
 }
 
-impl Drop for Part {
+impl Drop for ClaimHandle {
     fn drop(&mut self) {
         self.claims.lock().remove(&self.number);
     }

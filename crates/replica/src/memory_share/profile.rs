@@ -10,12 +10,12 @@ use quorate_keyspace::COLDNESS_CLASSES;
 /// In addition to the bytes that must be freed, the evictable bytes divided by this count as cold.
 /// The margin absorbs sampling errors.
 const MARGIN_DIVISOR: u64 = 16;
-/// A profile is outdated after its replica has added or removed its size divided by this.
+/// A histogram is outdated once its replica has added or removed its size divided by this.
 const OUTDATED_DIVISOR: u64 = 32;
 
 /// An estimate of one replica's evictable bytes in each coldness class.
 #[derive(Clone, Debug)]
-pub(crate) struct Profile {
+pub(crate) struct ColdnessHistogram {
     /// The bytes in each class, starting with the warmest. The sum is at most `size_bytes`.
     classes: Vec<u64>,
     /// The size of the replica's data, including the keys that cannot be evicted.
@@ -24,7 +24,7 @@ pub(crate) struct Profile {
     changed_bytes: u64,
 }
 
-impl Profile {
+impl ColdnessHistogram {
     pub(super) fn new(mut classes: Vec<u64>, size_bytes: u64) -> Self {
         // A single large key in the sample can make the estimate larger than all data.
         let estimate = classes.iter().copied().fold(0, u64::saturating_add);
@@ -80,9 +80,12 @@ impl Profile {
 }
 
 /// Returns the warmest class that counts as cold on a node that must free `excess_bytes`. Returns
-/// `None` if the profiles show too little evictable data. No estimate may protect data then,
+/// `None` if the histograms show too little evictable data. No estimate may protect data then,
 /// because a wrong estimate would stop eviction.
-pub(super) fn first_cold_class(profiles: &[&Profile], excess_bytes: u64) -> Option<usize> {
+pub(super) fn first_cold_class(
+    profiles: &[&ColdnessHistogram],
+    excess_bytes: u64,
+) -> Option<usize> {
     let evictable: u64 = profiles.iter().map(|profile| profile.bytes_from(0)).sum();
     if evictable <= excess_bytes {
         return None;

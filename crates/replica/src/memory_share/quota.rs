@@ -5,10 +5,10 @@
 
 use quorate_api::quota::{Quotas, part_of_shard};
 
-use super::Level;
-use crate::local::{Local, reserve};
+use super::UsageAndLimit;
+use crate::local::{ReplicaContext, reserve};
 
-impl Local {
+impl ReplicaContext {
     /// Computes and stores this shard's part of `quotas`, from the slots that the shard owns now.
     pub(crate) fn take_quotas(&mut self, quotas: &Quotas) {
         let owner = self.machine.catalog().ownership();
@@ -24,20 +24,23 @@ impl Local {
     /// Returns the size of the shard and its part of the quota, if this replica enforces a quota.
     /// With the disk engine, only a leader does, on behalf of members with the memory engine.
     #[inline]
-    pub(crate) fn quota_level(&self) -> Option<Level> {
+    pub(crate) fn quota_level(&self) -> Option<UsageAndLimit> {
         let share = self.memory_share.as_ref()?;
         let quota_bytes = share.quota_bytes?;
         let keyspace = self.keyspace();
         if keyspace.may_be_cold() && (share.smallest_bytes == u64::MAX || !self.is_leading()) {
             return None;
         }
-        Some(Level::own(share.told_bytes.unwrap_or_else(|| keyspace.own_bytes()), quota_bytes))
+        Some(UsageAndLimit::own(
+            share.told_bytes.unwrap_or_else(|| keyspace.own_bytes()),
+            quota_bytes,
+        ))
     }
 
     /// With an eviction policy: lowers the shard's share of the node's memory to its quota, so that
     /// the shard evicts its own keys at the quota.
     pub(crate) fn evict_at_quota(&mut self) {
-        let Some(Level { used, limit, .. }) = self.quota_level() else { return };
+        let Some(UsageAndLimit { used, limit, .. }) = self.quota_level() else { return };
         let Some(share) = &mut self.memory_share else { return };
         // Eviction in other shards cannot help a shard that its quota restricts.
         share.relies_on_neighbours &= self.memory_limit.max(used) < limit;
@@ -46,7 +49,8 @@ impl Local {
         self.memory_reserve = self.memory_reserve.min(reserve(limit));
     }
 
-    /// Returns true if [`Local::evict_at_quota`] has replaced the share of the node's memory.
+    /// Returns true if [`ReplicaContext::evict_at_quota`] has replaced the share of the node's
+    /// memory.
     pub(crate) fn is_limit_a_quota(&self) -> bool {
         self.quota_level().is_some_and(|quota| quota.limit == self.memory_limit)
             && self.keyspace().eviction_policy().evicts()

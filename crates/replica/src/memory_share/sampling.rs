@@ -1,13 +1,13 @@
-//! Schedules the samples that keep a replica's [`Profile`] current. Followers take samples too, so
-//! each node compares its shards without asking their leaders.
+//! Schedules the samples that keep a replica's [`ColdnessHistogram`] current. Followers take
+//! samples too, so each node compares its shards without asking their leaders.
 
 use std::time::Duration;
 
 use quorate_env::Mono;
 
-use super::{MemoryShare, Profile};
-use crate::jobs::Job;
-use crate::local::Local;
+use super::{ColdnessHistogram, MemoryShare};
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
 
 /// The shortest interval between two samples. The interval grows by a microsecond per key and per
 /// member on the node, which bounds the CPU time of all samples together.
@@ -18,7 +18,7 @@ const SCANNED_KEYS_MAX: u64 = 1 << 18;
 const IDLE_FACTOR: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Sampling {
+pub(super) enum SamplingState {
     NotStarted,
     /// A worker thread takes a sample.
     Running,
@@ -26,7 +26,7 @@ pub(super) enum Sampling {
 }
 
 impl MemoryShare {
-    /// Sampling starts when the node is half full, so that profiles exist before eviction starts.
+    /// Sampling starts when the node is half full, so that histograms exist before eviction starts.
     fn needs_profile(&self) -> bool {
         self.members() > 1 && self.neighbours.data.bytes() > self.machine_bytes / 2
     }
@@ -38,13 +38,13 @@ impl MemoryShare {
             interval *= IDLE_FACTOR;
         }
         match self.sampling {
-            Sampling::NotStarted => true,
-            Sampling::Running => false,
-            Sampling::EndedAt(at) => now.since(at) >= interval,
+            SamplingState::NotStarted => true,
+            SamplingState::Running => false,
+            SamplingState::EndedAt(at) => now.since(at) >= interval,
         }
     }
 
-    /// Adjusts the profile, if there is one, to the current size of the data.
+    /// Adjusts the coldness histogram, if there is one, to the current size of the data.
     pub(crate) fn resize_profile(&mut self, size_bytes: impl FnOnce() -> Option<u64>) {
         if let Some(profile) = &mut self.part.profile
             && let Some(size_bytes) = size_bytes()
@@ -54,7 +54,7 @@ impl MemoryShare {
     }
 }
 
-impl Local {
+impl ReplicaContext {
     /// Starts a sample if one is due. Called on each tick.
     pub(crate) fn sample_coldness(&mut self) {
         let now = self.now();
@@ -71,22 +71,24 @@ impl Local {
         if !share.is_sample_due(now, keys) {
             return;
         }
-        share.sampling = Sampling::Running;
+        share.sampling = SamplingState::Running;
         let frozen = keyspace.freeze();
         let seed = self.env.rng.next_u64();
         let now_ms = self.env.clock.wall_ms();
         self.read_elsewhere(move || {
             let classes = frozen.bytes_by_coldness(now_ms, seed);
-            Job::ColdnessSampled(classes.map(|classes| Profile::new(classes, size_bytes)))
+            JobResult::ColdnessSampled(
+                classes.map(|classes| ColdnessHistogram::new(classes, size_bytes)),
+            )
         });
     }
 
     /// Stores the result of a sample. The node's other replicas see it after the next entry or
     /// tick.
-    pub(crate) fn coldness_sampled(&mut self, profile: Profile) {
+    pub(crate) fn coldness_sampled(&mut self, profile: ColdnessHistogram) {
         let now = self.now();
         if let Some(share) = &mut self.memory_share {
-            share.sampling = Sampling::EndedAt(now);
+            share.sampling = SamplingState::EndedAt(now);
             share.part.profile = Some(profile);
         }
     }

@@ -13,8 +13,8 @@ const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 1000 * MIB;
 
 /// Describes `held` MiB of data under a `volatile` eviction policy.
-fn data(held: u64, can_evict: bool) -> Data {
-    Data { used_bytes: held * MIB, own_bytes: held * MIB, can_evict, spares_keys: true }
+fn data(held: u64, can_evict: bool) -> KeyspaceUsage {
+    KeyspaceUsage { used_bytes: held * MIB, own_bytes: held * MIB, can_evict, spares_keys: true }
 }
 
 fn at(seconds: u64) -> Mono {
@@ -22,19 +22,23 @@ fn at(seconds: u64) -> Mono {
 }
 
 /// A member of `neighbours` that holds `held` MiB, and has keys to evict unless it is the root.
-fn member(neighbours: &Neighbours, is_root: bool, held: u64) -> (MemoryShare, Option<SharedLoad>) {
+fn member(
+    neighbours: &NodeUsageCounters,
+    is_root: bool,
+    held: u64,
+) -> (MemoryShare, Option<SharedLoad>) {
     let counted = (!is_root).then(|| neighbours.count_member());
     let mut member = MemoryShare::new(neighbours.clone(), is_root, LIMIT);
-    member.on_tick(at(0), Standing::Recent);
+    member.on_tick(at(0), ReplicaFreshness::Recent);
     member.tell(data(held, !is_root), 0);
     member.tell_files(0, LIMIT);
     (member, counted)
 }
 
-/// What `ask` says, in MiB, about the root and four shards, which hold `held` MiB in this
-/// order.
+/// Creates a root group and four shards that hold `held` MiB, in this order, and returns the result
+/// of `ask` for each replica, in MiB.
 fn ask_all(held: [u64; 5], ask: impl Fn(&MemoryShare, u64) -> u64) -> [u64; 5] {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let members: [_; 5] = std::array::from_fn(|at| member(&neighbours, at == 0, held[at]));
     std::array::from_fn(|at| ask(&members[at].0, held[at] * MIB) / MIB)
 }
@@ -50,7 +54,7 @@ fn a_member_may_take_all_that_the_others_leave_but_only_its_part_at_once() {
 
 #[test]
 fn a_first_snapshot_counts_once_when_it_has_become_the_state() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let (parent, _) = member(&neighbours, true, 400);
     let (mut learner, _counted) = member(&neighbours, false, 0);
     learner.arriving_bytes = 390 * MIB;
@@ -70,7 +74,7 @@ fn with_eviction_only_the_largest_shards_make_room_and_a_full_cache_has_equal_pa
 
 #[test]
 fn with_eviction_a_member_grows_only_into_what_the_others_can_give_up() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let (root, mut shard) = (member(&neighbours, true, 100), member(&neighbours, false, 900));
     for (kept, expected) in [(900, 100), (890, 110), (0, 125)] {
         shard.0.tell(data(kept, false), 0);
@@ -81,22 +85,22 @@ fn with_eviction_a_member_grows_only_into_what_the_others_can_give_up() {
 
 #[test]
 fn a_root_that_has_the_keys_evicts_only_what_the_learner_beside_it_needs() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let (mut root, _) = member(&neighbours, true, 0);
     root.tell(data(990, true), 0);
     assert_eq!(root.limit(true) / MIB, 1000);
     let (child, _counted) = member(&neighbours, false, 500);
     assert_eq!([root.limit(true) / MIB, child.limit(true) / MIB], [500; 2]);
-    // After the split its keys are foreign.
-    root.tell(Data { own_bytes: 0, ..data(500, false) }, 0);
+    // After the split, the replica's keys belong to another shard.
+    root.tell(KeyspaceUsage { own_bytes: 0, ..data(500, false) }, 0);
     assert_eq!(child.limit(true) / MIB, 968);
 }
 
 #[test]
 fn room_is_made_for_a_new_member_until_it_has_arrived_but_not_for_one_that_replays() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let (stays, mut other) = (member(&neighbours, false, 800), member(&neighbours, false, 0));
-    other.0.on_tick(at(0), Standing::Behind);
+    other.0.on_tick(at(0), ReplicaFreshness::Behind);
     for (held, arriving, expected) in [(800, 0, 999), (0, 300, 682), (0, 0, 682)] {
         other.0.arriving_bytes = arriving * MIB;
         other.0.tell(data(held, true), 0);
@@ -106,7 +110,7 @@ fn room_is_made_for_a_new_member_until_it_has_arrived_but_not_for_one_that_repla
 
 #[test]
 fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machines() {
-    let mut leader = MemoryShare::new(Neighbours::default(), false, u64::MAX);
+    let mut leader = MemoryShare::new(NodeUsageCounters::default(), false, u64::MAX);
     leader.tell(data(0, true), 0);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 950 * MIB, 480 * MIB);
     leader.hear([MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
@@ -118,14 +122,14 @@ fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machi
 
 #[test]
 fn shards_that_begin_to_evict_far_beyond_the_limit_keep_equal_parts() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let (mut one, _other) = (member(&neighbours, false, 2000), member(&neighbours, false, 2000));
     assert_eq!([false, true].map(|evicts| one.0.take_limit(evicts, true) / MIB), [0, 499]);
 }
 
 #[test]
 fn what_a_shard_could_not_evict_is_forgotten_unless_it_is_seen_again() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let (other, mut large) = (member(&neighbours, false, 100), member(&neighbours, false, 0));
     for (seconds, can_evict, left) in [
         (9, false, 88),
@@ -135,17 +139,17 @@ fn what_a_shard_could_not_evict_is_forgotten_unless_it_is_seen_again() {
         (21, false, 88),
         (22, true, 88),
     ] {
-        large.0.on_tick(at(seconds), Standing::Recent);
+        large.0.on_tick(at(seconds), ReplicaFreshness::Recent);
         large.0.tell(data(900, can_evict), 0);
         assert_eq!(other.0.limit(true) / MIB, left, "after {seconds} s");
     }
-    large.0.tell(Data { spares_keys: false, ..data(900, false) }, 0);
+    large.0.tell(KeyspaceUsage { spares_keys: false, ..data(900, false) }, 0);
     assert_eq!(other.0.limit(true) / MIB, 499, "a policy that comes next may evict all");
 }
 
 #[test]
 fn a_leader_that_has_nothing_left_to_evict_does_not_wait_until_the_others_know_that() {
-    let (mut leader, _counted) = member(&Neighbours::default(), false, 700);
+    let (mut leader, _counted) = member(&NodeUsageCounters::default(), false, 700);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 290 * MIB, 500 * MIB);
     leader.hear([MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 500);
@@ -155,13 +159,13 @@ fn a_leader_that_has_nothing_left_to_evict_does_not_wait_until_the_others_know_t
 
 #[test]
 fn the_others_share_what_a_member_without_a_leader_leaves_but_not_when_they_have_just_returned() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let (mut first, _second) = (member(&neighbours, false, 300), member(&neighbours, false, 300));
     let mut stuck = member(&neighbours, false, 0);
-    stuck.0.on_tick(at(0), Standing::CutOff);
+    stuck.0.on_tick(at(0), ReplicaFreshness::CutOff);
     stuck.0.tell(data(700, true), 0);
     assert_eq!(stuck.0.load().part_bytes, LIMIT);
-    let (recent, cut_off) = (Standing::Recent, Standing::CutOff);
+    let (recent, cut_off) = (ReplicaFreshness::Recent, ReplicaFreshness::CutOff);
     for (seconds, standing, part) in [
         (29, recent, 683),
         (30, recent, 144),
@@ -174,9 +178,9 @@ fn the_others_share_what_a_member_without_a_leader_leaves_but_not_when_they_have
     }
 }
 
-/// A shard in [`Machine`]: what it holds without and with a TTL, and its limit.
+/// A shard of a [`TestNode`]: its bytes without a TTL, its bytes with a TTL, and its limit.
 #[derive(Debug)]
-struct Shard {
+struct TestShard {
     share: MemoryShare,
     _counted: SharedLoad,
     lasting: u64,
@@ -184,7 +188,7 @@ struct Shard {
     limit: u64,
 }
 
-impl Shard {
+impl TestShard {
     fn held(&self) -> u64 {
         self.lasting + self.cached
     }
@@ -193,35 +197,36 @@ impl Shard {
     fn look(&mut self) {
         let (used_bytes, own_bytes) = (self.held(), self.held());
         self.share.resize_profile(|| Some(own_bytes));
-        self.share.tell(Data { used_bytes, own_bytes, ..data(0, self.cached > 0) }, 0);
+        self.share.tell(KeyspaceUsage { used_bytes, own_bytes, ..data(0, self.cached > 0) }, 0);
         self.limit = self.share.take_limit(true, true);
     }
 }
 
-/// An empty root, and shards that lead.
-struct Machine {
+/// A node with an empty root group, and with the leaders of several shards.
+struct TestNode {
     _root: MemoryShare,
-    shards: Vec<Shard>,
+    shards: Vec<TestShard>,
 }
 
-impl Machine {
+impl TestNode {
     fn new(count: usize) -> Self {
-        let neighbours = Neighbours::default();
+        let neighbours = NodeUsageCounters::default();
         let shard = |_| {
             let (share, counted) = member(&neighbours, false, 0);
-            Shard { share, _counted: counted.unwrap(), lasting: 0, cached: 0, limit: u64::MAX }
+            TestShard { share, _counted: counted.unwrap(), lasting: 0, cached: 0, limit: u64::MAX }
         };
         let (root, shards) = (member(&neighbours, true, 0).0, (0..count).map(shard).collect());
         let mut machine = Self { _root: root, shards };
-        machine.shards.iter_mut().for_each(Shard::look);
+        machine.shards.iter_mut().for_each(TestShard::look);
         machine
     }
 
     fn held(&self) -> u64 {
-        self.shards.iter().map(Shard::held).sum()
+        self.shards.iter().map(TestShard::held).sum()
     }
 
-    /// A shard takes as much of `bytes` as it may, or else evicts up to `pace`.
+    /// Writes as many of `bytes` to shard `at` as its limit allows. A shard above its limit evicts
+    /// up to `pace` bytes.
     fn write(&mut self, at: usize, bytes: u64, has_ttl: bool, pace: u64) {
         let shard = &mut self.shards[at];
         shard.look();
@@ -239,10 +244,10 @@ proptest! {
         pace in 0..20 * MIB,
         writes in vec((any::<Index>(), 0..LIMIT / 4, any::<bool>()), 0..200),
     ) {
-        let mut machine = Machine::new(count);
+        let mut machine = TestNode::new(count);
         for (at, bytes, has_ttl) in writes {
             machine.write(at.index(count), bytes, has_ttl, pace);
-            machine.shards.iter_mut().for_each(Shard::look);
+            machine.shards.iter_mut().for_each(TestShard::look);
             let held = machine.held();
             prop_assert!(held <= LIMIT + reserve(LIMIT), "{held}: {:?}", machine.shards);
             // The planner of splits and moves keeps a tenth free, and relies on this.
@@ -255,14 +260,14 @@ proptest! {
     fn caches_that_go_on_writing_end_with_equal_parts_of_the_limit_whoever_came_first(
         firsts in vec(0..LIMIT, 1..=8),
     ) {
-        let mut machine = Machine::new(firsts.len());
+        let mut machine = TestNode::new(firsts.len());
         for (at, bytes) in firsts.iter().enumerate() {
             machine.write(at, *bytes, true, 0);
         }
         for at in (0..firsts.len()).cycle().take(200 * firsts.len()) {
             machine.write(at, 20 * MIB, true, 10 * MIB);
         }
-        let (held, sizes) = (machine.held(), Vec::from_iter(machine.shards.iter().map(Shard::held)));
+        let (held, sizes) = (machine.held(), Vec::from_iter(machine.shards.iter().map(TestShard::held)));
         prop_assert!((LIMIT - LIMIT / 10..=LIMIT).contains(&held), "{sizes:?}");
         prop_assert!(sizes.iter().all(|it| *it == sizes[0]), "{sizes:?}");
     }
@@ -270,7 +275,7 @@ proptest! {
 
 #[test]
 fn a_member_that_goes_leaves_its_memory_its_part_and_its_volume_to_the_others() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let (stays, goes) = (member(&neighbours, false, 0), member(&neighbours, false, 300));
     let limits = || {
         let of = &stays.0;
@@ -283,7 +288,7 @@ fn a_member_that_goes_leaves_its_memory_its_part_and_its_volume_to_the_others() 
 
 #[test]
 fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let (mut leader, _other) = (member(&neighbours, false, 50), member(&neighbours, false, 600));
     let load = |limit, others, part, shards| MemoryPressure {
         limit_bytes: limit * MIB,
@@ -295,11 +300,11 @@ fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
     leader.0.hear([small].into_iter());
     assert_eq!(leader.0.limit(false), 400 * MIB);
     leader.0.hear([small, full].into_iter());
-    let level = Level { used: 3950 * MIB, limit: 4000 * MIB, free: 5 * MIB };
+    let level = UsageAndLimit { used: 3950 * MIB, limit: 4000 * MIB, free: 5 * MIB };
     assert_eq!((leader.0.level(50 * MIB), leader.0.limit(true)), (level, 300 * MIB));
     assert_eq!(leader.0.steady_part() / MIB, 444);
 
-    // The same change is news only on a machine that is nearly full.
+    // The same change in memory use must be reported only on a node that is nearly full.
     let is_news = |it: MemoryPressure| {
         it.differs(
             MemoryPressure { others_bytes: it.others_bytes + 5 * MIB, ..it },
@@ -312,7 +317,7 @@ fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
 
 #[test]
 fn no_limit_stays_none() {
-    let neighbours = Neighbours::default();
+    let neighbours = NodeUsageCounters::default();
     let _other = member(&neighbours, false, 600);
     let member = MemoryShare::new(neighbours, false, u64::MAX);
     assert_eq!([member.limit(false), member.limit(true), member.steady_part()], [u64::MAX; 3]);

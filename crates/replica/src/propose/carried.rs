@@ -2,14 +2,14 @@
 //! the same entry (`docs/design/blocking-commands.md`).
 //!
 //! ```text
-//!   as handed in   | RPUSH q a |                    | LPOP q |
+//!   as submitted   | RPUSH q a |                    | LPOP q |
 //!   as proposed    | RPUSH q a | attempt: BRPOP q 0 | LPOP q |
 //! ```
 //!
 //! The blocked client thus gets its reply when the push commits, and no later command can take its
-//! element. A trial execution checks which keys each part changed, and asks a [`Carrier`] for the
-//! next blocked client. Trials must wait for all earlier entries, so plain pushes use a fast path,
-//! [`Carried`].
+//! element. A trial execution checks which keys each part changed, and asks a [`RetrySelector`] for
+//! the next blocked client. Trials must wait for all earlier entries, so plain pushes use a fast
+//! path, [`BlockedCommandRetries`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +17,9 @@ use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET};
 use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::{AwaitedKind, Change, Keyspace, is_sure_push, may_supply, push_of};
 
-use crate::entry::{self, Command, Part, Parts, Work};
+use crate::entry::{self, Command, Part, PartDecoder, WorkEstimate};
 use crate::tickets::queue::{ATTEMPTS_MAX, is_enough};
-use crate::tickets::waiting::{Place, Ticket, Waiting};
+use crate::tickets::waiting::{AwaitedKey, BlockedCommandIndex, BlockedCommandRecord};
 
 /// From this cluster format on, a client stays blocked if its retry finds a key of another type. In
 /// older formats the retry fails, so a leader must see the element before it proposes a retry.
@@ -27,20 +27,24 @@ pub(crate) const CARRIED_FORMAT: u64 = 3;
 
 /// Selects the blocked commands to retry while an entry is built, the oldest first.
 #[derive(Debug)]
-pub(crate) struct Carrier<'a> {
-    waiting: &'a Waiting,
+pub(crate) struct RetrySelector<'a> {
+    waiting: &'a BlockedCommandIndex,
     chosen: BTreeSet<u64>,
-    work: Work,
+    work: WorkEstimate,
     /// For each awaited key, the lowest ticket number that may still be selected.
-    passed: BTreeMap<&'a Place, u64>,
+    passed: BTreeMap<&'a AwaitedKey, u64>,
     /// The awaited keys that may have elements, each with its next ticket, the oldest ticket first.
-    due: BTreeSet<(u64, &'a Place)>,
+    due: BTreeSet<(u64, &'a AwaitedKey)>,
 }
 
-impl<'a> Carrier<'a> {
+impl<'a> RetrySelector<'a> {
     /// Starts an entry whose initial retries cost `work`. The `supplied` keys already have
     /// elements.
-    pub(crate) fn new(waiting: &'a Waiting, work: Work, supplied: &'a [Place]) -> Self {
+    pub(crate) fn new(
+        waiting: &'a BlockedCommandIndex,
+        work: WorkEstimate,
+        supplied: &'a [AwaitedKey],
+    ) -> Self {
         let (chosen, passed, due) = Default::default();
         let mut carrier = Self { waiting, chosen, work, passed, due };
         supplied.iter().for_each(|place| carrier.add_due(place));
@@ -58,7 +62,7 @@ impl<'a> Carrier<'a> {
         }
     }
 
-    fn add_due(&mut self, place: &'a Place) {
+    fn add_due(&mut self, place: &'a AwaitedKey) {
         let passed = self.passed.entry(place).or_default();
         let mut next = self.waiting.first_free(place, *passed);
         while let Some(ticket) = next.filter(|ticket| self.chosen.contains(ticket)) {
@@ -72,8 +76,8 @@ impl<'a> Carrier<'a> {
     /// is true. No command is returned twice.
     pub(crate) fn next(
         &mut self,
-        mut has_supply: impl FnMut(&'a Place, &Ticket) -> bool,
-    ) -> Option<(u64, &'a Ticket)> {
+        mut has_supply: impl FnMut(&'a AwaitedKey, &BlockedCommandRecord) -> bool,
+    ) -> Option<(u64, &'a BlockedCommandRecord)> {
         while let Some((number, place)) = self.due.pop_first() {
             let Some(ticket) = self.waiting.free(number) else { continue };
             // A client that waits at several keys takes only one of their elements.
@@ -89,42 +93,45 @@ impl<'a> Carrier<'a> {
     }
 
     /// Adds the work of retrying `ticket`. Returns false if the entry can hold no more retries.
-    pub(crate) fn admit(&mut self, ticket: &Ticket) -> bool {
+    pub(crate) fn admit(&mut self, ticket: &BlockedCommandRecord) -> bool {
         let has_space = self.chosen.len() < ATTEMPTS_MAX && !is_enough(self.work);
-        self.work.add(Work::of_parts(&ticket.part));
+        self.work.add(WorkEstimate::of_parts(&ticket.part));
         has_space
     }
 }
 
 /// The retries of blocked commands for an entry that needs no trial execution.
 #[derive(Debug, Default)]
-pub(crate) struct Carried {
+pub(crate) struct BlockedCommandRetries {
     pub(crate) tickets: Vec<u64>,
     /// All retries, encoded as parts.
     pub(crate) parts: Vec<u8>,
-    pub(crate) work: Work,
+    pub(crate) work: WorkEstimate,
     /// The index of each request that retries follow, and the end offset of those retries in
     /// `parts`.
     ends: Vec<(usize, usize)>,
 }
 
-impl Carried {
+impl BlockedCommandRetries {
     /// Computes the retries for an entry of `batches`, whose estimated work is `work`. Returns
     /// `None` if the arguments don't determine which clients are unblocked. Scripts are left to
     /// their trial.
     pub(crate) fn of_plain_pushes(
-        waiting: &Waiting,
+        waiting: &BlockedCommandIndex,
         keyspace: &Keyspace,
         batches: &mut dyn Iterator<Item = &[u8]>,
-        work: Work,
+        work: WorkEstimate,
     ) -> Option<Self> {
         let (mut carried, mut nth) = (Self::default(), 0);
         if !work.pushes {
             return Some(carried);
         }
-        let mut pushes = Pushes { carrier: Carrier::new(waiting, Work::default(), &[]), keyspace };
+        let mut pushes = PushScanner {
+            carrier: RetrySelector::new(waiting, WorkEstimate::default(), &[]),
+            keyspace,
+        };
         for bytes in batches {
-            let (mut parts, mut is_named) = (Parts::bare(bytes, Vec::new()), false);
+            let (mut parts, mut is_named) = (PartDecoder::bare(bytes, Vec::new()), false);
             while let Ok(Some(part)) = parts.next() {
                 if matches!(part, Part::Once { .. }) {
                     is_named = true;
@@ -170,14 +177,14 @@ impl Carried {
 }
 
 /// Determines from the arguments of writes which blocked clients the writes unblock.
-struct Pushes<'a> {
-    carrier: Carrier<'a>,
+struct PushScanner<'a> {
+    carrier: RetrySelector<'a>,
     keyspace: &'a Keyspace,
 }
 
-impl<'a> Pushes<'a> {
+impl<'a> PushScanner<'a> {
     /// True if `command` names an awaited key, or no key at all.
-    fn concerns_clients(&self, parts: &Parts<'_>, command: &Command) -> bool {
+    fn concerns_clients(&self, parts: &PartDecoder<'_>, command: &Command) -> bool {
         let args = parts.args(command);
         let mut keys = command.spec.key_positions(args).peekable();
         keys.peek().is_none() || keys.any(|at| self.keyspace.listens_to(args.at(at)))
@@ -185,7 +192,11 @@ impl<'a> Pushes<'a> {
 
     /// Returns the awaited keys to which `command` pushes, each with the number of elements, or
     /// `None` if the command is not a push.
-    fn pushed(&self, parts: &Parts<'_>, command: &Command) -> Option<BTreeMap<&'a Place, u64>> {
+    fn pushed(
+        &self,
+        parts: &PartDecoder<'_>,
+        command: &Command,
+    ) -> Option<BTreeMap<&'a AwaitedKey, u64>> {
         let args = parts.args(command);
         let push = push_of(command.spec, args)?;
         let key = Some(args.at(push.at)).filter(|key| self.keyspace.listens_to(key));
@@ -195,7 +206,7 @@ impl<'a> Pushes<'a> {
     }
 
     /// Returns whether `command` may add elements that unblock a client.
-    fn supplies(&self, parts: &Parts<'_>, command: &Command) -> bool {
+    fn supplies(&self, parts: &PartDecoder<'_>, command: &Command) -> bool {
         may_supply(command.spec)
             && match self.pushed(parts, command) {
                 Some(places) => !places.is_empty(),
@@ -206,7 +217,11 @@ impl<'a> Pushes<'a> {
     /// The elements that `part` leaves for blocked clients, unless their key has another type.
     /// `None` unless `part` is a single push that is sure to happen, alone or in a transaction
     /// whose other commands write no awaited key.
-    fn sure_elements(&self, parts: &Parts<'_>, part: &Part) -> Option<BTreeMap<&'a Place, u64>> {
+    fn sure_elements(
+        &self,
+        parts: &PartDecoder<'_>,
+        part: &Part,
+    ) -> Option<BTreeMap<&'a AwaitedKey, u64>> {
         let concerns = |it: &&Command| it.spec.is_write() && self.concerns_clients(parts, it);
         let mut writes = part.commands().iter().filter(concerns);
         let push = writes.next()?;
@@ -219,7 +234,11 @@ impl<'a> Pushes<'a> {
 
     /// Adds retries that consume the elements in `left`. Returns `None` if only a trial can select
     /// them.
-    fn serve(&mut self, mut left: BTreeMap<&'a Place, u64>, carried: &mut Carried) -> Option<()> {
+    fn serve(
+        &mut self,
+        mut left: BTreeMap<&'a AwaitedKey, u64>,
+        carried: &mut BlockedCommandRetries,
+    ) -> Option<()> {
         for place in left.keys() {
             let waiting = self.carrier.waiting;
             let is_new = !self.carrier.passed.contains_key(place);
@@ -234,7 +253,7 @@ impl<'a> Pushes<'a> {
             }
             self.carrier.add_due(place);
         }
-        let mut takes = |place, ticket: &Ticket| {
+        let mut takes = |place, ticket: &BlockedCommandRecord| {
             let left = left.get_mut(&place).filter(|left| **left > 0);
             left.map(|left| *left = left.saturating_sub(ticket.most)).is_some()
         };

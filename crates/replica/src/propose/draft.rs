@@ -9,13 +9,13 @@ use quorate_consensus::{Group, Index, ProposeError, Term};
 use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 
-use super::trial::{Made, Served};
+use super::trial::{BuiltEntry, ServedClients};
 use crate::replica::Replica;
-use crate::write::batch::Taken;
+use crate::write::batch::EntryBatches;
 
 /// How the leader determined the contents of a draft.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum DraftBuildMethod {
     /// From the arguments of the writes. `cleans`: housekeeping is due.
     Arguments { cleans: bool },
     /// By a trial execution. `is_killed`: SCRIPT KILL was acknowledged during the trial.
@@ -23,10 +23,10 @@ pub(super) enum Source {
 }
 
 /// An entry that is complete but not proposed.
-pub(crate) struct Draft {
-    taken: Taken,
-    made: Made,
-    source: Source,
+pub(crate) struct DraftEntry {
+    taken: EntryBatches,
+    made: BuiltEntry,
+    source: DraftBuildMethod,
     /// The IDs (tickets) of all blocked commands that the entry retries.
     tickets: Vec<u64>,
     /// The log entry that the draft must follow.
@@ -39,11 +39,16 @@ pub(crate) struct Draft {
 impl Replica {
     /// Proposes `made` as soon as its blocked clients are confirmed. Returns false if the log
     /// cannot accept the entry yet.
-    pub(super) fn submit_draft(&mut self, taken: Taken, made: Made, source: Source) -> bool {
+    pub(super) fn submit_draft(
+        &mut self,
+        taken: EntryBatches,
+        made: BuiltEntry,
+        source: DraftBuildMethod,
+    ) -> bool {
         let tickets = [&taken.attempts.tickets[..], &made.served.carried].concat();
         let last = self.group().map(Group::last);
         let deadline = self.tickets.probe(&mut self.local, &tickets);
-        let draft = Draft { taken, made, source, tickets, last, deadline, timer: None };
+        let draft = DraftEntry { taken, made, source, tickets, last, deadline, timer: None };
         // A waiting draft needs another iteration of the event loop, which starts its timer.
         self.settle_draft(draft) || self.draft.is_some()
     }
@@ -58,10 +63,10 @@ impl Replica {
         self.settle_draft(draft)
     }
 
-    fn settle_draft(&mut self, draft: Draft) -> bool {
+    fn settle_draft(&mut self, draft: DraftEntry) -> bool {
         let queue = &mut self.tickets.queue;
         let may_carry = queue.may_carry(&draft.made.served.carried);
-        if matches!(draft.source, Source::Trial { .. }) {
+        if matches!(draft.source, DraftBuildMethod::Trial { .. }) {
             queue.carries_none = !may_carry;
         }
         let is_wanted = may_carry && queue.still_wants(&draft.taken.attempts);
@@ -83,11 +88,11 @@ impl Replica {
         is_accepted
     }
 
-    fn propose_draft(&mut self, Draft { mut taken, made, source, .. }: Draft) {
+    fn propose_draft(&mut self, DraftEntry { mut taken, made, source, .. }: DraftEntry) {
         if let Some(kept) = made.kept.filter(|_| taken.attempts.is_empty()) {
             self.writes.give_back_after(&mut taken, kept, self.local.now());
         }
-        let Served { carried, has_left, unfit, has_refused } = &made.served;
+        let ServedClients { carried, has_left, unfit, has_refused } = &made.served;
         let queue = &mut self.tickets.queue;
         queue.carry(carried, &mut taken.attempts);
         queue.has_left_clients = *has_left && !planted::is(Planted::LeftClientsOvertaken);
@@ -97,8 +102,8 @@ impl Replica {
     }
 
     /// Requeues the draft's writes and blocked commands, so that the next entry contains them.
-    pub(super) fn discard_draft(&mut self, draft: Draft) {
-        self.give_back(draft.taken, draft.source == Source::Trial { is_killed: true });
+    pub(super) fn discard_draft(&mut self, draft: DraftEntry) {
+        self.give_back(draft.taken, draft.source == DraftBuildMethod::Trial { is_killed: true });
         self.tickets.queue.reserve_unconfirmed(&draft.tickets);
     }
 }

@@ -17,12 +17,12 @@ use quorate_api::{CommandId, Spec, command};
 use quorate_env::Mono;
 use quorate_keyspace::{Keyspace, Sizes};
 
-use crate::entry::{EntryCost, Parts, Work};
-use crate::local::{self, Local, RESERVE_BYTES_MIN};
-use crate::memory_share::{Level, MemoryShare};
-use crate::propose::carried::Carried;
-use crate::tickets::queue::Attempts;
-use crate::write::batch::Writes;
+use crate::entry::{EntryCost, PartDecoder, WorkEstimate};
+use crate::local::{self, RESERVE_BYTES_MIN, ReplicaContext};
+use crate::memory_share::{MemoryShare, UsageAndLimit};
+use crate::propose::carried::BlockedCommandRetries;
+use crate::tickets::queue::RetryBatch;
+use crate::write::batch::PendingWrites;
 use crate::write::writes::FULL;
 
 /// Redis's error text for a write that would grow the data at the memory limit.
@@ -55,7 +55,7 @@ pub(crate) struct FreeSpace {
 
 /// Tracks the size of the data against the memory limit and the disk.
 #[derive(Debug, Default)]
-pub(crate) struct DataLimit {
+pub(crate) struct DataLimitTracker {
     /// At the last tick, the data took more than the memory limit or a quota.
     pub(crate) is_exceeded: bool,
     /// The data sizes at which the memory, quota and disk reserves begin: the smallest size since
@@ -73,8 +73,8 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
 }
 
 /// Returns where the reserve above `level` begins, given where the reserve began `before`.
-fn reserve_start(before: Option<u64>, level: Level, reserve: u64) -> Option<u64> {
-    let Level { used, limit, .. } = level;
+fn reserve_start(before: Option<u64>, level: UsageAndLimit, reserve: u64) -> Option<u64> {
+    let UsageAndLimit { used, limit, .. } = level;
     // If one entry has just filled the reserve, the reserve still begins at the limit. Otherwise a
     // second reserve would open beyond the first.
     let is_in_reserve = before.is_none() && used <= limit.saturating_add(reserve);
@@ -82,7 +82,7 @@ fn reserve_start(before: Option<u64>, level: Level, reserve: u64) -> Option<u64>
 }
 
 /// Returns the error text if the data leave no memory for the command `spec`, which adds data.
-pub(crate) fn memory_refusal(on: &Local, spec: &Spec) -> Option<&'static str> {
+pub(crate) fn memory_refusal(on: &ReplicaContext, spec: &Spec) -> Option<&'static str> {
     let has_reserve = spec.family == Family::Versioned && on.versioned_reserve_bytes() > 0;
     if has_reserve || on.can_free_memory() {
         None
@@ -99,18 +99,18 @@ impl FreeSpace {
     /// the retries that follow them.
     pub(crate) fn bounds(
         &self,
-        on: &Local,
-        writes: &Writes,
-        attempts: &Attempts,
-        carried: Option<&Carried>,
-    ) -> Option<Bounds> {
+        on: &ReplicaContext,
+        writes: &PendingWrites,
+        attempts: &RetryBatch,
+        carried: Option<&BlockedCommandRetries>,
+    ) -> Option<GrowthBounds> {
         let (mut work, alone) = (attempts.work, carried.is_none());
         if let Some(carried) = carried {
             work.add(writes.next_work());
             work.add(carried.work);
         }
         let growth = if work.grows { work.memory_bytes() } else { 0 };
-        let mut bounds = Bounds { growth, renames: work.renames };
+        let mut bounds = GrowthBounds { growth, renames: work.renames };
         // Older members could not apply the part that refuses a write, so a trial would not help.
         let refusal = if alone { CommandId::AttemptRefused } else { CommandId::Eval };
         if on.format() < command::spec(refusal).format {
@@ -126,13 +126,13 @@ impl FreeSpace {
     }
 }
 
-impl Bounds {
+impl GrowthBounds {
     /// Adds the growth that depends on the stored data. Returns `None` if applying may need more
     /// than `memory_max`, or if computing the bound takes too much work.
     fn add_by_state(
         &mut self,
         keyspace: &Keyspace,
-        writes: &Writes,
+        writes: &PendingWrites,
         batches: &mut dyn Iterator<Item = &[u8]>,
         memory_max: u64,
     ) -> Option<()> {
@@ -142,7 +142,7 @@ impl Bounds {
         // Loading long values from the disk can't take more memory than all of them together.
         let (load_max, mut load) = (keyspace.engine().stats().long_value_bytes, 0_u64);
         for bytes in batches {
-            let mut parts = Parts::bare(bytes, Vec::new());
+            let mut parts = PartDecoder::bare(bytes, Vec::new());
             while let Ok(Some(part)) = parts.next() {
                 if part.is_tried() {
                     continue;
@@ -172,21 +172,21 @@ impl Bounds {
     }
 }
 
-impl DataLimit {
+impl DataLimitTracker {
     /// Called on each tick. Compares the data size with the limits.
-    pub(crate) fn watch(&mut self, on: &Local) {
+    pub(crate) fn watch(&mut self, on: &ReplicaContext) {
         self.is_exceeded = on.is_over_memory() || on.is_over_quota();
         self.note(on, on.level(), on.quota_level());
     }
 
-    fn note(&mut self, on: &Local, level: Level, quota: Option<Level>) {
+    fn note(&mut self, on: &ReplicaContext, level: UsageAndLimit, quota: Option<UsageAndLimit>) {
         self.memory = reserve_start(self.memory, level, on.memory_reserve);
         self.quota = quota.and_then(|it| reserve_start(self.quota, it, local::reserve(it.limit)));
         self.disk = on.is_disk_full().then(|| lowest(self.disk, level.used));
     }
 
     /// Lowers `space` to what `quota` permits after the `proposed` bytes.
-    fn keep_to_quota(&self, space: &mut FreeSpace, quota: Level, proposed: u64) {
+    fn keep_to_quota(&self, space: &mut FreeSpace, quota: UsageAndLimit, proposed: u64) {
         let start = self.quota.unwrap_or(0).max(quota.limit);
         let ceiling = start.saturating_add(local::reserve(quota.limit));
         let below_ceiling = ceiling.saturating_sub(quota.used.saturating_add(proposed));
@@ -199,7 +199,12 @@ impl DataLimit {
 
     /// Returns how much the next entry may add. `evicts` is true if eviction permits it to grow the
     /// data.
-    pub(crate) fn free_space(&mut self, on: &Local, writes: &Writes, evicts: bool) -> FreeSpace {
+    pub(crate) fn free_space(
+        &mut self,
+        on: &ReplicaContext,
+        writes: &PendingWrites,
+        evicts: bool,
+    ) -> FreeSpace {
         let (level, quota, reserve) = (on.level(), on.quota_level(), on.memory_reserve);
         // Update this now: until the next tick, each entry would otherwise get a new reserve.
         self.note(on, level, quota);
@@ -237,7 +242,7 @@ impl DataLimit {
     }
 
     /// On each tick: the leader sizes the system's tables for the memory limit.
-    pub(crate) fn size_tables(&mut self, on: &Local, writes: &mut Writes) {
+    pub(crate) fn size_tables(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
         // Use a stable limit: a shard's share varies with other shards' data, and a table that
         // shrinks loses records.
         let steady = on.memory_share.as_ref().map(MemoryShare::steady_part);
@@ -257,14 +262,14 @@ impl DataLimit {
 
 /// Upper bounds on an entry's effect on the data.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Bounds {
+pub(crate) struct GrowthBounds {
     /// The maximum number of bytes that the entry adds.
     pub(crate) growth: u64,
     /// The entry may move a value to another key.
     pub(crate) renames: bool,
 }
 
-impl Work {
+impl WorkEstimate {
     /// Returns the maximum memory that the commands' arguments occupy once they are stored.
     pub(crate) fn memory_bytes(&self) -> u64 {
         // A key and a member of a sorted set are stored twice.

@@ -3,9 +3,9 @@
 //! (`docs/design/memory.md`).
 //!
 //! ```text
-//!   as handed in   | SET a 1 | EVAL ... | INCR b |
+//!   as submitted   | SET a 1 | EVAL ... | INCR b |
 //!                       |         |
-//!                       v         v                    on a layer above the state, thrown away afterwards
+//!                       v         v                    on a temporary layer over the state
 //!   as proposed    | SET a 1 | tried: reply, SET c 1 | INCR b |
 //! ```
 //!
@@ -39,24 +39,24 @@ use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Keyspace, Moment, reply_codec, reply_size};
 use quorate_script::{Interpreter, LogLevel, Session};
 
-use self::calls::{Caller, Calls, EntrySpace};
-use self::ending::{CutPoint, Origin};
-pub(crate) use self::serving::{Blocked, Served};
-use crate::apply::carry::{self, Name};
+use self::calls::{CallExecutor, EntrySpace, TrialScriptHost};
+use self::ending::{CutPoint, ForwardedSpan};
+pub(crate) use self::serving::{BlockedClientsView, ServedClients};
+use crate::apply::carry::{self, IdempotencyKey};
 use crate::apply::error::ApplyError;
 use crate::catalog::Catalog;
-use crate::entry::{self, Command, Conditions, EntryCost, Part, Parts, Work};
-use crate::propose::carried::Carrier;
+use crate::entry::{self, Command, EntryCost, Part, PartDecoder, Preconditions, WorkEstimate};
+use crate::propose::carried::RetrySelector;
 use crate::propose::free_space::{self, FreeSpace};
 use crate::rights;
-use crate::scripts::node::ScriptNode;
+use crate::scripts::node::ScriptNodeInfo;
 use crate::session::Stopwatch;
 
 /// The bytes that a script must leave free in its entry, for housekeeping and part headers.
 const SPARE_BYTES: usize = 64 * 1024;
 
 /// The inputs and limits of a trial.
-pub(crate) struct Inputs<'a> {
+pub(crate) struct TrialInputs<'a> {
     /// Set if the trial runs on the event loop, where slow scripts are interrupted: the clock, and
     /// when the trial began.
     pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
@@ -74,30 +74,31 @@ pub(crate) struct Inputs<'a> {
     pub(crate) space: FreeSpace,
     /// The growth bounds of the parts without scripts, if they fit. Otherwise all parts are
     /// executed.
-    pub(crate) known: Option<free_space::Bounds>,
+    pub(crate) known: Option<free_space::GrowthBounds>,
     /// The blocked clients, or `None` if no client is blocked.
-    pub(crate) clients: Option<&'a Blocked>,
+    pub(crate) clients: Option<&'a BlockedClientsView>,
     pub(crate) format: u64,
     pub(crate) catalog: &'a Catalog,
-    pub(crate) node: &'a ScriptNode,
+    pub(crate) node: &'a ScriptNodeInfo,
 }
 
-/// The entry that a trial has made.
+/// A log entry that the leader has built for proposal, with the results of its trial execution, if
+/// it had one.
 #[derive(Debug, Default)]
-pub(crate) struct Made {
+pub(crate) struct BuiltEntry {
     pub(crate) entry: Vec<u8>,
     /// The Pub/Sub messages to publish when the entry is applied.
     pub(crate) messages: Vec<Message>,
     /// If the entry was cut short: how many requests it has. The others go into later entries.
     pub(crate) kept: Option<usize>,
-    pub(crate) bounds: free_space::Bounds,
-    pub(crate) served: Served,
+    pub(crate) bounds: free_space::GrowthBounds,
+    pub(crate) served: ServedClients,
     /// The execution time of each slow request, with the request's index in the input.
     pub(crate) took: Vec<(usize, Duration)>,
 }
 
 /// Why a trial execution stops early.
-enum Exit {
+enum TrialExit {
     /// The replica must stop, or the trial is [deferred](ApplyError::is_deferred).
     Failed(ApplyError),
     /// The current part has run, but is rejected with this reply and must have no effect.
@@ -108,7 +109,7 @@ enum Exit {
     Unmarked,
 }
 
-impl<E: Into<ApplyError>> From<E> for Exit {
+impl<E: Into<ApplyError>> From<E> for TrialExit {
     fn from(error: E) -> Self {
         Self::Failed(error.into())
     }
@@ -121,23 +122,23 @@ pub(crate) fn make_entry(
     lua: &mut Interpreter,
     input: &Bytes,
     scripts: usize,
-    inputs: &Inputs<'_>,
-) -> Result<Made, ApplyError> {
+    inputs: &TrialInputs<'_>,
+) -> Result<BuiltEntry, ApplyError> {
     let made = keyspace.dry_run_here(|keyspace| {
         if inputs.loop_since.is_some() && !planted::is(Planted::NoBudget) {
             keyspace.limit_work();
         }
         keyspace.listen_to_all(inputs.clients.is_some());
-        let calls = RefCell::new(Calls::new(keyspace, inputs.space.memory));
+        let calls = RefCell::new(CallExecutor::new(keyspace, inputs.space.memory));
         lua.session(|lua| {
-            let mut run = Run {
+            let mut run = TrialRun {
                 lua,
                 inputs,
                 input,
                 calls: &calls,
                 out: Vec::with_capacity(input.len() + 256),
-                carrier: inputs.clients.map(Blocked::carrier),
-                served: Served::default(),
+                carrier: inputs.clients.map(BlockedClientsView::carrier),
+                served: ServedClients::default(),
                 reply: Vec::with_capacity(256),
                 requests: 0,
                 origin: None,
@@ -154,25 +155,32 @@ pub(crate) fn make_entry(
             };
             let kept = match run.run(scripts) {
                 Ok(()) => None,
-                Err(Exit::Ends(ending)) => Some(run.end_at(ending)),
+                Err(TrialExit::Ends(ending)) => Some(run.end_at(ending)),
                 Err(other) => return Err(other),
             };
             let calls = &mut *calls.borrow_mut();
             let untried = inputs.known.map_or(0, |known| known.growth);
             let growth = untried.saturating_add(calls.keyspace.growth(0));
-            let bounds = free_space::Bounds { growth, renames: true };
+            let bounds = free_space::GrowthBounds { growth, renames: true };
             let messages = std::mem::take(&mut calls.messages);
-            Ok(Made { entry: run.out, messages, kept, bounds, served: run.served, took: run.took })
+            Ok(BuiltEntry {
+                entry: run.out,
+                messages,
+                kept,
+                bounds,
+                served: run.served,
+                took: run.took,
+            })
         })
     });
     inputs.node.end_run(made.is_ok());
     match made {
         Ok(made) => Ok(made),
-        Err(Exit::Failed(error)) => Err(error),
-        Err(Exit::Refused(_) | Exit::Ends(_)) => unreachable!("that makes an entry"),
+        Err(TrialExit::Failed(error)) => Err(error),
+        Err(TrialExit::Refused(_) | TrialExit::Ends(_)) => unreachable!("that makes an entry"),
         // Mark the entry and run it again, because the mark changes the seed, on which results may
         // depend. This happens at most once.
-        Err(Exit::Unmarked) => {
+        Err(TrialExit::Unmarked) => {
             let mut marked = input.to_vec();
             entry::mark(&mut marked, EntryCost::Long);
             make_entry(keyspace, lua, &marked.into(), scripts, inputs)
@@ -181,8 +189,8 @@ pub(crate) fn make_entry(
 }
 
 /// One client request in the input of a trial.
-struct Request<'a> {
-    name: Option<Name<'a>>,
+struct TrialRequest<'a> {
+    name: Option<IdempotencyKey<'a>>,
     /// The request's encoded idempotency key (empty if it has none), and the encoded request.
     encoded: [&'a [u8]; 2],
     /// How many commands and how many bytes follow the request in the input.
@@ -190,22 +198,22 @@ struct Request<'a> {
 }
 
 /// The state of one trial execution of an entry's parts.
-struct Run<'a, 's, 'c, 't> {
-    lua: &'a mut Session<'s, Caller<'c, 't>>,
-    inputs: &'c Inputs<'c>,
+struct TrialRun<'a, 's, 'c, 't> {
+    lua: &'a mut Session<'s, TrialScriptHost<'c, 't>>,
+    inputs: &'c TrialInputs<'c>,
     input: &'a Bytes,
     /// Shared with the script that is running: no borrow may last while one runs.
-    calls: &'c RefCell<Calls<'t>>,
+    calls: &'c RefCell<CallExecutor<'t>>,
     /// The output entry that has been encoded so far.
     out: Vec<u8>,
-    carrier: Option<Carrier<'c>>,
-    served: Served,
+    carrier: Option<RetrySelector<'c>>,
+    served: ServedClients,
     /// Reused memory for an encoded reply.
     reply: Vec<u8>,
     /// How many requests of the input the entry has so far.
     requests: usize,
-    /// The last forwarded batch that has begun.
-    origin: Option<Origin>,
+    /// The position in the entry of the most recently started forwarded batch.
+    origin: Option<ForwardedSpan>,
     /// The most recent point at which the entry can be cut short.
     ending: Option<CutPoint>,
     /// The user of the current part, if the user's permissions are restricted.
@@ -220,11 +228,11 @@ struct Run<'a, 's, 'c, 't> {
     took: Vec<(usize, Duration)>,
 }
 
-impl Run<'_, '_, '_, '_> {
-    fn run(&mut self, mut scripts: usize) -> Result<(), Exit> {
+impl TrialRun<'_, '_, '_, '_> {
+    fn run(&mut self, mut scripts: usize) -> Result<(), TrialExit> {
         let input = self.input;
         let bytes = |range| input.get(range).unwrap_or_default();
-        let (timestamp_ms, seed, mut parts) = Parts::of_entry(input, Vec::with_capacity(64))?;
+        let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(input, Vec::with_capacity(64))?;
         let index = self.calls.borrow().keyspace.applied() + 1;
         self.calls.borrow_mut().keyspace.begin(Moment { index, timestamp_ms, seed });
         let mut start = parts.position();
@@ -259,9 +267,11 @@ impl Run<'_, '_, '_, '_> {
                     scripts = scripts.saturating_sub(usize::from(part.is_tried()));
                     let encoded = [start..name_end, name_end..end].map(bytes);
                     let behind = (commands, input.len() - end);
-                    let request = Request { name: name.take(), encoded, behind };
+                    let request = TrialRequest { name: name.take(), encoded, behind };
                     match self.take_request(&request, (&parts, &part)) {
-                        Err(Exit::Refused(_)) => return Err(self.end_after_refusal(&mut parts)),
+                        Err(TrialExit::Refused(_)) => {
+                            return Err(self.end_after_refusal(&mut parts));
+                        }
                         taken => taken?,
                     }
                 }
@@ -278,12 +288,12 @@ impl Run<'_, '_, '_, '_> {
     /// Adds a client's request to the entry, followed by retries of the commands that it unblocks.
     fn take_request(
         &mut self,
-        request: &Request<'_>,
-        (parts, part): (&Parts<'_>, &Part),
-    ) -> Result<(), Exit> {
+        request: &TrialRequest<'_>,
+        (parts, part): (&PartDecoder<'_>, &Part),
+    ) -> Result<(), TrialExit> {
         let before = self.here();
         let taken = self.take_part(request, (parts, part));
-        if let Err(Exit::Refused(refusal)) = &taken {
+        if let Err(TrialExit::Refused(refusal)) = &taken {
             self.go_back(before);
             self.put_refusal((parts, part), refusal);
         }
@@ -299,11 +309,11 @@ impl Run<'_, '_, '_, '_> {
     /// entry. Returns the part's reply if it was executed.
     fn take_part(
         &mut self,
-        request: &Request<'_>,
-        (parts, part): (&Parts<'_>, &Part),
-    ) -> Result<Option<Reply>, Exit> {
-        let &Request { name, encoded: [name_bytes, part_bytes], .. } = request;
-        let work = Work::of(part, part_bytes.len());
+        request: &TrialRequest<'_>,
+        (parts, part): (&PartDecoder<'_>, &Part),
+    ) -> Result<Option<Reply>, TrialExit> {
+        let &TrialRequest { name, encoded: [name_bytes, part_bytes], .. } = request;
+        let work = WorkEstimate::of(part, part_bytes.len());
         // Skip a part that will be rejected or answered from its stored reply when it is applied.
         let is_settled = {
             let keyspace = &*self.calls.borrow().keyspace;
@@ -327,7 +337,7 @@ impl Run<'_, '_, '_, '_> {
         let ran = if part.is_tried() {
             self.make_part(request, (parts, part))
         } else {
-            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(Exit::from)
+            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(TrialExit::from)
         };
         let stored = ran.and_then(|reply| {
             if let Some((client, sequence, fingerprint)) = name {
@@ -357,7 +367,7 @@ impl Run<'_, '_, '_, '_> {
 
     /// Appends the rejection of a part without its idempotency key. The rejection is thus not
     /// stored as the request's reply, and the client can retry.
-    fn put_refusal(&mut self, (parts, part): (&Parts<'_>, &Part), refusal: &Reply) {
+    fn put_refusal(&mut self, (parts, part): (&PartDecoder<'_>, &Part), refusal: &Reply) {
         if let (Part::Attempt { ticket, .. }, Reply::Error(error)) = (part, refusal) {
             self.served.has_refused = true;
             entry::put_refused_attempt(&mut self.out, *ticket, &error.message);
@@ -367,7 +377,10 @@ impl Run<'_, '_, '_, '_> {
     }
 
     /// Returns the space left in the entry for `request`, or for a retry that follows it.
-    fn space_for(&self, &Request { behind: (commands, bytes), .. }: &Request<'_>) -> EntrySpace {
+    fn space_for(
+        &self,
+        &TrialRequest { behind: (commands, bytes), .. }: &TrialRequest<'_>,
+    ) -> EntrySpace {
         let taken = bytes + self.out.len() + self.calls.borrow().published_bytes;
         EntrySpace {
             bytes: ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken),
@@ -378,16 +391,16 @@ impl Run<'_, '_, '_, '_> {
     /// Runs a part with scripts, and puts its result into the entry.
     fn make_part(
         &mut self,
-        request: &Request<'_>,
-        (parts, part): (&Parts<'_>, &Part),
-    ) -> Result<Reply, Exit> {
+        request: &TrialRequest<'_>,
+        (parts, part): (&PartDecoder<'_>, &Part),
+    ) -> Result<Reply, TrialExit> {
         let space = self.space_for(request);
         self.calls.borrow_mut().begin(space);
         let reply = self.execute(parts, part).map_err(|stop| match stop {
-            Halted::Failed(error) => error.into(),
-            Halted::Answered(_) => unreachable!("its command takes the reply"),
-            Halted::Refused(reply) => Exit::Refused(reply),
-            Halted::Full => self.does_not_fit(too_much()),
+            PartAbortReason::Failed(error) => error.into(),
+            PartAbortReason::Answered(_) => unreachable!("its command takes the reply"),
+            PartAbortReason::Refused(reply) => TrialExit::Refused(reply),
+            PartAbortReason::Full => self.does_not_fit(too_much()),
         })?;
         let calls = &*self.calls.borrow();
         self.reply.clear();
@@ -399,15 +412,15 @@ impl Run<'_, '_, '_, '_> {
             return Err(self.does_not_fit(too_much()));
         }
         if calls.is_long() && entry::cost(self.input) < EntryCost::Long {
-            return Err(Exit::Unmarked);
+            return Err(TrialExit::Unmarked);
         }
         parts.conditions().put(&mut self.out);
         entry::put_tried(&mut self.out, &self.reply, calls.count, &calls.out);
         Ok(reply)
     }
 
-    fn execute(&mut self, parts: &Parts<'_>, part: &Part) -> Result<Reply, Halted> {
-        let Conditions { acl_version, scope } = parts.conditions();
+    fn execute(&mut self, parts: &PartDecoder<'_>, part: &Part) -> Result<Reply, PartAbortReason> {
+        let Preconditions { acl_version, scope } = parts.conditions();
         self.user = self.calls.borrow().keyspace.users().of_acl_version(acl_version).cloned();
         self.scope = scope;
         match part {
@@ -422,7 +435,7 @@ impl Run<'_, '_, '_, '_> {
                         Reply::Error(error)
                             if error.code == ErrorCode::Oom && self.is_held_back() =>
                         {
-                            Err(Halted::Refused(Reply::Error(error)))
+                            Err(PartAbortReason::Refused(Reply::Error(error)))
                         }
                         reply => Ok(self.calls.borrow_mut().keep(reply)?),
                     });
@@ -438,7 +451,11 @@ impl Run<'_, '_, '_, '_> {
         self.is_full() && !self.calls.borrow().has_written
     }
 
-    fn command(&mut self, parts: &Parts<'_>, command: &Command) -> Result<Reply, Halted> {
+    fn command(
+        &mut self,
+        parts: &PartDecoder<'_>,
+        command: &Command,
+    ) -> Result<Reply, PartAbortReason> {
         let (db, spec, args) = (command.db, command.spec, parts.args(command));
         if command.is_script() {
             let outcome = self.with_lua(db, spec, args);
@@ -452,7 +469,7 @@ impl Run<'_, '_, '_, '_> {
 
 /// Appends a part that changes nothing and has this reply. Applying it may still give another
 /// reply: a stored reply or a permission error.
-fn put_reply(out: &mut Vec<u8>, conditions: Conditions, reply: &Reply) {
+fn put_reply(out: &mut Vec<u8>, conditions: Preconditions, reply: &Reply) {
     let mut encoded = Vec::new();
     let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
     assert!(fits, "a refusal is short");
@@ -461,7 +478,7 @@ fn put_reply(out: &mut Vec<u8>, conditions: Conditions, reply: &Reply) {
 }
 
 /// Why a part was not completed.
-enum Halted {
+enum PartAbortReason {
     Failed(EngineError),
     /// A Lua command has ended early with this reply, and the rest of the part continues.
     Answered(Reply),
@@ -471,7 +488,7 @@ enum Halted {
     Full,
 }
 
-impl From<EngineError> for Halted {
+impl From<EngineError> for PartAbortReason {
     fn from(error: EngineError) -> Self {
         Self::Failed(error)
     }

@@ -20,45 +20,45 @@ use crate::apply::error::ApplyError;
 use crate::apply::prefetch::fetch_named;
 use crate::entry;
 use crate::frames::Frame;
-use crate::jobs::Job;
-use crate::local::Local;
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
 use crate::propose::free_space::{self, FreeSpace};
-use crate::propose::trial::Blocked;
-use crate::propose::trial::{self, Inputs, Made};
-use crate::scripts::node::ScriptNode;
-use crate::scripts::{Scripts, limited, limits};
-use crate::write::batch::{Taken, Writes};
+use crate::propose::trial::BlockedClientsView;
+use crate::propose::trial::{self, BuiltEntry, TrialInputs};
+use crate::scripts::node::ScriptNodeInfo;
+use crate::scripts::{ScriptRuntime, limited, limits};
+use crate::write::batch::{EntryBatches, PendingWrites};
 
 /// How often members are told that their batches wait for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
 
 /// The result of a trial execution, and the batches that the trial used.
-pub(crate) struct Outcome {
-    pub(crate) taken: Taken,
+pub(crate) struct TrialResult {
+    pub(crate) taken: EntryBatches,
     /// The entry to propose; `None` if the trial must be repeated.
-    pub(crate) made: Result<Option<Made>, ApplyError>,
+    pub(crate) made: Result<Option<BuiltEntry>, ApplyError>,
     /// SCRIPT KILL was acknowledged during the trial, so it must not be repeated.
     pub(crate) is_killed: bool,
 }
 
 /// The input from which a trial execution builds an entry.
-pub(crate) struct Plan {
+pub(crate) struct TrialEntryInput {
     /// The batches, encoded as an entry with its timestamp and seed.
     pub(crate) bytes: Bytes,
     pub(crate) space: FreeSpace,
     /// The growth bounds of the parts without scripts, if those parts are known to fit into memory.
     /// The trial then skips the parts after the last script.
-    pub(crate) known: Option<free_space::Bounds>,
+    pub(crate) known: Option<free_space::GrowthBounds>,
     /// The blocked clients, or `None` if no client is blocked.
-    pub(crate) clients: Option<Blocked>,
+    pub(crate) clients: Option<BlockedClientsView>,
 }
 
 /// A trial execution that runs on a worker thread, or waits for its keys to be read from disk.
-pub(crate) struct Trying {
+pub(crate) struct PendingTrial {
     number: u64,
-    taken: Taken,
+    taken: EntryBatches,
     /// The plan, while its keys are being fetched.
-    waiting: Option<Plan>,
+    waiting: Option<TrialEntryInput>,
     /// The end of the log when the trial began.
     last: (Index, Term),
     /// When the current script began, to within one tick.
@@ -72,19 +72,19 @@ pub(crate) struct Trying {
     is_given_up: Arc<AtomicBool>,
 }
 
-impl Trying {
+impl PendingTrial {
     /// Returns whether the result is still usable: this node is leader and the log has not grown.
-    fn is_current(&self, on: &Local) -> bool {
+    fn is_current(&self, on: &ReplicaContext) -> bool {
         on.is_leading() && on.group().map(Group::last) == Some(self.last)
     }
 
-    fn end(self, made: Result<Option<Made>, ApplyError>) -> Outcome {
-        Outcome { taken: self.taken, made, is_killed: self.is_killed }
+    fn end(self, made: Result<Option<BuiltEntry>, ApplyError>) -> TrialResult {
+        TrialResult { taken: self.taken, made, is_killed: self.is_killed }
     }
 }
 
 /// Reports the execution time of each slow request of a trial.
-fn report_times(on: &Local, taken: &Taken, made: &Made) {
+fn report_times(on: &ReplicaContext, taken: &EntryBatches, made: &BuiltEntry) {
     // A trial that begins with retries of blocked commands contains no other requests.
     if taken.attempts.is_empty() {
         made.took.iter().for_each(|(nth, took)| tell_time(on, taken, *nth, *took));
@@ -92,7 +92,7 @@ fn report_times(on: &Local, taken: &Taken, made: &Made) {
 }
 
 /// Reports the execution time of a trial's `nth` request to the node that received the request.
-fn tell_time(on: &Local, taken: &Taken, nth: usize, took: Duration) {
+fn tell_time(on: &ReplicaContext, taken: &EntryBatches, nth: usize, took: Duration) {
     let Some(mut nth) = nth.checked_sub(taken.batch.writes()) else {
         return taken.batch.executed(nth, took);
     };
@@ -107,28 +107,31 @@ fn tell_time(on: &Local, taken: &Taken, nth: usize, took: Duration) {
     }
 }
 
-impl Scripts {
+impl ScriptRuntime {
     /// Starts a trial execution of `taken`. Returns `None` if the trial continues later, after a
     /// disk read or on a worker thread.
     pub(crate) fn try_entry(
         &mut self,
-        on: &mut Local,
-        taken: Taken,
-        plan: Plan,
-    ) -> Option<Outcome> {
+        on: &mut ReplicaContext,
+        taken: EntryBatches,
+        plan: TrialEntryInput,
+    ) -> Option<TrialResult> {
         // Fetch keys from disk first. Otherwise the first miss would abort the trial on the event
         // loop, and all its scripts would run again.
         let Some(fetch) = fetch_named(on, &plan.bytes) else {
             return self.try_here(on, taken, plan);
         };
         let number = self.begin(on, taken, Some(plan)).number;
-        on.read_elsewhere(move || Job::FetchedForTrial { number, fetched: fetch.run().into() });
+        on.read_elsewhere(move || JobResult::FetchedForTrial {
+            number,
+            fetched: fetch.run().into(),
+        });
         None
     }
 
     /// Resumes trial `number` after its keys were read from disk. Returns `None` if the trial moves
     /// to a worker thread or was abandoned.
-    pub(crate) fn fetched(&mut self, on: &mut Local, number: u64) -> Option<Outcome> {
+    pub(crate) fn fetched(&mut self, on: &mut ReplicaContext, number: u64) -> Option<TrialResult> {
         let mut trying = self.trying.take_if(|trying| trying.number == number)?;
         let is_current = trying.is_current(on);
         match trying.waiting.take().filter(|_| is_current) {
@@ -138,7 +141,12 @@ impl Scripts {
     }
 
     /// Runs the trial on the event loop. Returns `None` if the trial has moved to a worker thread.
-    fn try_here(&mut self, on: &mut Local, taken: Taken, plan: Plan) -> Option<Outcome> {
+    fn try_here(
+        &mut self,
+        on: &mut ReplicaContext,
+        taken: EntryBatches,
+        plan: TrialEntryInput,
+    ) -> Option<TrialResult> {
         let last = on.group().map(Group::last).unwrap_or_default();
         assert_eq!(last.0, on.applied(), "a trial runs on the state that its entry will find");
         // Each argument costs work that no budget limits, so a long entry goes straight to a worker
@@ -148,13 +156,13 @@ impl Scripts {
             return None;
         }
         let limits = limits(&on.settings);
-        let node = ScriptNode::of(on, &self.shared);
-        let (format, Local { env, machine, .. }) = (on.format(), &mut *on);
+        let node = ScriptNodeInfo::of(on, &self.shared);
+        let (format, ReplicaContext { env, machine, .. }) = (on.format(), &mut *on);
         let time_us = env.clock.wall_us().max(self.time_us.get());
         self.time_us.set(time_us);
         let lua = limited(&mut self.lua, limits);
         let (keyspace, catalog) = machine.keyspace_and_catalog();
-        let inputs = Inputs {
+        let inputs = TrialInputs {
             loop_since: Some((&*env.clock, env.clock.now())),
             lane_since: None,
             has_ended_script: &AtomicBool::new(false),
@@ -178,16 +186,21 @@ impl Scripts {
         if let Ok(made) = &made {
             report_times(on, &taken, made);
         }
-        Some(Outcome { taken, made: made.map(Some), is_killed: false })
+        Some(TrialResult { taken, made: made.map(Some), is_killed: false })
     }
 
     /// Records that a trial is in progress. Nothing else may enter the log until the trial ends.
-    fn begin(&mut self, on: &Local, taken: Taken, waiting: Option<Plan>) -> &Trying {
+    fn begin(
+        &mut self,
+        on: &ReplicaContext,
+        taken: EntryBatches,
+        waiting: Option<TrialEntryInput>,
+    ) -> &PendingTrial {
         self.next_number += 1;
         let (number, since) = (self.next_number, on.now());
         let last = on.group().map(Group::last).unwrap_or_default();
         let (killed, is_given_up) = Default::default();
-        self.trying.insert(Trying {
+        self.trying.insert(PendingTrial {
             number,
             taken,
             waiting,
@@ -202,10 +215,10 @@ impl Scripts {
     }
 
     /// Runs the trial from the beginning on a worker thread.
-    fn try_elsewhere(&mut self, on: &Local, taken: Taken, plan: Plan) {
+    fn try_elsewhere(&mut self, on: &ReplicaContext, taken: EntryBatches, plan: TrialEntryInput) {
         let count = taken.scripts();
         self.on_lane += u64::from(count > 0);
-        let Trying { number, killed, is_given_up, has_ended_script, .. } =
+        let PendingTrial { number, killed, is_given_up, has_ended_script, .. } =
             self.begin(on, taken, None);
         let has_ended_script = Arc::clone(has_ended_script);
         let (number, asked, dropped) = (*number, Arc::clone(killed), Arc::clone(is_given_up));
@@ -213,11 +226,11 @@ impl Scripts {
         let time_us = self.time_us.get() + 1;
         // Reserve one microsecond for each script, so that no two get the same time.
         self.time_us.set(time_us + count as u64);
-        let (node, limits) = (ScriptNode::of(on, &self.shared), limits(&on.settings));
+        let (node, limits) = (ScriptNodeInfo::of(on, &self.shared), limits(&on.settings));
         let (clock, catalog) = (Arc::clone(&on.env.clock), on.machine.catalog().clone());
         on.jobs.run(&*on.lanes.scripts, move || {
-            let Plan { bytes, space, known, clients } = plan;
-            let inputs = Inputs {
+            let TrialEntryInput { bytes, space, known, clients } = plan;
+            let inputs = TrialInputs {
                 loop_since: None,
                 lane_since: Some((&*clock, clock.now())),
                 has_ended_script: &has_ended_script,
@@ -236,17 +249,17 @@ impl Scripts {
                     trial::make_entry(keyspace, limited(lua, limits), &bytes, count, &inputs)
                 })
             });
-            Job::Tried { number, made: Box::new(made), fetched }
+            JobResult::Tried { number, made: Box::new(made), fetched }
         });
     }
 
     /// Handles a trial's result from the worker thread. Returns `None` if the trial was abandoned.
     pub(crate) fn tried(
         &mut self,
-        on: &Local,
+        on: &ReplicaContext,
         number: u64,
-        made: Result<Made, ApplyError>,
-    ) -> Option<Outcome> {
+        made: Result<BuiltEntry, ApplyError>,
+    ) -> Option<TrialResult> {
         let trying = self.trying.take_if(|trying| trying.number == number)?;
         let is_current = trying.is_current(on);
         let is_deferred = made.as_ref().is_err_and(ApplyError::is_deferred);
@@ -259,7 +272,7 @@ impl Scripts {
     }
 
     /// Abandons the trial in progress, and returns its batches unchanged.
-    pub(crate) fn give_up(&mut self) -> Option<Outcome> {
+    pub(crate) fn give_up(&mut self) -> Option<TrialResult> {
         let trying = self.trying.take()?;
         trying.is_given_up.store(true, Ordering::Relaxed);
         Some(trying.end(Ok(None)))
@@ -276,7 +289,11 @@ impl Scripts {
     }
 
     /// Notifies the members whose batches wait for a slow script, and returns its running time.
-    pub(crate) fn on_tick(&mut self, on: &Local, writes: &Writes) -> Option<Duration> {
+    pub(crate) fn on_tick(
+        &mut self,
+        on: &ReplicaContext,
+        writes: &PendingWrites,
+    ) -> Option<Duration> {
         let (trying, now) = (self.trying.as_mut()?, on.now());
         if trying.has_ended_script.swap(false, Ordering::Relaxed) {
             trying.since = now;

@@ -8,12 +8,12 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, Group, Index, NodeId, Term};
 
 use crate::frames::Frame;
-use crate::local::Local;
-use crate::read::reads::{Asker, IndexRequest, ReadRound, Reads};
-use crate::session::Waiter;
+use crate::local::ReplicaContext;
+use crate::read::reads::{HeartbeatRound, ReadIndexRequest, ReadQueues, ReceivedReadIndexRequest};
+use crate::session::ReplyHandle;
 
 /// What this node can decide about reads without asking other members.
-impl Local {
+impl ReplicaContext {
     /// Returns true if a read may be executed immediately, without contacting another member.
     pub(crate) fn may_read_now(&self, consistency: Consistency) -> Result<bool, Error> {
         let (Some(group), true) = (&self.group, self.availability.stopped.is_none()) else {
@@ -69,14 +69,14 @@ impl Local {
     }
 }
 
-impl Reads {
+impl ReadQueues {
     /// Accepts a read. If it needs no other member, it runs at the end of this event loop
     /// iteration.
     pub(crate) fn take_in(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         consistency: Consistency,
-        waiter: Waiter,
+        waiter: ReplyHandle,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         // The read must wait if its session has seen a newer state than this node has (through a
@@ -107,7 +107,7 @@ impl Reads {
 
     /// Obtains a read index for the queued reads: a leader starts a heartbeat round, and a follower
     /// sends a request to the leader. Returns true if it did either.
-    pub(crate) fn ask(&mut self, on: &mut Local) -> bool {
+    pub(crate) fn ask(&mut self, on: &mut ReplicaContext) -> bool {
         if !on.is_elected() {
             return self.ask_leader(on);
         }
@@ -118,10 +118,15 @@ impl Reads {
         self.start_round(on)
     }
 
-    fn start_round(&mut self, on: &mut Local) -> bool {
+    fn start_round(&mut self, on: &mut ReplicaContext) -> bool {
         if planted::is(Planted::ReadWithoutQuorum) {
             let (askers, batch) = (std::mem::take(&mut self.askers), self.take());
-            self.confirming.push_back(ReadRound { number: 0, batch, askers, started_at: on.now() });
+            self.confirming.push_back(HeartbeatRound {
+                number: 0,
+                batch,
+                askers,
+                started_at: on.now(),
+            });
             self.round_over(on, 0, on.applied());
             return true;
         }
@@ -145,12 +150,12 @@ impl Reads {
         }
         let batch = self.take();
         self.rounds += 1;
-        self.confirming.push_back(ReadRound { number, batch, askers, started_at: on.now() });
+        self.confirming.push_back(HeartbeatRound { number, batch, askers, started_at: on.now() });
         true
     }
 
     /// Handles a quorum's confirmation of heartbeat round `number`. Rounds complete in order.
-    pub(crate) fn round_over(&mut self, on: &mut Local, number: u64, index: Index) {
+    pub(crate) fn round_over(&mut self, on: &mut ReplicaContext, number: u64, index: Index) {
         let Some(at) = self.confirming.iter().position(|round| round.number == number) else {
             return;
         };
@@ -163,7 +168,7 @@ impl Reads {
         self.index(index, now_ms, round.batch);
     }
 
-    fn ask_leader(&mut self, on: &Local) -> bool {
+    fn ask_leader(&mut self, on: &ReplicaContext) -> bool {
         if self.gathering.is_empty() || !self.window.is_open(self.questions.len()) {
             return false;
         }
@@ -179,13 +184,19 @@ impl Reads {
             return false;
         }
         let (asked_at, batch) = (on.now(), self.take());
-        self.questions.push_back(IndexRequest { number, batch, asked_at, leader, is_strict });
+        self.questions.push_back(ReadIndexRequest { number, batch, asked_at, leader, is_strict });
         true
     }
 
     /// Handles a member's read index request. The member promises that it has voted in no term
     /// after `term`.
-    pub(crate) fn read_asked(&mut self, on: &mut Local, asker: Asker, lease: bool, term: Term) {
+    pub(crate) fn read_asked(
+        &mut self,
+        on: &mut ReplicaContext,
+        asker: ReceivedReadIndexRequest,
+        lease: bool,
+        term: Term,
+    ) {
         // Only the leader responds. The member repeats its request when it knows the leader.
         let Some(group) = on.group().filter(|_| on.is_elected()) else { return };
         let index = if on.is_leading() && group.is_confirmed_by(asker.node, term) {
@@ -209,12 +220,12 @@ impl Reads {
     /// round responds only to a member's latest request.
     pub(crate) fn read_answered(
         &mut self,
-        on: &Local,
+        on: &ReplicaContext,
         (from, number): (NodeId, u64),
         index: Index,
         now_ms: u64,
     ) {
-        let is_it = |it: &IndexRequest| it.number == number && it.leader == from;
+        let is_it = |it: &ReadIndexRequest| it.number == number && it.leader == from;
         let Some(at) = self.questions.iter().position(is_it) else { return };
         let is_all = planted::is(Planted::AnswerServesLaterReads);
         for nth in 0..if is_all { self.questions.len() } else { at + 1 } {
@@ -228,11 +239,11 @@ impl Reads {
 
     /// Requeues the reads of all pending read index requests if one request may have been lost. The
     /// later requests are repeated too, because their reads must not overtake the lost one's.
-    pub(crate) fn repeat_question(&mut self, on: &Local) {
+    pub(crate) fn repeat_question(&mut self, on: &ReplicaContext) {
         let (now, leader) = (on.now(), on.leader());
         let limit = on.settings.pace.election_timeout();
         let is_lost =
-            |it: &IndexRequest| Some(it.leader) != leader || now.since(it.asked_at) > limit;
+            |it: &ReadIndexRequest| Some(it.leader) != leader || now.since(it.asked_at) > limit;
         if self.questions.iter().any(is_lost) {
             while let Some(question) = self.questions.pop_back() {
                 self.put_back(question.batch);
@@ -250,8 +261,13 @@ impl Reads {
     }
 }
 
-/// Tells `asker` its read index, which this node has committed.
-fn answer(on: &Local, Asker { node, number }: Asker, index: Index, now_ms: u64) {
+/// Sends `asker` its read index, which this node has committed.
+fn answer(
+    on: &ReplicaContext,
+    ReceivedReadIndexRequest { node, number }: ReceivedReadIndexRequest,
+    index: Index,
+    now_ms: u64,
+) {
     // A leader may step down before it processes the result of its last heartbeat round.
     let term = if on.is_elected() { on.term() } else { Term(0) };
     on.send_frame(node, LinkKind::Control, &Frame::ReadAnswer { number, index, now_ms, term });

@@ -26,15 +26,15 @@ use quorate_engine::{Deferral, EngineError};
 use quorate_env::Clock;
 use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
 
-use super::PendingRead;
-use crate::entry::Parts;
-use crate::jobs::Job;
-use crate::local::Local;
+use super::ExecutableRead;
+use crate::entry::PartDecoder;
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
 use crate::read::outcome::outcome_of;
-use crate::read::reads::{ReadBatch, Reads};
-use crate::scripts::reads::{ReadState, ScriptRead};
-use crate::session::{Stopwatch, WEIGHED_BYTES_MIN, Waiter, bytes_of};
-use crate::write::placed::PlacedView;
+use crate::read::reads::{ReadBatch, ReadQueues};
+use crate::scripts::reads::{ReadScriptRunner, ScriptReadView};
+use crate::session::{ReplyHandle, Stopwatch, WEIGHED_BYTES_MIN, bytes_of};
+use crate::write::placed::InterleavedReadView;
 
 /// The most reads in one worker thread job.
 const READS_MAX: usize = 32;
@@ -42,18 +42,18 @@ const READS_MAX: usize = 32;
 /// in memory until it ends.
 const RETURNED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// A view that several reads use, one after the other.
+/// A keyspace view that several reads use, one after the other.
 type SharedView = Arc<Mutex<Frozen>>;
 
 /// Selects the worker thread and the budget for a job.
-enum Route {
+enum WorkerChoice {
     Short(Deferral),
     Long,
-    Scripts(Box<ScriptRead>),
+    Scripts(Box<ReadScriptRunner>),
 }
 
 /// The result of one read on a worker thread.
-struct Done {
+struct ReadResult {
     /// `None` if the read was deferred again, for example because it exceeded its budget.
     outcome: Option<Read>,
     /// The memory size of the reply. The worker thread computes it, because that takes long for
@@ -69,15 +69,15 @@ struct Done {
 }
 
 /// The result of one job.
-pub(crate) struct Answered {
-    reads: Vec<Done>,
+pub(crate) struct ReadJobResult {
+    reads: Vec<ReadResult>,
     /// The view, if a read still needs it.
     view: Option<SharedView>,
     fetched: FetchedRecords,
 }
 
 /// A job that has been submitted to a worker thread, with its reads.
-struct Running {
+struct RunningReadJob {
     batch: ReadBatch,
     now_ms: u64,
     patience: Duration,
@@ -87,7 +87,7 @@ struct Running {
     cancelled: Arc<AtomicBool>,
 }
 
-impl Running {
+impl RunningReadJob {
     /// Stops the job, because nobody needs its replies.
     fn cancel(&self) {
         self.cancelled.store(true, Ordering::Relaxed);
@@ -100,7 +100,7 @@ impl Running {
 }
 
 /// A long read that is queued for the `long-reads` thread.
-struct Queued {
+struct QueuedLongRead {
     batch: ReadBatch,
     now_ms: u64,
     view: SharedView,
@@ -111,9 +111,9 @@ pub(crate) struct DeferredReads {
     /// Reads for the next job, and why the first was deferred.
     gathered: Option<(Deferral, ReadBatch)>,
     /// The jobs, by number.
-    running: BTreeMap<u64, Running>,
+    running: BTreeMap<u64, RunningReadJob>,
     last_number: u64,
-    queued: VecDeque<Queued>,
+    queued: VecDeque<QueuedLongRead>,
     /// The number of the job that is running on the `long-reads` thread.
     long: Option<u64>,
     /// How many reads have had to wait for the disk.
@@ -127,10 +127,10 @@ impl DeferredReads {
     /// call [`DeferredReads::start_gathered`] before the state changes.
     pub(super) fn defer(
         &mut self,
-        on: &Local,
-        PendingRead { waiter, part, now_ms }: PendingRead<'_>,
+        on: &ReplicaContext,
+        ExecutableRead { waiter, part, now_ms }: ExecutableRead<'_>,
         cause: Deferral,
-        scripts: Option<ScriptRead>,
+        scripts: Option<ReadScriptRunner>,
     ) {
         // Restart the read's timeout: a wait for a long entry may have used up all of it.
         let since = on.now();
@@ -139,7 +139,7 @@ impl DeferredReads {
         if let Some(scripts) = scripts {
             self.with_scripts += 1;
             let batch = ReadBatch::of(waiter, part, since);
-            return self.start(on, Route::Scripts(Box::new(scripts)), batch, now_ms, None);
+            return self.start(on, WorkerChoice::Scripts(Box::new(scripts)), batch, now_ms, None);
         }
         let (of_batch, batch) = self.gathered.get_or_insert_with(|| (cause, ReadBatch::default()));
         // One read that waits for a stalled disk delays the whole job, so mark the job as
@@ -155,8 +155,13 @@ impl DeferredReads {
 
     /// Starts a job for a potentially large read that was pipelined between writes. The read uses
     /// the view that was taken at its position among those writes.
-    pub(crate) fn start_placed(&mut self, on: &Local, waiter: Waiter, placed: PlacedView) {
-        let PlacedView { mut view, part } = placed;
+    pub(crate) fn start_placed(
+        &mut self,
+        on: &ReplicaContext,
+        waiter: ReplyHandle,
+        placed: InterleavedReadView,
+    ) {
+        let InterleavedReadView { mut view, part } = placed;
         if planted::is(Planted::ViewTakenLate) {
             view = on.keyspace().freeze();
         }
@@ -164,28 +169,35 @@ impl DeferredReads {
         let now_ms = view.timestamp_ms();
         let batch = ReadBatch { parts: part, waiters: vec![waiter], since: on.now() };
         let view = Some(Arc::new(Mutex::new(view)));
-        self.start(on, Route::Short(Deferral::OverBudget), batch, now_ms, view);
+        self.start(on, WorkerChoice::Short(Deferral::OverBudget), batch, now_ms, view);
     }
 
     #[inline]
-    pub(super) fn start_gathered(&mut self, on: &Local, now_ms: u64) {
+    pub(super) fn start_gathered(&mut self, on: &ReplicaContext, now_ms: u64) {
         if let Some((cause, batch)) = self.gathered.take() {
-            self.start(on, Route::Short(cause), batch, now_ms, None);
+            self.start(on, WorkerChoice::Short(cause), batch, now_ms, None);
         }
     }
 
     /// Starts the next long read whose client has consumed its earlier replies, if none is running.
-    pub(crate) fn start_long(&mut self, on: &Local) {
-        let is_ready = |read: &Queued| !read.batch.waiters.iter().any(Waiter::is_behind);
+    pub(crate) fn start_long(&mut self, on: &ReplicaContext) {
+        let is_ready =
+            |read: &QueuedLongRead| !read.batch.waiters.iter().any(ReplyHandle::is_behind);
         while self.long.is_none()
             && let Some(at) = self.queued.iter().position(is_ready)
-            && let Some(Queued { batch, now_ms, view }) = self.queued.remove(at)
+            && let Some(QueuedLongRead { batch, now_ms, view }) = self.queued.remove(at)
         {
             if batch.is_abandoned() {
                 on.free(Box::new(view));
                 continue;
             }
-            self.start(on, Route::Long, ReadBatch { since: on.now(), ..batch }, now_ms, Some(view));
+            self.start(
+                on,
+                WorkerChoice::Long,
+                ReadBatch { since: on.now(), ..batch },
+                now_ms,
+                Some(view),
+            );
             self.long = Some(self.last_number);
         }
     }
@@ -193,8 +205,8 @@ impl DeferredReads {
     /// Starts a job on `view`, or on a new view of the current state if `view` is `None`.
     fn start(
         &mut self,
-        on: &Local,
-        mut route: Route,
+        on: &ReplicaContext,
+        mut route: WorkerChoice,
         batch: ReadBatch,
         now_ms: u64,
         view: Option<SharedView>,
@@ -202,9 +214,9 @@ impl DeferredReads {
         let view = view.unwrap_or_else(|| Arc::new(Mutex::new(on.keyspace().freeze())));
         let mut killed = None;
         let (lane, budget) = match &mut route {
-            Route::Short(_) => (on.lanes.reader(), Budget::of_a_lane()),
-            Route::Long => (&*on.lanes.long_reads, Budget::of_memory(on.spare_bytes())),
-            Route::Scripts(scripts) => {
+            WorkerChoice::Short(_) => (on.lanes.reader(), Budget::of_a_lane()),
+            WorkerChoice::Long => (&*on.lanes.long_reads, Budget::of_memory(on.spare_bytes())),
+            WorkerChoice::Scripts(scripts) => {
                 killed = Some(Arc::clone(scripts.killed.get_or_insert_default()));
                 let bytes = on.spare_bytes().min(OUTPUT_BYTES_MAX as u64);
                 (&*on.lanes.script_reads, Budget::of_memory(bytes))
@@ -212,24 +224,27 @@ impl DeferredReads {
         };
         // Only a disk can stall, so only reads from disk get the short timeout. Other reads make
         // progress, however long they take.
-        let is_cold = matches!(route, Route::Short(Deferral::NotInMemory));
+        let is_cold = matches!(route, WorkerChoice::Short(Deferral::NotInMemory));
         let patience = if is_cold { on.settings.patience } else { on.wait_max() };
         self.last_number += 1;
         let (number, bytes) = (self.last_number, batch.parts.clone());
-        let accounts = Vec::from_iter(batch.waiters.iter().map(Waiter::account));
+        let accounts = Vec::from_iter(batch.waiters.iter().map(ReplyHandle::account));
         let cancelled = Arc::new(AtomicBool::new(batch.is_abandoned()));
         let budget = budget.cancelled_by(Arc::clone(&cancelled));
-        self.running.insert(number, Running { batch, now_ms, patience, killed, cancelled });
+        self.running.insert(number, RunningReadJob { batch, now_ms, patience, killed, cancelled });
         let clock = Arc::clone(&on.env.clock);
         on.jobs.run(lane, move || {
-            Job::Read(number, answer(view, route, (&bytes, accounts), now_ms, &budget, &*clock))
+            JobResult::Read(
+                number,
+                answer(view, route, (&bytes, accounts), now_ms, &budget, &*clock),
+            )
         });
     }
 
     /// On each tick: fails overdue reads, cancels abandoned jobs, and starts the next long read.
-    pub(super) fn on_tick(&mut self, on: &mut Local) {
+    pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
         let now = on.now();
-        let is_late = |_: &u64, job: &mut Running| now.since(job.batch.since) > job.patience;
+        let is_late = |_: &u64, job: &mut RunningReadJob| now.since(job.batch.since) > job.patience;
         for (_, job) in self.running.extract_if(.., is_late) {
             job.cancel();
             on.answer_all(job.batch.waiters, &takes_too_long());
@@ -256,33 +271,39 @@ impl DeferredReads {
     /// Cancels all jobs and returns their reads when the node stops. The process can't exit while
     /// scripts run.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = ReadBatch> {
-        self.running.values().for_each(Running::cancel);
+        self.running.values().for_each(RunningReadJob::cancel);
         let running = std::mem::take(&mut self.running).into_values().map(|job| job.batch);
         let gathered = self.gathered.take().map(|(_, batch)| batch);
         running.chain(gathered).chain(self.queued.drain(..).map(|read| read.batch))
     }
 }
 
-impl Reads {
+impl ReadQueues {
     /// Handles the result of job `number`: replies to its reads, or queues them to run again.
-    pub(crate) fn came_back(&mut self, on: &mut Local, number: u64, answered: Answered) {
-        let Answered { reads, view, fetched } = answered;
+    pub(crate) fn came_back(
+        &mut self,
+        on: &mut ReplicaContext,
+        number: u64,
+        answered: ReadJobResult,
+    ) {
+        let ReadJobResult { reads, view, fetched } = answered;
         on.machine.keyspace_mut().admit(fetched);
         self.deferred.long.take_if(|long| *long == number);
         // If the job has timed out, its clients have already received an error.
-        let Some(Running { batch, now_ms, .. }) = self.deferred.running.remove(&number) else {
+        let Some(RunningReadJob { batch, now_ms, .. }) = self.deferred.running.remove(&number)
+        else {
             on.free(Box::new((reads, view)));
             return self.deferred.start_long(on);
         };
         let mut start = 0;
         for (waiter, done) in batch.waiters.into_iter().zip(reads) {
-            let Done { outcome, weight, charge, end, took } = done;
+            let ReadResult { outcome, weight, charge, end, took } = done;
             drop(charge);
             if let Some(took) = took {
                 waiter.executed(took);
             }
             let part = batch.parts.get(std::mem::replace(&mut start, end)..end).unwrap_or_default();
-            let mut read = PendingRead { waiter, part, now_ms };
+            let mut read = ExecutableRead { waiter, part, now_ms };
             match (outcome, &view) {
                 (Some(outcome), _) if let Some(timestamp_ms) = read.waiter.must_wait() => {
                     on.free(Box::new(outcome));
@@ -302,7 +323,7 @@ impl Reads {
                 (Some(outcome), _) => self.finish(on, read, outcome),
                 (None, Some(view)) => {
                     let batch = ReadBatch::of(read.waiter, part, on.now());
-                    self.deferred.queued.push_back(Queued {
+                    self.deferred.queued.push_back(QueuedLongRead {
                         batch,
                         now_ms,
                         view: Arc::clone(view),
@@ -324,14 +345,14 @@ fn takes_too_long() -> Error {
 /// Executes the reads in `bytes` on a worker thread, within `budget` and their memory `accounts`.
 fn answer(
     view: SharedView,
-    mut route: Route,
+    mut route: WorkerChoice,
     (bytes, accounts): (&[u8], Vec<Option<Account>>),
     now_ms: u64,
     budget: &Budget,
     clock: &dyn Clock,
-) -> Result<Answered, EngineError> {
+) -> Result<ReadJobResult, EngineError> {
     let frozen = view.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut parts = Parts::bare(bytes, Vec::new());
+    let mut parts = PartDecoder::bare(bytes, Vec::new());
     let (mut reads, mut returned, few) = (Vec::new(), 0, Budget::of_a_turn());
     let mut stopwatch = Stopwatch::start(clock);
     let mut accounts = accounts.into_iter();
@@ -343,8 +364,8 @@ fn answer(
         let read = |db, spec, args: Args<'_>| frozen.read(budget, now_ms, db, spec, args);
         let outcome = if budget.is_cancelled() {
             Err(Deferral::Cancelled.into())
-        } else if let Route::Scripts(scripts) = &mut route {
-            let state = ReadState { read: &read, code: frozen.code(), budget, on_loop: None };
+        } else if let WorkerChoice::Scripts(scripts) = &mut route {
+            let state = ScriptReadView { read: &read, code: frozen.code(), budget, on_loop: None };
             scripts.run_on_lane(&state, (&part, &parts))
         } else {
             outcome_of(&part, budget, |one| read(one.db, one.spec, parts.args(one)))
@@ -356,7 +377,9 @@ fn answer(
         };
         let mut charge = None;
         match accounts.next().flatten().filter(|_| weight >= WEIGHED_BYTES_MIN) {
-            Some(account) if matches!(route, Route::Short(_)) && !account.has_space_for(weight) => {
+            Some(account)
+                if matches!(route, WorkerChoice::Short(_)) && !account.has_space_for(weight) =>
+            {
                 outcome = None;
             }
             Some(account) => charge = Some(account.charge(weight)),
@@ -365,12 +388,18 @@ fn answer(
         if outcome.is_some() {
             returned += weight;
         }
-        reads.push(Done { outcome, weight, charge, end: parts.position(), took: stopwatch.lap() });
+        reads.push(ReadResult {
+            outcome,
+            weight,
+            charge,
+            end: parts.position(),
+            took: stopwatch.lap(),
+        });
     }
     drop(frozen);
-    if matches!(route, Route::Short(_)) && reads.iter().any(|read| read.outcome.is_none()) {
-        return Ok(Answered { reads, view: Some(view), fetched: FetchedRecords::default() });
+    if matches!(route, WorkerChoice::Short(_)) && reads.iter().any(|read| read.outcome.is_none()) {
+        return Ok(ReadJobResult { reads, view: Some(view), fetched: FetchedRecords::default() });
     }
     let last = Arc::into_inner(view).and_then(|view| view.into_inner().ok());
-    Ok(Answered { reads, view: None, fetched: last.map(Frozen::end).unwrap_or_default() })
+    Ok(ReadJobResult { reads, view: None, fetched: last.map(Frozen::end).unwrap_or_default() })
 }

@@ -15,14 +15,14 @@ use quorate_env::clock::Sleep;
 use quorate_keyspace::RepeatedRead;
 
 use crate::availability::shutting_down;
-use crate::read::followers::{Follower, WakeSignal};
+use crate::read::followers::{BlockedRead, WakeSignal};
 use crate::replica::Replica;
 use crate::rights;
 use crate::session::Pipeline;
 
 /// The current step of a blocking read. `Asking` resolves each `$` to a stream ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum BlockingReadStage {
     Asking,
     Reading,
     /// The last read found nothing, and waits for a change of its keys.
@@ -30,11 +30,11 @@ enum Stage {
 }
 
 /// A blocking read, which its session owns and polls.
-pub struct Follow {
+pub struct BlockingStreamRead {
     read: RepeatedRead,
     number: u64,
     bell: Rc<WakeSignal>,
-    stage: Stage,
+    stage: BlockingReadStage,
     /// The number of replies to the session's earlier commands that must be delivered first.
     ahead: usize,
     /// The timer for the read's timeout, if it has one.
@@ -47,13 +47,13 @@ pub struct Follow {
     acl_version: AclVersion,
 }
 
-impl std::fmt::Debug for Follow {
+impl std::fmt::Debug for BlockingStreamRead {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Follow").field("stage", &self.stage).finish_non_exhaustive()
     }
 }
 
-impl Follow {
+impl BlockingStreamRead {
     /// Starts a blocking read. Returns `None` if `call` is another kind of command, or exceeds the
     /// memory limits for blocked commands.
     pub fn begin(replica: &mut Replica, pipeline: &Pipeline, call: &Call<'_>) -> Option<Self> {
@@ -66,14 +66,14 @@ impl Follow {
         let (calls, ahead) = (read.questions(), pipeline.outstanding());
         let stage = if calls.is_empty() {
             replica.submit_internal(pipeline, &read.call.as_call());
-            Stage::Reading
+            BlockingReadStage::Reading
         } else {
             replica.submit_transaction(pipeline, &Transaction { calls, ..Transaction::default() });
-            Stage::Asking
+            BlockingReadStage::Asking
         };
         let (bell, clients) = (Rc::<WakeSignal>::default(), &mut replica.tickets.clients);
         let _load = clients.put(read.call.args.as_args().payload_bytes(), keys.len());
-        let follower = Follower { keys, bell: Rc::clone(&bell), _load };
+        let follower = BlockedRead { keys, bell: Rc::clone(&bell), _load };
         let number = clients.followers.enter(follower, replica.local.machine.keyspace_mut());
         let alarm = until.map(|until| replica.env.clock.sleep_until(until));
         let (has_waited, is_over, acl_version) = (false, false, pipeline.acl_version());
@@ -94,7 +94,7 @@ impl Follow {
         }
         loop {
             match self.stage {
-                Stage::Asking => {
+                BlockingReadStage::Asking => {
                     let resolved = match ready!(pipeline.poll_answer(cx)) {
                         Ok(Reply::Array(replies)) => self.read.resolve(replies).map_err(Ok),
                         answer => Err(answer),
@@ -103,9 +103,9 @@ impl Follow {
                         return Poll::Ready((answer, true));
                     }
                 }
-                Stage::Reading => match ready!(pipeline.poll_answer(cx)) {
+                BlockingReadStage::Reading => match ready!(pipeline.poll_answer(cx)) {
                     Ok(reply) if self.read.goes_on(&reply) => {
-                        (self.stage, self.has_waited) = (Stage::Waiting, true);
+                        (self.stage, self.has_waited) = (BlockingReadStage::Waiting, true);
                         // Wake the connection, which may need to notice that its client is now
                         // blocked.
                         cx.waker().wake_by_ref();
@@ -115,11 +115,11 @@ impl Follow {
                     Ok(Reply::Error(error))
                         if self.has_waited && error.code == ErrorCode::WrongType =>
                     {
-                        self.stage = Stage::Waiting;
+                        self.stage = BlockingReadStage::Waiting;
                     }
                     answer => return Poll::Ready((answer, true)),
                 },
-                Stage::Waiting => {
+                BlockingReadStage::Waiting => {
                     if replica.is_ending() {
                         return Poll::Ready((Err(shutting_down()), true));
                     }
@@ -148,16 +148,20 @@ impl Follow {
             return Err(Err(rights::changed()));
         }
         // A change from now on must cause another read.
-        debug_assert_ne!(self.stage, Stage::Reading, "a running read would miss the change");
+        debug_assert_ne!(
+            self.stage,
+            BlockingReadStage::Reading,
+            "a running read would miss the change"
+        );
         self.bell.has_rung.set(false);
-        self.stage = Stage::Reading;
+        self.stage = BlockingReadStage::Reading;
         replica.submit(pipeline, &self.read.call.as_call());
         Ok(())
     }
 
     /// True while the command is waiting for a key change, with no read in progress.
     pub fn is_at_rest(&self) -> bool {
-        self.stage == Stage::Waiting
+        self.stage == BlockingReadStage::Waiting
     }
 
     /// True once the client has blocked, including while the read is being repeated.

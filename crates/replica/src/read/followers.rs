@@ -25,7 +25,7 @@ impl WakeSignal {
 }
 
 #[derive(Debug)]
-pub(super) struct Follower {
+pub(super) struct BlockedRead {
     pub(super) keys: Vec<DbKey>,
     pub(super) bell: Rc<WakeSignal>,
     pub(super) _load: Charge,
@@ -33,19 +33,19 @@ pub(super) struct Follower {
 
 /// This node's blocked stream reads.
 #[derive(Debug, Default)]
-pub(crate) struct Followers {
-    pub(super) all: BTreeMap<u64, Follower>,
+pub(crate) struct BlockedReads {
+    pub(super) all: BTreeMap<u64, BlockedRead>,
     /// The numbers of the reads that are blocked on each key.
     places: BTreeMap<DbKey, BTreeSet<u64>>,
     last_number: u64,
 }
 
-impl Followers {
+impl BlockedReads {
     pub(crate) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    pub(super) fn enter(&mut self, follower: Follower, keyspace: &mut Keyspace) -> u64 {
+    pub(super) fn enter(&mut self, follower: BlockedRead, keyspace: &mut Keyspace) -> u64 {
         self.last_number += 1;
         for place in &follower.keys {
             keyspace.listen(place.0, &place.1);

@@ -21,9 +21,9 @@ use quorate_env::Mono;
 use quorate_keyspace::reply_codec;
 
 use crate::frames::Frame;
-use crate::local::Local;
-use crate::read::reads::{ReadBatch, Reads};
-use crate::session::{CommandKind, Pipeline, ReadCost, Turn, Waiter};
+use crate::local::ReplicaContext;
+use crate::read::reads::{ReadBatch, ReadQueues};
+use crate::session::{CommandKind, Pipeline, ReadCost, ReplyHandle, StartDecision};
 use crate::{entry, failure};
 
 /// The most forwarded reads that a member has in flight. Further reads wait on the member.
@@ -37,24 +37,24 @@ const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - 1024;
 
 /// A read that this node forwards to the leader.
 #[derive(Debug)]
-struct ForwardedRead {
+struct ReadToForward {
     part: Vec<u8>,
-    waiter: Waiter,
+    waiter: ReplyHandle,
     /// When the client submitted the read.
     since: Mono,
 }
 
 /// A forwarded read that was sent to the leader, and is not answered yet.
 #[derive(Debug)]
-struct Sent {
-    passed: ForwardedRead,
+struct SentRead {
+    passed: ReadToForward,
     leader: NodeId,
     at: Mono,
 }
 
 /// A read that another member has forwarded to this node.
 #[derive(Debug)]
-struct Taken {
+struct ReceivedRead {
     from: NodeId,
     number: u64,
     pipeline: Pipeline,
@@ -64,19 +64,19 @@ struct Taken {
 #[derive(Debug, Default)]
 pub(crate) struct ForwardedReads {
     /// The unsent reads, keyed by the number of their session's queue and their position in it.
-    waiting: BTreeMap<(u64, u64), ForwardedRead>,
+    waiting: BTreeMap<(u64, u64), ReadToForward>,
     /// The highest queue number assigned so far. `next_queue` is served next, in round-robin order.
     queues: u64,
     next_queue: u64,
-    sent: BTreeMap<u64, Sent>,
-    taken: Vec<Taken>,
+    sent: BTreeMap<u64, SentRead>,
+    taken: Vec<ReceivedRead>,
     /// True if the warning that reads are being forwarded has been logged.
     told: bool,
 }
 
 impl ForwardedReads {
     /// On each tick: sends lost reads again, and fails those that are overdue.
-    pub(super) fn on_tick(&mut self, on: &mut Local) {
+    pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
         self.told &= on.lacks_space();
         let (now, leader) = (on.now(), on.leader());
         // This timeout is long enough for a large reply, and leaves time for two more attempts.
@@ -94,20 +94,20 @@ impl ForwardedReads {
         on.answer_all(overdue, &error);
     }
 
-    /// Queues one read.
-    pub(crate) fn push(&mut self, part: &[u8], waiter: Waiter, since: Mono) {
+    /// Queues one read for forwarding to the leader.
+    pub(crate) fn push(&mut self, part: &[u8], waiter: ReplyHandle, since: Mono) {
         waiter.pass_on();
-        self.queue(ForwardedRead { part: part.to_vec(), waiter, since });
+        self.queue(ReadToForward { part: part.to_vec(), waiter, since });
     }
 
-    fn queue(&mut self, passed: ForwardedRead) {
+    fn queue(&mut self, passed: ReadToForward) {
         let place = passed.waiter.place_in_queue(self.queues + 1);
         self.queues = self.queues.max(place.0);
         self.waiting.insert(place, passed);
     }
 
     /// Removes a read whose session awaits no earlier reply. Sessions are served round-robin.
-    fn take_next(&mut self) -> Option<ForwardedRead> {
+    fn take_next(&mut self) -> Option<ReadToForward> {
         let place = self.first_ready(self.next_queue).or_else(|| self.first_ready(0))?;
         self.next_queue = place.0 + 1;
         self.waiting.remove(&place)
@@ -127,7 +127,7 @@ impl ForwardedReads {
     /// Removes and returns all unsent reads, preserving the order within each session.
     fn take_waiting(&mut self) -> ReadBatch {
         let mut batch = ReadBatch::default();
-        for ForwardedRead { part, waiter, since } in std::mem::take(&mut self.waiting).into_values()
+        for ReadToForward { part, waiter, since } in std::mem::take(&mut self.waiting).into_values()
         {
             batch.push(|| since, waiter, |out| out.extend_from_slice(&part));
             batch.since = batch.since.min(since);
@@ -136,13 +136,13 @@ impl ForwardedReads {
     }
 
     /// Requeues the sent reads for which `lost` returns true, because they will get no reply.
-    fn take_back(&mut self, lost: impl Fn(&Sent) -> bool) {
+    fn take_back(&mut self, lost: impl Fn(&SentRead) -> bool) {
         for (_, sent) in self.sent.extract_if(.., |_, sent| lost(sent)).collect::<Vec<_>>() {
             self.queue(sent.passed);
         }
     }
 
-    fn take_overdue(&mut self, limit: Mono) -> Vec<Waiter> {
+    fn take_overdue(&mut self, limit: Mono) -> Vec<ReplyHandle> {
         let sent = self.sent.extract_if(.., |_, sent| sent.passed.since < limit);
         let waiting = self.waiting.extract_if(.., |_, passed| passed.since < limit);
         let late = sent.map(|(_, sent)| sent.passed).chain(waiting.map(|(_, passed)| passed));
@@ -150,10 +150,10 @@ impl ForwardedReads {
     }
 }
 
-impl Reads {
+impl ReadQueues {
     /// Forwards the reads that this node can't complete to the leader, and replies to the reads
     /// that other members have forwarded to this node. Returns true if there was any work.
-    pub(crate) fn pass(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn pass(&mut self, on: &ReplicaContext, cx: &mut Context<'_>) -> bool {
         self.pass_unreachable(on);
         let mut any = self.send_passed(on);
         any |= self.answer_taken(on, cx);
@@ -161,7 +161,7 @@ impl Reads {
     }
 
     /// Queues for forwarding the reads that wait for entries which this node can't store.
-    fn pass_unreachable(&mut self, on: &Local) {
+    fn pass_unreachable(&mut self, on: &ReplicaContext) {
         if self.indexed.is_empty() || on.is_leading() || !on.lacks_space() {
             return;
         }
@@ -181,7 +181,7 @@ impl Reads {
         }
     }
 
-    fn send_passed(&mut self, on: &Local) -> bool {
+    fn send_passed(&mut self, on: &ReplicaContext) -> bool {
         if self.forwarded.waiting.is_empty() {
             return false;
         }
@@ -202,7 +202,7 @@ impl Reads {
                 return any;
             }
             let at = on.now();
-            self.forwarded.sent.insert(number, Sent { passed, leader, at });
+            self.forwarded.sent.insert(number, SentRead { passed, leader, at });
             any = true;
         }
         any
@@ -212,7 +212,7 @@ impl Reads {
     /// if this node currently rejects requests.
     pub(crate) fn read_passed(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         from: NodeId,
         number: u64,
         part: &[u8],
@@ -242,12 +242,12 @@ impl Reads {
         }
         let pipeline = Pipeline::default();
         let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Wide);
-        let Turn::Go(waiter) = pipeline.enter(kind) else { return };
+        let StartDecision::Go(waiter) = pipeline.enter(kind) else { return };
         self.take_in(on, Consistency::Linearizable, waiter, |out| out.extend_from_slice(part));
-        self.forwarded.taken.push(Taken { from, number, pipeline });
+        self.forwarded.taken.push(ReceivedRead { from, number, pipeline });
     }
 
-    fn answer_taken(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
+    fn answer_taken(&mut self, on: &ReplicaContext, cx: &mut Context<'_>) -> bool {
         if self.forwarded.taken.is_empty() {
             return false;
         }
@@ -272,7 +272,7 @@ impl Reads {
     /// Delivers the leader's reply to a read that this node has forwarded.
     pub(crate) fn passed_answered(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         number: u64,
         index: Index,
         answer: Bytes,
@@ -288,7 +288,7 @@ impl Reads {
     }
 }
 
-fn send_answer(on: &Local, to: NodeId, number: u64, index: Index, answer: &Answer) {
+fn send_answer(on: &ReplicaContext, to: NodeId, number: u64, index: Index, answer: &Answer) {
     let frame = Frame::ReadPassed { number, index, answer: encode_answer(answer) };
     if !on.send_frame(to, LinkKind::Bulk, &frame) {
         tracing::debug!(to = to.0, number, "an answer is lost; its member asks again");

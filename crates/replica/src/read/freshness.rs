@@ -17,7 +17,7 @@ use quorate_consensus::Index;
 use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 
-use crate::local::Local;
+use crate::local::ReplicaContext;
 
 /// How long a follower stays subscribed after its last stale read.
 const SUBSCRIPTION_TIME: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ const DEBT_FACTOR: u32 = 10;
 const DEBT_MAX: Duration = Duration::from_secs(1);
 
 /// The wait of one batch of stale reads.
-struct Wait {
+struct StaleReadWait {
     since: Mono,
     /// The index to apply first. `None` until the leader has replied to a new subscription.
     target: Option<Index>,
@@ -41,15 +41,15 @@ struct Wait {
 
 /// Decides when a follower subscribes to commits, and when its stale reads run.
 #[derive(Default)]
-pub(crate) struct Freshness {
+pub(crate) struct StaleReadPacer {
     /// True if a client has submitted a stale read since the last tick.
     has_new_read: bool,
     subscribed_until: Option<Mono>,
-    wait: Option<Wait>,
+    wait: Option<StaleReadWait>,
     debt_ends_at: Mono,
 }
 
-impl Freshness {
+impl StaleReadPacer {
     /// Records that a client has submitted a stale read.
     pub(crate) fn record_read(&mut self) {
         self.has_new_read = true;
@@ -60,7 +60,7 @@ impl Freshness {
     }
 
     /// Renews the subscription, or lets it expire.
-    pub(super) fn on_tick(&mut self, on: &mut Local) {
+    pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
         if std::mem::take(&mut self.has_new_read) {
             self.subscribed_until = Some(on.now() + SUBSCRIPTION_TIME);
         }
@@ -71,8 +71,8 @@ impl Freshness {
     }
 
     /// Returns true if the queued stale reads should wait for entries that are not applied
-    /// yet. The caller must call [`Freshness::end_wait`] when it runs the reads.
-    pub(super) fn should_wait(&mut self, on: &mut Local, reads: usize) -> bool {
+    /// yet. The caller must call [`StaleReadPacer::end_wait`] when it runs the reads.
+    pub(super) fn should_wait(&mut self, on: &mut ReplicaContext, reads: usize) -> bool {
         if !self.has_readers() || !on.other_leader().is_some_and(|it| on.is_reachable(it)) {
             return false;
         }
@@ -90,7 +90,8 @@ impl Freshness {
         if self.debt_ends_at > now + DEBT_MAX {
             return false;
         }
-        let start = || Wait { since: now, target, reads, timer: on.env.clock.sleep(WAIT_MAX) };
+        let start =
+            || StaleReadWait { since: now, target, reads, timer: on.env.clock.sleep(WAIT_MAX) };
         let wait = self.wait.get_or_insert_with(start);
         wait.target = target;
         wait.reads = reads;
@@ -98,7 +99,7 @@ impl Freshness {
     }
 
     /// Ends the current wait, if there is one, and adds its duration to the debt.
-    pub(super) fn end_wait(&mut self, on: &Local) {
+    pub(super) fn end_wait(&mut self, on: &ReplicaContext) {
         if let Some(wait) = self.wait.take() {
             let waited = on.now().since(wait.since).min(WAIT_MAX);
             self.debt_ends_at = self.debt_ends_at.max(wait.since) + waited * DEBT_FACTOR;

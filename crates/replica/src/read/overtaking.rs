@@ -7,18 +7,18 @@
 use std::collections::BTreeSet;
 
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Body, Committed, Index};
+use quorate_consensus::{CommittedEntry, EntryBody, Index};
 use quorate_engine::EngineError;
 use quorate_keyspace::{Frozen, depends_only_on_its_keys, written_keys};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::apply::queue::ApplyQueue;
-use crate::effects::Stop;
-use crate::entry::{Part, Parts};
-use crate::jobs::Job;
-use crate::local::Local;
-use crate::read::reads::{Indexed, ReadBatch, Reads};
-use crate::scripts::Scripts;
+use crate::effects::FatalError;
+use crate::entry::{Part, PartDecoder};
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
+use crate::read::reads::{ReadBatch, ReadQueues, ReadsAwaitingApply};
+use crate::scripts::ScriptRuntime;
 
 /// If this many hashes have expired fields, no read bypasses an entry that removes expired data.
 const HASHES_MAX: usize = 4096;
@@ -41,14 +41,14 @@ pub(crate) struct WriteSet {
 
 impl WriteSet {
     /// Adds `entries`, which follow `through`. `state` is the state after `applied`.
-    fn extend(&mut self, entries: &[Committed], state: &Frozen) -> Result<(), EngineError> {
+    fn extend(&mut self, entries: &[CommittedEntry], state: &Frozen) -> Result<(), EngineError> {
         let mut keys = Vec::new();
         for entry in entries {
             self.is_closed = entry.index != self.through.next()
                 || match &entry.body {
-                    Body::Empty => false,
-                    Body::Normal(bytes) => !self.add_entry(bytes, state, &mut keys)?,
-                    Body::Change { .. } => !planted::is(Planted::ReadOvertakesSplit),
+                    EntryBody::Empty => false,
+                    EntryBody::Normal(bytes) => !self.add_entry(bytes, state, &mut keys)?,
+                    EntryBody::Change { .. } => !planted::is(Planted::ReadOvertakesSplit),
                 };
             if self.is_closed {
                 break;
@@ -73,7 +73,7 @@ impl WriteSet {
         keys: &mut Vec<u64>,
     ) -> Result<bool, EngineError> {
         // A malformed entry is reported later, when it is applied.
-        let Ok((timestamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else {
+        let Ok((timestamp_ms, _, mut parts)) = PartDecoder::of_entry(bytes, Vec::new()) else {
             return Ok(false);
         };
         self.timestamp_ms = self.timestamp_ms.max(timestamp_ms);
@@ -98,7 +98,7 @@ impl WriteSet {
     }
 
     /// True if a read has the same answer before and after the entries.
-    fn spares(&self, parts: &Parts<'_>, part: &Part) -> bool {
+    fn spares(&self, parts: &PartDecoder<'_>, part: &Part) -> bool {
         part.commands().iter().all(|command| {
             let (spec, args) = (command.spec, parts.args(command));
             depends_only_on_its_keys(spec, args)
@@ -110,30 +110,30 @@ impl WriteSet {
 
 /// Whether the [`WriteSet`] is absent, being extended on a worker thread, or ready for use.
 #[derive(Default)]
-pub(crate) enum Overtaking {
+pub(crate) enum WriteSetState {
     #[default]
     Nowhere,
     OnLane,
     Here(Box<WriteSet>),
 }
 
-impl Reads {
+impl ReadQueues {
     /// Executes the waiting reads that no unapplied entry affects. Returns true if it made
     /// progress.
     pub(crate) fn serve_overtaking(
         &mut self,
-        on: &mut Local,
-        scripts: &mut Scripts,
+        on: &mut ReplicaContext,
+        scripts: &mut ScriptRuntime,
         queue: &ApplyQueue,
-    ) -> Result<bool, Stop> {
+    ) -> Result<bool, FatalError> {
         let applied = on.applied();
         let mut set = match std::mem::take(&mut self.overtaking) {
-            Overtaking::Here(set) if set.applied == applied => set,
-            Overtaking::Here(outdated) => {
+            WriteSetState::Here(set) if set.applied == applied => set,
+            WriteSetState::Here(outdated) => {
                 on.free(outdated);
                 return Ok(true);
             }
-            Overtaking::Nowhere if !self.indexed.is_empty() && queue.is_stalled() => {
+            WriteSetState::Nowhere if !self.indexed.is_empty() && queue.is_stalled() => {
                 let timestamp_ms = on.keyspace().timestamp_ms();
                 Box::new(WriteSet {
                     applied,
@@ -155,7 +155,7 @@ impl Reads {
                 self.indexed
                     .range(..at)
                     .filter(|one| one.index > applied)
-                    .all(Indexed::is_held_back),
+                    .all(ReadsAwaitingApply::is_held_back),
                 "a session's earlier reads are judged before its later ones"
             );
             let Some(next) = self.indexed.get_mut(at) else { break };
@@ -175,28 +175,30 @@ impl Reads {
                 break;
             }
             let state = on.keyspace().freeze();
-            self.overtaking = Overtaking::OnLane;
-            on.read_elsewhere(move || Job::WriteSet(set.extend(&entries, &state).map(|()| set)));
+            self.overtaking = WriteSetState::OnLane;
+            on.read_elsewhere(move || {
+                JobResult::WriteSet(set.extend(&entries, &state).map(|()| set))
+            });
             return Ok(any);
         }
-        self.overtaking = Overtaking::Here(set);
+        self.overtaking = WriteSetState::Here(set);
         Ok(any)
     }
 
     /// Stores the write set that a worker thread has extended.
     pub(crate) fn write_set_known(&mut self, set: Box<WriteSet>) {
-        self.overtaking = Overtaking::Here(set);
+        self.overtaking = WriteSetState::Here(set);
     }
 }
 
 /// Removes and returns the reads in `waiting` that may bypass the entries of `set`.
-fn take_spared(waiting: &mut Indexed, set: &WriteSet) -> Result<ReadBatch, Stop> {
+fn take_spared(waiting: &mut ReadsAwaitingApply, set: &WriteSet) -> Result<ReadBatch, FatalError> {
     let ReadBatch { parts: bytes, waiters, since } = std::mem::take(&mut waiting.batch);
-    let (mut parts, mut spared) = (Parts::bare(&bytes, Vec::new()), ReadBatch::default());
+    let (mut parts, mut spared) = (PartDecoder::bare(&bytes, Vec::new()), ReadBatch::default());
     for mut waiter in waiters {
         let start = parts.position();
         let part = parts.next().map_err(|error| {
-            Stop(format!("can't decode a read that this node encoded: {error}"))
+            FatalError(format!("can't decode a read that this node encoded: {error}"))
         })?;
         let batch = if !waiter.follows_held_back() && part.is_some_and(|it| set.spares(&parts, &it))
         {

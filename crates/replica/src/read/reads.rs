@@ -4,7 +4,8 @@
 //! lookups overlap and their replies are sent together. Other reads start in `gathering`, wait for
 //! a heartbeat round (on the leader) or a read index request (on a follower), and then stay in
 //! `indexed` until their read index is applied. One round or request serves all reads that were
-//! waiting when it started. The [`Window`] limits the number of rounds or requests in flight.
+//! waiting when it started. The [`ReadRoundLimiter`] limits the number of rounds or requests in
+//! flight.
 
 use std::collections::VecDeque;
 
@@ -13,35 +14,35 @@ use quorate_env::Mono;
 
 use crate::read::deferred::DeferredReads;
 use crate::read::forwarded_reads::ForwardedReads;
-use crate::read::freshness::Freshness;
-use crate::read::overtaking::Overtaking;
-use crate::read::window::Window;
-use crate::session::{Views, Waiter};
+use crate::read::freshness::StaleReadPacer;
+use crate::read::overtaking::WriteSetState;
+use crate::read::window::ReadRoundLimiter;
+use crate::session::{ReadViewCounter, ReplyHandle};
 
 /// A batch of reads, encoded like the parts of a log entry, with one waiter for each reply.
 #[derive(Debug, Default)]
 pub(crate) struct ReadBatch {
     pub(crate) parts: Vec<u8>,
-    pub(crate) waiters: Vec<Waiter>,
+    pub(crate) waiters: Vec<ReplyHandle>,
     pub(crate) since: Mono,
 }
 
 impl ReadBatch {
     /// A batch of one read.
-    pub(super) fn of(waiter: Waiter, part: &[u8], since: Mono) -> Self {
+    pub(super) fn of(waiter: ReplyHandle, part: &[u8], since: Mono) -> Self {
         Self { parts: part.to_vec(), waiters: vec![waiter], since }
     }
 
     /// True when the sessions of all reads in the batch have closed.
     pub(super) fn is_abandoned(&self) -> bool {
-        self.waiters.iter().all(Waiter::is_abandoned)
+        self.waiters.iter().all(ReplyHandle::is_abandoned)
     }
 
     /// Adds one read.
     pub(crate) fn push(
         &mut self,
         now: impl FnOnce() -> Mono,
-        waiter: Waiter,
+        waiter: ReplyHandle,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         if self.is_empty() {
@@ -56,25 +57,25 @@ impl ReadBatch {
     }
 }
 
-/// A member's request for a read index.
+/// A member that has requested a read index, and the number of its request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asker {
+pub(crate) struct ReceivedReadIndexRequest {
     pub(crate) node: NodeId,
     pub(crate) number: u64,
 }
 
 /// A heartbeat round in progress on the leader, with the reads and requests that wait for it.
 #[derive(Debug)]
-pub(crate) struct ReadRound {
+pub(crate) struct HeartbeatRound {
     pub(crate) number: u64,
     pub(crate) batch: ReadBatch,
-    pub(crate) askers: Vec<Asker>,
+    pub(crate) askers: Vec<ReceivedReadIndexRequest>,
     pub(crate) started_at: Mono,
 }
 
 /// A follower's unanswered read index request, with the reads that wait for it.
 #[derive(Debug)]
-pub(crate) struct IndexRequest {
+pub(crate) struct ReadIndexRequest {
     pub(crate) number: u64,
     pub(crate) batch: ReadBatch,
     pub(crate) asked_at: Mono,
@@ -83,9 +84,9 @@ pub(crate) struct IndexRequest {
     pub(crate) is_strict: bool,
 }
 
-/// Reads whose read index is known.
+/// Reads whose read index is known, and that wait until this node has applied that index.
 #[derive(Debug)]
-pub(crate) struct Indexed {
+pub(crate) struct ReadsAwaitingApply {
     pub(crate) index: Index,
     pub(crate) timestamp_ms: u64,
     /// The leader's clock time, which decides whether a key has expired for these reads.
@@ -95,21 +96,21 @@ pub(crate) struct Indexed {
     pub(super) is_judged: bool,
 }
 
-impl Indexed {
+impl ReadsAwaitingApply {
     pub(super) fn is_held_back(&self) -> bool {
-        self.batch.waiters.iter().all(Waiter::is_held_back)
+        self.batch.waiters.iter().all(ReplyHandle::is_held_back)
     }
 }
 
 /// All reads that are not answered yet.
 #[derive(Default)]
-pub(crate) struct Reads {
+pub(crate) struct ReadQueues {
     pub(crate) gathering: ReadBatch,
     /// The reads that run at the end of this event loop iteration. They needed no heartbeat round
     /// when they arrived, and that stays true, because the state only gets newer.
     pub(crate) immediate: ReadBatch,
     /// On a follower, briefly delays `immediate` until recent entries are applied.
-    pub(crate) freshness: Freshness,
+    pub(crate) freshness: StaleReadPacer,
     /// The reads that run at the end of this event loop iteration if the leader's lease is valid
     /// then. Each arrived when all committed entries were applied. A lease that is valid later in
     /// the same term was also valid on arrival, so one check covers all of these reads.
@@ -118,27 +119,27 @@ pub(crate) struct Reads {
     pub(super) leased_in: Term,
     /// True while a read in `gathering` requires confirmation by a quorum instead of a lease.
     pub(super) strict: bool,
-    pub(crate) askers: Vec<Asker>,
+    pub(crate) askers: Vec<ReceivedReadIndexRequest>,
     /// The heartbeat rounds in progress, oldest first.
-    pub(crate) confirming: VecDeque<ReadRound>,
-    pub(crate) questions: VecDeque<IndexRequest>,
-    pub(super) window: Window,
-    pub(crate) indexed: VecDeque<Indexed>,
+    pub(crate) confirming: VecDeque<HeartbeatRound>,
+    pub(crate) questions: VecDeque<ReadIndexRequest>,
+    pub(super) window: ReadRoundLimiter,
+    pub(crate) indexed: VecDeque<ReadsAwaitingApply>,
     pub(crate) deferred: DeferredReads,
     pub(super) forwarded: ForwardedReads,
-    pub(super) overtaking: Overtaking,
+    pub(super) overtaking: WriteSetState,
     /// The number of the latest request to the leader. Numbering starts at the process's epoch, so
     /// that a response to a request from before a restart matches no current request.
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
     pub(crate) served: u64,
-    pub(crate) views: Views,
+    pub(crate) views: ReadViewCounter,
     /// A buffer that is reused for decoding the arguments of reads.
     pub(crate) spans: Vec<quorate_api::Span>,
     spare: Vec<ReadBatch>,
 }
 
-impl Reads {
+impl ReadQueues {
     /// Takes the reads that accept a lease, with the term that the lease must have.
     pub(crate) fn take_leased(&mut self) -> Option<(Term, ReadBatch)> {
         if self.leased.is_empty() {
@@ -148,9 +149,9 @@ impl Reads {
         Some((self.leased_in, std::mem::replace(&mut self.leased, next)))
     }
 
-    /// Adds reads that found no valid lease, and need a round.
+    /// Queues reads that need a heartbeat round because the leader had no valid lease.
     pub(crate) fn gather_leased(&mut self, batch: ReadBatch) {
-        batch.waiters.iter().for_each(Waiter::take_detour);
+        batch.waiters.iter().for_each(ReplyHandle::take_detour);
         let strict = !self.gathering.is_empty() && self.strict;
         self.put_back(batch);
         self.strict = strict;
@@ -200,7 +201,7 @@ impl Reads {
     /// unsorted.
     pub(crate) fn index(&mut self, index: Index, now_ms: u64, batch: ReadBatch) {
         if !batch.is_empty() {
-            self.indexed.push_back(Indexed {
+            self.indexed.push_back(ReadsAwaitingApply {
                 index,
                 timestamp_ms: 0,
                 now_ms,
@@ -211,14 +212,22 @@ impl Reads {
     }
 
     /// Removes the next batch whose read index and required timestamp have both been applied.
-    pub(crate) fn pop_ready(&mut self, applied: Index, timestamp_ms: u64) -> Option<Indexed> {
-        let ready = |one: &Indexed| one.index <= applied && one.timestamp_ms <= timestamp_ms;
+    pub(crate) fn pop_ready(
+        &mut self,
+        applied: Index,
+        timestamp_ms: u64,
+    ) -> Option<ReadsAwaitingApply> {
+        let ready =
+            |one: &ReadsAwaitingApply| one.index <= applied && one.timestamp_ms <= timestamp_ms;
         let at = self.indexed.iter().position(ready)?;
         self.indexed.remove(at)
     }
 
     /// Removes and returns the batches in `indexed` for which `fits` returns true.
-    pub(super) fn take_indexed(&mut self, fits: impl Fn(&Indexed) -> bool) -> Vec<ReadBatch> {
+    pub(super) fn take_indexed(
+        &mut self,
+        fits: impl Fn(&ReadsAwaitingApply) -> bool,
+    ) -> Vec<ReadBatch> {
         let (taken, kept): (VecDeque<_>, _) = self.indexed.drain(..).partition(fits);
         self.indexed = kept;
         taken.into_iter().map(|one| one.batch).collect()

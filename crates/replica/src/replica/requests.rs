@@ -9,17 +9,19 @@ use bytes::Bytes;
 use quorate_api::acl::Roster;
 use quorate_api::quota::Quotas;
 use quorate_consensus::peers::ClusterId;
-use quorate_consensus::{Body, Change, Group, Index, NodeId, ProposeError, Share, Term};
+use quorate_consensus::{
+    ConfigurationChange, EntryBody, Group, Index, NodeId, ProposeError, Share, Term,
+};
 use quorate_env::Mono;
 
 use super::Replica;
-use crate::effects::Stop;
+use crate::effects::FatalError;
 use crate::links::Transport;
-use crate::memory_share::{MemoryPressure, MemoryShare, Neighbours, Standing};
+use crate::memory_share::{MemoryPressure, MemoryShare, NodeUsageCounters, ReplicaFreshness};
 use crate::observer::Observer;
-use crate::session::{Owned, Pipeline};
-use crate::snapshots::disk_share::Measured;
-use crate::timestamp::Witness;
+use crate::session::{Pipeline, ReplyMemoryOwnership};
+use crate::snapshots::disk_share::DiskUsage;
+use crate::timestamp::ClockEvidence;
 
 impl Replica {
     /// Sets the transport through which the replica sends to the other members.
@@ -44,14 +46,20 @@ impl Replica {
     /// considers a change complete at its commit, but applying it may wait behind a long entry.
     pub fn is_changing_members(&self) -> bool {
         self.local.group.as_ref().is_some_and(Group::is_changing)
-            || self.apply_queue.unapplied().any(|entry| matches!(entry.body, Body::Change { .. }))
+            || self
+                .apply_queue
+                .unapplied()
+                .any(|entry| matches!(entry.body, EntryBody::Change { .. }))
     }
 
     /// Proposes a membership change.
     ///
     /// # Errors
     /// Nothing was appended.
-    pub fn change_members(&mut self, change: &Change) -> Result<(Index, Term), ProposeError> {
+    pub fn change_members(
+        &mut self,
+        change: &ConfigurationChange,
+    ) -> Result<(Index, Term), ProposeError> {
         // A change based on an outdated member table could assign a node ID or a vote twice.
         if self.is_changing_members() {
             return Err(ProposeError::Busy);
@@ -194,7 +202,11 @@ impl Replica {
 
     /// Creates the pipeline for one connection's requests, without counting it as a client.
     pub fn open_session(&self) -> Pipeline {
-        let owned = if self.keyspace().may_be_cold() { Owned::All } else { Owned::Remade };
+        let owned = if self.keyspace().may_be_cold() {
+            ReplyMemoryOwnership::All
+        } else {
+            ReplyMemoryOwnership::Remade
+        };
         Pipeline::weighing(self.settings.buffers.clone(), owned)
     }
 
@@ -223,7 +235,7 @@ impl Replica {
     }
 
     /// Makes this replica share the limits of its process with the other replicas in `neighbours`.
-    pub fn share_process(&mut self, neighbours: Neighbours, is_root: bool) {
+    pub fn share_process(&mut self, neighbours: NodeUsageCounters, is_root: bool) {
         self.staging.staged = neighbours.staged.clone();
         let (smallest_bytes, on) = (self.local.smallest_memory_bytes(), &mut self.local);
         on.memory_share = Some(MemoryShare::new(neighbours, is_root, smallest_bytes));
@@ -247,9 +259,9 @@ impl Replica {
         let on = &mut self.local;
         let replays = on.group().is_none_or(|group| on.applied() < group.committed_at_start());
         let standing = match (replays, is_cut_off, is_catching_up) {
-            (false, true, _) => Standing::CutOff,
-            (false, false, false) => Standing::Recent,
-            _ => Standing::Behind,
+            (false, true, _) => ReplicaFreshness::CutOff,
+            (false, false, false) => ReplicaFreshness::Recent,
+            _ => ReplicaFreshness::Behind,
         };
         let (now, told_bytes) = (on.now(), self.eviction.told_bytes(on));
         if let Some(share) = &mut on.memory_share {
@@ -268,7 +280,7 @@ impl Replica {
 
     /// Records that the wall clock, which shows `wall_ms` at `now`, is right according to
     /// `witness`.
-    pub fn found_near(&mut self, wall_ms: u64, now: Mono, witness: Witness) {
+    pub fn found_near(&mut self, wall_ms: u64, now: Mono, witness: ClockEvidence) {
         self.local.timestamp.found_near(wall_ms, now, witness);
     }
 
@@ -304,7 +316,7 @@ impl Replica {
     }
 
     /// Records the node's measurement of the used and free space on the data volume.
-    pub fn volume_measured(&mut self, measured: Measured) {
+    pub fn volume_measured(&mut self, measured: DiskUsage) {
         let (engine_bytes, now) = (self.keyspace().engine().stats().disk_bytes, self.now());
         match &mut self.local.memory_share {
             Some(share) => share.tell_files(measured.used + engine_bytes, measured.free),
@@ -371,7 +383,7 @@ impl Replica {
     }
 
     /// Executes the reads whose read index has been applied.
-    pub fn serve_reads(&mut self) -> Result<bool, Stop> {
+    pub fn serve_reads(&mut self) -> Result<bool, FatalError> {
         self.reads.serve(&mut self.local, &mut self.scripts, &self.apply_queue)
     }
 

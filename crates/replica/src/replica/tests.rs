@@ -15,14 +15,14 @@ use std::task::{Context, Poll, Waker};
 use quorate_api::acl::{AclVersion, DEFAULT_USER};
 use quorate_api::{Consistency, Idempotency, OwnedCall, Reply};
 
-use self::world::World;
+use self::world::ReplicaFixture;
 use super::*;
-use crate::read::follow::Follow;
-use crate::session::{CommandKind, ReadCost, Turn};
+use crate::read::follow::BlockingStreamRead;
+use crate::session::{CommandKind, ReadCost, StartDecision};
 
 #[test]
 fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     for line in ["KEY.EVENTS KEA", "SET before 1"] {
         world.command(line);
@@ -31,7 +31,7 @@ fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
     assert!(world.shown.contains("told: set before"), "{}", world.shown);
     let disk = Arc::clone(&world.replica.env.disk);
     drop(world);
-    let mut world = World::on(disk);
+    let mut world = ReplicaFixture::on(disk);
     world.pass_ms(1500);
     world.command("SET after 1");
     world.settle();
@@ -41,7 +41,7 @@ fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
 
 #[test]
 fn a_long_write_is_taken_in_and_proposed_in_different_turns() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let cx = &mut Context::from_waker(Waker::noop());
     world.command("MULTI");
@@ -51,7 +51,7 @@ fn a_long_write_is_taken_in_and_proposed_in_different_turns() {
     world.command("EXEC");
     assert!(!world.replica.send_writes(cx).unwrap(), "heartbeats come first");
     assert!(world.replica.end_turn(Default::default), "the node begins another turn");
-    // The write does not wait for others then.
+    // A pending timestamp request makes the write skip the group commit delay.
     world.replica.local.timestamp_wanted_ms = world.replica.keyspace().timestamp_ms() + 1;
     assert!(world.replica.send_writes(cx).unwrap());
     assert!(world.replica.is_turn_spent(), "making the entry counts, too");
@@ -59,7 +59,7 @@ fn a_long_write_is_taken_in_and_proposed_in_different_turns() {
 
 #[test]
 fn a_transaction_with_very_many_watched_keys_is_long() {
-    use crate::entry::{self, EntryCost, LONG_ARGS, Work};
+    use crate::entry::{self, EntryCost, LONG_ARGS, WorkEstimate};
     for (count, cost) in [(LONG_ARGS / 2, EntryCost::Short), (LONG_ARGS, EntryCost::Long)] {
         let watch = || quorate_api::Watch { db: 0, key: "k".into(), revision: 0, seen: 0 };
         let transaction = quorate_api::Transaction {
@@ -69,15 +69,15 @@ fn a_transaction_with_very_many_watched_keys_is_long() {
         };
         let mut part = Vec::new();
         entry::put_transaction(&mut part, &transaction);
-        assert_eq!(Work::of_parts(&part).cost, cost);
+        assert_eq!(WorkEstimate::of_parts(&part).cost, cost);
     }
 }
 
 #[test]
 fn blocking_commands_that_come_together_do_not_exceed_the_memory_for_them() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
-    // Each counts as nearly a sixteenth of that memory.
+    // Each of these commands uses nearly a sixteenth of the memory for blocked commands.
     let words = [&["BLPOP"][..], &["k"; 16_000], &["0"]].concat();
     for client in 0..18 {
         world.speak_as(&format!("c{client}"));
@@ -88,8 +88,9 @@ fn blocking_commands_that_come_together_do_not_exceed_the_memory_for_them() {
     assert_eq!(refused, 2, "{}", world.shown);
 }
 
-/// Applies what it can without a lane, and returns the most entries that one step has applied.
-fn longest_step(world: &mut World) -> u64 {
+/// Applies all entries that need no worker thread, and returns the most entries that one step has
+/// applied.
+fn longest_step(world: &mut ReplicaFixture) -> u64 {
     let mut longest = 0;
     loop {
         let before = world.replica.machine.applied();
@@ -107,14 +108,14 @@ fn longest_step(world: &mut World) -> u64 {
 
 #[test]
 fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small_steps() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let keys: Vec<_> = (0..10_000).map(|n| format!("k{n}")).collect();
     let set = format!("SET large {}", "v".repeat(200_000));
     let mut long_entry = None;
     for command in [format!("DEL {}", keys.join(" "))].iter().chain([&set; 12]) {
         world.command(command);
-        // The command does not wait for others then.
+        // A pending timestamp request makes the command skip the group commit delay.
         world.replica.local.timestamp_wanted_ms =
             world.replica.machine.keyspace().timestamp_ms() + 1;
         loop {
@@ -142,7 +143,7 @@ fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small
 
     let (disk, applied) = (Arc::clone(&world.replica.env.disk), world.replica.machine.applied());
     drop(world);
-    let mut world = World::on(disk);
+    let mut world = ReplicaFixture::on(disk);
     let mut longest = longest_step(&mut world);
     loop {
         let Some(work) = world.outside.next_work() else { break };
@@ -154,7 +155,7 @@ fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small
 
 #[test]
 fn a_start_does_not_read_the_whole_log_into_memory_while_a_long_entry_is_applied() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let keys: Vec<_> = (0..10_000).map(|n| format!("k{n}")).collect();
     let set = format!("SET large {}", "v".repeat(4 << 20));
@@ -166,7 +167,7 @@ fn a_start_does_not_read_the_whole_log_into_memory_while_a_long_entry_is_applied
     }
     let (disk, applied) = (Arc::clone(&world.replica.env.disk), world.replica.machine.applied());
     drop(world);
-    let mut world = World::on(disk);
+    let mut world = ReplicaFixture::on(disk);
     longest_step(&mut world);
     assert_eq!(world.replica.apply_queue.unapplied().count(), 1 + 8, "the long one, and 32 MiB");
     world.work_off();
@@ -175,15 +176,15 @@ fn a_start_does_not_read_the_whole_log_into_memory_while_a_long_entry_is_applied
 
 #[test]
 fn a_stale_read_does_not_overtake_one_of_its_session_that_had_to_wait() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     world.read_stale();
     let session = world.clients[0].1.clone();
     // Another member has answered a read of this session from the next entry.
     let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
-    let Turn::Go(earlier) = session.enter(kind) else { panic!("it is held") };
+    let StartDecision::Go(earlier) = session.enter(kind) else { panic!("it is held") };
     earlier.answer(Ok(Reply::Nil), world.replica.machine.applied().0 + 1);
-    let is_immediate = |world: &mut World| {
+    let is_immediate = |world: &mut ReplicaFixture| {
         world.speak_as("a");
         world.command("GET k");
         !world.replica.reads.immediate.waiters.is_empty()
@@ -200,7 +201,7 @@ fn a_stale_read_does_not_overtake_one_of_its_session_that_had_to_wait() {
 }
 
 /// From now on `default` has a record, which gives it its ACL version.
-fn put_default(world: &mut World) -> AclVersion {
+fn put_default(world: &mut ReplicaFixture) -> AclVersion {
     world.command("ACL.PUT default 0 0 on");
     world.settle();
     world.replica.machine.keyspace().users().get(DEFAULT_USER).unwrap().acl_version
@@ -208,9 +209,9 @@ fn put_default(world: &mut World) -> AclVersion {
 
 #[test]
 fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
-    let ask = |world: &mut World, acl_version| {
+    let ask = |world: &mut ReplicaFixture, acl_version| {
         let pipeline = world.replica.open_session();
         pipeline.act_under(acl_version);
         let name = Idempotency { client: "c".into(), sequence: 1 };
@@ -227,12 +228,13 @@ fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
 
 #[test]
 fn a_read_that_waits_is_not_repeated_under_rights_that_came_later() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let pipeline = world.replica.open_session();
     pipeline.act_under(AclVersion::IMPLIED);
     let call = OwnedCall::new("XREAD BLOCK 0 STREAMS s 0".split(' ')).unwrap();
-    let mut follow = Follow::begin(&mut world.replica, &pipeline, &call.as_call()).unwrap();
+    let mut follow =
+        BlockingStreamRead::begin(&mut world.replica, &pipeline, &call.as_call()).unwrap();
     world.settle();
     let cx = &mut Context::from_waker(Waker::noop());
     assert!(follow.poll(&mut world.replica, &pipeline, cx).is_pending());

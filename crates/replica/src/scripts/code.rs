@@ -9,17 +9,17 @@ use quorate_keyspace::StoredCode;
 use quorate_keyspace::functions::Function;
 use quorate_script::{Callee, Flags, Halt, Host, Session};
 
-use crate::scripts::node::ScriptNode;
+use crate::scripts::node::ScriptNodeInfo;
 
 /// How a command specifies the Lua code to run: as source text, by SHA1, or by function name.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wanted<'a> {
+pub(crate) enum CodeRef<'a> {
     Text(&'a [u8]),
     Sha(&'a [u8]),
     Function(&'a [u8]),
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> CodeRef<'a> {
     /// `None` for a command that calls neither a script nor a function.
     pub(crate) fn of(spec: &Spec, args: Args<'a>) -> Option<Self> {
         match spec.id {
@@ -31,12 +31,12 @@ impl<'a> Wanted<'a> {
     }
 
     /// Looks up the code. The inner error is the reply for an unknown script or function.
-    pub(crate) fn find(self, stored: StoredCode<'_>) -> Result<Found<'a>, EngineError> {
+    pub(crate) fn find(self, stored: StoredCode<'_>) -> Result<CodeLookup<'a>, EngineError> {
         Ok(match self {
-            Self::Text(body) => Ok(Code::Sent(body)),
-            Self::Sha(sha) => Code::stored(stored.script(sha)?),
+            Self::Text(body) => Ok(LuaCode::Sent(body)),
+            Self::Sha(sha) => LuaCode::stored(stored.script(sha)?),
             Self::Function(name) => {
-                let found = stored.function(name)?.map(Code::Function);
+                let found = stored.function(name)?.map(LuaCode::Function);
                 found.ok_or_else(|| Reply::Error(functions::not_found()))
             }
         })
@@ -44,11 +44,11 @@ impl<'a> Wanted<'a> {
 }
 
 /// The Lua code that a lookup has found, or the error reply if the code does not exist.
-pub(crate) type Found<'a> = Result<Code<'a>, Reply>;
+pub(crate) type CodeLookup<'a> = Result<LuaCode<'a>, Reply>;
 
 /// A script or a function that exists.
 #[derive(Debug)]
-pub(crate) enum Code<'a> {
+pub(crate) enum LuaCode<'a> {
     Sent(&'a [u8]),
     Stored(Bytes),
     Function(Function),
@@ -70,11 +70,11 @@ impl Invocation<'_> {
     }
 }
 
-impl Code<'_> {
+impl LuaCode<'_> {
     /// Converts the result of an EVALSHA lookup into code, or into a NOSCRIPT error.
-    pub(crate) fn stored(body: Option<Bytes>) -> Found<'static> {
+    pub(crate) fn stored(body: Option<Bytes>) -> CodeLookup<'static> {
         let missing = || Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.");
-        body.map(Code::Stored).ok_or_else(missing)
+        body.map(LuaCode::Stored).ok_or_else(missing)
     }
 
     /// Returns the flags that the script or function declares.
@@ -109,7 +109,7 @@ impl Code<'_> {
         lua: &mut Session<'_, H>,
         Invocation { args, keys, on_lane_us }: Invocation<'_>,
         library: impl FnOnce(&Function) -> Result<Bytes, EngineError>,
-        (node, host): (&ScriptNode, H),
+        (node, host): (&ScriptNodeInfo, H),
     ) -> (Result<Reply, Halt>, H) {
         let (keys, rest) = (args.iter_from(3).take(keys), args.iter_from(3 + keys));
         let function = match self {

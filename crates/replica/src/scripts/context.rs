@@ -15,7 +15,7 @@ use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, 
 use quorate_consensus::planted::{self, Planted};
 use quorate_script::Flags as Says;
 
-use crate::scripts::node::ScriptNode;
+use crate::scripts::node::ScriptNodeInfo;
 
 /// The state and restrictions under which a script's command calls are executed.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub(crate) struct ScriptContext {
 }
 
 /// How to handle a script's call of a command.
-pub(crate) enum Called {
+pub(crate) enum CallAction {
     /// The call is complete, and this is its reply.
     Answered(Reply),
     /// The script has left its namespace. The request ends with this error and has no effect.
@@ -87,9 +87,9 @@ impl ScriptContext {
     }
 
     /// Validates a script's call of the command `words`, and decides how to handle the call.
-    pub(crate) fn call(&mut self, words: &[Bytes], node: &ScriptNode) -> Called {
+    pub(crate) fn call(&mut self, words: &[Bytes], node: &ScriptNodeInfo) -> CallAction {
         match self.find(words) {
-            Err(refusal) => Called::Answered(refusal),
+            Err(refusal) => CallAction::Answered(refusal),
             Ok(spec) if spec.is_read() || spec.is_write() => {
                 if self.scope.is_some()
                     && let Some(denied) = self.check_scope(spec, words)
@@ -98,31 +98,31 @@ impl ScriptContext {
                 }
                 self.full = self.full.filter(|_| spec.is_read());
                 node.judge_call(self.db, spec, words);
-                Called::Command(spec)
+                CallAction::Command(spec)
             }
             Ok(spec) if publishes(spec) => {
                 let message = message(spec, words);
                 match message.topic.check_publishing() {
-                    Ok(()) => Called::Message(message),
-                    Err(why) => Called::Answered(Reply::err(why)),
+                    Ok(()) => CallAction::Message(message),
+                    Err(why) => CallAction::Answered(Reply::err(why)),
                 }
             }
             Ok(spec) if spec.id == CommandId::Pubsub => {
                 let text =
                     "unknown subcommand or wrong number of arguments for 'PUBSUB' in a script";
                 let inquiry = Inquiry::of(OwnedArgs::new(words).as_args());
-                inquiry.map_or_else(|| Called::Answered(Reply::err(text)), Called::Inquiry)
+                inquiry.map_or_else(|| CallAction::Answered(Reply::err(text)), CallAction::Inquiry)
             }
             Ok(spec) if spec.id == CommandId::Info => {
-                Called::Answered(node.info(words.get(1..).unwrap_or_default(), self.time_us))
+                CallAction::Answered(node.info(words.get(1..).unwrap_or_default(), self.time_us))
             }
-            Ok(spec) => Called::Answered(self.answer(spec, words)),
+            Ok(spec) => CallAction::Answered(self.answer(spec, words)),
         }
     }
 
     /// Returns how to handle a call that is outside the script's scope.
     #[inline(never)]
-    fn check_scope(&self, spec: &Spec, words: &[Bytes]) -> Option<Called> {
+    fn check_scope(&self, spec: &Spec, words: &[Bytes]) -> Option<CallAction> {
         let (scope, namespaces) = self.scope.as_ref()?;
         // Most calls can be admitted without copying their arguments.
         if is_scoped_by_first_key(spec)
@@ -133,9 +133,9 @@ impl ScriptContext {
         }
         let args = OwnedArgs::new(words);
         match namespaces.admit_call(*scope, self.db, spec, args.as_args()).err()? {
-            Denial { reply, aborts_script: false } => Some(Called::Answered(reply)),
+            Denial { reply, aborts_script: false } => Some(CallAction::Answered(reply)),
             _ if planted::is(Planted::ScriptLeavesNamespace) => None,
-            Denial { reply, aborts_script: true } => Some(Called::Aborted(reply)),
+            Denial { reply, aborts_script: true } => Some(CallAction::Aborted(reply)),
         }
     }
 

@@ -15,21 +15,21 @@ use quorate_api::{Args, Call, Consistency, OwnedArgs, Reply, Spec, command};
 use quorate_keyspace::Keyspace;
 use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 
-use crate::cross_slot::{CrossSlotKind, CrossSlots, example, keys_of, name_of_script};
-use crate::listeners::{Inquirer, Listeners};
-use crate::local::Local;
-use crate::scripts::code::{Code, Wanted};
-use crate::scripts::lane_lua::LaneLua;
+use crate::cross_slot::{CrossSlotKind, CrossSlotStats, example, keys_of, name_of_script};
+use crate::listeners::{PubSubQueryFn, SubscriberCounts};
+use crate::local::ReplicaContext;
+use crate::scripts::code::{CodeRef, LuaCode};
+use crate::scripts::lane_lua::WorkerVmHandle;
 use crate::scripts::running_functions::RunningFunctions;
 
 /// The script state that a node's event loop and worker threads share.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shared {
+pub(crate) struct SharedScriptState {
     pub(crate) counts: CallCounts,
-    pub(crate) cross_slots: CrossSlots,
+    pub(crate) cross_slots: CrossSlotStats,
     pub(crate) libraries: CompiledLibraries,
     pub(crate) running: RunningFunctions,
-    pub(crate) lane_lua: LaneLua,
+    pub(crate) lane_lua: WorkerVmHandle,
     pub(crate) tap: Tap,
 }
 
@@ -58,8 +58,8 @@ impl CallCounts {
 
 /// The node information that scripts see, captured when the scripts of an entry or a read began. It
 /// can be sent to a worker thread.
-pub(crate) struct ScriptNode {
-    inquirer: Inquirer,
+pub(crate) struct ScriptNodeInfo {
+    inquirer: PubSubQueryFn,
     /// The steps of work on PUBSUB queries since the last check of whether the script may continue.
     steps: Cell<usize>,
     is_leader: bool,
@@ -79,19 +79,19 @@ pub(crate) struct ScriptNode {
     refused: RefCell<Vec<(CrossSlotKind, u64)>>,
     /// The name and keys of the running script, if traffic was being watched at its start.
     tapped: RefCell<Option<Box<(String, ScriptRun)>>>,
-    pub(crate) shared: Shared,
+    pub(crate) shared: SharedScriptState,
 }
 
 /// True if the command calls a script or function that exists and has the flag `no-writes`.
 pub(crate) fn is_read_only(keyspace: &Keyspace, spec: &Spec, args: Args<'_>) -> bool {
-    let found = Wanted::of(spec, args).map(|it| it.find(keyspace.code()));
-    let reads = |code: Code<'_>| code.flags().is_ok_and(|it| it.has(Flags::NO_WRITES));
+    let found = CodeRef::of(spec, args).map(|it| it.find(keyspace.code()));
+    let reads = |code: LuaCode<'_>| code.flags().is_ok_and(|it| it.has(Flags::NO_WRITES));
     found.and_then(|found| found.ok()?.ok()).is_some_and(reads)
 }
 
-impl ScriptNode {
+impl ScriptNodeInfo {
     /// Captures the current information about this node.
-    pub(crate) fn of(on: &Local, shared: &Shared) -> Self {
+    pub(crate) fn of(on: &ReplicaContext, shared: &SharedScriptState) -> Self {
         Self {
             is_leader: on.is_elected(),
             used_bytes: on.keyspace().engine().stats().memory_bytes,
@@ -102,7 +102,7 @@ impl ScriptNode {
     }
 
     /// A node that describes itself as a follower without data.
-    pub(crate) fn new(listeners: &dyn Listeners, shared: Shared) -> Self {
+    pub(crate) fn new(listeners: &dyn SubscriberCounts, shared: SharedScriptState) -> Self {
         Self {
             inquirer: listeners.frozen(),
             steps: Cell::new(0),
@@ -138,7 +138,7 @@ impl ScriptNode {
 
     /// Called before a script runs in an unsharded cluster. If this run is sampled for the
     /// [cross-slot check](crate::cross_slot), returns the number of runs that the sample
-    /// represents. The caller must then call [`ScriptNode::end_judging`].
+    /// represents. The caller must then call [`ScriptNodeInfo::end_judging`].
     #[inline]
     pub(crate) fn begin_judging(&self, db: u8, spec: &Spec, args: Args<'_>) -> Option<u64> {
         let count = self.shared.cross_slots.sample_script(args.at(1))?;

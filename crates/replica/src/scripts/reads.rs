@@ -12,18 +12,18 @@ use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, Keyspace, Read, StoredCode};
 use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
 
-use crate::entry::{Command, Conditions, Part, Parts};
-use crate::local::Local;
+use crate::entry::{Command, Part, PartDecoder, Preconditions};
+use crate::local::ReplicaContext;
 use crate::propose::trial;
 use crate::read::outcome::outcome_of;
 use crate::scripts::budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
-use crate::scripts::code::{Wanted, reply_to};
-use crate::scripts::context::{Called, ScriptContext};
-use crate::scripts::node::ScriptNode;
-use crate::scripts::{Scripts, limited, limits};
+use crate::scripts::code::{CodeRef, reply_to};
+use crate::scripts::context::{CallAction, ScriptContext};
+use crate::scripts::node::ScriptNodeInfo;
+use crate::scripts::{ScriptRuntime, limited, limits};
 
 /// The state that a read with scripts sees.
-pub(crate) struct ReadState<'a> {
+pub(crate) struct ScriptReadView<'a> {
     pub(crate) read: &'a dyn Fn(u8, &'static Spec, Args<'_>) -> Result<Read, EngineError>,
     pub(crate) code: StoredCode<'a>,
     pub(crate) budget: &'a Budget,
@@ -34,8 +34,8 @@ pub(crate) struct ReadState<'a> {
 
 /// Everything that the scripts of one read need besides the state. It can be sent to a worker
 /// thread.
-pub(crate) struct ScriptRead {
-    node: ScriptNode,
+pub(crate) struct ReadScriptRunner {
+    node: ScriptNodeInfo,
     limits: Limits,
     /// Each script begins with this context, in the database of its command.
     context: ScriptContext,
@@ -45,14 +45,18 @@ pub(crate) struct ScriptRead {
     pub(crate) killed: Option<Arc<AtomicBool>>,
 }
 
-impl Scripts {
+impl ScriptRuntime {
     /// Captures the script context for a read with the permissions and scope in `conditions`.
-    pub(crate) fn prepare_read(&self, on: &Local, conditions: Conditions) -> ScriptRead {
-        let Conditions { acl_version, scope } = conditions;
+    pub(crate) fn prepare_read(
+        &self,
+        on: &ReplicaContext,
+        conditions: Preconditions,
+    ) -> ReadScriptRunner {
+        let Preconditions { acl_version, scope } = conditions;
         let (time_us, format) = (on.env.clock.wall_us(), on.format());
         let user = on.keyspace().users().of_acl_version(acl_version).cloned();
-        ScriptRead {
-            node: ScriptNode::of(on, &self.shared),
+        ReadScriptRunner {
+            node: ScriptNodeInfo::of(on, &self.shared),
             limits: limits(&on.settings),
             context: ScriptContext {
                 db: 0,
@@ -72,16 +76,16 @@ impl Scripts {
     /// there from `since` on have used up the budget.
     pub(crate) fn read(
         &mut self,
-        on: &Local,
+        on: &ReplicaContext,
         (now_ms, since): (u64, Mono),
         budget: &Budget,
-        (part, parts): (&Part, &Parts<'_>),
+        (part, parts): (&Part, &PartDecoder<'_>),
     ) -> Result<Read, EngineError> {
         let keyspace = on.keyspace();
         if keyspace.spent().records > RECORDS_MAX || on.now().since(since) > TIME_MAX {
             return Err(Deferral::ScriptTooSlow.into());
         }
-        let state = ReadState {
+        let state = ScriptReadView {
             read: &|db, spec, args| keyspace.read(budget, now_ms, db, spec, args),
             code: keyspace.code(),
             budget,
@@ -91,12 +95,12 @@ impl Scripts {
     }
 }
 
-impl ScriptRead {
+impl ReadScriptRunner {
     /// Executes `part` with the Lua VM of the current worker thread.
     pub(crate) fn run_on_lane(
         &mut self,
-        state: &ReadState<'_>,
-        part: (&Part, &Parts<'_>),
+        state: &ScriptReadView<'_>,
+        part: (&Part, &PartDecoder<'_>),
     ) -> Result<Read, EngineError> {
         self.node.shared.lane_lua.clone().with(|lua| self.run(lua, state, part))
     }
@@ -105,8 +109,8 @@ impl ScriptRead {
     fn run(
         &mut self,
         lua: &mut Option<Interpreter>,
-        state: &ReadState<'_>,
-        (part, parts): (&Part, &Parts<'_>),
+        state: &ScriptReadView<'_>,
+        (part, parts): (&Part, &PartDecoder<'_>),
     ) -> Result<Read, EngineError> {
         let read = |command: &Command| self.command(lua, state, command, parts.args(command));
         let outcome = outcome_of(part, state.budget, read);
@@ -118,11 +122,11 @@ impl ScriptRead {
     fn command(
         &mut self,
         lua: &mut Option<Interpreter>,
-        state: &ReadState<'_>,
+        state: &ScriptReadView<'_>,
         command: &Command,
         args: Args<'_>,
     ) -> Result<Read, EngineError> {
-        let Some(wanted) = Wanted::of(command.spec, args) else {
+        let Some(wanted) = CodeRef::of(command.spec, args) else {
             return (state.read)(command.db, command.spec, args);
         };
         let mut around = ScriptContext { db: command.db, ..self.context.clone() };
@@ -142,7 +146,7 @@ impl ScriptRead {
         let (Command { db, spec, .. }, time_us) = (command, around.time_us);
         node.begin_script(*db, spec, args);
         let judged = around.scope.is_none().then(|| node.begin_judging(*db, spec, args)).flatten();
-        let caller = Caller { state, node, around, budget, killed, seed, why: None };
+        let caller = ReadScriptHost { state, node, around, budget, killed, seed, why: None };
         let lua = limited(lua, self.limits);
         let library = |function: &_| state.code.library_of(function);
         let (ran, caller) = lua.session(|lua| code.run(lua, invocation, library, (node, caller)));
@@ -152,9 +156,9 @@ impl ScriptRead {
     }
 }
 
-struct Caller<'a> {
-    state: &'a ReadState<'a>,
-    node: &'a ScriptNode,
+struct ReadScriptHost<'a> {
+    state: &'a ScriptReadView<'a>,
+    node: &'a ScriptNodeInfo,
     around: ScriptContext,
     budget: Option<(&'a Keyspace, ScriptBudget<'a>)>,
     killed: Option<&'a AtomicBool>,
@@ -163,7 +167,7 @@ struct Caller<'a> {
     why: Option<Result<Read, EngineError>>,
 }
 
-impl Caller<'_> {
+impl ReadScriptHost<'_> {
     fn unless_killed(&self) -> Result<(), Halt> {
         let is_killed = self.killed.is_some_and(|killed| killed.load(Ordering::Relaxed));
         if is_killed { Err(Halt::Killed) } else { Ok(()) }
@@ -174,14 +178,14 @@ impl Caller<'_> {
         self.budget.as_ref().map_or(Ok(()), |(keyspace, budget)| budget.call(keyspace))?;
         let node = self.node;
         let spec = match self.around.call(words, node) {
-            Called::Answered(reply) => return Ok(reply),
-            Called::Aborted(reply) => {
+            CallAction::Answered(reply) => return Ok(reply),
+            CallAction::Aborted(reply) => {
                 self.why = Some(Ok(Read::Reply(reply)));
                 return Err(Halt::Killed);
             }
-            Called::Command(spec) => spec,
-            Called::Inquiry(inquiry) => return node.inquire(&inquiry, || self.go_on()),
-            Called::Message(_) => unreachable!("a script that only reads publishes nothing"),
+            CallAction::Command(spec) => spec,
+            CallAction::Inquiry(inquiry) => return node.inquire(&inquiry, || self.go_on()),
+            CallAction::Message(_) => unreachable!("a script that only reads publishes nothing"),
         };
         let args = OwnedArgs::new(words);
         match (self.state.read)(self.around.db, spec, args.as_args()) {
@@ -197,7 +201,7 @@ impl Caller<'_> {
     }
 }
 
-impl Host for Caller<'_> {
+impl Host for ReadScriptHost<'_> {
     fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
         self.answer(words).inspect(|reply| self.node.note(words, reply))
     }

@@ -12,7 +12,7 @@ const ARGS_MAX: usize = 32;
 const ARG_BYTES_MAX: usize = 128;
 
 #[derive(Debug)]
-struct Call {
+struct FunctionCall {
     name: Bytes,
     command: Vec<Bytes>,
     since_us: u64,
@@ -20,13 +20,13 @@ struct Call {
 
 /// The running function calls, oldest first. There is at most one for each worker thread.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RunningFunctions(Arc<Mutex<Vec<Arc<Call>>>>);
+pub(crate) struct RunningFunctions(Arc<Mutex<Vec<Arc<FunctionCall>>>>);
 
 /// A guard that lists a function as running until the guard is dropped.
-pub(crate) struct RunningGuard<'a>(&'a RunningFunctions, Arc<Call>);
+pub(crate) struct RunningGuard<'a>(&'a RunningFunctions, Arc<FunctionCall>);
 
 impl RunningFunctions {
-    fn lock(&self) -> MutexGuard<'_, Vec<Arc<Call>>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<Arc<FunctionCall>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -35,7 +35,7 @@ impl RunningFunctions {
     pub(crate) fn show(&self, name: &Bytes, args: Args<'_>, since_us: u64) -> RunningGuard<'_> {
         let cut = |arg: &[u8]| Bytes::copy_from_slice(arg.get(..ARG_BYTES_MAX).unwrap_or(arg));
         let command = args.iter_from(0).take(ARGS_MAX).map(cut).collect();
-        let call = Arc::new(Call { name: name.clone(), command, since_us });
+        let call = Arc::new(FunctionCall { name: name.clone(), command, since_us });
         self.lock().push(Arc::clone(&call));
         RunningGuard(self, call)
     }

@@ -8,22 +8,22 @@ use std::time::Duration;
 
 use quorate_env::{Clock, Mono};
 
-use super::{Pipeline, Waiter};
+use super::{Pipeline, ReplyHandle};
 
 /// Shorter execution times are neither recorded nor reported to another member.
 const TIME_MIN: Duration = Duration::from_millis(1);
 /// The most execution times that a session stores.
 const COMMANDS_MAX: usize = 64;
 
-/// The numbers and times of a session's latest long commands.
+/// The command numbers and execution times of a session's latest slow commands.
 #[derive(Debug, Default)]
-pub(super) struct Executed {
+pub(super) struct ExecutionTimes {
     times: VecDeque<(u64, Duration)>,
     /// The number after the highest number in `times`.
     end: u64,
 }
 
-impl Executed {
+impl ExecutionTimes {
     /// Returns how long the command `number` has run, or zero if it was not timed.
     #[inline]
     pub(super) fn time_of(&self, number: u64) -> Duration {
@@ -54,11 +54,11 @@ impl<'a> Stopwatch<'a> {
     }
 }
 
-impl Waiter {
+impl ReplyHandle {
     /// Adds `took` to the command's execution time. A command may run on several threads in turn.
     #[cold]
     pub(crate) fn executed(&self, took: Duration) {
-        let Executed { times, end } = &mut self.pipeline.0.borrow_mut().executed;
+        let ExecutionTimes { times, end } = &mut self.pipeline.0.borrow_mut().executed;
         *end = (self.number + 1).max(*end);
         if times.len() == COMMANDS_MAX {
             times.pop_front();

@@ -8,34 +8,34 @@ use quorate_api::acl::AclVersion;
 use quorate_api::limits::PIPELINE_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{CommandKind, Pipeline, State, TAKEN_ALONG_MAX, Views, Waiter};
-use crate::admission::demand::Demand;
-use crate::admission::window::{Applicant, Outcome, Permit, Window};
-use crate::admission::{Flow, User};
+use super::{CommandKind, Pipeline, ReadViewCounter, ReplyHandle, SessionState, TAKEN_ALONG_MAX};
+use crate::admission::demand::WriteDemand;
+use crate::admission::window::{AdmissionWindow, ApplicantState, MeasuredCost, WritePermit};
+use crate::admission::{FlowKey, UserCostCounter};
 
 #[derive(Debug, Default)]
-pub(super) struct Permits {
+pub(super) struct SessionAdmission {
     /// `None` for the node's own sessions, whose writes never wait.
-    window: Option<Rc<Window>>,
-    pub(super) user: Option<Rc<User>>,
+    window: Option<Rc<AdmissionWindow>>,
+    pub(super) user: Option<Rc<UserCostCounter>>,
     /// The permissions from which `user` was derived.
     identified_as: Option<AclVersion>,
     /// The session's flow in the admission queue. Set while it waits for a turn, and during the
     /// turn.
-    queued_in: Option<Flow>,
+    queued_in: Option<FlowKey>,
     /// The cost that the current turn may still admit.
     credit: u64,
     /// The client no longer waits for the commands with lower numbers.
     withdrawn_until: u64,
 }
 
-impl Permits {
+impl SessionAdmission {
     pub(super) fn is_queued(&self) -> bool {
         self.queued_in.is_some()
     }
 }
 
-impl State {
+impl SessionState {
     /// Returns whether the connection must collect replies before another write may produce one.
     #[inline]
     fn has_too_many_replies(&self) -> bool {
@@ -44,17 +44,21 @@ impl State {
 
     /// Returns a permit for the session's next command, or `None` if the command must wait.
     #[inline]
-    pub(super) fn acquire(&mut self, kind: CommandKind, demand: Demand) -> Option<Permit> {
+    pub(super) fn acquire(
+        &mut self,
+        kind: CommandKind,
+        demand: WriteDemand,
+    ) -> Option<WritePermit> {
         let has_too_many_replies = self.has_too_many_replies();
         let permits = &mut self.permits;
         let (CommandKind::Write, Some(window)) = (kind, &permits.window) else {
-            return Some(Permit::default());
+            return Some(WritePermit::default());
         };
         let applicant = match permits.queued_in {
             _ if has_too_many_replies => return None,
-            None if self.writes == 0 => Applicant::Idle,
-            None => Applicant::Writing,
-            Some(_) if permits.credit > 0 => Applicant::OnTurn,
+            None if self.writes == 0 => ApplicantState::Idle,
+            None => ApplicantState::Writing,
+            Some(_) if permits.credit > 0 => ApplicantState::OnTurn,
             Some(_) => return None,
         };
         let permit = window.admit(demand, applicant)?;
@@ -64,11 +68,11 @@ impl State {
 
     /// Releases the permit of an answered write, and charges the write's cost to the user.
     #[inline]
-    pub(super) fn release_permit(&self, waiter: &Waiter, answer: &Answer) {
+    pub(super) fn release_permit(&self, waiter: &ReplyHandle, answer: &Answer) {
         let Some(window) = self.permits.window.as_ref().filter(|_| waiter.permit.cost() > 0) else {
             return;
         };
-        let outcome = answer.as_ref().ok().map(|reply| Outcome {
+        let outcome = answer.as_ref().ok().map(|reply| MeasuredCost {
             execution_time: self.executed.time_of(waiter.number),
             reply_bytes: if waiter.permit.is_estimated() { waiter.weight_of(reply) } else { 0 },
         });
@@ -80,7 +84,7 @@ impl State {
 
     /// Returns the position of the first held write, if the order of commands allows that write to
     /// start now, together with the held reads before it.
-    pub(super) fn next_write(&self, views: &Views) -> Option<usize> {
+    pub(super) fn next_write(&self, views: &ReadViewCounter) -> Option<usize> {
         if self.reads > 0 || self.is_staging || self.has_too_many_replies() {
             return None;
         }
@@ -96,13 +100,17 @@ impl State {
 
 impl Pipeline {
     /// Subjects the session's writes to `window`.
-    pub(crate) fn set_window(&self, window: Rc<Window>) {
+    pub(crate) fn set_window(&self, window: Rc<AdmissionWindow>) {
         self.0.borrow_mut().permits.window = Some(window);
     }
 
     /// Calls `find` for the session's user if the session's permissions have changed.
     #[inline]
-    pub(crate) fn identify(&self, acl_version: AclVersion, find: impl FnOnce() -> Rc<User>) {
+    pub(crate) fn identify(
+        &self,
+        acl_version: AclVersion,
+        find: impl FnOnce() -> Rc<UserCostCounter>,
+    ) {
         let permits = &mut self.0.borrow_mut().permits;
         if permits.identified_as.replace(acl_version) != Some(acl_version) {
             permits.user = Some(find());
@@ -118,7 +126,7 @@ impl Pipeline {
     }
 
     /// Returns the cost of the held write that needs only a permit in order to start.
-    pub(crate) fn next_write_cost(&self, views: &Views) -> Option<u64> {
+    pub(crate) fn next_write_cost(&self, views: &ReadViewCounter) -> Option<u64> {
         let state = self.0.borrow();
         let write = state.held.get(state.next_write(views)?)?;
         Some(state.permits.window.as_ref()?.cost_of(write.demand).into())
@@ -126,7 +134,7 @@ impl Pipeline {
 
     /// Marks the session as queued, and returns its flow and the cost of its next write. Returns
     /// `None` if the session is already queued or needs no turn.
-    pub(crate) fn join_queue(&self, views: &Views) -> Option<(Flow, u64)> {
+    pub(crate) fn join_queue(&self, views: &ReadViewCounter) -> Option<(FlowKey, u64)> {
         if self.0.borrow().permits.is_queued() {
             return None;
         }
@@ -134,11 +142,11 @@ impl Pipeline {
         let connection = self.current_sender().map_or(0, |it| xxh3_64(it.actor.addr.as_bytes()));
         let permits = &mut self.0.borrow_mut().permits;
         let user = permits.user.as_ref().map(|user| user.name.clone()).unwrap_or_default();
-        Some((permits.queued_in.insert(Flow { user, connection }).clone(), cost))
+        Some((permits.queued_in.insert(FlowKey { user, connection }).clone(), cost))
     }
 
     /// Marks the session as not queued, and returns the flow in which the session has waited.
-    pub(crate) fn leave_queue(&self) -> Option<Flow> {
+    pub(crate) fn leave_queue(&self) -> Option<FlowKey> {
         self.0.borrow_mut().permits.queued_in.take()
     }
 
@@ -158,7 +166,7 @@ impl Pipeline {
     }
 }
 
-impl Waiter {
+impl ReplyHandle {
     /// Returns whether the write runs a script or long command that has never completed here.
     pub(crate) fn is_unmeasured(&self) -> bool {
         let state = self.pipeline.0.borrow();

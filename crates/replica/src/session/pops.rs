@@ -6,11 +6,11 @@ use std::sync::Arc;
 use quorate_api::delivery::{Presence, Recipient};
 use quorate_api::{Answer, Reply};
 
-use super::{Pipeline, State, Views, Waiter};
-use crate::admission::demand::Demand;
+use super::{Pipeline, ReadViewCounter, ReplyHandle, SessionState};
+use crate::admission::demand::WriteDemand;
 
 #[derive(Debug, Default)]
-pub(super) struct Pops {
+pub(super) struct BlockingPopState {
     recipient: Option<Arc<dyn Recipient>>,
     /// The number of the session's latest blocking pop or return of an element.
     number: Option<u64>,
@@ -18,14 +18,14 @@ pub(super) struct Pops {
     is_reclaiming: bool,
 }
 
-impl Pops {
+impl BlockingPopState {
     #[inline]
     pub(super) fn is_pop(&self, number: u64) -> bool {
         self.number == Some(number)
     }
 }
 
-impl State {
+impl SessionState {
     /// Begins a job if the session's pop has consumed something for its client.
     #[inline(never)]
     pub(super) fn pop_answered(&mut self, answer: &Answer) {
@@ -52,7 +52,7 @@ impl Pipeline {
     }
 }
 
-impl Waiter {
+impl ReplyHandle {
     /// Returns whether an element could be lost if the command's outcome remained unknown.
     pub(crate) fn guards_element(&self) -> bool {
         self.pipeline.0.borrow().pops.is_pop(self.number)
@@ -87,10 +87,10 @@ impl Waiter {
         state.is_abandoned = true;
         state.answers.push_back(None);
         let permit = if self.is_placed() {
-            state.place(self.kind, &Views::default());
+            state.place(self.kind, &ReadViewCounter::default());
             None
         } else {
-            state.begin(self.kind, Demand::default(), 0)
+            state.begin(self.kind, WriteDemand::default(), 0)
         };
         drop(state);
         Self::new(&pipeline, 0, self.kind, permit)

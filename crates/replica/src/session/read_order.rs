@@ -13,12 +13,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CommandKind, Waiter, Weighed};
-use crate::admission::window::Permit;
+use super::{ChargedReply, CommandKind, ReplyHandle};
+use crate::admission::window::WritePermit;
 
 /// A read that was answered while an earlier read was still running on a worker thread.
 #[derive(Debug)]
-struct Answered {
+struct OutOfOrderRead {
     kind: CommandKind,
     now_ms: u64,
     part: Vec<u8>,
@@ -32,7 +32,7 @@ pub(super) struct ReadOrder {
     /// The reads on worker threads. The value is true if an earlier read has been parked since,
     /// which makes the worker thread's result outdated.
     on_lanes: BTreeMap<u64, bool>,
-    answered: BTreeMap<u64, Answered>,
+    answered: BTreeMap<u64, OutOfOrderRead>,
     /// The reads that were queued for the leader, until the leader or this node answers them.
     passed: BTreeSet<u64>,
     /// The number of the queue in which the `passed` reads wait.
@@ -68,15 +68,15 @@ impl ReadOrder {
 }
 
 /// A read whose undelivered reply was discarded, so that the read must run again.
-pub(crate) struct Retracted {
-    pub(crate) waiter: Waiter,
+pub(crate) struct RetractedRead {
+    pub(crate) waiter: ReplyHandle,
     /// The leader's clock time, which decides whether a key has expired for this read.
     pub(crate) now_ms: u64,
     pub(crate) part: Vec<u8>,
-    pub(crate) answer: Weighed,
+    pub(crate) answer: ChargedReply,
 }
 
-impl Waiter {
+impl ReplyHandle {
     /// Returns the timestamp for which this read must wait because of an earlier read. Returns
     /// `None` if the read may be executed, or if its result from a worker thread may be used.
     #[inline]
@@ -96,8 +96,8 @@ impl Waiter {
         order.detour = order.detour.max(Some(self.number));
     }
 
-    /// True while an earlier read [waits for a read index](Waiter::take_detour) that it usually
-    /// skips.
+    /// True while an earlier read [waits for a read index](ReplyHandle::take_detour) that it
+    /// usually skips.
     #[inline]
     pub(crate) fn follows_detour(&self) -> bool {
         self.pipeline.0.borrow().read_order.detour.is_some()
@@ -154,14 +154,14 @@ impl Waiter {
     pub(crate) fn keep_part(&self, now_ms: u64, part: &[u8]) {
         let order = &mut self.pipeline.0.borrow_mut().read_order;
         if order.on_lanes.keys().next().is_some_and(|first| *first < self.number) {
-            let answered = Answered { kind: self.kind, now_ms, part: part.to_vec() };
+            let answered = OutOfOrderRead { kind: self.kind, now_ms, part: part.to_vec() };
             order.answered.insert(self.number, answered);
         }
     }
 
     /// Parks this read until `timestamp_ms` is applied. Discards the replies of the session's later
     /// reads, and returns those reads in order.
-    pub(crate) fn park(&self, timestamp_ms: u64) -> Vec<Retracted> {
+    pub(crate) fn park(&self, timestamp_ms: u64) -> Vec<RetractedRead> {
         let state = &mut *self.pipeline.0.borrow_mut();
         let order = &mut state.read_order;
         let later = order.answered.split_off(&self.number);
@@ -172,12 +172,12 @@ impl Waiter {
             order.on_lanes.range_mut(self.number..).for_each(|(_, outdated)| *outdated = true);
         }
         order.parked.insert(self.number, timestamp_ms);
-        let retract = |(number, Answered { kind, now_ms, part }): (u64, Answered)| {
+        let retract = |(number, OutOfOrderRead { kind, now_ms, part }): (u64, OutOfOrderRead)| {
             let at = usize::try_from(number - state.base).ok()?;
             let answer = state.answers.get_mut(at)?.take()?;
             state.reads += 1;
-            let waiter = Self::new(&self.pipeline, number, kind, Some(Permit::default()));
-            Some(Retracted { waiter, now_ms, part, answer })
+            let waiter = Self::new(&self.pipeline, number, kind, Some(WritePermit::default()));
+            Some(RetractedRead { waiter, now_ms, part, answer })
         };
         later.into_iter().filter_map(retract).collect()
     }

@@ -16,25 +16,25 @@ use quorate_api::audit::Sender;
 use quorate_api::scope::{Request, Resubmission};
 use quorate_api::{Consistency, Error, Idempotency, OwnedCall, Transaction};
 
-use super::{CommandKind, Pipeline, State, Waiter};
-use crate::entry::{Command, Part, Parts};
+use super::{CommandKind, Pipeline, ReplyHandle, SessionState};
+use crate::entry::{Command, Part, PartDecoder};
 
 /// The commands that one session keeps for resubmission by the router.
 #[derive(Debug, Default)]
-pub(super) struct Kept {
-    by_number: BTreeMap<u64, KeptCommand>,
+pub(super) struct ResubmitBuffer {
+    by_number: BTreeMap<u64, ResubmitCommand>,
     /// A split has rejected a write, so the held commands may be for moved keys too.
     pub(super) has_moved_write: bool,
 }
 
 #[derive(Debug)]
-struct KeptCommand {
+struct ResubmitCommand {
     kind: CommandKind,
     part: Vec<u8>,
     sender: Option<Rc<Sender>>,
 }
 
-impl Kept {
+impl ResubmitBuffer {
     fn forget_before(&mut self, number: u64) {
         while self.by_number.first_key_value().is_some_and(|(first, _)| *first < number) {
             self.by_number.pop_first();
@@ -42,7 +42,7 @@ impl Kept {
     }
 }
 
-impl Waiter {
+impl ReplyHandle {
     /// Keeps `part`, which encodes this command, unless the router has sent the command with a
     /// scope and so has its own copy.
     #[cold]
@@ -53,9 +53,9 @@ impl Waiter {
     }
 }
 
-impl State {
+impl SessionState {
     fn keep(&mut self, number: u64, kind: CommandKind, part: Vec<u8>) {
-        let command = KeptCommand { kind, part, sender: self.senders.of(number) };
+        let command = ResubmitCommand { kind, part, sender: self.senders.of(number) };
         self.kept.forget_before(self.base);
         self.kept.by_number.insert(number, command);
     }
@@ -99,14 +99,14 @@ impl Pipeline {
 }
 
 fn has_scope(part: &[u8]) -> bool {
-    let mut parts = Parts::bare(part, Vec::new());
+    let mut parts = PartDecoder::bare(part, Vec::new());
     while let Ok(Some(Part::Once { .. })) = parts.next() {}
     parts.conditions().scope.is_some()
 }
 
-impl KeptCommand {
+impl ResubmitCommand {
     fn decode(self) -> Option<Resubmission> {
-        let mut parts = Parts::bare(&self.part, Vec::new());
+        let mut parts = PartDecoder::bare(&self.part, Vec::new());
         let mut part = parts.next().ok()??;
         let mut idempotency = None;
         if let Part::Once { client, sequence, .. } = part {
@@ -153,9 +153,9 @@ mod tests {
     use quorate_api::{Reply, Watch};
 
     use super::*;
-    use crate::admission::demand::Demand;
-    use crate::entry::{self, Conditions};
-    use crate::session::{HeldCommand, Turn, Views};
+    use crate::admission::demand::WriteDemand;
+    use crate::entry::{self, Preconditions};
+    use crate::session::{HeldCommand, ReadViewCounter, StartDecision};
 
     const ACL_VERSION: AclVersion = AclVersion(7);
 
@@ -163,10 +163,12 @@ mod tests {
     fn rejected(scope: Option<FullScope>, put: impl FnOnce(&mut Vec<u8>)) -> Option<Resubmission> {
         let mut part = Vec::new();
         entry::put_once(&mut part, b"client", 5, 0);
-        Conditions { acl_version: ACL_VERSION, scope }.put(&mut part);
+        Preconditions { acl_version: ACL_VERSION, scope }.put(&mut part);
         put(&mut part);
         let pipeline = Pipeline::default();
-        let Turn::Go(waiter) = pipeline.enter(CommandKind::Write) else { panic!("it is held") };
+        let StartDecision::Go(waiter) = pipeline.enter(CommandKind::Write) else {
+            panic!("it is held")
+        };
         waiter.keep_for_resubmission(&part);
         waiter.answer(Err(Error::moved()), 0);
         assert!(pipeline.take_resubmission().is_none(), "the answer is not collected yet");
@@ -199,22 +201,26 @@ mod tests {
         };
         let has_moved = |part: &[u8]| part.ends_with(b"moved");
         let pipeline = Pipeline::default();
-        let Turn::Go(first) = pipeline.enter(CommandKind::Staged) else { panic!("it is held") };
+        let StartDecision::Go(first) = pipeline.enter(CommandKind::Staged) else {
+            panic!("it is held")
+        };
         for key in ["moved", "stays", "moved"] {
             let kind = CommandKind::Write;
-            let Turn::Hold(number) = pipeline.enter(kind) else { panic!("it has started") };
+            let StartDecision::Hold(number) = pipeline.enter(kind) else {
+                panic!("it has started")
+            };
             pipeline.hold(HeldCommand {
                 number,
                 kind,
                 part: encode(key),
-                demand: Demand::default(),
+                demand: WriteDemand::default(),
             });
         }
         assert!(!pipeline.reject_moved(has_moved));
         first.answer(Err(Error::moved()), 0);
         assert!(pipeline.reject_moved(has_moved));
 
-        let views = Views::default();
+        let views = ReadViewCounter::default();
         let (waiter, part) = pipeline.release(false, &views).unwrap();
         assert!(part == encode("stays") && pipeline.release(false, &views).is_none());
         waiter.answer(Ok(Reply::Ok), 0);

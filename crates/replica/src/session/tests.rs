@@ -18,14 +18,14 @@ fn answers(pipeline: &Pipeline) -> Vec<Reply> {
     out
 }
 
-fn go(pipeline: &Pipeline, kind: CommandKind) -> Waiter {
-    let Turn::Go(waiter) = pipeline.enter(kind) else { panic!("held") };
+fn go(pipeline: &Pipeline, kind: CommandKind) -> ReplyHandle {
+    let StartDecision::Go(waiter) = pipeline.enter(kind) else { panic!("held") };
     waiter
 }
 
 fn hold(pipeline: &Pipeline, kind: CommandKind) {
-    let Turn::Hold(number) = pipeline.enter(kind) else { panic!("not held") };
-    let demand = Demand::default();
+    let StartDecision::Hold(number) = pipeline.enter(kind) else { panic!("not held") };
+    let demand = WriteDemand::default();
     pipeline.hold(HeldCommand { number, kind, part: number.to_le_bytes().to_vec(), demand });
 }
 
@@ -64,8 +64,8 @@ fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
 #[test]
 fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
-    let pipelines = [(); 2].map(|()| Pipeline::weighing(pool.clone(), Owned::All));
-    // Shared, so that the test itself costs little.
+    let pipelines = [(); 2].map(|()| Pipeline::weighing(pool.clone(), ReplyMemoryOwnership::All));
+    // The replies share one value, so that the test itself uses little memory.
     let value = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
     let reply = || {
         let pair = (Reply::bulk(b"field"), Reply::Bulk(value.clone()));
@@ -77,11 +77,12 @@ fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
     let mut cx = Context::from_waker(Waker::noop());
     let refused = pipelines[1].poll_answer(&mut cx);
     assert!(matches!(refused, Poll::Ready(Err(Error::Overloaded { .. }))), "{refused:?}");
-    // A write has happened, and small answers cost nothing.
+    // A write's reply is never dropped, because the write took effect. Small replies are not
+    // charged.
     drop(go(&pipelines[1], CommandKind::Write).answer(reply(), 1));
     drop(go(&pipelines[1], READ).answer(Ok(Reply::bulk(b"v")), 1));
     assert_eq!(answers(&pipelines[1]).len(), 2);
-    // Answers that are taken, or whose connection has ended, make room.
+    // A reply releases its memory when it is collected, or when its connection closes.
     assert!(pipelines[0].poll_answer(&mut cx).is_ready());
     read(1);
     assert_eq!(answers(&pipelines[1]).len(), 1);
@@ -91,7 +92,7 @@ fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
 
 #[test]
 fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() {
-    let pipeline = Pipeline::weighing(Pool::default(), Owned::Remade);
+    let pipeline = Pipeline::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
     let reads = [(); 4].map(|()| go(&pipeline, READ));
     let [first, second, third, last] = reads;
     let list = Ok(Reply::Array(vec![Reply::Nil; WEIGHED_BYTES_MIN]));
@@ -110,7 +111,7 @@ fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() 
 fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
     let _others = pool.account().charge(2 * pool.limit());
-    let read = go(&Pipeline::weighing(pool.clone(), Owned::Remade), READ);
+    let read = go(&Pipeline::weighing(pool.clone(), ReplyMemoryOwnership::Remade), READ);
     let copy = |bytes| Reply::Bulk(vec![0; bytes].into());
     let stored = copy(pool.limit());
     assert!(read.lacks_space_for(&stored) && read.is_behind());
@@ -122,7 +123,7 @@ fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
 #[test]
 fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
-    let pipeline = Pipeline::weighing(pool.clone(), Owned::Remade);
+    let pipeline = Pipeline::weighing(pool.clone(), ReplyMemoryOwnership::Remade);
     let stored = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
     let value = || Ok(Reply::Bulk(stored.clone()));
     drop(go(&pipeline, READ).answer(value(), 1));
@@ -150,37 +151,37 @@ fn a_read_waits_for_the_writes_before_it_and_holds_what_is_behind_it() {
     let write = go(&pipeline, CommandKind::Write);
     hold(&pipeline, READ);
     hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.release(false, &Views::default()).is_none());
+    assert!(pipeline.release(false, &ReadViewCounter::default()).is_none());
     let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
-    let (read, _) = pipeline.release(false, &Views::default()).unwrap();
+    let (read, _) = pipeline.release(false, &ReadViewCounter::default()).unwrap();
     assert_eq!(read.kind(), READ);
     assert!(
-        pipeline.release(false, &Views::default()).is_none(),
+        pipeline.release(false, &ReadViewCounter::default()).is_none(),
         "the write behind it waits for the read"
     );
     let pipeline = read.answer(Ok(Reply::Nil), 1).unwrap();
-    let (write, _) = pipeline.release(false, &Views::default()).unwrap();
+    let (write, _) = pipeline.release(false, &ReadViewCounter::default()).unwrap();
     assert!(write.kind().is_write());
     assert!(write.answer(Ok(Reply::Ok), 2).is_none());
     assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
 }
 
-/// Holds a read and places it at once, as a batch that is open makes possible.
-fn place(pipeline: &Pipeline) -> Waiter {
+/// Holds a read, and immediately places it between writes, as an unsent write batch allows.
+fn place(pipeline: &Pipeline) -> ReplyHandle {
     hold(pipeline, READ);
-    pipeline.release(true, &Views::default()).unwrap().0
+    pipeline.release(true, &ReadViewCounter::default()).unwrap().0
 }
 
 #[test]
 fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
-    let (views, [one, other]) = (Views::default(), <[Pipeline; 2]>::default());
+    let (views, [one, other]) = (ReadViewCounter::default(), <[Pipeline; 2]>::default());
     let place_wide = |pipeline: &Pipeline| {
         hold(pipeline, WIDE);
         pipeline.release(true, &views).map(|(waiter, _)| waiter)
     };
     let _writes = [&one, &other].map(|pipeline| go(pipeline, CommandKind::Write));
     let mut placed: Vec<_> = (0..VIEWS_MAX).map(|_| place_wide(&one).unwrap()).collect();
-    assert!(placed.iter().all(Waiter::is_placed));
+    assert!(placed.iter().all(ReplyHandle::is_placed));
     assert!(place_wide(&other).is_none());
     placed.pop().unwrap().answer(Ok(Reply::Nil), 1);
     assert!(other.release(true, &views).unwrap().0.is_placed(), "an answered one makes space");
@@ -194,17 +195,23 @@ fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
     let second = go(&pipeline, CommandKind::Write);
     assert!(read.is_placed() && !first.is_placed());
     hold(&pipeline, ALONE);
-    assert!(pipeline.release(true, &Views::default()).is_none(), "this one runs a script");
+    assert!(
+        pipeline.release(true, &ReadViewCounter::default()).is_none(),
+        "this one runs a script"
+    );
     hold(&pipeline, READ);
-    assert!(pipeline.release(true, &Views::default()).is_none(), "nobody goes before what is held");
+    assert!(
+        pipeline.release(true, &ReadViewCounter::default()).is_none(),
+        "nobody goes before what is held"
+    );
     for (waiter, reply) in [(first, Reply::Ok), (read, Reply::Nil)] {
         assert!(waiter.answer(Ok(reply), 1).is_none());
     }
     let pipeline = second.answer(Ok(Reply::Ok), 1).unwrap();
     assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
     let released = [
-        pipeline.release(true, &Views::default()).unwrap().0,
-        pipeline.release(true, &Views::default()).unwrap().0,
+        pipeline.release(true, &ReadViewCounter::default()).unwrap().0,
+        pipeline.release(true, &ReadViewCounter::default()).unwrap().0,
     ];
     assert!(
         released.iter().all(|read| !read.is_placed()),
@@ -217,10 +224,10 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
     let pipeline = Pipeline::default();
     let gone = go(&pipeline, CommandKind::Write);
     for kind in [READ, READ, CommandKind::Write] {
-        assert!(pipeline.release_with_reads(&Views::default()).is_none());
+        assert!(pipeline.release_with_reads(&ReadViewCounter::default()).is_none());
         hold(&pipeline, kind);
     }
-    let (reads, write) = pipeline.release_with_reads(&Views::default()).unwrap();
+    let (reads, write) = pipeline.release_with_reads(&ReadViewCounter::default()).unwrap();
     assert_eq!(reads.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2]);
     assert!(reads.iter().all(|(read, _)| read.is_placed()) && write.0.kind().is_write());
     // Nothing is held any more.
@@ -230,7 +237,7 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
         hold(&pipeline, kind);
     }
     assert!(
-        pipeline.release_with_reads(&Views::default()).is_none(),
+        pipeline.release_with_reads(&ReadViewCounter::default()).is_none(),
         "one of them can't be placed"
     );
     drop(writes);
@@ -241,8 +248,8 @@ fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
     let pipeline = Pipeline::default();
     let read = go(&pipeline, READ);
     hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.release_with_reads(&Views::default()).is_none());
-    assert!(pipeline.release(true, &Views::default()).is_none());
+    assert!(pipeline.release_with_reads(&ReadViewCounter::default()).is_none());
+    assert!(pipeline.release(true, &ReadViewCounter::default()).is_none());
     drop(read);
 }
 
@@ -303,7 +310,7 @@ fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
         assert!(read.hold_again(vec![number]).is_ok());
     }
     let released: Vec<_> =
-        std::iter::from_fn(|| pipeline.release(true, &Views::default())).collect();
+        std::iter::from_fn(|| pipeline.release(true, &ReadViewCounter::default())).collect();
     assert_eq!(released.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2, 3, 4]);
 }
 
@@ -311,7 +318,7 @@ fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
 fn reads_behind_one_that_is_executed_again_are_executed_again() {
     let pipeline = Pipeline::default();
     let [before, cold, hot, other_cold, last] = [(); 5].map(|()| go(&pipeline, READ));
-    [&before, &cold, &other_cold].into_iter().for_each(Waiter::leave_for_lane);
+    [&before, &cold, &other_cold].into_iter().for_each(ReplyHandle::leave_for_lane);
     hot.keep_part(7, b"hot");
     assert!(hot.answer(Ok(Reply::Int(-1)), 1).is_none());
 
@@ -319,7 +326,7 @@ fn reads_behind_one_that_is_executed_again_are_executed_again() {
     let hot = retracted.pop().unwrap();
     assert_eq!((hot.now_ms, &hot.part[..], retracted.len()), (7, &b"hot"[..], 0));
     assert!(hot.waiter.park(40).is_empty());
-    assert_eq!([&before, &cold, &last].map(Waiter::must_wait), [None, None, Some(40)]);
+    assert_eq!([&before, &cold, &last].map(ReplyHandle::must_wait), [None, None, Some(40)]);
     for (number, waiter) in (0..).zip([before, cold, hot.waiter]) {
         assert_eq!(waiter.must_wait(), None);
         assert!(waiter.answer(Ok(Reply::Int(number)), 2).is_none());
@@ -328,7 +335,7 @@ fn reads_behind_one_that_is_executed_again_are_executed_again() {
 
     assert_eq!(other_cold.must_wait(), Some(0), "its result is from the older state");
     assert!(other_cold.park(0).is_empty());
-    assert_eq!([&other_cold, &last].map(Waiter::must_wait), [None, Some(0)]);
+    assert_eq!([&other_cold, &last].map(ReplyHandle::must_wait), [None, Some(0)]);
 }
 
 #[test]
@@ -336,10 +343,12 @@ fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
     let pipeline = Pipeline::default();
     pipeline.set_window(Rc::default());
     let call = quorate_api::OwnedCall::new(["EVAL", "return 1", "0"]).unwrap();
-    let demand = Demand::of_command(call.spec, call.args.as_args());
+    let demand = WriteDemand::of_command(call.spec, call.args.as_args());
     let lost = Err(Error::unknown("no leader"));
     for (is_unmeasured, answer) in [(true, lost), (true, Ok(Reply::Ok)), (false, Ok(Reply::Ok))] {
-        let Turn::Go(waiter) = pipeline.enter_with(CommandKind::Write, demand) else { panic!() };
+        let StartDecision::Go(waiter) = pipeline.enter_with(CommandKind::Write, demand) else {
+            panic!()
+        };
         assert_eq!(waiter.is_unmeasured(), is_unmeasured);
         drop(waiter.answer(answer, 1));
     }
@@ -347,13 +356,13 @@ fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
 
 #[test]
 fn no_write_starts_while_the_client_has_not_collected_large_replies() {
-    let pipeline = Pipeline::weighing(Pool::default(), Owned::Remade);
+    let pipeline = Pipeline::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
     pipeline.set_window(Rc::default());
     let large = Reply::Bulk(vec![0; quorate_api::limits::PIPELINE_BYTES_MAX].into());
     drop(go(&pipeline, CommandKind::Write).answer(Ok(large), 1));
     hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.join_queue(&Views::default()).is_none());
-    assert!(pipeline.release(false, &Views::default()).is_none());
+    assert!(pipeline.join_queue(&ReadViewCounter::default()).is_none());
+    assert!(pipeline.release(false, &ReadViewCounter::default()).is_none());
     assert_eq!(answers(&pipeline).len(), 1);
-    assert!(pipeline.release(false, &Views::default()).is_some());
+    assert!(pipeline.release(false, &ReadViewCounter::default()).is_some());
 }

@@ -17,8 +17,8 @@
 //!
 //! A paused session holds the failed commands and all later commands in their original order.
 //!
-//! A copy exists only while its command is unanswered, and the connection charges the copy to the
-//! buffer pool. The copies therefore need no limit of their own.
+//! The copies need no limit of their own: each belongs to an unanswered command, which the buffer
+//! pool counts. Without shards, the connection also charges the copy itself.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -29,15 +29,15 @@ use quorate_api::{Answer, Consistency, Error};
 use quorate_env::Mono;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{CommandKind, HeldCommand, Pipeline, State, Waiter};
-use crate::admission::demand::Demand;
-use crate::local::Local;
+use super::{CommandKind, HeldCommand, Pipeline, ReplyHandle, SessionState};
+use crate::admission::demand::WriteDemand;
+use crate::local::ReplicaContext;
 
 /// Identifies the user and the host of a Redis connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Application(u64);
+struct ClientAppId(u64);
 
-impl Application {
+impl ClientAppId {
     fn of(actor: &Actor) -> Option<Self> {
         if actor.protocol != "resp" {
             return None;
@@ -48,19 +48,20 @@ impl Application {
     }
 }
 
-/// The state that all client sessions of a replica share.
+/// Tracks the job queue consumers among a replica's clients, and their paused sessions. All client
+/// sessions of the replica share this state.
 #[derive(Debug, Default)]
-pub(crate) struct Workers {
+pub(crate) struct JobConsumers {
     /// The number of jobs in progress, for each application that has any.
-    jobs: RefCell<BTreeMap<Application, usize>>,
-    paused: RefCell<Vec<Weak<RefCell<State>>>>,
+    jobs: RefCell<BTreeMap<ClientAppId, usize>>,
+    paused: RefCell<Vec<Weak<RefCell<SessionState>>>>,
     /// The last tick on which the replica was not connected to a leader.
     outage_at: Cell<Option<Mono>>,
 }
 
-impl Workers {
+impl JobConsumers {
     /// Ends the pauses that are over. Returns the sessions whose held commands must be continued.
-    pub(crate) fn on_tick(&self, on: &Local) -> Vec<Pipeline> {
+    pub(crate) fn on_tick(&self, on: &ReplicaContext) -> Vec<Pipeline> {
         let has_leader = on.is_connected_to_leader();
         if !has_leader {
             self.outage_at.set(Some(on.now()));
@@ -107,21 +108,21 @@ impl Workers {
     }
 }
 
-/// Counts as a job in progress until it is dropped.
+/// Counts one job of a queue consumer as in progress until the guard is dropped.
 #[derive(Debug)]
-struct Job {
-    workers: Rc<Workers>,
-    application: Application,
+struct ActiveJobGuard {
+    workers: Rc<JobConsumers>,
+    application: ClientAppId,
 }
 
-impl Job {
-    fn begin(workers: &Rc<Workers>, application: Application) -> Self {
+impl ActiveJobGuard {
+    fn begin(workers: &Rc<JobConsumers>, application: ClientAppId) -> Self {
         *workers.jobs.borrow_mut().entry(application).or_default() += 1;
         Self { workers: Rc::clone(workers), application }
     }
 }
 
-impl Drop for Job {
+impl Drop for ActiveJobGuard {
     fn drop(&mut self) {
         let mut jobs = self.workers.jobs.borrow_mut();
         match jobs.get_mut(&self.application) {
@@ -133,10 +134,10 @@ impl Drop for Job {
 
 /// The copy of an unanswered command.
 #[derive(Debug)]
-struct Saved {
+struct SavedCommand {
     number: u64,
     kind: CommandKind,
-    demand: Demand,
+    demand: WriteDemand,
     part: Rc<Vec<u8>>,
     submitted_at: Mono,
     /// When the latest try began. Only an outage after this time can explain an error.
@@ -145,31 +146,31 @@ struct Saved {
 
 /// Describes the command whose failure has paused a session.
 #[derive(Debug)]
-struct Pause {
+struct SessionPauseCause {
     error: Error,
     submitted_at: Mono,
 }
 
 /// The state with which one session retries its commands after an outage.
 #[derive(Debug, Default)]
-pub(super) struct Worker {
+pub(super) struct OutageRetryState {
     /// `None` for the node's own sessions.
-    workers: Option<Rc<Workers>>,
-    application: Option<Application>,
-    job: Option<Job>,
+    workers: Option<Rc<JobConsumers>>,
+    application: Option<ClientAppId>,
+    job: Option<ActiveJobGuard>,
     /// The copies of the unanswered commands, ordered by command number.
-    saved: VecDeque<Saved>,
-    pause: Option<Pause>,
+    saved: VecDeque<SavedCommand>,
+    pause: Option<SessionPauseCause>,
 }
 
-impl Worker {
+impl OutageRetryState {
     pub(super) fn identify(&mut self, actor: &Actor) {
-        self.application = Application::of(actor);
+        self.application = ClientAppId::of(actor);
     }
 
     pub(super) fn begin_job(&mut self) {
         if let (Some(workers), Some(application)) = (&self.workers, self.application) {
-            self.job = Some(Job::begin(workers, application));
+            self.job = Some(ActiveJobGuard::begin(workers, application));
         }
     }
 
@@ -224,7 +225,8 @@ impl Worker {
         }
         if self.pause.is_none() {
             workers.paused.borrow_mut().push(Rc::downgrade(&pipeline.0));
-            self.pause = Some(Pause { error: error.clone(), submitted_at: saved.submitted_at });
+            self.pause =
+                Some(SessionPauseCause { error: error.clone(), submitted_at: saved.submitted_at });
         }
         true
     }
@@ -234,11 +236,11 @@ impl Worker {
     }
 }
 
-impl State {
+impl SessionState {
     /// Holds the command of `waiter` again if an outage has caused `answer`, and returns whether it
     /// has done so. Otherwise `answer` is final, and the command's copy is dropped.
     #[inline(never)]
-    pub(super) fn hold_for_retry(&mut self, waiter: &Waiter, answer: &Answer) -> bool {
+    pub(super) fn hold_for_retry(&mut self, waiter: &ReplyHandle, answer: &Answer) -> bool {
         let number = waiter.number;
         let Some(at) = self.worker.position(number) else { return false };
         let pauses = |error| self.worker.pause_at(number, error, &waiter.pipeline);
@@ -265,7 +267,7 @@ impl State {
 
 impl Pipeline {
     /// Lets the session's commands wait out an outage while its application has a job in progress.
-    pub(crate) fn set_workers(&self, workers: Rc<Workers>) {
+    pub(crate) fn set_workers(&self, workers: Rc<JobConsumers>) {
         self.0.borrow_mut().worker.workers = Some(workers);
     }
 
@@ -296,15 +298,20 @@ impl Pipeline {
     }
 
     /// Saves the encoded `part` of the session's next command.
-    pub(crate) fn save(&self, (kind, demand): (CommandKind, Demand), part: Rc<Vec<u8>>, now: Mono) {
+    pub(crate) fn save(
+        &self,
+        (kind, demand): (CommandKind, WriteDemand),
+        part: Rc<Vec<u8>>,
+        now: Mono,
+    ) {
         let state = &mut *self.0.borrow_mut();
         let number = state.next_number();
-        let saved = Saved { number, kind, demand, part, submitted_at: now, started_at: now };
+        let saved = SavedCommand { number, kind, demand, part, submitted_at: now, started_at: now };
         state.worker.saved.push_back(saved);
     }
 }
 
-impl Waiter {
+impl ReplyHandle {
     /// Returns whether this is a worker's command, which must not time out during an outage.
     pub(crate) fn is_for_worker(&self) -> bool {
         self.pipeline.0.borrow().worker.position(self.number).is_some()

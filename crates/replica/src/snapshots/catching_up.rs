@@ -19,13 +19,13 @@ use std::time::Duration;
 
 use quorate_api::size;
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{Group, Index, NodeId, Progress};
+use quorate_consensus::{Group, Index, NodeId, ReplicationProgress};
 use quorate_env::Mono;
 
 use super::sending::SnapshotSender;
-use super::{Durability, REPORTS_FORMAT};
+use super::{PersistenceMode, REPORTS_FORMAT};
 use crate::frames::Frame;
-use crate::local::Local;
+use crate::local::ReplicaContext;
 
 /// The log is no longer kept for a member that has made no progress for this long. A restart or a
 /// brief partition takes less time.
@@ -42,7 +42,7 @@ const BELIEVED_FOR: Duration = Duration::from_secs(5);
 
 /// A member's replication progress at one moment.
 #[derive(Clone, Copy, Debug)]
-struct Sample {
+struct ProgressSample {
     at: Mono,
     /// The leader's last log index.
     last: Index,
@@ -53,7 +53,7 @@ struct Sample {
 
 /// The leader's record of another member's replication progress.
 #[derive(Debug, Default)]
-struct Member {
+struct MemberProgress {
     needs_after: Index,
     /// When the member last made progress, had the whole log, or was unreachable.
     moved_at: Mono,
@@ -64,14 +64,14 @@ struct Member {
     is_catching_up: bool,
     /// True if the log should be retained for the member, as far as there is space.
     is_awaited: bool,
-    since: Option<Sample>,
+    since: Option<ProgressSample>,
     /// The explanation for operators, if the member replicates more slowly than clients write.
     too_slow: Option<String>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct CatchingUp {
-    members: BTreeMap<NodeId, Member>,
+pub(crate) struct CatchUpTracker {
+    members: BTreeMap<NodeId, MemberProgress>,
     /// The leader's report on members that can't catch up, and when it was sent or received.
     findings: Option<(String, Mono)>,
     /// The members named in the last report. A warning is logged only for a newly named member.
@@ -82,7 +82,7 @@ pub(crate) struct CatchingUp {
     popped_at: Option<Mono>,
 }
 
-impl CatchingUp {
+impl CatchUpTracker {
     /// Returns the leader's report on which members can't catch up and why, unless it has expired.
     pub(crate) fn findings(&self, now: Mono) -> Option<String> {
         let (text, at) = self.findings.as_ref()?;
@@ -90,7 +90,7 @@ impl CatchingUp {
     }
 
     /// Stores the report from `from`, if that is the leader. An empty text clears the report.
-    pub(crate) fn heard(&mut self, on: &Local, from: NodeId, text: String) {
+    pub(crate) fn heard(&mut self, on: &ReplicaContext, from: NodeId, text: String) {
         if on.leader() == Some(from) {
             self.findings = Some((text, on.now())).filter(|(text, _)| !text.is_empty());
         }
@@ -99,9 +99,9 @@ impl CatchingUp {
     /// On each tick: decides how much of the log is kept.
     pub(crate) fn on_tick(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         sender: &mut SnapshotSender,
-        durability: &Durability,
+        durability: &PersistenceMode,
     ) {
         let now = on.now();
         let blocking_results = on.machine.blocking_results;
@@ -115,16 +115,20 @@ impl CatchingUp {
         let mut reasons = Vec::new();
         for progress in &all {
             let Some(group) = on.group() else { return };
-            let Progress { node, needs_after, .. } = *progress;
-            let new =
-                || Member { needs_after, moved_at: now, present_at: now, ..Member::default() };
+            let ReplicationProgress { node, needs_after, .. } = *progress;
+            let new = || MemberProgress {
+                needs_after,
+                moved_at: now,
+                present_at: now,
+                ..MemberProgress::default()
+            };
             let member = self.members.entry(node).or_insert_with(new);
             member.note_lost_log(on, group, progress, sender);
             member.follow(on, group, progress, sender);
             reasons.extend(member.reason(on, node, sender, durability).map(|why| (node, why)));
         }
         let is_recent = |at: Mono| now.since(at) < STALLED_AFTER;
-        let may_miss_replies = |member: &Member| {
+        let may_miss_replies = |member: &MemberProgress| {
             self.popped_at.is_some_and(is_recent)
                 && is_recent(member.present_at)
                 && on.group().is_some_and(|group| group.reaches_back_to(member.needs_after))
@@ -139,7 +143,7 @@ impl CatchingUp {
 
     /// Sends the report on lagging members to all members, because an operator may query any of
     /// them.
-    fn tell(&mut self, on: &Local, reasons: &[(NodeId, String)]) {
+    fn tell(&mut self, on: &ReplicaContext, reasons: &[(NodeId, String)]) {
         let (now, named) = (on.now(), Vec::from_iter(reasons.iter().map(|(node, _)| *node)));
         let is_due = self.findings.as_ref().is_some_and(|(_, at)| now.since(*at) >= TOLD_EVERY);
         if named == self.named && !is_due {
@@ -162,14 +166,14 @@ impl CatchingUp {
     }
 }
 
-impl Member {
+impl MemberProgress {
     /// Records a failure if compaction has removed entries that the member still needs. A snapshot
     /// transfer to the member is then aborted, because the entries after the snapshot are gone.
     fn note_lost_log(
         &self,
-        on: &Local,
+        on: &ReplicaContext,
         group: &Group,
-        progress: &Progress,
+        progress: &ReplicationProgress,
         sender: &mut SnapshotSender,
     ) {
         let is_cut = !group.reaches_back_to(progress.needs_after);
@@ -183,12 +187,12 @@ impl Member {
 
     fn follow(
         &mut self,
-        on: &Local,
+        on: &ReplicaContext,
         group: &Group,
-        progress: &Progress,
+        progress: &ReplicationProgress,
         sender: &mut SnapshotSender,
     ) {
-        let Progress { node, needs_after, active, .. } = *progress;
+        let ReplicationProgress { node, needs_after, active, .. } = *progress;
         let (now, is_in_log) = (on.now(), group.reaches_back_to(needs_after));
         let has_moved = needs_after > self.needs_after || sender.is_sending_to(node);
         let has_caught_up = group.has_caught_up(progress);
@@ -213,7 +217,7 @@ impl Member {
         } else if is_in_log {
             let (last, lacked_bytes) = (group.last().0, group.log_bytes_since(needs_after));
             let sample =
-                Sample { at: now, last, lacked_bytes, sent_bytes: sender.sent_bytes(node) };
+                ProgressSample { at: now, last, lacked_bytes, sent_bytes: sender.sent_bytes(node) };
             // A member accepts no entries while it installs its snapshot, so that time says nothing
             // about its speed.
             let installs = progress.snapshot && sample.sent_bytes.is_none();
@@ -225,9 +229,9 @@ impl Member {
 
     /// Compares the bytes that the member has received since an earlier sample with the bytes
     /// written to the log meanwhile, and sets `too_slow`.
-    fn compare_speed(&mut self, group: &Group, sample: Option<Sample>) {
+    fn compare_speed(&mut self, group: &Group, sample: Option<ProgressSample>) {
         let pair = self.since.zip(sample);
-        let is_alike = |(then, now): &(Sample, Sample)| {
+        let is_alike = |(then, now): &(ProgressSample, ProgressSample)| {
             then.sent_bytes.is_some() == now.sent_bytes.is_some()
                 && then.sent_bytes <= now.sent_bytes
         };
@@ -258,10 +262,10 @@ impl Member {
     /// Returns why the member does not catch up, or `None` if there is no known problem.
     fn reason(
         &self,
-        on: &Local,
+        on: &ReplicaContext,
         node: NodeId,
         sender: &SnapshotSender,
-        durability: &Durability,
+        durability: &PersistenceMode,
     ) -> Option<String> {
         let is_there = on.is_reachable(node);
         let lacks_snapshot = is_there && !on.group()?.reaches_back_to(self.needs_after);
@@ -287,7 +291,7 @@ impl Member {
     }
 }
 
-fn no_space(on: &Local) -> String {
+fn no_space(on: &ReplicaContext) -> String {
     let (bytes_max, entries_max) = on.log_kept_max();
     let is_limited = on.settings.max_memory_bytes < u64::MAX;
     let memory = is_limited.then(|| format!(", and its memory limit allows {entries_max} entries"));

@@ -20,8 +20,8 @@ use quorate_consensus::{Group, Index, NodeId, SnapshotMark};
 use quorate_engine::EngineStats;
 use quorate_env::Mono;
 
-use crate::effects::Stop;
-use crate::local::{Local, reserve};
+use crate::effects::FatalError;
+use crate::local::{ReplicaContext, reserve};
 use crate::memory_share::MemoryShare;
 
 /// The pause before a snapshot or flush is retried after a failure, such as a full disk.
@@ -57,9 +57,9 @@ const SUMS_PART: u64 = 8 * 1024;
 const FLUSHES_BYTES: u64 = 64 * 1024 * 1024;
 const MERGED_PART: u64 = 2;
 
-/// The space that the state needs, besides the log.
+/// The disk space that the state needs, excluding the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct State {
+pub(super) struct StateSpaceNeeds {
     /// The bytes that the next snapshot or flush must write before the log can be compacted.
     next: u64,
     /// The measured size of the existing files, which stay on disk until `next` is written.
@@ -70,7 +70,7 @@ pub(super) struct State {
     log_min: u64,
 }
 
-impl State {
+impl StateSpaceNeeds {
     /// The space needed by a state that is saved as snapshot files. The newest file has `last`
     /// bytes.
     pub(super) fn in_files(stats: &EngineStats, last: u64, log_min: u64) -> Self {
@@ -84,7 +84,7 @@ impl State {
         Self { next, last: stats.disk_bytes, then: 0, log_min }
     }
 
-    fn divide(self, volume: u64) -> Division {
+    fn divide(self, volume: u64) -> LogSpaceBudget {
         let left = |last: u64| {
             let taken = self.next.saturating_add(last).saturating_add(volume / SPARED_PART);
             volume.saturating_sub(taken)
@@ -92,7 +92,7 @@ impl State {
         // The next snapshot will replace the last one, so the log must fit beside the larger of
         // them.
         let is_short = left(self.last.max(self.then)) < self.log_min;
-        Division { log_bytes: left(self.last), is_short }
+        LogSpaceBudget { log_bytes: left(self.last), is_short }
     }
 }
 
@@ -102,29 +102,29 @@ const FREED_WITHIN: Duration = Duration::from_secs(20);
 
 /// A measurement of the disk space for the log and the snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Measured {
+pub struct DiskUsage {
     /// The free bytes on the volume.
     pub free: u64,
     /// The bytes that the log and the snapshots occupy.
     pub used: u64,
 }
 
-impl Measured {
+impl DiskUsage {
     /// The space that is available for log and snapshots.
     pub fn bytes(self) -> u64 {
         self.free.saturating_add(self.used)
     }
 }
 
-/// The most space that was available recently: see [`FREED_WITHIN`].
+/// The largest recent measurement of the available disk space: see [`FREED_WITHIN`].
 #[derive(Clone, Copy, Debug, Default)]
-struct Volume {
+struct RecentPeakSpace {
     since: Mono,
     now: u64,
     before: u64,
 }
 
-impl Volume {
+impl RecentPeakSpace {
     fn note(&mut self, bytes: u64, now: Mono) {
         if now.since(self.since) > FREED_WITHIN {
             (self.since, self.before, self.now) = (now, self.now, 0);
@@ -137,9 +137,9 @@ impl Volume {
     }
 }
 
-/// How the volume is divided.
+/// The log's share of the disk space, after the state's needs are subtracted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Division {
+pub(crate) struct LogSpaceBudget {
     /// The space for the log.
     pub(crate) log_bytes: u64,
     /// True if the state leaves less than the minimum space for the log.
@@ -147,11 +147,11 @@ pub(crate) struct Division {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct DiskShare {
-    volume: Volume,
+pub(crate) struct DiskSpaceAllocator {
+    volume: RecentPeakSpace,
     pub(super) free: Option<u64>,
     told_at: Option<Mono>,
-    division: Option<Division>,
+    division: Option<LogSpaceBudget>,
     /// The total bytes of applied entries when `division` was computed.
     divided_at_bytes: u64,
     /// Since when the files of a disk engine, including dead data, have been too large for the
@@ -175,16 +175,16 @@ pub(crate) struct DiskShare {
     pub(crate) full_members: BTreeSet<NodeId>,
 }
 
-impl DiskShare {
+impl DiskSpaceAllocator {
     /// Starts from the space that was measured at startup.
-    pub(crate) fn new(measured: Measured, engine_bytes: u64, now: Mono) -> Self {
+    pub(crate) fn new(measured: DiskUsage, engine_bytes: u64, now: Mono) -> Self {
         let mut disk_share = Self::default();
         disk_share.note(measured, engine_bytes, now);
         disk_share
     }
 
     /// Records a measurement of the volume. `engine_bytes` is the size of the engine's files.
-    pub(crate) fn note(&mut self, measured: Measured, engine_bytes: u64, now: Mono) {
+    pub(crate) fn note(&mut self, measured: DiskUsage, engine_bytes: u64, now: Mono) {
         self.volume.note(measured.bytes().saturating_add(engine_bytes), now);
         self.free = Some(measured.free);
     }
@@ -234,10 +234,13 @@ pub(super) fn snapshot_bytes(stats: &EngineStats) -> u64 {
 }
 
 /// Disk space accounting and log compaction.
-impl Local {
+impl ReplicaContext {
     /// Recomputes how the volume is divided between the state and the log. `state` computes the
     /// state's needs from the engine's statistics, the volume's size and the minimum log size.
-    pub(super) fn divide_volume(&mut self, state: impl FnOnce(&EngineStats, u64, u64) -> State) {
+    pub(super) fn divide_volume(
+        &mut self,
+        state: impl FnOnce(&EngineStats, u64, u64) -> StateSpaceNeeds,
+    ) {
         // A shard's part of the volume grows with its data, which may double between measurements.
         if let Some(part) = self.memory_share.as_ref().and_then(MemoryShare::volume) {
             self.disk_share.note(part, 0, self.now());
@@ -338,13 +341,13 @@ impl Local {
     /// Drops the entries up to `durable` that were kept for members or the archive and are no
     /// longer needed. If the log is full, or the leader's snapshot needs the space, all entries up
     /// to `durable` are dropped.
-    pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), Stop> {
+    pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), FatalError> {
         let ends = self.log.borrow().is_disk_full()
             || self.log.borrow().is_limited()
             || (!self.is_leading() && self.disk_share.has_refused_snapshot(self.now()));
         match &mut self.group {
             Some(group) if ends && group.first() <= durable => {
-                group.compact(durable).map_err(|error| Stop(error.to_string()))
+                group.compact(durable).map_err(|error| FatalError(error.to_string()))
             }
             _ if self.disk_share.is_cut_short => self.cut_log(durable),
             _ => Ok(()),
@@ -353,7 +356,7 @@ impl Local {
 
     /// Compacts the log after the state has become durable up to `index`. Retains the entries that
     /// lagging members or the archive may need.
-    pub(super) fn cut_log(&mut self, index: Index) -> Result<(), Stop> {
+    pub(super) fn cut_log(&mut self, index: Index) -> Result<(), FatalError> {
         let bytes_kept = self.settings.bytes_kept().min(self.disk_share.log_bytes() / 8);
         let kept = self.disk_share.kept_after.into_iter().chain(self.kept_for_archive());
         let Some(group) = &mut self.group else { return Ok(()) };
@@ -365,7 +368,7 @@ impl Local {
         if cut < usual && freed < self.log.borrow().usual_bytes() {
             return Ok(());
         }
-        group.compact(cut).map_err(|error| Stop(error.to_string()))
+        group.compact(cut).map_err(|error| FatalError(error.to_string()))
     }
 
     /// Returns the index, term and configuration of the applied state.
@@ -392,14 +395,19 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn of(data: u64) -> State {
-        State { next: data, last: 0, then: data, log_min: (24 * MIB).max(data / LOG_PART_MIN) }
+    fn of(data: u64) -> StateSpaceNeeds {
+        StateSpaceNeeds {
+            next: data,
+            last: 0,
+            then: data,
+            log_min: (24 * MIB).max(data / LOG_PART_MIN),
+        }
     }
 
     #[test]
     fn a_volume_of_three_times_the_data_leaves_as_much_for_the_log() {
-        let Division { log_bytes, is_short } =
-            State { last: 300 * MIB, ..of(300 * MIB) }.divide(1000 * MIB);
+        let LogSpaceBudget { log_bytes, is_short } =
+            StateSpaceNeeds { last: 300 * MIB, ..of(300 * MIB) }.divide(1000 * MIB);
         assert!(!is_short && log_bytes > 300 * MIB, "{log_bytes}");
     }
 

@@ -13,7 +13,7 @@ use super::planted::misread;
 
 /// A state read from a snapshot.
 #[derive(Debug)]
-pub struct Restored {
+pub struct RestoredState {
     /// The log position and configuration that the snapshot represents.
     pub mark: SnapshotMark,
     /// The restored data.
@@ -67,7 +67,7 @@ pub fn read(
     store: &SnapshotStore,
     path: &std::path::Path,
     engine: Box<dyn Engine>,
-) -> Result<Restored, SnapshotError> {
+) -> Result<RestoredState, SnapshotError> {
     read_telling(store, path, engine, &mut |_, _| ())
 }
 
@@ -80,8 +80,8 @@ pub fn read_telling(
     path: &std::path::Path,
     engine: Box<dyn Engine>,
     tell: &mut dyn FnMut(u64, u64),
-) -> Result<Restored, SnapshotError> {
-    let (mut reader, mut loading) = (store.reader(path)?, Loading::new(path, engine));
+) -> Result<RestoredState, SnapshotError> {
+    let (mut reader, mut loading) = (store.reader(path)?, SnapshotLoader::new(path, engine));
     let total = reader.total_bytes()?;
     while let Some(chunk) = reader.next_chunk()? {
         loading.feed(&chunk)?;
@@ -92,12 +92,12 @@ pub fn read_telling(
 
 /// A state that is being built from the chunks of a snapshot file.
 #[derive(Debug)]
-pub struct Loading {
+pub struct SnapshotLoader {
     file: String,
     restore: Restore,
 }
 
-impl Loading {
+impl SnapshotLoader {
     /// Starts to load the file at `path` into the empty `engine`.
     pub fn new(path: &std::path::Path, engine: Box<dyn Engine>) -> Self {
         Self { file: path.display().to_string(), restore: Restore::new(engine) }
@@ -119,8 +119,8 @@ impl Loading {
     /// Returns the loaded state. Call this after all chunks of `reader` have been fed.
     ///
     /// # Errors
-    /// As [`Loading::feed`].
-    pub fn finish(self, reader: &SnapshotReader) -> Result<Restored, SnapshotError> {
+    /// As [`SnapshotLoader::feed`].
+    pub fn finish(self, reader: &SnapshotReader) -> Result<RestoredState, SnapshotError> {
         let (mark, Self { file, restore }) = (reader.mark().clone(), self);
         let keyspace = restore.finish().and_then(|keyspace| Ok(misread(keyspace, mark.index)?));
         let keyspace = keyspace.map_err(|error| malformed(file.clone(), error))?;
@@ -130,7 +130,7 @@ impl Loading {
                 RestoreError::Malformed("the snapshot's content does not match its header"),
             ));
         }
-        Ok(Restored { mark, keyspace, bytes: reader.total_bytes()? })
+        Ok(RestoredState { mark, keyspace, bytes: reader.total_bytes()? })
     }
 }
 
@@ -180,9 +180,9 @@ mod tests {
     use super::*;
 
     /// An engine that fails every write batch with the given kind of I/O error.
-    struct Failing(MemoryEngine, ErrorKind);
+    struct FailingEngine(MemoryEngine, ErrorKind);
 
-    impl Reader for Failing {
+    impl Reader for FailingEngine {
         fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
             self.0.get(key)
         }
@@ -201,7 +201,7 @@ mod tests {
         }
     }
 
-    impl Engine for Failing {
+    impl Engine for FailingEngine {
         fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
             self.0.put(key, value)
         }
@@ -254,7 +254,7 @@ mod tests {
         let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
         write(&store, &mark, &*keyspace.engine().view()).unwrap();
         for kind in [ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::BrokenPipe] {
-            let engine = Box::new(Failing(MemoryEngine::new(), kind));
+            let engine = Box::new(FailingEngine(MemoryEngine::new(), kind));
             match read(&store, &store.path(mark.index), engine) {
                 Err(SnapshotError::Io { source, .. }) => assert_eq!(source.kind(), kind),
                 Err(other) => panic!("{other}"),

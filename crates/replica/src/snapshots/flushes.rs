@@ -1,14 +1,14 @@
 //! Schedules flushes for an engine that persists its own state and so needs no snapshot files.
 
-use super::Replay;
+use super::ReplayCost;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_consensus::{Configuration, Index, SnapshotMark};
 use quorate_env::Mono;
 
-use crate::effects::Stop;
-use crate::local::Local;
+use crate::effects::FatalError;
+use crate::local::ReplicaContext;
 use crate::snapshots::disk_share::RETRY;
 
 /// The engine flushes when the log that a restart would replay exceeds `snapshot_log_bytes` divided
@@ -23,7 +23,7 @@ const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
 const TIDIED_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(crate) struct Flushes {
+pub(crate) struct FlushScheduler {
     /// The Raft configuration after each membership change that the engine has not yet made
     /// durable.
     pub(super) configurations: VecDeque<(Index, Configuration)>,
@@ -34,12 +34,12 @@ pub(crate) struct Flushes {
     retry_at: Mono,
     /// When the engine was last asked to reclaim disk space.
     tidied_at: Option<Mono>,
-    pub(super) replay: Replay,
+    pub(super) replay: ReplayCost,
 }
 
-impl Flushes {
+impl FlushScheduler {
     /// Compacts the Raft log if the engine's durable index has advanced.
-    pub(super) fn engine_worked(&mut self, on: &mut Local) -> Result<(), Stop> {
+    pub(super) fn engine_worked(&mut self, on: &mut ReplicaContext) -> Result<(), FatalError> {
         let index = Index(on.keyspace().engine().durable_applied());
         if index <= self.durable {
             return Ok(());
@@ -60,7 +60,11 @@ impl Flushes {
     /// On each tick: flushes if the log has grown, offers the current state to a follower that
     /// needs a snapshot, and retries after a full disk. `is_busy` is true while a worker thread is
     /// applying entries to the engine.
-    pub(super) fn on_tick(&mut self, on: &mut Local, is_busy: bool) -> Result<(), Stop> {
+    pub(super) fn on_tick(
+        &mut self,
+        on: &mut ReplicaContext,
+        is_busy: bool,
+    ) -> Result<(), FatalError> {
         on.cut_what_is_kept(self.durable)?;
         let (now, full) = (on.now(), on.keyspace().engine().stats().disk_full);
         let Some(group) = &mut on.group else { return Ok(()) };
@@ -85,7 +89,7 @@ impl Flushes {
         let frees = share.takes_too_much() && is_time && applied > self.checkpoint;
         if full || log_bytes.max(self.replay.bytes()) > limit || frees {
             (self.checkpoint, self.replay, self.retry_at) =
-                (applied, Replay::default(), now + RETRY);
+                (applied, ReplayCost::default(), now + RETRY);
             on.machine.flush_soon();
             on.start_engine_work();
         }

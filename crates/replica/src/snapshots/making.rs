@@ -1,6 +1,6 @@
 //! Creates snapshot files for an engine that keeps its state only in memory.
 
-use super::Replay;
+use super::ReplayCost;
 use std::time::Duration;
 
 use quorate_api::size;
@@ -10,10 +10,10 @@ use quorate_consensus::{Group, Index, SnapshotMark};
 use quorate_env::Mono;
 
 use super::file::{check, write};
-use super::pace::{Pace, Sizes};
-use crate::effects::Stop;
-use crate::jobs::Job;
-use crate::local::Local;
+use super::pace::{EarlySnapshotPacer, LogAndStateSizes};
+use crate::effects::FatalError;
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
 use crate::snapshots::disk_share::{RETRY, snapshot_bytes};
 
 /// On a full disk, a snapshot is worth writing if it frees more than its size divided by this.
@@ -28,18 +28,18 @@ const FORCED_EVERY: Duration = Duration::from_secs(10);
 
 /// The last attempt to make a snapshot, if it has failed.
 #[derive(Debug)]
-struct Failed {
+struct FailedSnapshot {
     at: Mono,
     why: String,
     state_bytes: u64,
 }
 
-pub(crate) struct SnapshotFiles {
+pub(crate) struct SnapshotFileMaker {
     pub(super) store: SnapshotStore,
     /// The size of the state that is being written to a snapshot, or `None` if none is.
     making: Option<u64>,
-    pace: Pace,
-    failed: Option<Failed>,
+    pace: EarlySnapshotPacer,
+    failed: Option<FailedSnapshot>,
     /// When the last check of this node's newest snapshot file for damage began.
     checked_at: Option<Mono>,
     /// The index of a snapshot file of this node that was found to be damaged.
@@ -47,10 +47,10 @@ pub(crate) struct SnapshotFiles {
     /// The size of the newest snapshot file.
     pub(crate) bytes: u64,
     pub(crate) made: u64,
-    pub(super) replay: Replay,
+    pub(super) replay: ReplayCost,
 }
 
-impl SnapshotFiles {
+impl SnapshotFileMaker {
     /// `bytes` is the size of the newest snapshot file in `store`.
     pub(super) fn new(store: SnapshotStore, bytes: u64) -> Self {
         let (making, pace, failed, checked_at, damaged, made, replay) = Default::default();
@@ -64,7 +64,11 @@ impl SnapshotFiles {
 
     /// On each tick: starts a snapshot if the log has grown enough. `is_refused` is true if a
     /// member has just refused a snapshot from this node.
-    pub(super) fn on_tick(&mut self, on: &mut Local, is_refused: bool) -> Result<(), Stop> {
+    pub(super) fn on_tick(
+        &mut self,
+        on: &mut ReplicaContext,
+        is_refused: bool,
+    ) -> Result<(), FatalError> {
         let now = on.now();
         let Some(group) = &mut on.group else { return Ok(()) };
         let wanted = group.take_snapshot_wanted();
@@ -79,7 +83,7 @@ impl SnapshotFiles {
         let usual_bytes = on.settings.snapshot_log_bytes;
         // Leave space for entries that are written while a snapshot is made.
         let has_grown = log_bytes.max(self.replay.bytes()) > usual_bytes.max(state_bytes)
-            || self.pace.is_due(now, Sizes { log_bytes, state_bytes, usual_bytes })
+            || self.pace.is_due(now, LogAndStateSizes { log_bytes, state_bytes, usual_bytes })
             || (log_bytes > on.disk_share.log_bytes() / 2 && !on.disk_share.is_short());
         // A snapshot that does not fit fills the disk during each attempt, so retry less often. It
         // may still fit, because the superuser has reserved space that is not reported as free.
@@ -100,7 +104,7 @@ impl SnapshotFiles {
     }
 
     /// Takes a view of the state, and writes it to a snapshot file on a worker thread.
-    pub(crate) fn make(&mut self, on: &mut Local) {
+    pub(crate) fn make(&mut self, on: &mut ReplicaContext) {
         let index = on.applied();
         let Some(group) = &on.group else { return };
         let index = if planted::is(Planted::SnapshotWithoutIndex) {
@@ -116,7 +120,7 @@ impl SnapshotFiles {
             return;
         };
         self.making = Some(on.keyspace().engine().stats().payload_bytes);
-        self.replay = Replay::default();
+        self.replay = ReplayCost::default();
         self.pace.begin(on.now());
         let mark = SnapshotMark { index, term, configuration: on.machine.configuration().clone() };
         if planted::is(Planted::LogCutTooEarly)
@@ -128,16 +132,16 @@ impl SnapshotFiles {
         let store = self.store.clone();
         on.jobs.run(&*on.lanes.snapshot_make, move || {
             let result = write(&store, &mark, &*view);
-            Job::Made(mark, result)
+            JobResult::Made(mark, result)
         });
     }
 
     pub(crate) fn written(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         mark: &SnapshotMark,
         result: Result<u64, SnapshotError>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), FatalError> {
         let state_bytes = self.making.take().unwrap_or_default();
         self.pace.end(on.now());
         let bytes = match result {
@@ -145,7 +149,8 @@ impl SnapshotFiles {
             Err(error) => {
                 // Nothing is lost: the log stays as it is until a snapshot succeeds.
                 tracing::warn!(%error, "snapshot could not be made");
-                self.failed = Some(Failed { at: on.now(), why: error.to_string(), state_bytes });
+                self.failed =
+                    Some(FailedSnapshot { at: on.now(), why: error.to_string(), state_bytes });
                 return Ok(());
             }
         };
@@ -163,7 +168,7 @@ impl SnapshotFiles {
     /// Verifies this node's snapshot file on a worker thread, after a member has refused the file
     /// or reading it has failed. Checks are rate-limited, because a member with a full disk refuses
     /// every snapshot.
-    pub(crate) fn check(&mut self, on: &Local) {
+    pub(crate) fn check(&mut self, on: &ReplicaContext) {
         let now = on.now();
         let Some(index) = on.group().and_then(Group::snapshot).map(|mark| mark.index) else {
             return;
@@ -173,7 +178,7 @@ impl SnapshotFiles {
         }
         self.checked_at = Some(now);
         let store = self.store.clone();
-        let check = move || Job::Checked(index, check(&store, index));
+        let check = move || JobResult::Checked(index, check(&store, index));
         on.jobs.run(&*on.lanes.old_entries, check);
     }
 
@@ -181,7 +186,7 @@ impl SnapshotFiles {
     /// state.
     pub(crate) fn checked(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         index: Index,
         checked: Result<(), SnapshotError>,
     ) {
@@ -195,7 +200,7 @@ impl SnapshotFiles {
 
     /// True when the log, or a transfer, can't continue without the space that a snapshot would
     /// free.
-    fn is_due_for_space(&self, on: &mut Local, log_bytes: u64, is_refused: bool) -> bool {
+    fn is_due_for_space(&self, on: &mut ReplicaContext, log_bytes: u64, is_refused: bool) -> bool {
         let now = on.now();
         let next = snapshot_bytes(&on.keyspace().engine().stats());
         let shrunk = self.bytes.saturating_sub(next);
@@ -223,7 +228,7 @@ impl SnapshotFiles {
 
     /// Records whether the log stays full although no snapshot is in progress. Called on each tick,
     /// after the decision whether to start a snapshot.
-    fn note_whether_stuck(&self, on: &mut Local) {
+    fn note_whether_stuck(&self, on: &mut ReplicaContext) {
         let (now, disk_share) = (on.now(), &mut on.disk_share);
         let is_uncut = self.making.is_none() && on.log.borrow().is_limited();
         disk_share.uncut_since = is_uncut.then(|| disk_share.uncut_since.unwrap_or(now));

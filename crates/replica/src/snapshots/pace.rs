@@ -16,12 +16,13 @@ const CALM_BYTES: u64 = 1024 * 1024;
 const TIME_PART: u32 = 20;
 /// An early snapshot requires a log larger than the state divided by this, to limit disk writes.
 const STATE_PART: u64 = 16;
-/// An early snapshot also requires a log larger than `Sizes::usual_bytes` divided by this.
+/// An early snapshot also requires a log larger than `LogAndStateSizes::usual_bytes` divided by
+/// this.
 const USUAL_PART: u64 = 4;
 
 /// The sizes that decide whether an early snapshot is due.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sizes {
+pub(super) struct LogAndStateSizes {
     /// The size of the log since the last snapshot.
     pub(super) log_bytes: u64,
     pub(super) state_bytes: u64,
@@ -30,17 +31,18 @@ pub(super) struct Sizes {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct EarlySnapshotPacer {
     /// When the current measurement interval began, and the size of the log at that time.
     window: (Mono, u64),
     began_at: Mono,
     rests_until: Mono,
 }
 
-impl Pace {
+impl EarlySnapshotPacer {
     /// On each tick: true if an early snapshot is due.
-    pub(super) fn is_due(&mut self, now: Mono, sizes: Sizes) -> bool {
-        let (Sizes { log_bytes, state_bytes, usual_bytes }, (since, before)) = (sizes, self.window);
+    pub(super) fn is_due(&mut self, now: Mono, sizes: LogAndStateSizes) -> bool {
+        let (LogAndStateSizes { log_bytes, state_bytes, usual_bytes }, (since, before)) =
+            (sizes, self.window);
         if now.since(since) < WINDOW {
             return false;
         }
@@ -70,11 +72,12 @@ mod tests {
 
     /// Simulates ten minutes, and returns the start times of early snapshots, which take 3 s each.
     fn snapshots(state_bytes: u64, mut log_bytes: u64, bytes_per_second: u64) -> Vec<u64> {
-        let (mut pace, mut begun) = (Pace::default(), Vec::new());
+        let (mut pace, mut begun) = (EarlySnapshotPacer::default(), Vec::new());
         for window in 1..2400 {
             let now = Mono::default() + WINDOW * window;
             log_bytes += bytes_per_second / 4;
-            if pace.is_due(now, Sizes { log_bytes, state_bytes, usual_bytes: 256 * MIB }) {
+            if pace.is_due(now, LogAndStateSizes { log_bytes, state_bytes, usual_bytes: 256 * MIB })
+            {
                 begun.push(now.0.as_secs());
                 pace.begin(now);
                 pace.end(now + Duration::from_secs(3));

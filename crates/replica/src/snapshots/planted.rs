@@ -7,10 +7,10 @@ use quorate_engine::{EngineError, MemoryEngine};
 use quorate_keyspace::Keyspace;
 
 /// The engine records of a state, by key.
-type Records = std::collections::BTreeMap<Vec<u8>, Bytes>;
+type EngineRecordsByKey = std::collections::BTreeMap<Vec<u8>, Bytes>;
 
-fn records_of(states: &[&Keyspace]) -> Result<Records, EngineError> {
-    let mut records = Records::new();
+fn records_of(states: &[&Keyspace]) -> Result<EngineRecordsByKey, EngineError> {
+    let mut records = EngineRecordsByKey::new();
     for state in states {
         state.view().visit(&[], &[], &mut |key, value| {
             records.insert(key.to_vec(), value.to_bytes());
@@ -20,7 +20,7 @@ fn records_of(states: &[&Keyspace]) -> Result<Records, EngineError> {
     Ok(records)
 }
 
-fn keyspace_of(records: Records, applied: u64) -> Result<Keyspace, EngineError> {
+fn keyspace_of(records: EngineRecordsByKey, applied: u64) -> Result<Keyspace, EngineError> {
     use quorate_engine::Engine as _;
     let mut engine = MemoryEngine::new();
     for (key, value) in records {

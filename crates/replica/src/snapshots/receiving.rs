@@ -9,21 +9,21 @@ use bytes::Bytes;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::snapshot::{Arrival, Piece, Receiver, SnapshotStore, encode_done};
+use quorate_consensus::snapshot::{CompletedTransfer, Piece, Receiver, SnapshotStore, encode_done};
 use quorate_consensus::{Index, NodeId, SnapshotMark};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-use self::landing::{Landing, Storage};
-use super::file::Restored;
+use self::landing::{ReceiveStorage, SnapshotSink};
+use super::file::RestoredState;
 use super::planted::overlay;
-use crate::effects::Stop;
+use crate::effects::FatalError;
 use crate::frames::Frame;
-use crate::jobs::Job;
-use crate::local::{Local, reserve};
+use crate::jobs::JobResult;
+use crate::local::{ReplicaContext, reserve};
 use crate::memory_share::MemoryShare;
-use crate::snapshots::receiving::landing::NotTaken;
-use crate::snapshots::{Durability, REPORTS_FORMAT};
+use crate::snapshots::receiving::landing::ReceiveError;
+use crate::snapshots::{PersistenceMode, REPORTS_FORMAT};
 
 /// A transfer is abandoned after this long without a piece. Its sender has a shorter timeout, so it
 /// has given up by then.
@@ -34,13 +34,13 @@ const REPORTED_EVERY: Duration = Duration::from_secs(10);
 const NO_SPACE: &str = "it does not fit on the disk together with this node's own state. Delete \
     data, enlarge the volume, or replace this member by an empty one";
 
-fn lock(receiver: &Mutex<Receiver<Landing>>) -> MutexGuard<'_, Receiver<Landing>> {
+fn lock(receiver: &Mutex<Receiver<SnapshotSink>>) -> MutexGuard<'_, Receiver<SnapshotSink>> {
     // The worker thread runs one job at a time, and a panic in a job stops the process.
     receiver.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The most recent response that told a sender whether its snapshot has arrived.
-struct Answer {
+struct LastTransferResponse {
     to: NodeId,
     transfer: u64,
     arrived: bool,
@@ -51,7 +51,7 @@ struct Answer {
 }
 
 /// The transfer to which the most recent piece belongs.
-struct Incoming {
+struct IncomingTransfer {
     from: NodeId,
     transfer: u64,
     /// When a piece of this transfer was last received or processed.
@@ -60,30 +60,30 @@ struct Incoming {
 }
 
 pub(crate) struct SnapshotReceiver {
-    site: Arc<Storage>,
-    receiver: Arc<Mutex<Receiver<Landing>>>,
-    incoming: Option<Incoming>,
+    site: Arc<ReceiveStorage>,
+    receiver: Arc<Mutex<Receiver<SnapshotSink>>>,
+    incoming: Option<IncomingTransfer>,
     /// The received bytes of the incoming snapshot, and its size if known.
     pub(crate) arriving: Option<(u64, Option<u64>)>,
     /// The received state that was offered to Raft, and is waiting to be installed.
-    restored: Option<Box<Restored>>,
-    answer: Option<Answer>,
+    restored: Option<Box<RestoredState>>,
+    answer: Option<LastTransferResponse>,
     pub(crate) installed: u64,
 }
 
 impl SnapshotReceiver {
-    pub(crate) fn new(on: &Local, store: SnapshotStore) -> Self {
+    pub(crate) fn new(on: &ReplicaContext, store: SnapshotStore) -> Self {
         let (factory, engine_dir) =
             (Arc::clone(&on.settings.factory), on.settings.engine_dir.clone());
         let is_durable = on.keyspace().engine().is_durable();
-        let site = Arc::new(Storage { store, factory, engine_dir, is_durable });
+        let site = Arc::new(ReceiveStorage { store, factory, engine_dir, is_durable });
         let (receiver, incoming, arriving, restored, answer) = Default::default();
         Self { site, receiver, incoming, arriving, restored, answer, installed: 0 }
     }
 
     /// Queues a snapshot piece from the leader for the worker thread. Returns true if the piece was
-    /// queued, in which case [`Job::PieceTaken`] follows.
-    pub(crate) fn take_piece(&mut self, on: &Local, from: NodeId, payload: Bytes) -> bool {
+    /// queued, in which case [`JobResult::PieceTaken`] follows.
+    pub(crate) fn take_piece(&mut self, on: &ReplicaContext, from: NodeId, payload: Bytes) -> bool {
         let payload_bytes = payload.len();
         let piece = match Piece::decode(payload) {
             Ok(piece) if piece.group == on.id => piece,
@@ -106,25 +106,25 @@ impl SnapshotReceiver {
         let (now, transfer) = (on.now(), piece.transfer);
         let before = self.incoming.take().filter(|it| (it.from, it.transfer) == (from, transfer));
         let reported_at = before.map_or(now, |it| it.reported_at);
-        self.incoming = Some(Incoming { from, transfer, active_at: now, reported_at });
+        self.incoming = Some(IncomingTransfer { from, transfer, active_at: now, reported_at });
         let (jobs, site, memory_max) = (on.jobs.clone(), Arc::clone(&self.site), memory_max(on));
         on.lanes.snapshot_receive.submit(Box::new(move || {
             let taken = lock(&receiver).take(from, &piece, || site.open());
             drop(piece);
             // Report the piece before restoring the state, so that the node accepts pieces of the
             // next snapshot meanwhile.
-            jobs.tell(Job::PieceTaken(payload_bytes));
+            jobs.tell(JobResult::PieceTaken(payload_bytes));
             let Some(taken) = taken.transpose() else { return };
             let restored = taken.and_then(|(arrival, landing)| {
                 site.finish(landing, arrival.index, memory_max).map(|it| (arrival, it))
             });
-            jobs.tell(Job::Received { from, transfer, restored });
+            jobs.tell(JobResult::Received { from, transfer, restored });
         }));
         true
     }
 
     /// Responds to the sender's request for the number of bytes of `transfer` that have arrived.
-    pub(crate) fn asked(&self, on: &Local, from: NodeId, transfer: u64) {
+    pub(crate) fn asked(&self, on: &ReplicaContext, from: NodeId, transfer: u64) {
         // Pieces are still queued for the worker thread. The sender will repeat its request.
         if Arc::strong_count(&self.receiver) > 1 {
             return;
@@ -132,14 +132,14 @@ impl SnapshotReceiver {
         let receiver = Arc::clone(&self.receiver);
         on.jobs.run(&*on.lanes.snapshot_receive, move || {
             let offset = lock(&receiver).offset_of(from, transfer);
-            Job::TransferAt { to: from, transfer, offset }
+            JobResult::TransferAt { to: from, transfer, offset }
         });
     }
 
     /// On each tick: tells the sender that the transfer is still being processed, because a large
     /// state takes long to restore. Also discards a partial snapshot whose sender has gone: the
     /// next leader may send entries instead, so no new snapshot would replace the partial one.
-    pub(crate) fn on_tick(&mut self, on: &Local) {
+    pub(crate) fn on_tick(&mut self, on: &ReplicaContext) {
         self.repeat_lost_answer(on);
         let now = on.now();
         let Some(incoming) = &mut self.incoming else { return };
@@ -163,7 +163,7 @@ impl SnapshotReceiver {
 
     /// Resends the response to the last transfer if it may have been lost. Without the response,
     /// the sender sends nothing to this node until the transfer times out.
-    fn repeat_lost_answer(&mut self, on: &Local) {
+    fn repeat_lost_answer(&mut self, on: &ReplicaContext) {
         let Some(answer) = self.answer.as_mut().filter(|answer| answer.is_lost) else {
             return;
         };
@@ -174,10 +174,10 @@ impl SnapshotReceiver {
     }
 
     /// Marks the last response to `node` as possibly lost, so that the next tick resends it.
-    pub(crate) fn doubt_answer(&mut self, on: &Local, node: NodeId) {
+    pub(crate) fn doubt_answer(&mut self, on: &ReplicaContext, node: NodeId) {
         let end = log_end(on);
         // A leader that sends later entries has received the answer.
-        let open = |answer: &&mut Answer| answer.to == node && answer.end >= end;
+        let open = |answer: &&mut LastTransferResponse| answer.to == node && answer.end >= end;
         if let Some(answer) = self.answer.as_mut().filter(open) {
             answer.is_lost = true;
         }
@@ -187,10 +187,10 @@ impl SnapshotReceiver {
     /// the disk, this node reports its disk as full.
     pub(crate) fn received(
         &mut self,
-        on: &mut Local,
-        durability: &mut Durability,
+        on: &mut ReplicaContext,
+        durability: &mut PersistenceMode,
         (from, transfer): (NodeId, u64),
-        restored: Result<(Arrival, Box<Restored>), NotTaken>,
+        restored: Result<(CompletedTransfer, Box<RestoredState>), ReceiveError>,
     ) {
         self.arriving = None;
         let arrived = restored.is_ok();
@@ -200,7 +200,7 @@ impl SnapshotReceiver {
                 durability.files().into_iter().for_each(|files| files.bytes = restored.bytes);
                 self.offer_restored(on, &arrival, restored);
             }
-            Err(NotTaken { why, no_space: true }) => {
+            Err(ReceiveError { why, no_space: true }) => {
                 on.disk_share.no_space_at = Some(on.now());
                 let member = on.name_of(from);
                 tracing::warn!(
@@ -211,7 +211,7 @@ impl SnapshotReceiver {
                 );
                 report(on, (from, transfer), NO_SPACE.replace("this node's", "the member's"));
             }
-            Err(NotTaken { why, .. }) => {
+            Err(ReceiveError { why, .. }) => {
                 let member = on.name_of(from);
                 tracing::warn!(member, from = from.0, error = why, "a snapshot was not taken");
                 report(on, (from, transfer), why);
@@ -219,14 +219,20 @@ impl SnapshotReceiver {
         }
         let offered = self.restored.as_ref().map(|restored| restored.mark.index);
         let end = log_end(on).max(offered.unwrap_or_default());
-        self.answer = Some(Answer { to: from, transfer, arrived, is_lost: true, end });
+        self.answer =
+            Some(LastTransferResponse { to: from, transfer, arrived, is_lost: true, end });
         self.repeat_lost_answer(on);
     }
 
     /// Offers a received state to Raft, which may decline it because this node's log has caught up
     /// meanwhile. In both cases the file remains the newest snapshot, because it holds committed
     /// state.
-    fn offer_restored(&mut self, on: &mut Local, arrival: &Arrival, restored: Box<Restored>) {
+    fn offer_restored(
+        &mut self,
+        on: &mut ReplicaContext,
+        arrival: &CompletedTransfer,
+        restored: Box<RestoredState>,
+    ) {
         let mark = restored.mark.clone();
         on.offer_to_members(&mark);
         let is_taken = mark.index > on.applied()
@@ -240,12 +246,14 @@ impl SnapshotReceiver {
     /// Returns the state of the snapshot `mark`, which Raft has accepted.
     pub(crate) fn take_accepted(
         &mut self,
-        on: &Local,
+        on: &ReplicaContext,
         mark: &SnapshotMark,
-    ) -> Result<Keyspace, Stop> {
+    ) -> Result<Keyspace, FatalError> {
         let Some(restored) = self.restored.take().filter(|restored| restored.mark == *mark) else {
             let index = mark.index;
-            return Err(Stop(format!("raft accepted a snapshot at {index} that was not offered")));
+            return Err(FatalError(format!(
+                "raft accepted a snapshot at {index} that was not offered"
+            )));
         };
         self.installed += 1;
         if planted::is(Planted::SnapshotOverlays) {
@@ -257,7 +265,7 @@ impl SnapshotReceiver {
 
 /// Sends a [`Frame::Transfer`] if the cluster format allows it. A new member does not know the
 /// format yet, so it always sends the frame.
-fn report(on: &Local, (to, transfer): (NodeId, u64), refusal: String) {
+fn report(on: &ReplicaContext, (to, transfer): (NodeId, u64), refusal: String) {
     if on.members().is_empty() || on.format() >= REPORTS_FORMAT {
         on.send_frame(to, LinkKind::Control, &Frame::Transfer { transfer, refusal });
     }
@@ -266,7 +274,7 @@ fn report(on: &Local, (to, transfer): (NodeId, u64), refusal: String) {
 /// Returns the memory limit for a received state: the size to which writes could grow this node's
 /// own state. A larger state would probably get the process killed repeatedly, with no message that
 /// explains why.
-fn memory_max(on: &Local) -> u64 {
+fn memory_max(on: &ReplicaContext) -> u64 {
     let others = on.memory_share.as_ref().map_or(0, MemoryShare::others_data);
     memory_max_beside(others, on.own_memory_limit(), on.keyspace().used_bytes())
 }
@@ -285,13 +293,13 @@ fn memory_max_at(limit: u64) -> u64 {
     written.saturating_add(written / 4).saturating_add(VALUE_BYTES_MAX as u64)
 }
 
-fn log_end(on: &Local) -> Index {
+fn log_end(on: &ReplicaContext) -> Index {
     on.group.as_ref().map_or(Index(0), |group| group.last().0)
 }
 
 /// Discards a received state that will not be used. Its snapshot file stays, because it is the
 /// newest one.
-fn give_up(on: &Local, restored: Option<Box<Restored>>) {
+fn give_up(on: &ReplicaContext, restored: Option<Box<RestoredState>>) {
     let Some(mut restored) = restored else { return };
     restored.keyspace.engine_mut().retire();
     // Freeing a large state takes long, so do it on a worker thread.

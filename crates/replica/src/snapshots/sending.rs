@@ -14,14 +14,14 @@ use quorate_consensus::{NodeId, SnapshotMark};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
 
-use crate::effects::Stop;
+use crate::effects::FatalError;
 use crate::frames::Frame;
-use crate::jobs::Job;
-use crate::local::Local;
-use crate::scrub::Scrub;
-use crate::snapshots::Durability;
-use crate::snapshots::source::{ReadPiece, Source, Unreadable};
-use crate::snapshots::window::Window;
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
+use crate::scrub::Scrubber;
+use crate::snapshots::PersistenceMode;
+use crate::snapshots::source::{PieceReadError, SnapshotPiece, SnapshotSource};
+use crate::snapshots::window::ResendBuffer;
 
 /// A transfer fails if, for this long, no piece is sent and the receiver does not report that it is
 /// still processing the snapshot.
@@ -35,14 +35,14 @@ const RESUME_FORMAT: u64 = 4;
 const ASKED_EVERY: Duration = Duration::from_millis(500);
 
 /// A snapshot transfer to one member.
-struct Sending {
+struct OutgoingTransfer {
     to: NodeId,
     mark: SnapshotMark,
     transfer: u64,
-    source: Arc<Mutex<Source>>,
+    source: Arc<Mutex<SnapshotSource>>,
     reading: bool,
     is_all_read: bool,
-    window: Window,
+    window: ResendBuffer,
     /// When to request the receiver's offset next. Set only while a link failure pauses the
     /// transfer.
     asks_at: Option<Mono>,
@@ -53,13 +53,14 @@ struct Sending {
     refusal: Option<String>,
 }
 
-impl Sending {
+impl OutgoingTransfer {
     /// Sends the pieces that have been read, until the link is busy or fails.
-    fn send_pieces(&mut self, on: &Local) {
+    fn send_pieces(&mut self, on: &ReplicaContext) {
         let (to, index, transfer) = (self.to, self.mark.index, self.transfer);
         while self.asks_at.is_none()
             && !on.links.is_busy(to)
-            && let Some(&ReadPiece { offset, ref bytes, total_bytes }) = self.window.take_unsent()
+            && let Some(&SnapshotPiece { offset, ref bytes, total_bytes }) =
+                self.window.take_unsent()
         {
             let (group, term, bytes) = (on.id, on.term(), bytes.clone());
             let piece = Piece { group, term, index, transfer, offset, total_bytes, bytes };
@@ -70,7 +71,7 @@ impl Sending {
     }
 
     /// True when the transfer has timed out, or its link has broken and it can't be resumed.
-    fn has_failed(&self, on: &Local) -> bool {
+    fn has_failed(&self, on: &ReplicaContext) -> bool {
         let can_resume = on.format() >= RESUME_FORMAT && on.members().get(self.to).is_some();
         on.now().since(self.progressed_at) > TRANSFER_TIME
             || (self.asks_at.is_some() && !can_resume)
@@ -79,7 +80,7 @@ impl Sending {
 
 /// The failed transfers to a member since it last received a snapshot or caught up.
 #[derive(Default)]
-pub(super) struct Failure {
+pub(super) struct TransferFailures {
     /// The reason to show to operators. `None` after a single broken transfer, which needs no
     /// action.
     pub(super) why: Option<String>,
@@ -89,10 +90,10 @@ pub(super) struct Failure {
 
 #[derive(Default)]
 pub(crate) struct SnapshotSender {
-    sending: Vec<Sending>,
+    sending: Vec<OutgoingTransfer>,
     /// The members whose transfer was refused or aborted, and when to report the failure to Raft.
     pub(super) refused: Vec<(NodeId, Mono)>,
-    pub(super) failures: BTreeMap<NodeId, Failure>,
+    pub(super) failures: BTreeMap<NodeId, TransferFailures>,
     /// The number of transfers that this replica has started.
     pub(crate) begun: u64,
 }
@@ -121,7 +122,7 @@ impl SnapshotSender {
     }
 
     /// Ends the transfer to `to`, if there is one. The next one begins after a pause.
-    pub(super) fn give_up(&mut self, on: &Local, to: NodeId, why: String) {
+    pub(super) fn give_up(&mut self, on: &ReplicaContext, to: NodeId, why: String) {
         if self.is_sending_to(to) {
             tracing::warn!(member = on.name_of(to), to = to.0, why, "a snapshot is given up");
         }
@@ -133,12 +134,12 @@ impl SnapshotSender {
 
     /// On each tick: aborts stalled transfers, and reports refusals to Raft after a pause. Without
     /// the pause, Raft would send the next snapshot at once, to a disk that is still full.
-    pub(crate) fn on_tick(&mut self, on: &mut Local) {
+    pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
         let now = on.now();
         while let Some(failed) = self.sending.iter().find(|it| it.has_failed(on)) {
             self.break_off(on, failed.to);
         }
-        for Sending { to, transfer, asks_at, .. } in &mut self.sending {
+        for OutgoingTransfer { to, transfer, asks_at, .. } in &mut self.sending {
             // Send the request on the link that carries the pieces, so that the reported offset
             // includes every piece that has arrived.
             if asks_at.is_some_and(|at| at <= now)
@@ -159,8 +160,8 @@ impl SnapshotSender {
     /// is true if this node's state differs from another member's, and prevents the transfer.
     pub(crate) fn send(
         &mut self,
-        on: &mut Local,
-        durability: &mut Durability,
+        on: &mut ReplicaContext,
+        durability: &mut PersistenceMode,
         (to, mark): (NodeId, SnapshotMark),
         is_doubted: bool,
     ) {
@@ -204,14 +205,14 @@ impl SnapshotSender {
         // Retain the entries after the snapshot now: the log may be compacted before the next tick.
         let kept_after = on.disk_share.kept_after.get_or_insert(mark.index);
         *kept_after = mark.index.min(*kept_after);
-        self.sending.push(Sending {
+        self.sending.push(OutgoingTransfer {
             to,
             mark,
             transfer,
             source: Arc::new(Mutex::new(source)),
             reading: false,
             is_all_read: false,
-            window: Window::new(on.settings.share),
+            window: ResendBuffer::new(on.settings.share),
             asks_at: None,
             resumed_from: 0,
             progressed_at: now,
@@ -221,7 +222,7 @@ impl SnapshotSender {
 
     /// Sends pieces on links that are not busy, and starts reading further pieces. Returns true if
     /// a read was started.
-    pub(crate) fn feed(&mut self, on: &Local) -> bool {
+    pub(crate) fn feed(&mut self, on: &ReplicaContext) -> bool {
         let mut any = false;
         for sending in &mut self.sending {
             sending.send_pieces(on);
@@ -234,7 +235,7 @@ impl SnapshotSender {
             let (source, transfer) = (Arc::clone(&sending.source), sending.transfer);
             on.jobs.run(&*on.lanes.old_entries, move || {
                 let piece = source.lock().unwrap_or_else(PoisonError::into_inner).next_piece();
-                Job::Piece { transfer, piece }
+                JobResult::Piece { transfer, piece }
             });
         }
         any
@@ -242,11 +243,11 @@ impl SnapshotSender {
 
     pub(crate) fn piece_read(
         &mut self,
-        on: &mut Local,
-        durability: &mut Durability,
-        scrub: &mut Scrub,
+        on: &mut ReplicaContext,
+        durability: &mut PersistenceMode,
+        scrub: &mut Scrubber,
         transfer: u64,
-        piece: Result<Option<ReadPiece>, Unreadable>,
+        piece: Result<Option<SnapshotPiece>, PieceReadError>,
     ) {
         let Some(sending) = self.sending.iter_mut().find(|one| one.transfer == transfer) else {
             return;
@@ -264,18 +265,18 @@ impl SnapshotSender {
                 );
                 self.give_up(on, to, why);
                 match error {
-                    Unreadable::State(damage @ EngineError::Damage(_)) => {
-                        scrub.found_damage(on, Stop::from(damage).0);
+                    PieceReadError::State(damage @ EngineError::Damage(_)) => {
+                        scrub.found_damage(on, FatalError::from(damage).0);
                     }
-                    Unreadable::State(_) => {}
-                    Unreadable::File(_) => durability.check(on),
+                    PieceReadError::State(_) => {}
+                    PieceReadError::File(_) => durability.check(on),
                 }
             }
         }
     }
 
     /// Pauses the transfer to `node` after a link failure, until the receiver reports its offset.
-    pub(crate) fn link_down(&mut self, on: &Local, node: NodeId) {
+    pub(crate) fn link_down(&mut self, on: &ReplicaContext, node: NodeId) {
         for sending in self.sending.iter_mut().filter(|it| it.to == node) {
             sending.asks_at = Some(on.now());
         }
@@ -283,9 +284,15 @@ impl SnapshotSender {
 
     /// Resumes `transfer` at `offset`, up to which the receiver has the bytes. An offset of 0, as
     /// after a restart of the receiver, ends the transfer.
-    pub(crate) fn resume(&mut self, on: &mut Local, (from, transfer): (NodeId, u64), offset: u64) {
-        let waits =
-            |it: &&mut Sending| (it.to, it.transfer) == (from, transfer) && it.asks_at.is_some();
+    pub(crate) fn resume(
+        &mut self,
+        on: &mut ReplicaContext,
+        (from, transfer): (NodeId, u64),
+        offset: u64,
+    ) {
+        let waits = |it: &&mut OutgoingTransfer| {
+            (it.to, it.transfer) == (from, transfer) && it.asks_at.is_some()
+        };
         let Some(sending) = self.sending.iter_mut().find(waits) else { return };
         let skips = planted::is(Planted::ResumeSkipsLostPieces);
         if offset == 0 || !(skips || sending.window.rewind(offset)) {
@@ -299,9 +306,9 @@ impl SnapshotSender {
     }
 
     /// Drops the failed transfer to `node` and reports the failure to Raft, which starts a new one.
-    fn break_off(&mut self, on: &mut Local, node: NodeId) {
+    fn break_off(&mut self, on: &mut ReplicaContext, node: NodeId) {
         let Some(broken) = self.sending.extract_if(.., |it| it.to == node).next() else { return };
-        let again = |failure: &mut Failure| {
+        let again = |failure: &mut TransferFailures| {
             failure.why = Some(format!(
                 "the snapshot transfer was interrupted again, after {}. Check the network link, \
                  and whether the member is running out of memory and restarting",
@@ -319,7 +326,13 @@ impl SnapshotSender {
 
     /// Handles a receiver's report that it is still processing `transfer`. A non-empty `refusal` is
     /// the reason why the receiver is about to refuse the snapshot.
-    pub(crate) fn reported(&mut self, on: &Local, from: NodeId, transfer: u64, refusal: String) {
+    pub(crate) fn reported(
+        &mut self,
+        on: &ReplicaContext,
+        from: NodeId,
+        transfer: u64,
+        refusal: String,
+    ) {
         let ours = self.sending.iter_mut().find(|it| it.transfer == transfer && it.to == from);
         if let Some(sending) = ours {
             sending.progressed_at = on.now();
@@ -330,8 +343,8 @@ impl SnapshotSender {
     /// Handles the receiver's final response, which says whether it has accepted the snapshot.
     pub(crate) fn done(
         &mut self,
-        on: &mut Local,
-        durability: &mut Durability,
+        on: &mut ReplicaContext,
+        durability: &mut PersistenceMode,
         from: NodeId,
         payload: Bytes,
     ) {
@@ -339,7 +352,7 @@ impl SnapshotSender {
         if group != on.id {
             return;
         }
-        let ours = |one: &mut Sending| one.transfer == transfer && one.to == from;
+        let ours = |one: &mut OutgoingTransfer| one.transfer == transfer && one.to == from;
         let Some(ended) = self.sending.extract_if(.., ours).next() else { return };
         if !arrived {
             let why = ended

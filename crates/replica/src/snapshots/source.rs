@@ -8,7 +8,7 @@ use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::Export;
 
 /// A piece of a snapshot that has been read for sending.
-pub(crate) struct ReadPiece {
+pub(crate) struct SnapshotPiece {
     pub(super) offset: u64,
     pub(super) bytes: Bytes,
     pub(super) total_bytes: u64,
@@ -16,7 +16,7 @@ pub(crate) struct ReadPiece {
 
 /// Why a piece can't be read.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unreadable {
+pub(crate) enum PieceReadError {
     #[error(transparent)]
     File(#[from] SnapshotError),
     #[error(transparent)]
@@ -24,20 +24,20 @@ pub(crate) enum Unreadable {
 }
 
 /// Where a snapshot's pieces come from.
-pub(super) enum Source {
+pub(super) enum SnapshotSource {
     /// This node's snapshot file.
     File(PieceSource),
     /// The state as it was when the transfer began.
-    View(Box<ViewSource>),
+    View(Box<ViewEncoder>),
 }
 
-impl Source {
-    pub(super) fn next_piece(&mut self) -> Result<Option<ReadPiece>, Unreadable> {
+impl SnapshotSource {
+    pub(super) fn next_piece(&mut self) -> Result<Option<SnapshotPiece>, PieceReadError> {
         match self {
             Self::File(file) => {
                 let total_bytes = file.total_bytes();
                 let piece = file.next_piece()?;
-                Ok(piece.map(|(offset, bytes)| ReadPiece { offset, bytes, total_bytes }))
+                Ok(piece.map(|(offset, bytes)| SnapshotPiece { offset, bytes, total_bytes }))
             }
             Self::View(view) => view.next_piece(),
         }
@@ -45,7 +45,7 @@ impl Source {
 }
 
 /// Encodes a snapshot from a view of the state, piece by piece, during the transfer.
-pub(super) struct ViewSource {
+pub(super) struct ViewEncoder {
     export: Export,
     encoder: SnapshotEncoder,
     /// The encoded bytes. The first `taken` bytes have already been returned as pieces.
@@ -56,14 +56,14 @@ pub(super) struct ViewSource {
     over: bool,
 }
 
-impl ViewSource {
+impl ViewEncoder {
     pub(super) fn new(group: GroupId, keyspace: &Keyspace, mark: &SnapshotMark) -> Self {
         let (encoder, pending) = SnapshotEncoder::start(group, mark);
         let export = Export::new(keyspace.view());
         Self { export, encoder, pending, taken: 0, stream: Vec::new(), offset: 0, over: false }
     }
 
-    pub(super) fn next_piece(&mut self) -> Result<Option<ReadPiece>, Unreadable> {
+    pub(super) fn next_piece(&mut self) -> Result<Option<SnapshotPiece>, PieceReadError> {
         // Encode more than one piece ahead, so that the last piece is recognized: only it carries
         // the total length.
         while !self.over && self.pending.len() - self.taken <= PIECE_BYTES {
@@ -86,7 +86,7 @@ impl ViewSource {
         self.offset += bytes.len() as u64;
         let last = self.over && self.taken == self.pending.len();
         let total_bytes = if last { self.offset } else { u64::MAX };
-        Ok(Some(ReadPiece { offset, bytes, total_bytes }))
+        Ok(Some(SnapshotPiece { offset, bytes, total_bytes }))
     }
 }
 
@@ -107,7 +107,7 @@ mod tests {
         keyspace.finish().unwrap();
         let configuration = Configuration::default();
         let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
-        let mut source = ViewSource::new(GroupId(1), &keyspace, &mark);
+        let mut source = ViewEncoder::new(GroupId(1), &keyspace, &mark);
         let (mut end, mut total_bytes) = (0, u64::MAX);
         while let Some(piece) = source.next_piece().unwrap() {
             assert_eq!((piece.offset, total_bytes), (end, u64::MAX));

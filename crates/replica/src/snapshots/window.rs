@@ -6,29 +6,29 @@ use std::collections::VecDeque;
 use quorate_consensus::Share;
 use quorate_consensus::snapshot::PIECE_BYTES;
 
-use super::source::ReadPiece;
+use super::source::SnapshotPiece;
 
-/// The most pieces in a window. This covers a link's queue and the socket buffers at both ends,
-/// with the usual Linux limits.
+/// The most pieces in a resend buffer. This covers a link's queue and the socket buffers at both
+/// ends, with the usual Linux limits.
 const PIECES_MAX: usize = 64;
-/// The limit for the total size of the windows from all replicas of a process to one other node.
+/// The total size limit for the resend buffers from all replicas of a process to one other node.
 const ALL_BYTES_MAX: usize = 4 * PIECES_MAX * PIECE_BYTES;
 
-pub(super) struct Window {
-    pieces: VecDeque<ReadPiece>,
+pub(super) struct ResendBuffer {
+    pieces: VecDeque<SnapshotPiece>,
     /// The number of leading `pieces` that have been sent.
     sent: usize,
     pieces_max: usize,
 }
 
-impl Window {
+impl ResendBuffer {
     pub(super) fn new(share: Share) -> Self {
         let pieces_max = PIECES_MAX.min(share.of(ALL_BYTES_MAX) / PIECE_BYTES);
         Self { pieces: VecDeque::new(), sent: 0, pieces_max }
     }
 
-    /// Appends the next piece. A full window drops its oldest piece, if that has been sent.
-    pub(super) fn push(&mut self, piece: ReadPiece) {
+    /// Appends the next piece. A full buffer drops its oldest piece, if that has been sent.
+    pub(super) fn push(&mut self, piece: SnapshotPiece) {
         if self.pieces.len() >= self.pieces_max && self.sent > 0 {
             self.pieces.pop_front();
             self.sent -= 1;
@@ -37,7 +37,7 @@ impl Window {
     }
 
     /// Returns the next piece to send, and marks it as sent.
-    pub(super) fn take_unsent(&mut self) -> Option<&ReadPiece> {
+    pub(super) fn take_unsent(&mut self) -> Option<&SnapshotPiece> {
         let piece = self.pieces.get(self.sent)?;
         self.sent += 1;
         Some(piece)
@@ -52,7 +52,7 @@ impl Window {
         self.pieces.back().map_or(0, |last| last.offset + last.bytes.len() as u64)
     }
 
-    /// Marks everything from `offset` on as unsent. Returns false if the window no longer has the
+    /// Marks everything from `offset` on as unsent. Returns false if the buffer no longer has the
     /// piece at `offset`.
     pub(super) fn rewind(&mut self, offset: u64) -> bool {
         let offsets = self.pieces.iter().map(|piece| piece.offset);
@@ -68,9 +68,9 @@ mod tests {
 
     #[test]
     fn it_goes_back_only_to_the_start_of_a_piece_that_it_still_has() {
-        let mut window = Window::new(Share::WHOLE);
+        let mut window = ResendBuffer::new(Share::WHOLE);
         for offset in (0..200).step_by(2) {
-            window.push(ReadPiece { offset, bytes: "ab".into(), total_bytes: u64::MAX });
+            window.push(SnapshotPiece { offset, bytes: "ab".into(), total_bytes: u64::MAX });
             assert_eq!(window.take_unsent().map(|piece| piece.offset), Some(offset));
         }
         let oldest = 200 - 2 * PIECES_MAX as u64;

@@ -9,8 +9,8 @@ use quorate_api::{Answer, Error, Reply};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
-use crate::read::followers::Followers;
-use crate::session::Waiter;
+use crate::read::followers::BlockedReads;
+use crate::session::ReplyHandle;
 use crate::tickets::message::TicketEpoch;
 
 /// The memory limit for one node's blocked commands. The leader stores the commands of all nodes.
@@ -32,7 +32,7 @@ fn weight(bytes: usize, keys: usize) -> usize {
 
 /// The progress of registering this node's tickets with a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum RegistrationStage {
     /// No leader has the tickets, as far as this node knows.
     #[default]
     Away,
@@ -44,7 +44,7 @@ pub(super) enum Stage {
 
 /// Why a client no longer waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum UnblockReason {
     TimeOut,
     Disconnected,
     /// The node is shutting down.
@@ -59,23 +59,23 @@ pub(super) enum End {
 /// | --- | --- | --- |
 /// | | the command is applied and finds nothing | `Unregistered` |
 /// | `Unregistered` | the node has applied the index in a leader's call | `Registered` |
-/// | `Unregistered` | the wait ends | answered by [`End`] |
+/// | `Unregistered` | the wait ends | answered per [`UnblockReason`] |
 /// | `Registered` | a probe finds the client connected | `Registered` |
 /// | `Registered` | the wait ends, or a probe finds the client gone | `Withdrawing` |
 /// | `Registered` | the ticket's leader can make no further attempt | `Unregistered` |
-/// | `Withdrawing` | the ticket's leader can make no further attempt | answered by [`End`] |
+/// | `Withdrawing` | its leader can make no further attempt | answered per [`UnblockReason`] |
 /// | `Withdrawing` | no leader responds in time | outcome unknown |
 /// | not `Unregistered` | an applied attempt finds something | answered with the result |
 /// | not `Unregistered` | a snapshot skips entries, or the node stops | outcome unknown |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum BlockedClientState {
     /// No leader has the ticket, so nothing can be popped for the command.
     Unregistered,
     /// A leader has the ticket, and may attempt the command.
     Registered,
     /// The wait has ended, but an attempt may be in progress.
     Withdrawing {
-        how: End,
+        how: UnblockReason,
         since: Mono,
         /// The index after which no attempt follows, once the leader has reported that index.
         last_attempt: Option<Index>,
@@ -84,24 +84,24 @@ pub(super) enum State {
 
 /// A leader's probe that this member has passed on to the router of the client's node.
 #[derive(Debug)]
-pub(super) struct RemoteCheck {
+pub(super) struct RelayedProbe {
     pub(super) leader: NodeId,
     pub(super) epoch: TicketEpoch,
     pub(super) answer: RemoteAnswer,
 }
 
 #[derive(Debug)]
-struct Client {
-    waiter: Waiter,
+struct BlockedClient {
+    waiter: ReplyHandle,
     part: Vec<u8>,
     until: Option<Mono>,
-    state: State,
+    state: BlockedClientState,
     _load: Charge,
 }
 
 /// The blocked command of a client.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Waits<'a> {
+pub(super) struct BlockedRequest<'a> {
     /// The command, in its log entry encoding.
     pub(super) part: &'a [u8],
     pub(super) keys: usize,
@@ -110,22 +110,22 @@ pub(super) struct Waits<'a> {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Clients {
-    all: BTreeMap<u64, Client>,
+pub(crate) struct BlockedClients {
+    all: BTreeMap<u64, BlockedClient>,
     /// The deadline of each wait, with its ticket.
     deadlines: BTreeSet<(Mono, u64)>,
     /// The tickets in the state `Withdrawing`.
     withdrawing: BTreeSet<u64>,
-    pub(super) remote_checks: BTreeMap<u64, RemoteCheck>,
-    pub(super) stage: Stage,
+    pub(super) remote_checks: BTreeMap<u64, RelayedProbe>,
+    pub(super) stage: RegistrationStage,
     /// Blocked reads of streams. They remove nothing, so they need no tickets.
-    pub(crate) followers: Followers,
+    pub(crate) followers: BlockedReads,
     asked_at: Option<Mono>,
     /// The node's account for blocked commands, which all shards share.
     pub(crate) account: Account,
 }
 
-impl Clients {
+impl BlockedClients {
     /// True when no client of this node has a ticket.
     pub(crate) fn is_empty(&self) -> bool {
         self.all.is_empty()
@@ -153,17 +153,18 @@ impl Clients {
     pub(super) fn enter(
         &mut self,
         ticket: u64,
-        waiter: Waiter,
-        Waits { part, keys, until }: Waits<'_>,
+        waiter: ReplyHandle,
+        BlockedRequest { part, keys, until }: BlockedRequest<'_>,
     ) {
         let _load = self.put(part.len(), keys);
         self.deadlines.extend(until.map(|until| (until, ticket)));
         let part = part.to_vec();
-        let client = Client { waiter, part, until, state: State::Unregistered, _load };
+        let client =
+            BlockedClient { waiter, part, until, state: BlockedClientState::Unregistered, _load };
         self.all.insert(ticket, client);
     }
 
-    pub(super) fn leave(&mut self, ticket: u64) -> Option<Waiter> {
+    pub(super) fn leave(&mut self, ticket: u64) -> Option<ReplyHandle> {
         let client = self.all.remove(&ticket)?;
         if let Some(until) = client.until {
             self.deadlines.remove(&(until, ticket));
@@ -187,7 +188,7 @@ impl Clients {
             .collect()
     }
 
-    pub(super) fn state(&self, ticket: u64) -> Option<State> {
+    pub(super) fn state(&self, ticket: u64) -> Option<BlockedClientState> {
         self.all.get(&ticket).map(|client| client.state)
     }
 
@@ -202,15 +203,15 @@ impl Clients {
     }
 
     pub(super) fn is_registered(&self, ticket: u64) -> bool {
-        self.state(ticket).is_some_and(|state| state != State::Unregistered)
+        self.state(ticket).is_some_and(|state| state != BlockedClientState::Unregistered)
     }
 
     /// Returns whether no entry after `applied` can contain an attempt for `ticket`.
     pub(super) fn is_final(&self, ticket: u64, applied: Index) -> bool {
         match self.state(ticket) {
-            None | Some(State::Unregistered) => true,
-            Some(State::Registered) => false,
-            Some(State::Withdrawing { last_attempt, .. }) => {
+            None | Some(BlockedClientState::Unregistered) => true,
+            Some(BlockedClientState::Registered) => false,
+            Some(BlockedClientState::Withdrawing { last_attempt, .. }) => {
                 last_attempt.is_some_and(|index| index <= applied)
             }
         }
@@ -219,23 +220,29 @@ impl Clients {
     /// Marks `ticket` as sent to the leader, and returns its command.
     pub(super) fn register(&mut self, ticket: u64) -> Option<&[u8]> {
         let client = self.all.get_mut(&ticket)?;
-        assert_eq!(client.state, State::Unregistered, "two leaders must not attempt one ticket");
-        client.state = State::Registered;
+        assert_eq!(
+            client.state,
+            BlockedClientState::Unregistered,
+            "two leaders must not attempt one ticket"
+        );
+        client.state = BlockedClientState::Registered;
         Some(&client.part)
     }
 
     /// Records that the leader has dropped a registered `ticket` without attempting it.
     pub(super) fn unregister(&mut self, ticket: u64) {
-        if let Some(client) = self.all.get_mut(&ticket).filter(|it| it.state == State::Registered) {
-            client.state = State::Unregistered;
+        if let Some(client) =
+            self.all.get_mut(&ticket).filter(|it| it.state == BlockedClientState::Registered)
+        {
+            client.state = BlockedClientState::Unregistered;
         }
     }
 
     /// Records that no attempt under an earlier registration can follow. Returns the tickets whose
     /// waits have ended, which the caller must release.
-    pub(super) fn unregister_all(&mut self) -> Vec<(u64, End)> {
+    pub(super) fn unregister_all(&mut self) -> Vec<(u64, UnblockReason)> {
         let ended = self.withdrawals().map(|(ticket, how, ..)| (ticket, how)).collect();
-        self.all.values_mut().for_each(|client| client.state = State::Unregistered);
+        self.all.values_mut().for_each(|client| client.state = BlockedClientState::Unregistered);
         ended
     }
 
@@ -247,9 +254,9 @@ impl Clients {
     }
 
     /// Records that the wait of a registered `ticket` has ended.
-    pub(super) fn withdraw(&mut self, ticket: u64, how: End, since: Mono) {
+    pub(super) fn withdraw(&mut self, ticket: u64, how: UnblockReason, since: Mono) {
         if let Some(client) = self.all.get_mut(&ticket) {
-            client.state = State::Withdrawing { how, since, last_attempt: None };
+            client.state = BlockedClientState::Withdrawing { how, since, last_attempt: None };
             self.withdrawing.insert(ticket);
         }
     }
@@ -257,27 +264,29 @@ impl Clients {
     /// Records that no attempt for a withdrawing `ticket` follows `index`.
     pub(super) fn set_last_attempt(&mut self, ticket: u64, index: Index) {
         let state = self.all.get_mut(&ticket).map(|client| &mut client.state);
-        if let Some(State::Withdrawing { last_attempt, .. }) = state {
+        if let Some(BlockedClientState::Withdrawing { last_attempt, .. }) = state {
             *last_attempt = Some(index);
         }
     }
 
-    fn withdrawals(&self) -> impl Iterator<Item = (u64, End, Mono, &Waiter)> {
+    fn withdrawals(&self) -> impl Iterator<Item = (u64, UnblockReason, Mono, &ReplyHandle)> {
         self.withdrawing.iter().filter_map(|ticket| {
             let client = self.all.get(ticket)?;
-            let State::Withdrawing { how, since, .. } = client.state else { return None };
+            let BlockedClientState::Withdrawing { how, since, .. } = client.state else {
+                return None;
+            };
             Some((*ticket, how, since, &client.waiter))
         })
     }
 
     /// Returns the withdrawing tickets for which no entry after `applied` can contain an attempt.
-    pub(super) fn withdrawn(&self, applied: Index) -> Vec<(u64, End)> {
+    pub(super) fn withdrawn(&self, applied: Index) -> Vec<(u64, UnblockReason)> {
         let all = self.withdrawals().map(|(ticket, how, ..)| (ticket, how));
         all.filter(|(ticket, _)| self.is_final(*ticket, applied)).collect()
     }
 
     /// Returns the withdrawing tickets for which `has_timed_out` is true.
-    pub(super) fn undecided(&self, has_timed_out: impl Fn(&Waiter, Mono) -> bool) -> Vec<u64> {
+    pub(super) fn undecided(&self, has_timed_out: impl Fn(&ReplyHandle, Mono) -> bool) -> Vec<u64> {
         let late = self.withdrawals().filter(|(_, _, since, waiter)| has_timed_out(waiter, *since));
         late.map(|(ticket, ..)| ticket).collect()
     }
@@ -285,7 +294,7 @@ impl Clients {
     /// Returns true, and records the time, if this node should now send `Ask` to the leader.
     pub(super) fn asks_again(&mut self, now: Mono) -> bool {
         let waits = |at: Mono| now.since(at) < ASK_PAUSE;
-        if self.stage != Stage::Away || self.asked_at.is_some_and(waits) {
+        if self.stage != RegistrationStage::Away || self.asked_at.is_some_and(waits) {
             return false;
         }
         self.asked_at = Some(now);
@@ -299,7 +308,7 @@ mod tests {
 
     #[test]
     fn one_command_takes_no_more_than_a_part_of_the_memory_for_those_that_wait() {
-        let clients = Clients::default();
+        let clients = BlockedClients::default();
         assert_eq!(clients.refusal(100, 1), None);
         let refused = clients.refusal(1 << 20, 1 << 17);
         assert!(matches!(refused, Some(Ok(Reply::Error(_)))), "{refused:?}");

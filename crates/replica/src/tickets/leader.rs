@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, Reader};
-use quorate_consensus::{NodeId, Progress};
+use quorate_consensus::{NodeId, ReplicationProgress};
 
-use super::Tickets;
-use super::clients::Stage;
+use super::BlockedCommandTracker;
+use super::clients::RegistrationStage;
 use super::message::{TicketEpoch, TicketMessage};
-use crate::local::Local;
+use crate::local::ReplicaContext;
 
 /// Decodes a list of tickets with their commands: `(ticket | command)*`.
 fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
@@ -19,10 +19,10 @@ fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
     Ok(all)
 }
 
-impl Tickets {
+impl BlockedCommandTracker {
     /// Asks `node` to register its tickets under a new epoch, which cancels its earlier
     /// registrations.
-    pub(crate) fn call_for_tickets(&mut self, on: &mut Local, node: NodeId) {
+    pub(crate) fn call_for_tickets(&mut self, on: &mut ReplicaContext, node: NodeId) {
         // In an older cluster format no client waits, and old members would report the frame as
         // malformed.
         if !on.keyspace().has_blocking_commands() || !on.is_leading() {
@@ -35,7 +35,7 @@ impl Tickets {
     }
 
     /// Asks all members to register their tickets, because a new leader's queue is empty.
-    pub(crate) fn call_for_all_tickets(&mut self, on: &mut Local) {
+    pub(crate) fn call_for_all_tickets(&mut self, on: &mut ReplicaContext) {
         let members: Vec<_> = on.members().iter().map(|(node, _)| node).collect();
         members.into_iter().for_each(|node| self.call_for_tickets(on, node));
     }
@@ -43,7 +43,7 @@ impl Tickets {
     /// Adds the tickets that the node `from` registers to the queue, unless `epoch` is outdated.
     pub(super) fn tickets_handed_in(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         from: NodeId,
         epoch: TicketEpoch,
         tickets: Bytes,
@@ -71,7 +71,7 @@ impl Tickets {
     /// attempt follows.
     pub(super) fn forget_ticket(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         from: NodeId,
         epoch: TicketEpoch,
         ticket: u64,
@@ -91,7 +91,7 @@ impl Tickets {
     /// Clears the queue when this node loses leadership. Only this node could make attempts for its
     /// own clients, so their waits can end without a message from the next leader, which a
     /// partitioned node would never get.
-    pub(crate) fn stop_leading(&mut self, on: &mut Local) {
+    pub(crate) fn stop_leading(&mut self, on: &mut ReplicaContext) {
         for ticket in self.queue.unattempted(on.node) {
             self.clients.unregister(ticket);
         }
@@ -101,10 +101,10 @@ impl Tickets {
     /// On each tick: suspends attempts for the clients of a member that is unreachable or needs a
     /// snapshot, which would hide an attempt's outcome from the member. The tickets keep their
     /// position in the queue.
-    pub(crate) fn pass_over_silent(&mut self, on: &Local) {
+    pub(crate) fn pass_over_silent(&mut self, on: &ReplicaContext) {
         let group = on.group().filter(|_| !self.queue.waiting.places.is_empty());
         let silent = group.into_iter().flat_map(|group| {
-            let is_away = |it: &Progress| {
+            let is_away = |it: &ReplicationProgress| {
                 group.is_silent(it.node) || it.snapshot || !group.reaches_back_to(it.needs_after)
             };
             let others = group.progress().into_iter().filter(|it| it.node != on.node);
@@ -115,12 +115,13 @@ impl Tickets {
 
     /// Drops the tickets of a member that is unreachable or dead, so that nothing is popped for its
     /// clients until it registers them again. If it was the leader, this node must register again.
-    pub(crate) fn member_lost(&mut self, on: &mut Local, node: NodeId) {
+    pub(crate) fn member_lost(&mut self, on: &mut ReplicaContext, node: NodeId) {
         self.queue.forget_node(node, on.machine.keyspace_mut());
-        if let Stage::Called { leader, .. } | Stage::With { leader, .. } = self.clients.stage
+        if let RegistrationStage::Called { leader, .. } | RegistrationStage::With { leader, .. } =
+            self.clients.stage
             && leader == node
         {
-            self.clients.stage = Stage::Away;
+            self.clients.stage = RegistrationStage::Away;
         }
     }
 }

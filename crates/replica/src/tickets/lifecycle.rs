@@ -1,5 +1,5 @@
-//! Moves the blocked commands of this node's clients through their [`State`]s, and decides how long
-//! the node waits for the outcome of a pop.
+//! Moves the blocked commands of this node's clients from one [`BlockedClientState`] to the next,
+//! and decides how long the node waits for the outcome of a pop.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -13,14 +13,16 @@ use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::{awaited_keys, blocked_on};
 
-use super::Tickets;
-use super::clients::{End, RemoteCheck, Stage, State, Waits};
+use super::BlockedCommandTracker;
+use super::clients::{
+    BlockedClientState, BlockedRequest, RegistrationStage, RelayedProbe, UnblockReason,
+};
 use super::message::{TicketEpoch, TicketMessage};
 use crate::availability::shutting_down;
 use crate::entry::{self, Part};
-use crate::local::Local;
+use crate::local::ReplicaContext;
 use crate::rights;
-use crate::session::{Pipeline, Waiter};
+use crate::session::{Pipeline, ReplyHandle};
 
 /// How long a client waits for a majority to decide whether an element was popped for the client.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,7 +33,7 @@ const FRAME_BYTES: usize = 256 * 1024;
 
 /// Returns whether the node keeps waiting for the outcome of a pop, or of an element's return, that
 /// has been undecided `since` then. Disconnects a client that has waited too long.
-pub(crate) fn awaits_outcome(on: &Local, waiter: &Waiter, since: Mono) -> bool {
+pub(crate) fn awaits_outcome(on: &ReplicaContext, waiter: &ReplyHandle, since: Mono) -> bool {
     let waited = on.now().since(since);
     if waited <= on.settings.pace.outlasting_election(CLIENT_TIMEOUT) {
         return true;
@@ -39,13 +41,13 @@ pub(crate) fn awaits_outcome(on: &Local, waiter: &Waiter, since: Mono) -> bool {
     waiter.disconnect_client() && waited <= OUTCOME_TIMEOUT
 }
 
-impl Tickets {
+impl BlockedCommandTracker {
     /// Blocks the client of `waiter`, whose command has found no element. `part` is the command's
     /// encoding in the log.
     pub(super) fn begin_to_wait(
         &mut self,
-        on: &mut Local,
-        waiter: Waiter,
+        on: &mut ReplicaContext,
+        waiter: ReplyHandle,
         ticket: u64,
         part: &[u8],
     ) {
@@ -70,17 +72,17 @@ impl Tickets {
         if !waiter.wait_under(ticket) {
             return;
         }
-        self.clients.enter(ticket, waiter, Waits { part, keys, until });
+        self.clients.enter(ticket, waiter, BlockedRequest { part, keys, until });
         match self.clients.stage {
-            Stage::Away => self.ask_for_call(on),
-            Stage::Called { .. } => {}
-            Stage::With { .. } => self.hand_in(on, vec![ticket]),
+            RegistrationStage::Away => self.ask_for_call(on),
+            RegistrationStage::Called { .. } => {}
+            RegistrationStage::With { .. } => self.hand_in(on, vec![ticket]),
         }
     }
 
     /// Asks the leader to start the registration of this node's tickets, unless it has already done
     /// so or was asked a moment ago.
-    fn ask_for_call(&mut self, on: &mut Local) {
+    fn ask_for_call(&mut self, on: &mut ReplicaContext) {
         if self.clients.asks_again(on.now())
             && let Some(leader) = on.leader()
         {
@@ -92,14 +94,14 @@ impl Tickets {
     /// earlier registrations, and all attempts for them are at or before `index`.
     pub(super) fn called(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         leader: NodeId,
         epoch: TicketEpoch,
         index: Index,
     ) {
         // Accept a later term too, because this node may not have learned of that term yet.
         if epoch.term >= on.term() {
-            self.clients.stage = Stage::Called { leader, epoch, index };
+            self.clients.stage = RegistrationStage::Called { leader, epoch, index };
             on.wake();
         }
     }
@@ -107,7 +109,7 @@ impl Tickets {
     /// Checks whether the client of `ticket` is connected, because `leader` is about to pop for it.
     pub(super) fn answer_probe(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         leader: NodeId,
         epoch: TicketEpoch,
         ticket: u64,
@@ -115,7 +117,7 @@ impl Tickets {
         match self.clients.presence(ticket) {
             Presence::Known(is_present) => self.report(on, (leader, epoch), ticket, is_present),
             Presence::Asked(answer) => {
-                self.clients.remote_checks.insert(ticket, RemoteCheck { leader, epoch, answer });
+                self.clients.remote_checks.insert(ticket, RelayedProbe { leader, epoch, answer });
             }
         }
     }
@@ -123,17 +125,23 @@ impl Tickets {
     /// Tells the leader the result of its probe. A withdrawal is the negative answer.
     fn report(
         &mut self,
-        on: &mut Local,
+        on: &mut ReplicaContext,
         (leader, epoch): (NodeId, TicketEpoch),
         ticket: u64,
         is_present: bool,
     ) {
         let message = match self.clients.state(ticket) {
-            Some(State::Registered) if is_present => TicketMessage::Present { epoch, ticket },
-            Some(State::Registered) => return self.end_wait(on, ticket, End::Disconnected),
+            Some(BlockedClientState::Registered) if is_present => {
+                TicketMessage::Present { epoch, ticket }
+            }
+            Some(BlockedClientState::Registered) => {
+                return self.end_wait(on, ticket, UnblockReason::Disconnected);
+            }
             // This node has given up on the command, for example after installing a snapshot.
             None => TicketMessage::Back { epoch, ticket },
-            Some(State::Unregistered | State::Withdrawing { .. }) => return,
+            Some(BlockedClientState::Unregistered | BlockedClientState::Withdrawing { .. }) => {
+                return;
+            }
         };
         // If the link is down, the probe expires on the leader.
         self.say(on, leader, message);
@@ -142,7 +150,7 @@ impl Tickets {
     /// Continues the registrations and withdrawals that waited for an index, and the probes that
     /// waited for another node's router. Runs after each event loop iteration has applied its
     /// entries.
-    pub(crate) fn advance(&mut self, on: &mut Local, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn advance(&mut self, on: &mut ReplicaContext, cx: &mut Context<'_>) -> bool {
         let mut answered = Vec::new();
         self.clients.remote_checks.retain(|ticket, check| {
             let Poll::Ready(answer) = Pin::new(&mut check.answer).poll(cx) else { return true };
@@ -155,16 +163,16 @@ impl Tickets {
         self.advance_stage(on) || !answered.is_empty()
     }
 
-    fn advance_stage(&mut self, on: &mut Local) -> bool {
+    fn advance_stage(&mut self, on: &mut ReplicaContext) -> bool {
         let (applied, term) = (on.applied(), on.term());
         match self.clients.stage {
-            Stage::Called { leader, epoch, index } if epoch.term >= term => {
+            RegistrationStage::Called { leader, epoch, index } if epoch.term >= term => {
                 let is_early = applied < index;
                 let is_early = is_early && !planted::is(Planted::TicketsHandedInEarly);
                 if is_early {
                     return false;
                 }
-                self.clients.stage = Stage::With { leader, epoch };
+                self.clients.stage = RegistrationStage::With { leader, epoch };
                 // No earlier attempt can follow, so release the ended waits instead of registering
                 // them.
                 for (ticket, how) in self.clients.unregister_all() {
@@ -174,11 +182,15 @@ impl Tickets {
                 self.hand_in(on, all);
                 true
             }
-            Stage::Called { epoch, .. } | Stage::With { epoch, .. } if epoch.term < term => {
-                self.clients.stage = Stage::Away;
+            RegistrationStage::Called { epoch, .. } | RegistrationStage::With { epoch, .. }
+                if epoch.term < term =>
+            {
+                self.clients.stage = RegistrationStage::Away;
                 false
             }
-            Stage::Called { .. } | Stage::With { .. } | Stage::Away => {
+            RegistrationStage::Called { .. }
+            | RegistrationStage::With { .. }
+            | RegistrationStage::Away => {
                 let over = self.clients.withdrawn(applied);
                 let any = !over.is_empty();
                 over.into_iter().for_each(|(ticket, how)| self.release(on, ticket, how));
@@ -188,10 +200,10 @@ impl Tickets {
     }
 
     /// Registers `tickets` with the leader that has requested this node's tickets.
-    fn hand_in(&mut self, on: &mut Local, tickets: Vec<u64>) {
+    fn hand_in(&mut self, on: &mut ReplicaContext, tickets: Vec<u64>) {
         let mut tickets = tickets.into_iter().peekable();
         while tickets.peek().is_some() {
-            let Stage::With { leader, epoch } = self.clients.stage else { return };
+            let RegistrationStage::With { leader, epoch } = self.clients.stage else { return };
             let mut bytes = Vec::new();
             while bytes.len() < FRAME_BYTES
                 && let Some(ticket) = tickets.next()
@@ -202,20 +214,20 @@ impl Tickets {
                 }
             }
             if !self.say(on, leader, TicketMessage::HandIn { epoch, tickets: bytes.into() }) {
-                self.clients.stage = Stage::Away;
+                self.clients.stage = RegistrationStage::Away;
             }
         }
     }
 
     /// On each tick: ends waits that have timed out, and fails withdrawals that no leader has
     /// confirmed in time.
-    pub(crate) fn on_tick(&mut self, on: &mut Local) {
+    pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
         if self.clients.is_empty() {
             return;
         }
         let now = on.now();
         for ticket in self.clients.take_overdue(now) {
-            self.end_wait(on, ticket, End::TimeOut);
+            self.end_wait(on, ticket, UnblockReason::TimeOut);
         }
         for ticket in self.clients.undecided(|waiter, since| !awaits_outcome(on, waiter, since)) {
             let unknown =
@@ -226,9 +238,9 @@ impl Tickets {
     }
 
     /// Ends the waits of `pipeline`, whose client has disconnected.
-    pub(crate) fn session_left(&mut self, on: &mut Local, pipeline: &Pipeline) {
+    pub(crate) fn session_left(&mut self, on: &mut ReplicaContext, pipeline: &Pipeline) {
         for ticket in pipeline.tickets() {
-            self.end_wait(on, ticket, End::Disconnected);
+            self.end_wait(on, ticket, UnblockReason::Disconnected);
         }
     }
 
@@ -238,73 +250,75 @@ impl Tickets {
     }
 
     /// Ends the waits of this pipeline as if they had timed out.
-    pub(crate) fn cut_short(&mut self, on: &mut Local, pipeline: &Pipeline) {
+    pub(crate) fn cut_short(&mut self, on: &mut ReplicaContext, pipeline: &Pipeline) {
         for ticket in pipeline.tickets() {
-            self.end_wait(on, ticket, End::TimeOut);
+            self.end_wait(on, ticket, UnblockReason::TimeOut);
         }
     }
 
     /// This node is shutting down: ends all waits, so that the clients can move to other nodes.
-    pub(crate) fn send_clients_away(&mut self, on: &mut Local) {
+    pub(crate) fn send_clients_away(&mut self, on: &mut ReplicaContext) {
         for ticket in self.clients.all() {
-            self.end_wait(on, ticket, End::Stopping);
+            self.end_wait(on, ticket, UnblockReason::Stopping);
         }
         self.clients.followers.ring_all();
     }
 
     /// Ends the waits for keys that this group no longer owns. Blocked stream reads are woken, and
     /// detect the move when they run again.
-    pub(crate) fn end_foreign_waits(&mut self, on: &mut Local) {
+    pub(crate) fn end_foreign_waits(&mut self, on: &mut ReplicaContext) {
         let is_foreign = |part: &[u8]| {
             entry::check_waiting(part).is_ok_and(|(parts, command)| {
                 rights::check_ownership(on.catalog(), &parts, &Part::Command(command)).is_err()
             })
         };
         for ticket in self.clients.with_command(is_foreign) {
-            self.end_wait(on, ticket, End::Moved);
+            self.end_wait(on, ticket, UnblockReason::Moved);
         }
         self.clients.followers.ring_all();
     }
 
     /// Ends a client's wait. If an attempt may be in progress, the client is released only once the
     /// attempt's outcome is known, and receives any element that the attempt has popped.
-    fn end_wait(&mut self, on: &mut Local, ticket: u64, how: End) {
+    fn end_wait(&mut self, on: &mut ReplicaContext, ticket: u64, how: UnblockReason) {
         match self.clients.state(ticket) {
-            Some(State::Unregistered) => return self.release(on, ticket, how),
-            Some(State::Registered) => self.clients.withdraw(ticket, how, on.now()),
-            Some(State::Withdrawing { .. }) | None => return,
+            Some(BlockedClientState::Unregistered) => return self.release(on, ticket, how),
+            Some(BlockedClientState::Registered) => self.clients.withdraw(ticket, how, on.now()),
+            Some(BlockedClientState::Withdrawing { .. }) | None => return,
         }
-        if let Stage::With { leader, epoch } = self.clients.stage
+        if let RegistrationStage::With { leader, epoch } = self.clients.stage
             && !self.say(on, leader, TicketMessage::Back { epoch, ticket })
         {
-            self.clients.stage = Stage::Away;
+            self.clients.stage = RegistrationStage::Away;
         }
         on.wake();
     }
 
     /// Records the leader's promise that no entry after `index` contains an attempt for `ticket`.
-    pub(super) fn forgotten(&mut self, on: &mut Local, ticket: u64, index: Index) {
+    pub(super) fn forgotten(&mut self, on: &mut ReplicaContext, ticket: u64, index: Index) {
         self.clients.set_last_attempt(ticket, index);
         on.wake();
     }
 
     /// Releases a client whose wait has ended. Call this only when nothing was removed for the
     /// client, and nothing will be.
-    fn release(&mut self, on: &mut Local, ticket: u64, how: End) {
+    fn release(&mut self, on: &mut ReplicaContext, ticket: u64, how: UnblockReason) {
         assert!(
             self.clients.is_final(ticket, on.applied()),
             "a client is released only when no attempt can follow, or its element would be lost"
         );
         let answer = match how {
-            End::TimeOut => Ok(Reply::NilArray),
-            End::Disconnected => Err(Error::not_applied("the blocked client has disconnected")),
-            End::Stopping => Err(shutting_down()),
-            End::Moved => Err(Error::moved()),
+            UnblockReason::TimeOut => Ok(Reply::NilArray),
+            UnblockReason::Disconnected => {
+                Err(Error::not_applied("the blocked client has disconnected"))
+            }
+            UnblockReason::Stopping => Err(shutting_down()),
+            UnblockReason::Moved => Err(Error::moved()),
         };
         self.settle_wait(on, ticket, answer);
     }
 
-    pub(super) fn settle_wait(&mut self, on: &mut Local, ticket: u64, answer: Answer) {
+    pub(super) fn settle_wait(&mut self, on: &mut ReplicaContext, ticket: u64, answer: Answer) {
         if let Some(waiter) = self.clients.leave(ticket) {
             waiter.wait_no_more(ticket);
             on.answer(waiter, answer);
@@ -313,7 +327,7 @@ impl Tickets {
 
     /// Fails all registered commands, because the installed snapshot has skipped entries that may
     /// contain attempts for them.
-    pub(crate) fn snapshot_installed(&mut self, on: &mut Local) {
+    pub(crate) fn snapshot_installed(&mut self, on: &mut ReplicaContext) {
         for ticket in self.clients.registered() {
             let unknown = "this node fell behind and caught up from a snapshot, so it can't \
                 tell whether this blocking command consumed an element";
@@ -323,7 +337,7 @@ impl Tickets {
 
     /// Fails all blocked commands when this node stops. Registered commands get the `unknown`
     /// error.
-    pub(crate) fn fail_all(&mut self, on: &mut Local, stopped: &Error, unknown: &Error) {
+    pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, stopped: &Error, unknown: &Error) {
         for ticket in self.clients.all() {
             let error = if self.clients.is_registered(ticket) { unknown } else { stopped };
             self.settle_wait(on, ticket, Err(error.clone()));

@@ -17,11 +17,11 @@ use quorate_consensus::NodeId;
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 
-use super::Tickets;
+use super::BlockedCommandTracker;
 use super::message::{TicketEpoch, TicketMessage};
-use super::queue::Queue;
-use super::waiting::Turn;
-use crate::local::Local;
+use super::queue::BlockedCommandQueue;
+use super::waiting::AttemptState;
+use crate::local::ReplicaContext;
 
 /// A draft may always wait this long for a node, and longer if commits are slow.
 const WAIT_MIN: Duration = Duration::from_millis(50);
@@ -38,25 +38,25 @@ const LOST_PROBE_TIMEOUTS: u32 = 5;
 
 /// The leader's probes. A ticket has at most one unanswered probe.
 #[derive(Debug, Default)]
-pub(super) struct Probes {
+pub(super) struct LivenessProbes {
     /// The node and the send time of each unanswered probe, by ticket.
     unanswered: BTreeMap<u64, (NodeId, Mono)>,
     /// The tickets that may be attempted once without another probe.
     pub(super) confirmed: BTreeSet<u64>,
-    delays: BTreeMap<NodeId, Delay>,
+    delays: BTreeMap<NodeId, ProbeLatency>,
     /// The shorter of the two latest commit times, so that one slow fsync changes nothing.
     commit_time: Duration,
     latest_commit_time: Option<Duration>,
 }
 
 #[derive(Debug, Default)]
-struct Delay {
+struct ProbeLatency {
     average: Duration,
     /// The send time of the last measured probe. All probes of one draft count as one measurement.
     measured: Mono,
 }
 
-impl Probes {
+impl LivenessProbes {
     pub(super) fn forget(&mut self, ticket: u64) {
         self.unanswered.remove(&ticket);
         self.confirmed.remove(&ticket);
@@ -91,15 +91,15 @@ impl Probes {
     }
 }
 
-impl Tickets {
+impl BlockedCommandTracker {
     /// Probes the clients for which a draft entry pops elements. Returns the deadline for the
     /// answers.
-    pub(crate) fn probe(&mut self, on: &mut Local, tickets: &[u64]) -> Mono {
+    pub(crate) fn probe(&mut self, on: &mut ReplicaContext, tickets: &[u64]) -> Mono {
         let now = on.now();
         let mut awaited = BTreeSet::new();
         let mut is_starving = false;
         for &ticket in tickets {
-            let Queue { waiting, epochs, probes, .. } = &mut self.queue;
+            let BlockedCommandQueue { waiting, epochs, probes, .. } = &mut self.queue;
             let Some(of_ticket) = waiting.tickets.get(&ticket) else { continue };
             let (node, reservations) = (of_ticket.node, of_ticket.reservations);
             let Some(&epoch) = epochs.get(&node) else { continue };
@@ -112,7 +112,7 @@ impl Tickets {
             }
             self.say(on, node, TicketMessage::Probe { epoch, ticket });
             // This node answers for its own clients before `say` returns.
-            let Queue { waiting, probes, .. } = &mut self.queue;
+            let BlockedCommandQueue { waiting, probes, .. } = &mut self.queue;
             if waiting.tickets.contains_key(&ticket) && !probes.confirmed.contains(&ticket) {
                 probes.unanswered.insert(ticket, (node, now));
                 awaited.insert(node);
@@ -127,30 +127,36 @@ impl Tickets {
     /// On each tick: offers elements that have been reserved for an election timeout to newer
     /// commands. If a probe was lost, its node must register its tickets again under a new epoch,
     /// so that a late answer cannot be mistaken for the answer to a new probe.
-    pub(crate) fn expire_probes(&mut self, on: &mut Local) {
+    pub(crate) fn expire_probes(&mut self, on: &mut ReplicaContext) {
         let mut nodes = BTreeSet::new();
         for (ticket, (node, sent_at)) in self.queue.probes.unanswered.clone() {
             let age = on.now().since(sent_at);
             let turn = self.queue.waiting.tickets.get(&ticket).map(|it| it.turn);
             if age >= LOST_PROBE_TIMEOUTS * on.election_timeout() {
                 nodes.insert(node);
-            } else if age >= on.election_timeout() && turn == Some(Turn::Reserved) {
-                self.queue.set_turn(ticket, Turn::Unreachable);
+            } else if age >= on.election_timeout() && turn == Some(AttemptState::Reserved) {
+                self.queue.set_turn(ticket, AttemptState::Unreachable);
             }
         }
         nodes.into_iter().for_each(|node| self.call_for_tickets(on, node));
     }
 
     /// Handles a node's answer that the client of `ticket` is connected.
-    pub(super) fn confirm(&mut self, on: &Local, from: NodeId, epoch: TicketEpoch, ticket: u64) {
+    pub(super) fn confirm(
+        &mut self,
+        on: &ReplicaContext,
+        from: NodeId,
+        epoch: TicketEpoch,
+        ticket: u64,
+    ) {
         let queue = &mut self.queue;
         let turn = queue.waiting.tickets.get(&ticket).map(|it| it.turn);
         let Some(turn) = turn.filter(|_| queue.is_current(from, epoch)) else { return };
         if let Some((_, sent_at)) = queue.probes.unanswered.remove(&ticket) {
             queue.probes.record_delay(from, sent_at, on.now());
         }
-        if matches!(turn, Turn::Reserved | Turn::Unreachable) {
-            queue.set_turn(ticket, Turn::Free);
+        if matches!(turn, AttemptState::Reserved | AttemptState::Unreachable) {
+            queue.set_turn(ticket, AttemptState::Free);
             if queue.waiting.heard(ticket).is_none() {
                 return;
             }
@@ -161,7 +167,7 @@ impl Tickets {
     }
 }
 
-impl Queue {
+impl BlockedCommandQueue {
     pub(crate) fn record_commit_time(&mut self, commit_time: Duration) {
         let previous = self.probes.latest_commit_time.replace(commit_time);
         self.probes.commit_time = commit_time.min(previous.unwrap_or(commit_time));
@@ -177,17 +183,17 @@ impl Queue {
         for &ticket in tickets {
             if self.probes.unanswered.contains_key(&ticket) {
                 self.ready.remove(&ticket);
-                self.set_turn(ticket, Turn::Reserved);
+                self.set_turn(ticket, AttemptState::Reserved);
             } else if !self.ready.contains(&ticket) {
                 self.probes.confirmed.remove(&ticket);
             }
         }
     }
 
-    fn set_turn(&mut self, ticket: u64, turn: Turn) {
+    fn set_turn(&mut self, ticket: u64, turn: AttemptState) {
         if let Some(of_ticket) = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket) {
             of_ticket.turn = turn;
-            of_ticket.reservations += u32::from(turn == Turn::Reserved);
+            of_ticket.reservations += u32::from(turn == AttemptState::Reserved);
             self.stirred.extend(of_ticket.keys.iter().cloned());
         }
     }

@@ -8,17 +8,19 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{NodeId, Term};
 use quorate_keyspace::{AwaitedKind, BlockedOn, Change, Keyspace, awaited_keys, blocked_on};
 
-use crate::entry::{self, EntryError, Work};
+use crate::entry::{self, EntryError, WorkEstimate};
 use crate::tickets::message::TicketEpoch;
-use crate::tickets::probes::Probes;
-use crate::tickets::waiting::{Place, Ticket, Turn, Waiting};
+use crate::tickets::probes::LivenessProbes;
+use crate::tickets::waiting::{
+    AttemptState, AwaitedKey, BlockedCommandIndex, BlockedCommandRecord,
+};
 
 /// The most attempts (retries of blocked commands) in one log entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
 
 /// True when an entry has enough attempts. The event loop applies them without yielding, and must
 /// also unregister each of their keys.
-pub(crate) fn is_enough(attempts: Work) -> bool {
+pub(crate) fn is_enough(attempts: WorkEstimate) -> bool {
     attempts.bytes >= ENTRY_BYTES_TARGET || attempts.is_enough()
 }
 
@@ -29,16 +31,16 @@ const IDLE_CHECKS_MAX: usize = 8;
 /// If polling a group costs too much, the leader makes an attempt for a client this often instead.
 const IDLE_ATTEMPT_MS: u64 = 1000;
 
-/// The attempts that go into the next entry.
+/// The retries (attempts) of blocked commands that go into the next log entry.
 #[derive(Debug, Default)]
-pub(crate) struct Attempts {
+pub(crate) struct RetryBatch {
     pub(crate) tickets: Vec<u64>,
     /// The attempts, encoded as parts of a log entry.
     pub(crate) parts: Vec<u8>,
-    pub(crate) work: Work,
+    pub(crate) work: WorkEstimate,
 }
 
-impl Attempts {
+impl RetryBatch {
     pub(crate) fn is_empty(&self) -> bool {
         self.tickets.is_empty()
     }
@@ -47,18 +49,18 @@ impl Attempts {
 /// The blocked commands, and which of them are due for an attempt.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
-pub(crate) struct Queue {
+pub(crate) struct BlockedCommandQueue {
     /// The registered commands. Copied on write while a trial execution on a worker thread shares
     /// them.
-    pub(crate) waiting: Arc<Waiting>,
+    pub(crate) waiting: Arc<BlockedCommandIndex>,
     /// Keys that may have new elements.
-    pub(super) stirred: BTreeSet<Place>,
+    pub(super) stirred: BTreeSet<AwaitedKey>,
     /// The keys at which commands wait for idle pending stream entries, and when to poll each next.
-    idle_checks: BTreeMap<Place, u64>,
+    idle_checks: BTreeMap<AwaitedKey, u64>,
     /// The tickets to attempt in the next entry.
     pub(super) ready: BTreeSet<u64>,
     /// The keys whose elements have caused tickets to be added to `ready`.
-    supplied: BTreeSet<Place>,
+    supplied: BTreeSet<AwaitedKey>,
     /// True if the ready attempts need a trial execution, because they may not fit in the free
     /// space.
     pub(crate) needs_trial: bool,
@@ -75,10 +77,10 @@ pub(crate) struct Queue {
     /// The current registration epoch of each node.
     pub(super) epochs: BTreeMap<NodeId, TicketEpoch>,
     last_epoch: u64,
-    pub(super) probes: Probes,
+    pub(super) probes: LivenessProbes,
 }
 
-impl Queue {
+impl BlockedCommandQueue {
     /// Drops the tickets of `node`, and returns the epoch under which it must register them again.
     pub(crate) fn begin_epoch(
         &mut self,
@@ -114,7 +116,7 @@ impl Queue {
         if silent == self.waiting.silent {
             return;
         }
-        let is_heard = |it: &Ticket| !silent.contains(&it.node);
+        let is_heard = |it: &BlockedCommandRecord| !silent.contains(&it.node);
         self.ready.retain(|ticket| self.waiting.tickets.get(ticket).is_some_and(is_heard));
         self.probes.confirmed.retain(|it| self.waiting.tickets.get(it).is_some_and(is_heard));
         self.stirred.extend(self.waiting.places.keys().cloned());
@@ -143,7 +145,7 @@ impl Queue {
             blocked_on(command.spec, args).ok_or_else(|| parts.wrong("nothing to wait for"))?;
         let BlockedOn { kind, most, .. } = blocked_on;
         let place = |at| ((command.db, args.at(at).into()), kind.clone());
-        let keys: Vec<Place> = awaited_keys(command.spec, args).map(place).collect();
+        let keys: Vec<AwaitedKey> = awaited_keys(command.spec, args).map(place).collect();
         self.leave(ticket, keyspace);
         for place in &keys {
             let ((db, key), _) = place;
@@ -159,12 +161,12 @@ impl Queue {
             // An element may have arrived since the command found nothing.
             self.stirred.insert(place.clone());
         }
-        let ticket_of = Ticket {
+        let ticket_of = BlockedCommandRecord {
             node,
             part: part.to_vec(),
             keys,
             most,
-            turn: Turn::Free,
+            turn: AttemptState::Free,
             reservations: 0,
             may_miss: false,
             goes_first: false,
@@ -175,7 +177,8 @@ impl Queue {
 
     /// Removes a blocked command from the queue, and stops watching its keys.
     pub(crate) fn leave(&mut self, ticket: u64, keyspace: &mut Keyspace) {
-        let Some(Ticket { keys, .. }) = Arc::make_mut(&mut self.waiting).tickets.remove(&ticket)
+        let Some(BlockedCommandRecord { keys, .. }) =
+            Arc::make_mut(&mut self.waiting).tickets.remove(&ticket)
         else {
             return;
         };
@@ -192,7 +195,8 @@ impl Queue {
                 self.stirred.remove(&place);
                 self.idle_checks.remove(&place);
             } else {
-                // Another client can have the element that this one would have got.
+                // Another client may now receive the element that the removed command would have
+                // popped.
                 self.stirred.insert(place);
             }
         }
@@ -210,7 +214,7 @@ impl Queue {
 
     /// True when an attempt for `ticket` is in progress, so that its outcome is not known yet.
     pub(crate) fn is_attempted(&self, ticket: u64) -> bool {
-        self.waiting.tickets.get(&ticket).is_some_and(Ticket::is_attempted)
+        self.waiting.tickets.get(&ticket).is_some_and(BlockedCommandRecord::is_attempted)
     }
 
     /// Marks the changed keys at which commands wait, so that they are checked for new elements.
@@ -268,7 +272,7 @@ impl Queue {
         !self.ready.is_empty()
     }
 
-    fn choose(&mut self, place: &Place, keyspace: &Keyspace) {
+    fn choose(&mut self, place: &AwaitedKey, keyspace: &Keyspace) {
         let Some(waiting) = self.waiting.places.get(place) else { return };
         let ((db, key), kind) = place;
         let mut left = keyspace.supply(*db, key, kind, waiting.len() as u64);
@@ -284,15 +288,15 @@ impl Queue {
                 continue;
             }
             left = left.saturating_sub(of_ticket.most);
-            if of_ticket.turn == Turn::Free {
+            if of_ticket.turn == AttemptState::Free {
                 self.ready.insert(*ticket);
             }
         }
     }
 
     /// Takes up to `count` attempts for the next entry, the oldest first.
-    pub(crate) fn take_ready(&mut self, count: usize) -> Attempts {
-        let mut attempts = Attempts::default();
+    pub(crate) fn take_ready(&mut self, count: usize) -> RetryBatch {
+        let mut attempts = RetryBatch::default();
         while attempts.tickets.len() < count
             && !is_enough(attempts.work)
             && let Some(ticket) = self.ready.pop_first()
@@ -300,9 +304,9 @@ impl Queue {
             let Some(of_ticket) = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket) else {
                 continue;
             };
-            (of_ticket.turn, of_ticket.may_miss) = (Turn::Attempted, true);
+            (of_ticket.turn, of_ticket.may_miss) = (AttemptState::Attempted, true);
             entry::put_attempt(&mut attempts.parts, ticket, &of_ticket.part);
-            attempts.work.add(Work::of_parts(&of_ticket.part));
+            attempts.work.add(WorkEstimate::of_parts(&of_ticket.part));
             attempts.tickets.push(ticket);
         }
         attempts
@@ -314,7 +318,7 @@ impl Queue {
     }
 
     /// Returns the keys that hold the elements for the ready tickets.
-    pub(crate) fn supplied(&self) -> Vec<Place> {
+    pub(crate) fn supplied(&self) -> Vec<AwaitedKey> {
         self.supplied.iter().filter(|_| self.has_more()).cloned().collect()
     }
 
@@ -326,10 +330,10 @@ impl Queue {
 
     /// Adds the `carried` tickets, which an entry attempts directly after its pushes, to the
     /// entry's `attempts`. A later attempt for any ticket in `attempts` needs a new probe.
-    pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut Attempts) {
+    pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut RetryBatch) {
         for ticket in carried.iter().filter(|_| !planted::is(Planted::CarriedTwice)) {
             let entry = Arc::make_mut(&mut self.waiting).tickets.entry(*ticket);
-            entry.and_modify(|it| (it.turn, it.may_miss) = (Turn::Attempted, false));
+            entry.and_modify(|it| (it.turn, it.may_miss) = (AttemptState::Attempted, false));
             self.ready.remove(ticket);
         }
         attempts.tickets.extend(carried);
@@ -349,19 +353,18 @@ impl Queue {
 
     /// Returns false if a ticket in `attempts` has been suspended or dropped since the attempts
     /// were taken. The node of a dropped ticket was promised that no attempt follows.
-    pub(crate) fn still_wants(&self, attempts: &Attempts) -> bool {
-        attempts
-            .tickets
-            .iter()
-            .all(|ticket| self.waiting.heard(*ticket).is_some_and(Ticket::is_attempted))
+    pub(crate) fn still_wants(&self, attempts: &RetryBatch) -> bool {
+        attempts.tickets.iter().all(|ticket| {
+            self.waiting.heard(*ticket).is_some_and(BlockedCommandRecord::is_attempted)
+        })
     }
 
     /// Puts `attempts` that were certainly not proposed back into the queue.
-    pub(crate) fn give_back(&mut self, attempts: &Attempts) {
+    pub(crate) fn give_back(&mut self, attempts: &RetryBatch) {
         for ticket in &attempts.tickets {
-            let Waiting { tickets, silent, .. } = Arc::make_mut(&mut self.waiting);
+            let BlockedCommandIndex { tickets, silent, .. } = Arc::make_mut(&mut self.waiting);
             if let Some(of_ticket) = tickets.get_mut(ticket) {
-                of_ticket.turn = Turn::Free;
+                of_ticket.turn = AttemptState::Free;
                 if silent.contains(&of_ticket.node) {
                     self.stirred.extend(of_ticket.keys.iter().cloned());
                 } else {
@@ -386,7 +389,7 @@ impl Queue {
         } else {
             // The command keeps waiting. A later write to one of its keys schedules another
             // attempt.
-            (of_ticket.turn, of_ticket.goes_first) = (Turn::Free, false);
+            (of_ticket.turn, of_ticket.goes_first) = (AttemptState::Free, false);
         }
         Some(node)
     }

@@ -5,21 +5,21 @@ use quorate_consensus::Term;
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{Keyspace, Moment};
 
-use super::queue::{ATTEMPTS_MAX, Queue};
+use super::queue::{ATTEMPTS_MAX, BlockedCommandQueue};
 use super::*;
 use crate::entry::{self, Part};
 
 const NODE: NodeId = NodeId(1);
 
-struct Play {
+struct QueueFixture {
     keyspace: Keyspace,
-    queue: Queue,
+    queue: BlockedCommandQueue,
 }
 
-impl Play {
+impl QueueFixture {
     fn new() -> Self {
         let keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
-        Self { keyspace, queue: Queue::default() }
+        Self { keyspace, queue: BlockedCommandQueue::default() }
     }
 
     /// Applies an entry that contains the command `line`.
@@ -38,11 +38,11 @@ impl Play {
         self.queue.enter(ticket, node, &part, &mut self.keyspace).unwrap();
     }
 
-    /// The tickets that the next entry tries.
+    /// Returns the tickets of the blocked commands that the next entry retries.
     fn tried(&mut self) -> Vec<u64> {
         self.queue.is_ready(&self.keyspace);
         let attempts = self.queue.take_ready(ATTEMPTS_MAX);
-        let mut parts = entry::Parts::bare(&attempts.parts, Vec::new());
+        let mut parts = entry::PartDecoder::bare(&attempts.parts, Vec::new());
         let parts = std::iter::from_fn(|| parts.next().unwrap());
         let ticket = |part| match part {
             Part::Attempt { ticket, .. } => ticket,
@@ -58,7 +58,7 @@ impl Play {
 
 #[test]
 fn the_oldest_are_tried_and_no_more_than_will_find_something() {
-    let mut play = Play::new();
+    let mut play = QueueFixture::new();
     for ticket in [12, 10, 11] {
         play.wait(ticket, NODE, "BLPOP q 0");
     }
@@ -80,12 +80,12 @@ fn the_oldest_are_tried_and_no_more_than_will_find_something() {
 
 #[test]
 fn what_one_leaves_is_for_the_next() {
-    let mut play = Play::new();
+    let mut play = QueueFixture::new();
     play.wait(10, NODE, "BLPOP a b 0");
     play.wait(11, NODE, "BLPOP b 0");
     play.apply("RPUSH a 1");
     assert_eq!(play.tried(), [10]);
-    // It might have been for the first one.
+    // The pending retry of ticket 10 may still pop this element, so ticket 11 must wait.
     play.apply("RPUSH b 1");
     assert_eq!(play.tried(), []);
     play.apply("LPOP a");
@@ -95,7 +95,7 @@ fn what_one_leaves_is_for_the_next() {
 
 #[test]
 fn only_the_type_that_is_waited_for_counts_and_what_is_moved_comes_from_its_source() {
-    let mut play = Play::new();
+    let mut play = QueueFixture::new();
     play.wait(10, NODE, "BLMOVE a b LEFT LEFT 0");
     play.wait(11, NODE, "BZPOPMIN a 0");
     play.apply("SET a 1");
@@ -112,7 +112,7 @@ fn only_the_type_that_is_waited_for_counts_and_what_is_moved_comes_from_its_sour
 
 #[test]
 fn of_each_group_as_many_are_tried_as_there_are_new_entries_for() {
-    let mut play = Play::new();
+    let mut play = QueueFixture::new();
     play.apply("XADD s 1-0 f v");
     play.apply("XGROUP CREATE s g $");
     play.apply("XGROUP CREATE s h $");
@@ -144,7 +144,7 @@ fn of_each_group_as_many_are_tried_as_there_are_new_entries_for() {
 
 #[test]
 fn nothing_is_tried_for_a_node_that_is_lost_until_it_hands_in_anew() {
-    let mut play = Play::new();
+    let mut play = QueueFixture::new();
     let epoch = play.queue.begin_epoch(NODE, Term(1), &mut play.keyspace);
     play.wait(10, NODE, "BLPOP q 0");
     play.wait(11, NodeId(2), "BLPOP q 0");

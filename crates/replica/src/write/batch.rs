@@ -13,12 +13,12 @@ use quorate_consensus::{Group, Index, NodeId, Term};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-pub(crate) use self::pending::Writes;
-use crate::entry::{self, Command, EntryCost, Part, Work};
-use crate::propose::free_space::Bounds;
-use crate::session::Waiter;
-use crate::tickets::queue::Attempts;
-use crate::write::placed::{Needs, Placed, WarmedKeys, each_command};
+pub(crate) use self::pending::PendingWrites;
+use crate::entry::{self, Command, EntryCost, Part, WorkEstimate};
+use crate::propose::free_space::GrowthBounds;
+use crate::session::ReplyHandle;
+use crate::tickets::queue::RetryBatch;
+use crate::write::placed::{InterleavedReads, KeysLoadedByWrites, ReadRequirement, each_command};
 
 /// Encoded commands from this node's own sessions, and the waiters that receive the replies.
 #[derive(Debug, Default)]
@@ -26,21 +26,22 @@ pub(crate) struct Batch {
     /// The encoded write commands.
     pub(crate) parts: Vec<u8>,
     /// The waiters of the writes and of the reads pipelined between them, in reply order.
-    pub(crate) waiters: Vec<Waiter>,
-    pub(crate) placed: Option<Arc<Placed>>,
+    pub(crate) waiters: Vec<ReplyHandle>,
+    pub(crate) placed: Option<Arc<InterleavedReads>>,
     /// The number of commands in `parts`, including the commands inside transactions.
     commands: usize,
     /// The estimated work of executing the writes.
-    work: Work,
+    work: WorkEstimate,
     /// How many keys of the batch's reads are not in memory and must be fetched from disk.
     cold_keys: usize,
-    warmed: WarmedKeys,
+    warmed: KeysLoadedByWrites,
     pub(crate) since: Mono,
     /// The batch's position in the order of all this node's batches, proposed or forwarded.
     place: u64,
     /// The number under which the batch was last sent; 0 if it was never sent.
     sent_as: u64,
-    /// The length of `parts`, if [`Taken::encode_for_good`] has moved that buffer into the entry.
+    /// The length of `parts`, if [`EntryBatches::encode_for_good`] has moved that buffer into the
+    /// entry.
     moved_bytes: usize,
     /// The batch accepts no more commands, although it is not full.
     is_closed: bool,
@@ -49,10 +50,10 @@ pub(crate) struct Batch {
 impl Batch {
     /// Adds one part of `commands` commands.
     #[inline]
-    fn push(&mut self, commands: usize, waiter: Waiter, encode: impl FnOnce(&mut Vec<u8>)) {
+    fn push(&mut self, commands: usize, waiter: ReplyHandle, encode: impl FnOnce(&mut Vec<u8>)) {
         let before = self.parts.len();
         encode(&mut self.parts);
-        self.work.add(Work::of_parts(self.parts.get(before..).unwrap_or_default()));
+        self.work.add(WorkEstimate::of_parts(self.parts.get(before..).unwrap_or_default()));
         self.commands += commands;
         self.waiters.push(waiter);
     }
@@ -72,7 +73,7 @@ impl Batch {
                 let half = if has_left && reads_follow { &mut rest } else { &mut *self };
                 let read = reads.next().unwrap_or_default();
                 // The write that would have loaded its keys may be in the other half.
-                lay(&mut half.waiters, &mut half.placed, Side::Behind, waiter, read, true);
+                lay(&mut half.waiters, &mut half.placed, ReadPlacement::Behind, waiter, read, true);
             } else if let Some((nth, (bytes, part))) = writes.next() {
                 has_left = leaves(nth, &part);
                 let half = if has_left { &mut rest } else { &mut *self };
@@ -84,7 +85,7 @@ impl Batch {
 
     /// Removes the writes that may grow the data, and returns their waiters. Reads stay beside the
     /// remaining writes.
-    pub(crate) fn take_growing(&mut self) -> Option<Lost> {
+    pub(crate) fn take_growing(&mut self) -> Option<LostBatch> {
         match entry::requests(&self.parts).filter(|(_, part)| part.needs_free_space()).count() {
             0 => None,
             all if all == self.writes() => Some(std::mem::take(self).into()),
@@ -114,21 +115,21 @@ impl Batch {
 
 /// A batch that a member has forwarded to this leader.
 #[derive(Debug)]
-pub(crate) struct Forwarded {
+pub(crate) struct InboundBatch {
     pub(crate) from: NodeId,
     /// The sequence number of the batch's first write. The other writes are numbered consecutively,
     /// so after a split, both members know the number of the second half.
     pub(crate) number: u64,
     pub(crate) answers: usize,
     /// The estimated work of executing the writes.
-    pub(crate) work: Work,
+    pub(crate) work: WorkEstimate,
     pub(crate) parts: Bytes,
     /// A trial cut an entry short just before this batch. The batch must begin a later entry, so
     /// that its first write is executed speculatively only once more.
     pub(crate) goes_first: bool,
 }
 
-impl Forwarded {
+impl InboundBatch {
     /// Splits off everything after the first `kept` writes.
     fn split_off(&mut self, kept: usize) -> Self {
         let bytes = entry::requests(&self.parts).take(kept).map(|(bytes, _)| bytes.len()).sum();
@@ -141,17 +142,17 @@ impl Forwarded {
 
 /// The batches that were removed from the queues to form the next entry.
 #[derive(Debug, Default)]
-pub(crate) struct Taken {
-    pub(crate) attempts: Attempts,
+pub(crate) struct EntryBatches {
+    pub(crate) attempts: RetryBatch,
     /// The batch of this node's own sessions.
     pub(crate) batch: Batch,
     /// The batches that members have forwarded.
-    pub(crate) inbound: Vec<Forwarded>,
+    pub(crate) inbound: Vec<InboundBatch>,
 }
 
-impl Taken {
+impl EntryBatches {
     /// Puts `attempts` in front of these batches.
-    pub(crate) fn behind(self, attempts: Attempts) -> Self {
+    pub(crate) fn behind(self, attempts: RetryBatch) -> Self {
         Self { attempts, ..self }
     }
 
@@ -205,29 +206,29 @@ impl Taken {
 
 /// An entry that this node has appended to its log as leader, but has not applied yet.
 #[derive(Debug)]
-pub(crate) struct Proposed {
+pub(crate) struct ProposedEntry {
     pub(crate) index: Index,
     pub(crate) term: Term,
-    pub(crate) waiters: Vec<Waiter>,
-    pub(crate) placed: Option<Arc<Placed>>,
+    pub(crate) waiters: Vec<ReplyHandle>,
+    pub(crate) placed: Option<Arc<InterleavedReads>>,
     /// `None` if the writes must not be submitted again.
-    pub(crate) retained: Option<Retained>,
+    pub(crate) retained: Option<RetainedBatch>,
     /// How many replies the entry will produce, for local clients and for other members.
     pub(crate) answers: usize,
     /// The Pub/Sub messages of the entry's scripts, which are published when the entry is applied.
     pub(crate) messages: Vec<Message>,
-    pub(crate) bounds: Bounds,
+    pub(crate) bounds: GrowthBounds,
     pub(crate) since: Mono,
     /// The writes have timed out, except for blocking pops and the writes of job queue workers.
     pub(crate) has_timed_out: bool,
 }
 
-impl Proposed {
+impl ProposedEntry {
     /// Rebuilds this node's batch from an entry that can never commit. Fails if the writes must
     /// not be submitted again, for example because their clients have received a timeout.
-    pub(crate) fn into_batch(mut self) -> Result<Batch, Lost> {
+    pub(crate) fn into_batch(mut self) -> Result<Batch, LostBatch> {
         let is_awaited = !self.has_timed_out && !self.waiters.is_empty();
-        let Some(Retained { mut batch, moved }) = self.retained.take().filter(|_| is_awaited)
+        let Some(RetainedBatch { mut batch, moved }) = self.retained.take().filter(|_| is_awaited)
         else {
             return Err(self.into());
         };
@@ -238,14 +239,14 @@ impl Proposed {
 
 /// The leader's own batch in a proposed entry, which goes to the next leader if the entry is lost.
 #[derive(Debug)]
-pub(crate) struct Retained {
+pub(crate) struct RetainedBatch {
     /// The batch without its waiters and placed reads.
     pub(crate) batch: Batch,
     /// The writes of a large batch, which share the entry's buffer.
     moved: Bytes,
 }
 
-impl Retained {
+impl RetainedBatch {
     /// Retains `batch`, whose entry `group` has just appended.
     pub(crate) fn new(mut batch: Batch, group: &Group) -> Option<Self> {
         let moved = match std::mem::take(&mut batch.moved_bytes) {
@@ -260,7 +261,7 @@ impl Retained {
 
 /// A batch that was sent to the leader of `term`.
 #[derive(Debug)]
-pub(crate) struct Sent {
+pub(crate) struct SentBatch {
     pub(crate) leader: NodeId,
     pub(crate) term: Term,
     pub(crate) batch: Batch,
@@ -272,26 +273,26 @@ pub(crate) struct Sent {
 
 /// The waiters of a batch that was refused or lost, so that no applied entry will answer them.
 #[derive(Debug)]
-pub(crate) struct Lost {
-    pub(crate) waiters: Vec<Waiter>,
-    pub(crate) placed: Option<Arc<Placed>>,
+pub(crate) struct LostBatch {
+    pub(crate) waiters: Vec<ReplyHandle>,
+    pub(crate) placed: Option<Arc<InterleavedReads>>,
 }
 
-impl From<Batch> for Lost {
+impl From<Batch> for LostBatch {
     fn from(Batch { waiters, placed, .. }: Batch) -> Self {
         Self { waiters, placed }
     }
 }
 
-impl From<Proposed> for Lost {
-    fn from(Proposed { waiters, placed, .. }: Proposed) -> Self {
+impl From<ProposedEntry> for LostBatch {
+    fn from(ProposedEntry { waiters, placed, .. }: ProposedEntry) -> Self {
         Self { waiters, placed }
     }
 }
 
 /// The position of a pipelined read relative to the last write of the open batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Side {
+pub(crate) enum ReadPlacement {
     /// Before the last write of the open batch.
     Before,
     /// After the last write of the open batch.
@@ -342,20 +343,21 @@ impl Batch {
         let flags = if may_have_crashed { Flags::TRIED | Flags::COPIES } else { Flags::COPIES };
         let is_unbounded = |(_, part): (_, Part)| {
             let is_wide = |one: &Command| one.spec.flags.has(flags);
-            part.commands().iter().any(is_wide) || Work::of(&part, 0).cost == EntryCost::Long
+            part.commands().iter().any(is_wide)
+                || WorkEstimate::of(&part, 0).cost == EntryCost::Long
         };
         entry::requests(&self.parts).any(is_unbounded)
     }
 
     /// Counts the keys of a read that are not in memory. Returns whether the read needs a prefetch
     /// because the preceding writes do not load all of its keys.
-    fn look_for_keys(&mut self, side: Side, part: &[u8], keyspace: &Keyspace) -> bool {
+    fn look_for_keys(&mut self, side: ReadPlacement, part: &[u8], keyspace: &Keyspace) -> bool {
         let mut wants_keys = false;
         self.warmed.catch_up(&self.parts);
         each_command(part, |command, args| {
             for at in command.spec.key_positions(args) {
                 let (db, key) = (command.db, args.at(at));
-                if side == Side::Before || !self.warmed.has(db, key) {
+                if side == ReadPlacement::Before || !self.warmed.has(db, key) {
                     wants_keys = true;
                     self.cold_keys += usize::from(!keyspace.knows(db, key));
                 }
@@ -367,19 +369,19 @@ impl Batch {
 
 /// Inserts a pipelined read just before or after the last write of a batch.
 fn lay(
-    waiters: &mut Vec<Waiter>,
-    placed: &mut Option<Arc<Placed>>,
-    side: Side,
-    waiter: Waiter,
+    waiters: &mut Vec<ReplyHandle>,
+    placed: &mut Option<Arc<InterleavedReads>>,
+    side: ReadPlacement,
+    waiter: ReplyHandle,
     part: &[u8],
     wants_keys: bool,
 ) {
     let placed = Arc::make_mut(placed.get_or_insert_default());
-    let before = usize::from(side == Side::Before);
+    let before = usize::from(side == ReadPlacement::Before);
     let needs = match wants_keys {
-        _ if waiter.kind().is_wide() => Needs::View,
-        true => Needs::Keys,
-        false => Needs::Nothing,
+        _ if waiter.kind().is_wide() => ReadRequirement::View,
+        true => ReadRequirement::Keys,
+        false => ReadRequirement::Nothing,
     };
     placed.push(part, waiters.len() - placed.len() - before, needs);
     waiters.insert(waiters.len() - before, waiter);

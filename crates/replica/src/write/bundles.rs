@@ -35,13 +35,13 @@ const BUNDLE_BYTES: usize = 128 * 1024;
 const HURRY_TIME: Duration = Duration::from_secs(1);
 
 /// The appends that are held back, by follower.
-pub(crate) struct Bundles<T> {
-    followers: BTreeMap<NodeId, Bundle<T>>,
+pub(crate) struct DelayedAppends<T> {
+    followers: BTreeMap<NodeId, AppendBundle<T>>,
     /// The index of an uncommitted entry, and a timer that fires when its commit is overdue.
     timer: Option<(Index, Sleep)>,
 }
 
-struct Bundle<T> {
+struct AppendBundle<T> {
     appends: Vec<T>,
     bytes: usize,
     /// When the last bundle was sent.
@@ -49,7 +49,7 @@ struct Bundle<T> {
     hurried_until: Mono,
 }
 
-impl<T> Bundles<T> {
+impl<T> DelayedAppends<T> {
     pub(crate) fn new() -> Self {
         Self { followers: BTreeMap::new(), timer: None }
     }
@@ -131,14 +131,14 @@ impl<T> Bundles<T> {
         self.followers.remove(&node);
     }
 
-    fn of(&mut self, node: NodeId) -> &mut Bundle<T> {
+    fn of(&mut self, node: NodeId) -> &mut AppendBundle<T> {
         let (sent_at, hurried_until) = Default::default();
-        let empty = Bundle { appends: Vec::new(), bytes: 0, sent_at, hurried_until };
+        let empty = AppendBundle { appends: Vec::new(), bytes: 0, sent_at, hurried_until };
         self.followers.entry(node).or_insert(empty)
     }
 }
 
-impl<T> Bundle<T> {
+impl<T> AppendBundle<T> {
     fn release(&mut self, now: Mono, out: &mut Vec<T>) {
         out.append(&mut self.appends);
         (self.bytes, self.sent_at) = (0, now);
@@ -154,10 +154,10 @@ mod tests {
     const SPARE: NodeId = NodeId(3);
     const START: Mono = Mono(Duration::from_secs(5));
 
-    /// A clock that stands still, so long after the start. Its timers are all due.
-    struct At(Duration);
+    /// A clock that is stopped at the given time after `START`. Its timers fire immediately.
+    struct FixedClock(Duration);
 
-    impl Clock for At {
+    impl Clock for FixedClock {
         fn now(&self) -> Mono {
             START + self.0
         }
@@ -170,13 +170,13 @@ mod tests {
     }
 
     /// Adds the append of entry `index`.
-    fn add((bundles, out): &mut (Bundles<u64>, Vec<u64>), index: u64, bytes: Option<usize>) {
+    fn add((bundles, out): &mut (DelayedAppends<u64>, Vec<u64>), index: u64, bytes: Option<usize>) {
         bundles.add(SPARE, index, bytes, START, out);
     }
 
-    /// Appends 1 to 3 are held back.
-    fn holding() -> (Bundles<u64>, Vec<u64>) {
-        let mut both = (Bundles::new(), Vec::new());
+    /// Returns a bundler that is delaying the appends of entries 1 to 3.
+    fn holding() -> (DelayedAppends<u64>, Vec<u64>) {
+        let mut both = (DelayedAppends::new(), Vec::new());
         (1..=3).for_each(|index| add(&mut both, index, Some(10)));
         assert!(both.1.is_empty());
         both
@@ -186,7 +186,7 @@ mod tests {
     fn a_bundle_goes_when_a_commit_has_waited_for_followers_for_too_long() {
         let goes = |commit, own| {
             let ((mut bundles, mut out), cx) = (holding(), &mut Context::from_waker(Waker::noop()));
-            bundles.poll((Index(commit), Index(own)), &At(OVERDUE), cx, &mut out);
+            bundles.poll((Index(commit), Index(own)), &FixedClock(OVERDUE), cx, &mut out);
             out == [1, 2, 3]
         };
         assert!(goes(2, 3));
@@ -197,11 +197,11 @@ mod tests {
     #[test]
     fn a_heartbeat_takes_the_bundle_along_unless_one_has_just_gone() {
         let mut both = holding();
-        both.0.heartbeat(SPARE, &At(Duration::ZERO), &mut both.1);
+        both.0.heartbeat(SPARE, &FixedClock(Duration::ZERO), &mut both.1);
         add(&mut both, 4, Some(10));
-        both.0.heartbeat(SPARE, &At(HEARTBEAT_PAUSE / 2), &mut both.1);
+        both.0.heartbeat(SPARE, &FixedClock(HEARTBEAT_PAUSE / 2), &mut both.1);
         assert_eq!(both.1, [1, 2, 3]);
-        both.0.heartbeat(SPARE, &At(HEARTBEAT_PAUSE), &mut both.1);
+        both.0.heartbeat(SPARE, &FixedClock(HEARTBEAT_PAUSE), &mut both.1);
         assert_eq!(both.1, [1, 2, 3, 4]);
     }
 
@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn nothing_is_held_back_when_the_prompt_follower_is_lost() {
         let (mut bundles, mut out) = holding();
-        bundles.lose(NodeId(2), &At(Duration::ZERO), &mut out);
+        bundles.lose(NodeId(2), &FixedClock(Duration::ZERO), &mut out);
         assert_eq!(out, [1, 2, 3]);
     }
 }

@@ -16,9 +16,9 @@ use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::Indexing;
 
-use crate::entry::CleanupBatch;
-use crate::jobs::Job;
-use crate::local::Local;
+use crate::entry::CleanupLimits;
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
 use crate::scrub::is_scrub_due;
 
 /// Housekeeping normally takes at most 1/`SHARE` of the event loop's time.
@@ -65,7 +65,7 @@ const TIMES_WRITTEN_MAX_ON_DISK: usize = 16;
 
 /// Limits background work to a share of the event loop's time.
 #[derive(Debug)]
-pub(crate) struct Allowance {
+pub(crate) struct TimeBudget {
     window: Duration,
     /// The work may take 1/`share` of the time.
     share: u32,
@@ -73,7 +73,7 @@ pub(crate) struct Allowance {
     earned_at: Mono,
 }
 
-impl Allowance {
+impl TimeBudget {
     fn new(window: Duration) -> Self {
         Self { window, share: SHARE, earned_at: Mono::default() }
     }
@@ -98,7 +98,7 @@ impl Allowance {
 }
 
 /// Returns the limits of an indexing step, if a search index needs one.
-pub(crate) fn indexing_step(on: &Local, records_max: usize) -> Option<Indexing> {
+pub(crate) fn indexing_step(on: &ReplicaContext, records_max: usize) -> Option<Indexing> {
     if !on.keyspace().has_index_work(false) {
         return None;
     }
@@ -110,12 +110,12 @@ pub(crate) fn indexing_step(on: &Local, records_max: usize) -> Option<Indexing> 
 /// Schedules the leader's housekeeping rounds. Only one round is in progress at a time, except for
 /// rounds attached to client writes.
 #[derive(Debug)]
-pub(crate) struct CleanupPace {
+pub(crate) struct CleanupScheduler {
     /// A round should begin.
     pub(crate) is_due: bool,
     /// When a worker thread may next check whether a round is due. `None` during a check.
     ask_at: Option<Mono>,
-    allowance: Allowance,
+    allowance: TimeBudget,
     /// The index of the entry that contains the current round, until that entry is applied.
     under_way: Option<Index>,
     /// When the entry with the current round was proposed.
@@ -140,7 +140,7 @@ pub(crate) struct CleanupPace {
     records_put: u64,
 }
 
-impl CleanupPace {
+impl CleanupScheduler {
     pub(crate) fn new(may_be_cold: bool) -> Self {
         let (times_written_max, short_round) = if may_be_cold {
             (TIMES_WRITTEN_MAX_ON_DISK, SHORT_ROUND_ON_DISK)
@@ -150,7 +150,7 @@ impl CleanupPace {
         Self {
             is_due: false,
             ask_at: Some(Mono::default()),
-            allowance: Allowance::new(ROUNDS_WINDOW),
+            allowance: TimeBudget::new(ROUNDS_WINDOW),
             under_way: None,
             proposed_at: Mono::default(),
             fetched_since: None,
@@ -188,7 +188,7 @@ impl CleanupPace {
 
     /// On each tick: a leader finds out whether a round is due. A round is also due when a scrub
     /// needs an entry to start it.
-    pub(crate) fn on_tick(&mut self, on: &mut Local) -> Result<(), EngineError> {
+    pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) -> Result<(), EngineError> {
         if self.is_due || self.are_on() || !on.is_leading() {
             return Ok(());
         }
@@ -211,14 +211,14 @@ impl CleanupPace {
             let dry_run = on.keyspace().dry_run();
             on.read_elsewhere(move || {
                 let (due, fetched) = dry_run.run(|keyspace| keyspace.housekeeping_due(now_ms));
-                Job::HousekeepingDue(due, fetched)
+                JobResult::HousekeepingDue(due, fetched)
             });
         }
         Ok(())
     }
 
     /// Records the result of a worker thread's check whether a round is due.
-    pub(crate) fn told(&mut self, on: &Local, is_due: bool) {
+    pub(crate) fn told(&mut self, on: &ReplicaContext, is_due: bool) {
         self.ask_at = Some(if is_due { on.now() } else { on.now() + ASKING_EVERY });
         self.is_due |= is_due && on.is_leading();
     }
@@ -231,7 +231,7 @@ impl CleanupPace {
     }
 
     /// Starts the round for the entry at `index`. `records_put` counts what clients have added.
-    pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> CleanupBatch {
+    pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> CleanupLimits {
         self.is_due = false;
         // If rounds overlap, only the first one is tracked to learn whether garbage remains.
         if self.under_way.is_none() {
@@ -248,7 +248,7 @@ impl CleanupPace {
         let clear_max = for_writes.max(CLEAR_MAX * self.clear_times);
         self.owed = self.owed.saturating_sub(clear_max);
         let expire_max = EXPIRE_MAX * self.times.max(self.times_written);
-        CleanupBatch { expire_max, clear_max, indexing: Indexing::default() }
+        CleanupLimits { expire_max, clear_max, indexing: Indexing::default() }
     }
 
     /// Returns whether the entry at `index` contains the round in progress.
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_quarter_of_the_time_may_be_spent_and_little_is_saved_up() {
-        let mut allowance = Allowance::new(20 * MS);
+        let mut allowance = TimeBudget::new(20 * MS);
         let (mut now, mut spent) = (Mono::default() + 1000 * MS, Duration::ZERO);
         let end = now + 1000 * MS;
         while now < end {
@@ -332,8 +332,8 @@ mod tests {
 
     #[test]
     fn rounds_grow_and_follow_each_other_while_they_leave_something() {
-        struct At(Mono);
-        impl Clock for At {
+        struct FixedClock(Mono);
+        impl Clock for FixedClock {
             fn now(&self) -> Mono {
                 self.0
             }
@@ -344,8 +344,8 @@ mod tests {
                 Box::pin(std::future::pending())
             }
         }
-        let clock = At(Mono::default() + 1000 * MS);
-        let mut rounds = CleanupPace::new(ON_DISK);
+        let clock = FixedClock(Mono::default() + 1000 * MS);
+        let mut rounds = CleanupScheduler::new(ON_DISK);
         assert!(!rounds.are_on() && !rounds.go_on(&clock));
         let mut sizes = Vec::new();
         for index in 1..=5 {
@@ -364,8 +364,13 @@ mod tests {
         assert_eq!(rounds.begin(Index(7), Mono::default(), 0).clear_max, CLEAR_MAX);
     }
 
-    /// The time that rounds use within `seconds`, if each takes `round` and leaves something.
-    fn spent(rounds: &mut CleanupPace, now: &mut Mono, seconds: u32, round: Duration) -> Duration {
+    /// Returns the time that rounds use within `seconds`, if each takes `round` and leaves garbage.
+    fn spent(
+        rounds: &mut CleanupScheduler,
+        now: &mut Mono,
+        seconds: u32,
+        round: Duration,
+    ) -> Duration {
         let (end, mut spent) = (*now + 1000 * MS * seconds, Duration::ZERO);
         while *now < end {
             if rounds.allowance.is_left(*now) {
@@ -382,7 +387,7 @@ mod tests {
 
     #[test]
     fn rounds_that_fall_behind_for_seconds_get_half_of_the_time_until_all_is_done() {
-        let (mut rounds, mut now) = (CleanupPace::new(!ON_DISK), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) = (CleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
         let first = spent(&mut rounds, &mut now, 1, 2 * MS);
         assert!((240 * MS..300 * MS).contains(&first), "{first:?}");
         spent(&mut rounds, &mut now, 2, 2 * MS);
@@ -396,7 +401,7 @@ mod tests {
 
     #[test]
     fn more_garbage_is_removed_at_once_while_that_is_quick_or_commits_are_slow() {
-        let mut rounds = CleanupPace::new(!ON_DISK);
+        let mut rounds = CleanupScheduler::new(!ON_DISK);
         let mut times = |(took, commit)| {
             let round = rounds.begin(Index(1), Mono::default(), 0);
             rounds.end(took, Mono::default() + commit + took, true);
@@ -409,7 +414,7 @@ mod tests {
 
     #[test]
     fn the_time_for_reading_a_rounds_records_counts_as_its_own() {
-        let (mut rounds, now) = (CleanupPace::new(ON_DISK), Mono::default() + 1000 * MS);
+        let (mut rounds, now) = (CleanupScheduler::new(ON_DISK), Mono::default() + 1000 * MS);
         rounds.begin(Index(1), now, 0);
         rounds.fetch(Index(1), now + MS);
         rounds.end(MS / 2, now + 20 * MS, true);
@@ -419,7 +424,7 @@ mod tests {
 
     #[test]
     fn a_round_beside_writes_removes_twice_the_records_that_they_add() {
-        let (mut rounds, now) = (CleanupPace::new(ON_DISK), Mono::default());
+        let (mut rounds, now) = (CleanupScheduler::new(ON_DISK), Mono::default());
         rounds.begin(Index(0), now, 1_000_000);
         rounds.end(10 * MS, now, true);
         let removed = [0, 1024, 2048, 5048, 5048].map(|added| {
@@ -427,7 +432,7 @@ mod tests {
             rounds.begin(Index(1), now, 1_000_000 + added).clear_max
         });
         assert_eq!(removed, [CLEAR_MAX, 2048, 2048, 6000, CLEAR_MAX]);
-        // A few bytes have added many: rounds of a limited size make up for that.
+        // A small write has added many records, which several rounds of limited size then offset.
         assert!(!rounds.go_with(30));
         let removed = [(); 4].map(|()| rounds.begin(Index(1), now, 1_010_048).clear_max);
         assert_eq!(removed, [4096, 4096, 1808, CLEAR_MAX]);
@@ -436,13 +441,13 @@ mod tests {
     #[test]
     fn what_waits_does_not_grow_however_much_clients_write() {
         const SET_BYTES: usize = 24;
-        let (mut rounds, mut now) = (CleanupPace::new(!ON_DISK), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) = (CleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
         let (mut waiting, mut most) = (0_usize, 0);
         rounds.begin(Index(0), Mono::default(), 0);
         rounds.end(1000 * MS, now, true);
         for index in 1..=1000 {
-            // Entries are full, and each is applied when two more have gone. All that they bring
-            // expires.
+            // Entries are full, and each is applied after two more have been proposed. All keys
+            // that they write expire.
             let bytes = ENTRY_BYTES_TARGET;
             waiting += bytes / SET_BYTES;
             if rounds.go_with(bytes) {

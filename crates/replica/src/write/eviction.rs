@@ -19,10 +19,10 @@ use quorate_keyspace::{Usage, Victims};
 
 use crate::entry;
 use crate::frames::Frame;
-use crate::jobs::Job;
-use crate::local::Local;
-use crate::write::batch::Writes;
-use crate::write::cleaning::CleanupPace;
+use crate::jobs::JobResult;
+use crate::local::ReplicaContext;
+use crate::write::batch::PendingWrites;
+use crate::write::cleaning::CleanupScheduler;
 use crate::write::own::{own_rights, put_own};
 
 /// A round evicts an extra 1/`SLACK_SHARE` of the limit, so that not every write needs a round.
@@ -42,7 +42,7 @@ const SELF_RELIANCE: Duration = Duration::from_secs(10);
 
 /// The state of the leader's eviction round. Only one round is in progress at a time.
 #[derive(Debug, Default)]
-enum EvictionStep {
+enum EvictionRoundState {
     #[default]
     None,
     /// A worker thread is selecting the keys to evict.
@@ -54,9 +54,9 @@ enum EvictionStep {
     Failed,
 }
 
-/// The size of the data on a member that keeps them in memory.
+/// The data size that a member with the memory engine has reported.
 #[derive(Clone, Copy, Debug)]
-struct Size {
+struct ReportedDataSize {
     applied: Index,
     bytes: u64,
     heard_at: Mono,
@@ -64,9 +64,9 @@ struct Size {
 
 #[derive(Debug, Default)]
 pub(crate) struct Eviction {
-    step: EvictionStep,
+    step: EvictionRoundState,
     /// The data size that another member reported most recently.
-    told: Option<Size>,
+    told: Option<ReportedDataSize>,
     /// Memory was being freed up to this index, so a size measured earlier is too high.
     freed_until: Index,
     /// The memory limit, and the lowest usage at which an entry was proposed since it was lowered.
@@ -95,9 +95,9 @@ impl Eviction {
     /// evicted. `is_busy` is true while a worker thread applies an expensive entry.
     pub(crate) fn holds_writes(
         &mut self,
-        on: &Local,
-        writes: &Writes,
-        cleanup: &mut CleanupPace,
+        on: &ReplicaContext,
+        writes: &PendingWrites,
+        cleanup: &mut CleanupScheduler,
         is_busy: bool,
     ) -> Option<bool> {
         self.admits_at = None;
@@ -113,8 +113,11 @@ impl Eviction {
         // A leader with a disk engine can't tell what eviction would free. It uses the size
         // reported by the members that keep their data in memory, since the limit exists for them.
         let (applied, now) = (on.applied(), on.now());
-        let own =
-            on.keyspace().evictable_bytes().map(|bytes| Size { applied, bytes, heard_at: now });
+        let own = on.keyspace().evictable_bytes().map(|bytes| ReportedDataSize {
+            applied,
+            bytes,
+            heard_at: now,
+        });
         let live = own.or(self.told_lately(now));
         if let Some(live) = live {
             self.begin_round(on, cleanup, live, is_busy);
@@ -127,17 +130,17 @@ impl Eviction {
         Some(self.is_behind(on, writes, bytes) && (work.grows || work.scripts > 0))
     }
 
-    fn told_lately(&self, now: Mono) -> Option<Size> {
+    fn told_lately(&self, now: Mono) -> Option<ReportedDataSize> {
         self.told.filter(|told| now.since(told.heard_at) < SIZE_LIFETIME)
     }
 
     /// On a node with the disk engine, returns the size that an in-memory member recently reported.
-    pub(crate) fn told_bytes(&self, on: &Local) -> Option<u64> {
+    pub(crate) fn told_bytes(&self, on: &ReplicaContext) -> Option<u64> {
         self.told_lately(on.now()).filter(|_| on.keyspace().may_be_cold()).map(|told| told.bytes)
     }
 
     pub(crate) fn has_victims(&self) -> bool {
-        matches!(self.step, EvictionStep::Chosen(_))
+        matches!(self.step, EvictionRoundState::Chosen(_))
     }
 
     /// Records the memory usage at which the next entry is proposed, if it is a new low.
@@ -150,18 +153,18 @@ impl Eviction {
 
     /// Resets eviction, because this node is not the leader or the policy no longer evicts.
     pub(crate) fn give_up(&mut self) {
-        if !matches!(self.step, EvictionStep::Choosing) {
-            self.step = EvictionStep::None;
+        if !matches!(self.step, EvictionRoundState::Choosing) {
+            self.step = EvictionRoundState::None;
         }
         (self.lowest, self.admits_at, self.behind_since) = (None, None, None);
         self.jumped_at = None;
     }
 
     /// Encodes the entry for `index`, which evicts any selected keys and has no client writes.
-    pub(crate) fn entry_of_victims(&mut self, on: &Local, index: Index) -> Vec<u8> {
+    pub(crate) fn entry_of_victims(&mut self, on: &ReplicaContext, index: Index) -> Vec<u8> {
         let mut bytes = Vec::new();
         entry::put_header(&mut bytes);
-        if let EvictionStep::Chosen(Victims { seen, keys }) = &self.step {
+        if let EvictionRoundState::Chosen(Victims { seen, keys }) = &self.step {
             let (spec, seen) = (command::spec(CommandId::Evict), seen.to_string());
             for of_database in Vec::from_iter(keys).chunk_by(|one, other| one.0 == other.0) {
                 let db = of_database.first().map_or(0, |(db, _)| *db);
@@ -170,19 +173,25 @@ impl Eviction {
                     OwnedArgs::new([spec.name.as_bytes(), seen.as_bytes()].into_iter().chain(keys));
                 put_own(&mut bytes, (own_rights(on), db), spec.id, args.as_args());
             }
-            self.step = EvictionStep::Proposed(index);
+            self.step = EvictionRoundState::Proposed(index);
         }
         bytes
     }
 
     /// Starts selecting keys on a worker thread if the data exceeds the limit.
-    fn begin_round(&mut self, on: &Local, cleanup: &mut CleanupPace, live: Size, is_busy: bool) {
+    fn begin_round(
+        &mut self,
+        on: &ReplicaContext,
+        cleanup: &mut CleanupScheduler,
+        live: ReportedDataSize,
+        is_busy: bool,
+    ) {
         let applied = on.applied();
         match self.step {
-            EvictionStep::Proposed(index) if index <= applied => {
-                (self.step, self.freed_until) = (EvictionStep::None, index);
+            EvictionRoundState::Proposed(index) if index <= applied => {
+                (self.step, self.freed_until) = (EvictionRoundState::None, index);
             }
-            EvictionStep::None => {}
+            EvictionRoundState::None => {}
             _ => return,
         }
         // The elements and postings of an evicted key are freed later. Evicting more before that
@@ -203,12 +212,12 @@ impl Eviction {
         }
         let bytes = live.bytes - limit + (limit / SLACK_SHARE).min(SLACK_BYTES_MAX);
         let (frozen, seed) = (on.keyspace().freeze(), on.env.rng.next_u64());
-        self.step = EvictionStep::Choosing;
-        on.read_elsewhere(move || Job::Victims(frozen.victims(bytes, live.bytes, seed)));
+        self.step = EvictionRoundState::Choosing;
+        on.read_elsewhere(move || JobResult::Victims(frozen.victims(bytes, live.bytes, seed)));
     }
 
     /// Returns the size above which keys are evicted, or `None` if no round may begin now.
-    fn target_bytes(&mut self, on: &Local, live_bytes: u64) -> Option<u64> {
+    fn target_bytes(&mut self, on: &ReplicaContext, live_bytes: u64) -> Option<u64> {
         let Some(share) = &on.memory_share else { return Some(on.memory_limit) };
         let now = on.now();
         let jumped_at = self.jumped_at.take().unwrap_or(now);
@@ -232,18 +241,18 @@ impl Eviction {
     }
 
     /// Stores the keys that the worker thread has selected for eviction.
-    pub(crate) fn victims_chosen(&mut self, on: &Local, victims: Victims) {
+    pub(crate) fn victims_chosen(&mut self, on: &ReplicaContext, victims: Victims) {
         let is_wanted = on.is_leading() && on.keyspace().can_evict();
         self.step = if is_wanted && !victims.keys.is_empty() {
-            EvictionStep::Chosen(victims)
+            EvictionRoundState::Chosen(victims)
         } else {
-            EvictionStep::Failed
+            EvictionRoundState::Failed
         };
     }
 
     /// True while writes that grow the data should wait for eviction. If eviction makes no
     /// progress, they stop waiting and are refused as they would be without eviction.
-    fn is_behind(&mut self, on: &Local, writes: &Writes, live_bytes: u64) -> bool {
+    fn is_behind(&mut self, on: &ReplicaContext, writes: &PendingWrites, live_bytes: u64) -> bool {
         let (limit, reserve, now) = (on.memory_limit, on.memory_reserve, on.now());
         // Evicted values stay in memory while a snapshot is made of an older state.
         let held = on.keyspace().engine().stats().held_bytes.saturating_sub(reserve);
@@ -274,7 +283,7 @@ impl Eviction {
     }
 
     /// True if writes were refused a moment ago, because eviction made no progress.
-    pub(crate) fn has_failed_lately(&self, on: &Local) -> bool {
+    pub(crate) fn has_failed_lately(&self, on: &ReplicaContext) -> bool {
         self.failed_at.is_some_and(|at| on.now().since(at) < on.settings.patience / 2)
     }
 }
@@ -282,7 +291,7 @@ impl Eviction {
 /// Methods that every member uses.
 impl Eviction {
     /// Called on each tick. Replicates the leader's policy, and reports and ages key usage.
-    pub(crate) fn on_tick(&mut self, on: &Local, writes: &mut Writes) {
+    pub(crate) fn on_tick(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
         // The leader makes the policy in its own settings the cluster's policy, unless the last
         // leader's settings had the same one. So a policy chosen with CONFIG SET outlasts restarts
         // and elections.
@@ -297,15 +306,15 @@ impl Eviction {
             self.ticked_at = None;
             return;
         }
-        if matches!(self.step, EvictionStep::Failed) {
-            self.step = EvictionStep::None;
+        if matches!(self.step, EvictionRoundState::Failed) {
+            self.step = EvictionRoundState::None;
         }
         let usage = on.keyspace().usage().cloned();
         tell_usage(on, usage.as_deref().map(Usage::take_news).unwrap_or_default().into());
         usage.into_iter().for_each(|usage| self.maintain_usage(on, usage));
     }
 
-    fn maintain_usage(&mut self, on: &Local, usage: Arc<Usage>) {
+    fn maintain_usage(&mut self, on: &ReplicaContext, usage: Arc<Usage>) {
         let now = on.now();
         let ticked_at = self.ticked_at.get_or_insert(now);
         // The table counts whole milliseconds: the rest is left for the next tick.
@@ -316,12 +325,14 @@ impl Eviction {
         usage.advance(passed);
         let keys = on.keyspace().databases().iter().map(|row| row.keys).sum();
         if !usage.fits(keys) && !std::mem::replace(&mut self.is_growing, true) {
-            on.read_elsewhere(move || Job::UsageGrown(Box::new(usage.resized_for(keys)), usage));
+            on.read_elsewhere(move || {
+                JobResult::UsageGrown(Box::new(usage.resized_for(keys)), usage)
+            });
         }
     }
 
     /// Replaces the usage table `old` with the larger copy that a worker thread has built.
-    pub(crate) fn usage_grown(&mut self, on: &mut Local, grown: Usage, old: Arc<Usage>) {
+    pub(crate) fn usage_grown(&mut self, on: &mut ReplicaContext, grown: Usage, old: Arc<Usage>) {
         self.is_growing = false;
         on.machine.keyspace_mut().replace_usage(&old, grown);
         on.free(Box::new(old));
@@ -329,26 +340,33 @@ impl Eviction {
 
     /// Records another member's report of the keys read there (`reads`) and its data size
     /// (`bytes`).
-    pub(crate) fn usage_told(&mut self, on: &Local, applied: Index, bytes: u64, reads: &[u8]) {
+    pub(crate) fn usage_told(
+        &mut self,
+        on: &ReplicaContext,
+        applied: Index,
+        bytes: u64,
+        reads: &[u8],
+    ) {
         on.keyspace().usage().into_iter().for_each(|usage| usage.hear(reads));
         let heard_at = on.now();
-        let is_newer =
-            |told: Size| told.applied <= applied || heard_at.since(told.heard_at) >= SIZE_LIFETIME;
+        let is_newer = |told: ReportedDataSize| {
+            told.applied <= applied || heard_at.since(told.heard_at) >= SIZE_LIFETIME
+        };
         if bytes > 0 && self.told.is_none_or(is_newer) {
-            self.told = Some(Size { applied, bytes, heard_at });
+            self.told = Some(ReportedDataSize { applied, bytes, heard_at });
         }
     }
 }
 
 /// Returns the arguments of EVICTION.SET if this node's configured policy must be stored. A shard
 /// never stores one, because it uses the root group's policy.
-fn policy_to_store(on: &Local) -> Option<[&'static str; 4]> {
+fn policy_to_store(on: &ReplicaContext) -> Option<[&'static str; 4]> {
     let own = on.keyspace().eviction_to_store(on.settings.eviction_policy);
     own.filter(|_| on.machine.catalog().ownership().is_none())
 }
 
 /// Tells all members which keys were read here, because any of them may be the next leader.
-fn tell_usage(on: &Local, reads: Bytes) {
+fn tell_usage(on: &ReplicaContext, reads: Bytes) {
     let bytes = on.keyspace().evictable_bytes().unwrap_or(0);
     let has_reads = !reads.is_empty();
     let frame = Frame::Usage { applied: on.applied(), bytes, reads };

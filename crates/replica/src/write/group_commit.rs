@@ -31,7 +31,7 @@ const UNAWAITED_MAX: u32 = 255;
 pub(crate) struct GroupCommit {
     timer: Option<Sleep>,
     is_over: bool,
-    returning: Option<Returning>,
+    returning: Option<NextWritesWait>,
     /// How many more entries skip the wait for answered clients to write again.
     unawaited: u32,
     /// The backoff for `unawaited`. It doubles when a wait times out, and halves when one succeeds.
@@ -39,7 +39,7 @@ pub(crate) struct GroupCommit {
 }
 
 /// A wait for the clients that have just received replies to send their next writes.
-struct Returning {
+struct NextWritesWait {
     /// The number of accumulated commands that ends the wait.
     expected: usize,
     until: Mono,
@@ -56,7 +56,7 @@ impl GroupCommit {
         }
         let expected = expected - expected / STRAGGLERS;
         let until = now + took.min(GATHER_TIME);
-        self.returning = Some(Returning { expected, until, timer: None });
+        self.returning = Some(NextWritesWait { expected, until, timer: None });
     }
 
     /// Returns whether the `gathered` commands should wait for more, given `on_its_way` commands in
@@ -107,10 +107,10 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::task::{Poll, Wake, Waker};
 
-    /// A clock whose timers are due once they have been waited for.
-    struct Due;
+    /// A clock whose timers fire when they are polled for the second time.
+    struct InstantTimerClock;
 
-    impl Clock for Due {
+    impl Clock for InstantTimerClock {
         fn now(&self) -> Mono {
             Mono::default()
         }
@@ -130,9 +130,9 @@ mod tests {
     }
 
     #[derive(Default)]
-    struct Woken(AtomicBool);
+    struct WakeFlag(AtomicBool);
 
-    impl Wake for Woken {
+    impl Wake for WakeFlag {
         fn wake(self: Arc<Self>) {
             self.0.store(true, Ordering::Relaxed);
         }
@@ -140,49 +140,61 @@ mod tests {
 
     const TOOK: Duration = Duration::from_micros(500);
 
-    fn wakes(woken: &Arc<Woken>) -> bool {
+    fn wakes(woken: &Arc<WakeFlag>) -> bool {
         woken.0.swap(false, Ordering::Relaxed)
     }
 
     #[test]
     fn a_write_with_nothing_before_it_goes_at_once() {
         let mut cx = Context::from_waker(Waker::noop());
-        assert!(!GroupCommit::default().goes_on(1, 0, &Due, &mut cx));
+        assert!(!GroupCommit::default().goes_on(1, 0, &InstantTimerClock, &mut cx));
     }
 
     #[test]
     fn as_many_as_are_on_their_way_go_and_fewer_wait() {
         let mut cx = Context::from_waker(Waker::noop());
-        assert!(!GroupCommit::default().goes_on(10, 10, &Due, &mut cx));
-        assert!(GroupCommit::default().goes_on(9, 10, &Due, &mut cx));
+        assert!(!GroupCommit::default().goes_on(10, 10, &InstantTimerClock, &mut cx));
+        assert!(GroupCommit::default().goes_on(9, 10, &InstantTimerClock, &mut cx));
     }
 
     #[test]
     fn who_waits_is_woken_when_the_time_is_over_and_then_goes() {
-        let woken = Arc::new(Woken::default());
+        let woken = Arc::new(WakeFlag::default());
         let waker = Waker::from(Arc::clone(&woken));
         let mut cx = Context::from_waker(&waker);
         let mut group_commit = GroupCommit::default();
-        assert!(group_commit.goes_on(1, 10, &Due, &mut cx));
+        assert!(group_commit.goes_on(1, 10, &InstantTimerClock, &mut cx));
         assert!(wakes(&woken), "nothing else may come along and wake the node");
-        assert!(!group_commit.goes_on(1, 10, &Due, &mut cx), "the time is over");
-        assert!(!group_commit.goes_on(1, 10, &Due, &mut cx), "and stays so until they have gone");
+        assert!(!group_commit.goes_on(1, 10, &InstantTimerClock, &mut cx), "the time is over");
+        assert!(
+            !group_commit.goes_on(1, 10, &InstantTimerClock, &mut cx),
+            "and stays so until they have gone"
+        );
         group_commit.start_over();
-        assert!(group_commit.goes_on(1, 10, &Due, &mut cx), "the next ones gather anew");
+        assert!(
+            group_commit.goes_on(1, 10, &InstantTimerClock, &mut cx),
+            "the next ones gather anew"
+        );
     }
 
     #[test]
     fn a_write_waits_until_most_who_were_answered_are_back() {
-        let woken = Arc::new(Woken::default());
+        let woken = Arc::new(WakeFlag::default());
         let waker = Waker::from(Arc::clone(&woken));
         let mut cx = Context::from_waker(&waker);
         let mut group_commit = GroupCommit::default();
         group_commit.answered(32, TOOK, Mono::default());
-        assert!(group_commit.goes_on(16, 0, &Due, &mut cx));
+        assert!(group_commit.goes_on(16, 0, &InstantTimerClock, &mut cx));
         assert!(wakes(&woken), "should they not come, the node must be woken");
-        assert!(!group_commit.goes_on(28, 0, &Due, &mut cx), "one in eight may stay away");
+        assert!(
+            !group_commit.goes_on(28, 0, &InstantTimerClock, &mut cx),
+            "one in eight may stay away"
+        );
         group_commit.start_over();
-        assert!(!group_commit.goes_on(1, 0, &Due, &mut cx), "nobody was answered since");
+        assert!(
+            !group_commit.goes_on(1, 0, &InstantTimerClock, &mut cx),
+            "nobody was answered since"
+        );
     }
 
     #[test]
@@ -191,7 +203,7 @@ mod tests {
         let mut group_commit = GroupCommit::default();
         for _ in 0..10 {
             group_commit.answered(1, TOOK, Mono::default());
-            assert!(!group_commit.goes_on(1, 0, &Due, &mut cx));
+            assert!(!group_commit.goes_on(1, 0, &InstantTimerClock, &mut cx));
             group_commit.start_over();
         }
     }
@@ -201,8 +213,13 @@ mod tests {
         let mut cx = Context::from_waker(Waker::noop());
         let waits = |_: &usize| {
             group_commit.answered(2, TOOK, Mono::default());
-            let waits = group_commit.goes_on(1, 0, &Due, &mut cx);
-            assert!(!group_commit.goes_on(if come_back { 2 } else { 1 }, 0, &Due, &mut cx));
+            let waits = group_commit.goes_on(1, 0, &InstantTimerClock, &mut cx);
+            assert!(!group_commit.goes_on(
+                if come_back { 2 } else { 1 },
+                0,
+                &InstantTimerClock,
+                &mut cx
+            ));
             group_commit.start_over();
             waits
         };

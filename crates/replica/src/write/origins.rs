@@ -6,9 +6,9 @@ use quorate_consensus::NodeId;
 
 /// Counts applied writes by the number of the member that received them from a client.
 #[derive(Debug, Default)]
-pub(crate) struct Origins(pub(crate) BTreeMap<u64, u64>);
+pub(crate) struct WritesPerMember(pub(crate) BTreeMap<u64, u64>);
 
-impl Origins {
+impl WritesPerMember {
     /// Counting restarts at this many members, so that former members do not accumulate.
     const MEMBERS_MAX: usize = 1024;
 

@@ -3,19 +3,19 @@
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, command};
 use quorate_env::Mono;
 
-use crate::entry::{self, Conditions};
-use crate::local::Local;
-use crate::session::{CommandKind, Pipeline, Turn, Waiter};
-use crate::users::Mark;
-use crate::write::batch::Writes;
+use crate::entry::{self, Preconditions};
+use crate::local::ReplicaContext;
+use crate::session::{CommandKind, Pipeline, ReplyHandle, StartDecision};
+use crate::users::UserAndConditions;
+use crate::write::batch::PendingWrites;
 
-impl Writes {
+impl PendingWrites {
     /// Queues a write without checking the limits of the node.
     pub(crate) fn push_command(
         &mut self,
-        on: &Local,
-        waiter: Waiter,
-        (conditions, db): (Conditions, u8),
+        on: &ReplicaContext,
+        waiter: ReplyHandle,
+        (conditions, db): (Preconditions, u8),
         id: CommandId,
         args: Args<'_>,
     ) {
@@ -23,14 +23,18 @@ impl Writes {
     }
 
     /// Queues a write of the node itself, for whose answer nobody waits.
-    pub(crate) fn push_own(&mut self, on: &Local, id: CommandId, args: &[&str]) {
+    pub(crate) fn push_own(&mut self, on: &ReplicaContext, id: CommandId, args: &[&str]) {
         let args = OwnedArgs::new([command::spec(id).name].iter().chain(args));
         let waiter = write_in(&Pipeline::default());
         self.push_command(on, waiter, (own_rights(on), 0), id, args.as_args());
     }
 
     /// Queues the part that `encode` appends, with the node's own permissions and without a client.
-    pub(crate) fn push_unawaited(&mut self, on: &Local, encode: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn push_unawaited(
+        &mut self,
+        on: &ReplicaContext,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
         let put = |out: &mut Vec<u8>| {
             own_rights(on).put(out);
             encode(out);
@@ -42,7 +46,7 @@ impl Writes {
     /// `proposed_at` prevents a duplicate while the previous such write may still be in flight.
     pub(crate) fn push_setting(
         &mut self,
-        on: &Local,
+        on: &ReplicaContext,
         proposed_at: &mut Option<Mono>,
         id: CommandId,
         args: &[&str],
@@ -56,14 +60,14 @@ impl Writes {
 }
 
 /// Returns the preconditions (ACL version) for the writes that the node itself generates.
-pub(super) fn own_rights(on: &Local) -> Conditions {
-    Mark::of(on.keyspace(), &Pipeline::default()).conditions
+pub(super) fn own_rights(on: &ReplicaContext) -> Preconditions {
+    UserAndConditions::of(on.keyspace(), &Pipeline::default()).conditions
 }
 
 /// Appends a command as a part.
 pub(super) fn put_own(
     out: &mut Vec<u8>,
-    (conditions, db): (Conditions, u8),
+    (conditions, db): (Preconditions, u8),
     id: CommandId,
     args: Args<'_>,
 ) {
@@ -73,8 +77,8 @@ pub(super) fn put_own(
 }
 
 /// Registers a write in an internal session that never reads, and returns the write's waiter.
-pub(super) fn write_in(session: &Pipeline) -> Waiter {
-    let Turn::Go(waiter) = session.enter(CommandKind::Write) else {
+pub(super) fn write_in(session: &Pipeline) -> ReplyHandle {
+    let StartDecision::Go(waiter) = session.enter(CommandKind::Write) else {
         unreachable!("a write does not wait for writes")
     };
     waiter

@@ -30,20 +30,20 @@ use quorate_api::Args;
 use quorate_keyspace::{Frozen, Keyspace, leaves_keys_known};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::apply::machine::Owner;
-use crate::entry::{self, Command, EntryCost, EntryError, Part, Parts, Work};
+use crate::apply::machine::ReplyOwner;
+use crate::entry::{self, Command, EntryCost, EntryError, Part, PartDecoder, WorkEstimate};
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
-struct Position {
+struct ReadPosition {
     /// How many writes of the batch precede the read.
     writes: usize,
-    needs: Needs,
+    needs: ReadRequirement,
 }
 
-/// What a placed read needs when its entry is applied.
+/// What a read between pipelined writes needs when their entry is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum ReadRequirement {
     Nothing,
     /// A prefetch, because the preceding writes do not load all of the read's keys from disk.
     Keys,
@@ -53,38 +53,38 @@ pub(crate) enum Needs {
 
 /// A view of the state at the position of a pipelined read that accesses many keys.
 #[derive(Debug)]
-pub(crate) struct PlacedView {
+pub(crate) struct InterleavedReadView {
     pub(crate) view: Frozen,
     /// The encoded read command.
     pub(crate) part: Vec<u8>,
 }
 
-/// The reads that are between the writes of one batch, in order.
+/// The *placed* reads of one batch, which are pipelined between its writes, in order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Placed {
+pub(crate) struct InterleavedReads {
     parts: Vec<u8>,
-    places: Vec<Position>,
+    places: Vec<ReadPosition>,
     /// The cost class of the most expensive read.
     pub(crate) cost: EntryCost,
     args: usize,
 }
 
-impl Placed {
+impl InterleavedReads {
     /// Adds a read that follows `writes` writes and all reads added so far.
-    pub(crate) fn push(&mut self, part: &[u8], writes: usize, needs: Needs) {
+    pub(crate) fn push(&mut self, part: &[u8], writes: usize, needs: ReadRequirement) {
         self.parts.extend_from_slice(part);
-        let work = Work::of_parts(part);
+        let work = WorkEstimate::of_parts(part);
         (self.cost, self.args) = (self.cost.max(work.cost), self.args + work.args);
-        self.places.push(Position { writes, needs });
+        self.places.push(ReadPosition { writes, needs });
     }
 
     pub(crate) fn len(&self) -> usize {
         self.places.len()
     }
 
-    /// True when no more reads should be added: see [`Work::is_enough`].
+    /// True when no more reads should be added: see [`WorkEstimate::is_enough`].
     pub(crate) fn is_enough(&self) -> bool {
-        Work { cost: self.cost, args: self.args, ..Work::default() }.is_enough()
+        WorkEstimate { cost: self.cost, args: self.args, ..WorkEstimate::default() }.is_enough()
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -96,10 +96,10 @@ impl Placed {
         entry::requests(&self.parts).map(|(bytes, _)| bytes).collect()
     }
 
-    /// Visits the keys that may have to be read from a device.
+    /// Visits the keys that may have to be read from disk.
     pub(crate) fn wanted_keys(&self, visit: &mut dyn FnMut(u8, &[u8])) {
         for (place, part) in self.places.iter().zip(self.cut()) {
-            if place.needs == Needs::Keys {
+            if place.needs == ReadRequirement::Keys {
                 each_command(part, |command, args| {
                     for at in command.spec.key_positions(args) {
                         visit(command.db, args.at(at));
@@ -111,33 +111,33 @@ impl Placed {
 }
 
 /// The pipelined reads of a batch, and the owner that identifies the batch within its entry.
-pub(crate) type BatchReads = (Owner, Arc<Placed>);
+pub(crate) type BatchReads = (ReplyOwner, Arc<InterleavedReads>);
 
 /// Iterates over the placed reads while an entry is applied.
-pub(crate) struct ReadCursor<'a> {
+pub(crate) struct InterleavedReadCursor<'a> {
     all: &'a [BatchReads],
     /// The placed reads of the batch whose parts are being applied.
-    current: Option<(Peekable<Iter<'a, Position>>, Parts<'a>)>,
+    current: Option<(Peekable<Iter<'a, ReadPosition>>, PartDecoder<'a>)>,
     /// The encoded read that `next` last returned, if that read needs a view of the state.
     wide: Option<&'a [u8]>,
     /// How many writes of the current batch are applied.
     writes: usize,
 }
 
-impl<'a> ReadCursor<'a> {
+impl<'a> InterleavedReadCursor<'a> {
     /// Creates an iterator positioned before the first part of an entry.
     pub(crate) fn new(all: &'a [BatchReads]) -> Self {
         let mut visit = Self { all, current: None, wide: None, writes: 0 };
-        visit.enter(Owner::Proposer);
+        visit.enter(ReplyOwner::Proposer);
         visit
     }
 
     /// Switches to the reads of `owner`'s batch, whose writes are applied next.
-    pub(crate) fn enter(&mut self, owner: Owner) {
+    pub(crate) fn enter(&mut self, owner: ReplyOwner) {
         self.writes = 0;
         let found = self.all.iter().find(|(of, _)| *of == owner);
         self.current = found.map(|(_, placed)| {
-            (placed.places.iter().peekable(), Parts::bare(&placed.parts, Vec::new()))
+            (placed.places.iter().peekable(), PartDecoder::bare(&placed.parts, Vec::new()))
         });
     }
 
@@ -146,8 +146,8 @@ impl<'a> ReadCursor<'a> {
         self.writes += 1;
     }
 
-    /// Returns the next read that is placed at the current position. [`ReadCursor::parts`] finds
-    /// its arguments until the next call.
+    /// Returns the next read that is placed at the current position.
+    /// [`InterleavedReadCursor::parts`] finds its arguments until the next call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         let Some((places, parts)) = &mut self.current else { return Ok(None) };
         let Some(place) = places.next_if(|place| place.writes <= self.writes) else {
@@ -155,20 +155,24 @@ impl<'a> ReadCursor<'a> {
         };
         let start = parts.position();
         let part = parts.next()?;
-        self.wide = (place.needs == Needs::View).then(|| parts.since(start));
+        self.wide = (place.needs == ReadRequirement::View).then(|| parts.since(start));
         Ok(part)
     }
 
     /// A view of `keyspace` for the read that `next` last returned, if it needs one and one is
     /// available. It gets none while views hold more than `held_bytes_max`, because each view may
     /// hold another version of a large value.
-    pub(crate) fn view(&self, keyspace: &Keyspace, held_bytes_max: u64) -> Option<Box<PlacedView>> {
+    pub(crate) fn view(
+        &self,
+        keyspace: &Keyspace,
+        held_bytes_max: u64,
+    ) -> Option<Box<InterleavedReadView>> {
         let part = self.wide.filter(|_| keyspace.engine().stats().held_bytes <= held_bytes_max)?;
-        Some(Box::new(PlacedView { view: keyspace.freeze_within()?, part: part.to_vec() }))
+        Some(Box::new(InterleavedReadView { view: keyspace.freeze_within()?, part: part.to_vec() }))
     }
 
     /// Returns the decoder of the read that `next` last returned.
-    pub(crate) fn parts(&self) -> &Parts<'a> {
+    pub(crate) fn parts(&self) -> &PartDecoder<'a> {
         let Some((_, parts)) = &self.current else { unreachable!("no read was returned") };
         parts
     }
@@ -177,13 +181,13 @@ impl<'a> ReadCursor<'a> {
 /// The keys that the writes of a batch will load into memory. They are collected only when a read
 /// needs them.
 #[derive(Debug, Default)]
-pub(crate) struct WarmedKeys {
+pub(crate) struct KeysLoadedByWrites {
     keys: BTreeSet<u64>,
     /// The byte offset up to which the batch has been scanned.
     end: usize,
 }
 
-impl WarmedKeys {
+impl KeysLoadedByWrites {
     /// Scans the bytes that were added to `parts`.
     pub(crate) fn catch_up(&mut self, parts: &[u8]) {
         each_command(parts.get(self.end..).unwrap_or_default(), |command, args| {
@@ -206,7 +210,7 @@ fn hash(db: u8, key: &[u8]) -> u64 {
 
 /// Calls `visit` for each command in `parts`, including the commands inside transactions.
 pub(crate) fn each_command(parts: &[u8], mut visit: impl FnMut(&Command, Args<'_>)) {
-    let mut parts = Parts::bare(parts, Vec::new());
+    let mut parts = PartDecoder::bare(parts, Vec::new());
     while let Ok(Some(part)) = parts.next() {
         part.commands().iter().for_each(|command| visit(command, parts.args(command)));
     }

@@ -30,30 +30,30 @@ use quorate_env::Mono;
 use quorate_keyspace::{DropStep, FetchedRecords, Keyspace, Plan, Planned};
 
 use self::index_drop::IndexDrop;
-use crate::effects::Stop;
-use crate::entry::{self, Conditions, Part, Parts};
-use crate::jobs::Job;
-use crate::line::{Line, Place};
-use crate::local::Local;
-use crate::session::{Pipeline, Waiter};
-use crate::write::batch::Writes;
+use crate::effects::FatalError;
+use crate::entry::{self, Part, PartDecoder, Preconditions};
+use crate::jobs::JobResult;
+use crate::line::{ExclusiveWorkQueue, QueuePosition};
+use crate::local::ReplicaContext;
+use crate::session::{Pipeline, ReplyHandle};
+use crate::write::batch::PendingWrites;
 use crate::write::own::write_in;
 
 /// The maximum number of times that a step is submitted. A leader change fails one attempt.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// A client's command.
-struct Request {
-    waiter: Waiter,
+/// A client's command that may have to be staged, that is, executed as many short writes.
+struct StagedRequest {
+    waiter: ReplyHandle,
     db: u8,
     spec: &'static Spec,
     args: OwnedArgs,
-    conditions: Conditions,
+    conditions: Preconditions,
     since: Mono,
 }
 
 /// The step of a staged command whose result is awaited.
-enum Step {
+enum StagingStep {
     Begin,
     Plan,
     /// The answer to STAGE.PUT for the first of the plan's remaining pieces.
@@ -62,32 +62,32 @@ enum Step {
 }
 
 /// The command that is being staged.
-struct Build {
-    request: Request,
-    step: Step,
+struct ActiveStaging {
+    request: StagedRequest,
+    step: StagingStep,
     /// The ID of the staged value: the reply to STAGE.BEGIN, which is also that write's revision.
     object: Option<u64>,
     /// Receives the answers to the steps.
     session: Pipeline,
     attempts: u32,
     cancelled: Arc<AtomicBool>,
-    _first: Place,
+    _first: QueuePosition,
 }
 
 #[derive(Default)]
-pub(crate) struct Staging {
+pub(crate) struct StagingQueue {
     /// Commands whose source keys are being read from disk to learn their sizes, by job number.
-    measuring: BTreeMap<u64, Request>,
+    measuring: BTreeMap<u64, StagedRequest>,
     /// The last job number that was used in `measuring`.
     measured: u64,
-    waiting: VecDeque<(Place, Request)>,
-    build: Option<Box<Build>>,
+    waiting: VecDeque<(QueuePosition, StagedRequest)>,
+    build: Option<Box<ActiveStaging>>,
     /// The running FT.DROPINDEX commands. They need no plan, so they wait neither for `build` nor
     /// for each other.
     index_drops: Vec<IndexDrop>,
     /// A FIFO queue of the running and waiting staged commands of all replicas in this process, so
     /// that a shard with many such commands can't starve another shard.
-    pub(crate) staged: Line,
+    pub(crate) staged: ExclusiveWorkQueue,
 }
 
 /// True for a write that must be staged, or whose sources must be read from the disk to decide
@@ -114,7 +114,7 @@ fn stores_much(keyspace: &Keyspace, db: u8, spec: &'static Spec, args: Args<'_>)
 /// The error for a command that is not staged, if its result is too large. It must stay out of the
 /// log: a member that ran out of memory applying it would do so again at every restart.
 pub(crate) fn refusal_unstaged(
-    on: &Local,
+    on: &ReplicaContext,
     db: u8,
     spec: &'static Spec,
     args: Args<'_>,
@@ -123,7 +123,7 @@ pub(crate) fn refusal_unstaged(
     on.keyspace().refusal_unstaged(db, spec, args, on.spare_bytes())
 }
 
-impl Staging {
+impl StagingQueue {
     /// Returns whether no command is being staged or waiting to be staged.
     pub(crate) fn is_idle(&self) -> bool {
         self.build.is_none()
@@ -135,16 +135,16 @@ impl Staging {
     /// Queues the command in `part`. All earlier commands of its session are answered.
     pub(crate) fn stage(
         &mut self,
-        on: &mut Local,
-        writes: &mut Writes,
-        waiter: Waiter,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        waiter: ReplyHandle,
         part: &[u8],
     ) {
-        let mut parts = Parts::bare(part, Vec::new());
+        let mut parts = PartDecoder::bare(part, Vec::new());
         let Ok(Some(Part::Command(command))) = parts.next() else {
             unreachable!("only single commands are staged")
         };
-        let request = Request {
+        let request = StagedRequest {
             waiter,
             db: command.db,
             spec: command.spec,
@@ -162,14 +162,14 @@ impl Staging {
         self.measured += 1;
         let number = self.measured;
         self.measuring.insert(number, request);
-        on.read_elsewhere(move || Job::SourcesRead(number, fetch.run().into()));
+        on.read_elsewhere(move || JobResult::SourcesRead(number, fetch.run().into()));
     }
 
     /// Caches the source records that a worker thread has read, and routes command `number`.
     pub(crate) fn sources_read(
         &mut self,
-        on: &mut Local,
-        writes: &mut Writes,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
         number: u64,
         fetched: FetchedRecords,
     ) {
@@ -179,7 +179,12 @@ impl Staging {
         }
     }
 
-    fn route(&mut self, on: &mut Local, writes: &mut Writes, request: Request) {
+    fn route(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        request: StagedRequest,
+    ) {
         if stores_much(on.keyspace(), request.db, request.spec, request.args.as_args()) {
             self.waiting.push_back((self.staged.join(), request));
         } else {
@@ -188,7 +193,12 @@ impl Staging {
     }
 
     /// Submits the next step of each staged command whose previous step has completed.
-    pub(crate) fn advance(&mut self, on: &mut Local, writes: &mut Writes, cx: &mut Context<'_>) {
+    pub(crate) fn advance(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        cx: &mut Context<'_>,
+    ) {
         for mut index_drop in std::mem::take(&mut self.index_drops) {
             match index_drop.poll(on, writes, cx) {
                 Poll::Pending => self.index_drops.push(index_drop),
@@ -209,8 +219,9 @@ impl Staging {
                 // If another replica is first in the queue, the next tick checks again.
                 let next = self.waiting.pop_front_if(|(place, _)| place.is_first());
                 let Some((first, request)) = next else { return };
-                let (step, session, cancelled) = (Step::Begin, Pipeline::default(), Arc::default());
-                let build = Build {
+                let (step, session, cancelled) =
+                    (StagingStep::Begin, Pipeline::default(), Arc::default());
+                let build = ActiveStaging {
                     request,
                     step,
                     object: None,
@@ -228,20 +239,22 @@ impl Staging {
 
     fn step_answered(
         &mut self,
-        on: &mut Local,
-        writes: &mut Writes,
-        mut build: Box<Build>,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        mut build: Box<ActiveStaging>,
         answer: Answer,
     ) {
-        match (answer, std::mem::replace(&mut build.step, Step::Plan)) {
-            (Ok(Reply::Int(object)), Step::Begin) => self.plan(on, build, object.cast_unsigned()),
-            (Ok(Reply::Ok), Step::Put(mut plan)) => {
+        match (answer, std::mem::replace(&mut build.step, StagingStep::Plan)) {
+            (Ok(Reply::Int(object)), StagingStep::Begin) => {
+                self.plan(on, build, object.cast_unsigned());
+            }
+            (Ok(Reply::Ok), StagingStep::Put(mut plan)) => {
                 // Free the piece on a worker thread: freeing a large block makes the allocator
                 // merge the millions of small blocks that the plan has left in the same arena.
                 on.free(Box::new(plan.pieces.pop_front()));
                 self.follow_plan(on, writes, build, plan);
             }
-            (Ok(Reply::Ok), Step::Publish(plan)) => {
+            (Ok(Reply::Ok), StagingStep::Publish(plan)) => {
                 on.free(Box::new(plan.pieces));
                 on.answer(build.request.waiter, Ok(plan.reply));
             }
@@ -257,15 +270,15 @@ impl Staging {
 
     fn step_failed(
         &mut self,
-        on: &mut Local,
-        writes: &mut Writes,
-        build: Box<Build>,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        build: Box<ActiveStaging>,
         error: Error,
     ) {
         let error = match (error, &build.step) {
             // STAGE.PUBLISH must not be repeated: a nil reply would not tell whether the first
             // attempt took effect.
-            (unknown @ Error::Unknown { .. }, Step::Publish(_)) => unknown,
+            (unknown @ Error::Unknown { .. }, StagingStep::Publish(_)) => unknown,
             _ if build.attempts < ATTEMPTS_MAX && on.leader().is_some() => {
                 return self.send_step(on, writes, build);
             }
@@ -279,23 +292,23 @@ impl Staging {
 
     /// Starts computing the plan on a worker thread. This node has applied STAGE.BEGIN, so its
     /// state is recent enough.
-    fn plan(&mut self, on: &Local, mut build: Box<Build>, object: u64) {
+    fn plan(&mut self, on: &ReplicaContext, mut build: Box<ActiveStaging>, object: u64) {
         build.object = Some(object);
         let command = (build.request.db, build.request.spec, build.request.args.clone());
         let cancelled = Arc::clone(&build.cancelled);
         let plan = on.keyspace().planner(object, command, on.spare_bytes(), cancelled);
-        on.jobs.run(&*on.lanes.staging, move || Job::Planned(object, plan()));
+        on.jobs.run(&*on.lanes.staging, move || JobResult::Planned(object, plan()));
         self.build = Some(build);
     }
 
     /// Handles the plan that a worker thread has computed for the staged value `object`.
     pub(crate) fn planned(
         &mut self,
-        on: &mut Local,
-        writes: &mut Writes,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
         object: u64,
         plan: Result<Planned, EngineError>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), FatalError> {
         match (self.build.take_if(|build| build.object == Some(object)), plan?) {
             (Some(build), Planned::Plan(plan)) => self.follow_plan(on, writes, build, *plan),
             (Some(build), Planned::AsItIs) => build.fall_back(on, writes),
@@ -313,13 +326,17 @@ impl Staging {
 
     fn follow_plan(
         &mut self,
-        on: &mut Local,
-        writes: &mut Writes,
-        mut build: Box<Build>,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        mut build: Box<ActiveStaging>,
         plan: Plan,
     ) {
         build.attempts = 0;
-        build.step = if plan.pieces.is_empty() { Step::Publish(plan) } else { Step::Put(plan) };
+        build.step = if plan.pieces.is_empty() {
+            StagingStep::Publish(plan)
+        } else {
+            StagingStep::Put(plan)
+        };
         if build.is_outdated(on) {
             build.fall_back(on, writes);
         } else {
@@ -327,15 +344,22 @@ impl Staging {
         }
     }
 
-    fn send_step(&mut self, on: &Local, writes: &mut Writes, mut build: Box<Build>) {
+    fn send_step(
+        &mut self,
+        on: &ReplicaContext,
+        writes: &mut PendingWrites,
+        mut build: Box<ActiveStaging>,
+    ) {
         let begin = OwnedArgs::new([command::spec(CommandId::StageBegin).name]);
         let (id, args) = match &build.step {
-            Step::Begin => (CommandId::StageBegin, &begin),
-            Step::Put(plan) => (CommandId::StagePut, plan.pieces.front().expect("a piece is left")),
-            Step::Publish(plan) => (CommandId::StagePublish, &plan.publish),
-            Step::Plan => unreachable!("a plan is not sent"),
+            StagingStep::Begin => (CommandId::StageBegin, &begin),
+            StagingStep::Put(plan) => {
+                (CommandId::StagePut, plan.pieces.front().expect("a piece is left"))
+            }
+            StagingStep::Publish(plan) => (CommandId::StagePublish, &plan.publish),
+            StagingStep::Plan => unreachable!("a plan is not sent"),
         };
-        let Request { db, conditions, .. } = build.request;
+        let StagedRequest { db, conditions, .. } = build.request;
         writes.push_command(on, write_in(&build.session), (conditions, db), id, args.as_args());
         build.attempts += 1;
         self.build = Some(build);
@@ -343,8 +367,10 @@ impl Staging {
 
     /// On each tick: gives up a plan whose sources have changed, and executes commands that have
     /// waited too long without staging.
-    pub(crate) fn on_tick(&mut self, on: &mut Local, writes: &mut Writes) {
-        let is_useless = |build: &Build| matches!(build.step, Step::Plan) && build.is_outdated(on);
+    pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
+        let is_useless = |build: &ActiveStaging| {
+            matches!(build.step, StagingStep::Plan) && build.is_outdated(on)
+        };
         if self.build.as_deref().is_some_and(is_useless)
             && let Some(build) = self.build.take()
         {
@@ -354,17 +380,19 @@ impl Staging {
         // in turn.
         let (now, is_leaderless) = (on.now(), on.is_leaderless());
         let patience = on.wait_max();
-        let is_over = |request: &Request| is_leaderless || now.since(request.since) > patience;
+        let is_over =
+            |request: &StagedRequest| is_leaderless || now.since(request.since) > patience;
         while let Some((_, request)) = self.waiting.pop_front_if(|(_, request)| is_over(request)) {
             request.push(on, writes);
         }
     }
 
     /// Fails all running and waiting staged commands, because this node has stopped.
-    pub(crate) fn fail_all(&mut self, on: &mut Local, stopped: &Error, unknown: &Error) {
+    pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, stopped: &Error, unknown: &Error) {
         if let Some(build) = self.build.take() {
             build.cancelled.store(true, Ordering::Relaxed);
-            let error = if matches!(build.step, Step::Publish(_)) { unknown } else { stopped };
+            let error =
+                if matches!(build.step, StagingStep::Publish(_)) { unknown } else { stopped };
             on.answer(build.request.waiter, Err(error.clone()));
         }
         for index_drop in self.index_drops.drain(..) {
@@ -377,36 +405,36 @@ impl Staging {
     }
 }
 
-impl Request {
+impl StagedRequest {
     /// Executes the command as one long entry, unless its result is too large for that.
-    fn push(self, on: &mut Local, writes: &mut Writes) {
+    fn push(self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
         match refusal_unstaged(on, self.db, self.spec, self.args.as_args()) {
             Some(refusal) => on.answer(self.waiter, Ok(refusal)),
             None => self.push_unchecked(on, writes),
         }
     }
 
-    fn push_unchecked(self, on: &Local, writes: &mut Writes) {
+    fn push_unchecked(self, on: &ReplicaContext, writes: &mut PendingWrites) {
         let Self { waiter, db, spec, args, conditions, .. } = self;
         writes.push_command(on, waiter, (conditions, db), spec.id, args.as_args());
     }
 }
 
-impl Build {
-    fn is_outdated(&self, on: &Local) -> bool {
-        let Request { db, spec, args, .. } = &self.request;
+impl ActiveStaging {
+    fn is_outdated(&self, on: &ReplicaContext) -> bool {
+        let StagedRequest { db, spec, args, .. } = &self.request;
         self.object.is_some_and(|at| on.keyspace().has_newer_source(*db, spec, args.as_args(), at))
     }
 
     /// Gives up staging, and executes the command as one entry.
-    fn fall_back(self, on: &mut Local, writes: &mut Writes) {
+    fn fall_back(self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
         assert_eq!(self.session.outstanding(), 0, "no STAGE.PUBLISH can still take effect");
         self.give_up(on, writes).push(on, writes);
     }
 
     /// Cancels staging, and submits STAGE.DROP to delete the pieces written so far. Nobody waits
     /// for that write: if it fails, housekeeping deletes the pieces later.
-    fn give_up(self, on: &Local, writes: &mut Writes) -> Request {
+    fn give_up(self, on: &ReplicaContext, writes: &mut PendingWrites) -> StagedRequest {
         self.cancelled.store(true, Ordering::Relaxed);
         on.free(Box::new(self.step));
         if let Some(object) = self.object {

@@ -10,16 +10,16 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 
 use crate::entry;
-use crate::local::Local;
-use crate::session::Waiter;
+use crate::local::ReplicaContext;
+use crate::session::ReplyHandle;
 use crate::tickets::lifecycle::awaits_outcome;
-use crate::write::batch::{Lost, Writes};
-use crate::write::placed::Placed;
+use crate::write::batch::{LostBatch, PendingWrites};
+use crate::write::placed::InterleavedReads;
 use crate::write::writes::answer_lost;
 
-impl Writes {
+impl PendingWrites {
     /// On each tick: fails the writes that have waited too long. Returns whether there were any.
-    pub(crate) fn expire(&mut self, on: &mut Local, is_trying: bool) -> bool {
+    pub(crate) fn expire(&mut self, on: &mut ReplicaContext, is_trying: bool) -> bool {
         self.deposed_in = None;
         let now = on.now();
         let brief = on.patience();
@@ -58,14 +58,14 @@ impl Writes {
             }
             // The entry stays in the queue, because it may still be applied.
             let waiters = std::mem::take(&mut proposed.waiters);
-            late.push(Lost { waiters, placed: proposed.placed.take() });
+            late.push(LostBatch { waiters, placed: proposed.placed.take() });
         }
         let gone = self.take_sent(|sent| {
             let batch = (&mut *sent.batch.waiters, &sent.batch.placed);
             overdue(sent.since)
                 && !keep_awaited(on, batch, (sent.since, &mut sent.has_timed_out), &mut late)
         });
-        late.extend(gone.into_iter().map(|(_, sent)| Lost::from(sent.batch)));
+        late.extend(gone.into_iter().map(|(_, sent)| LostBatch::from(sent.batch)));
         let has_late = late.iter().any(|lost| !lost.waiters.is_empty());
         answer_lost(on, late, &unknown);
         self.resolve_lost_batches(on);
@@ -75,7 +75,7 @@ impl Writes {
     /// A forwarded batch may have been lost with its connection, which only becomes certain when a
     /// later batch is applied. If no batch has followed for a while, forwards an empty transaction
     /// for that purpose.
-    fn resolve_lost_batches(&mut self, on: &Local) {
+    fn resolve_lost_batches(&mut self, on: &ReplicaContext) {
         let is_recent = |since: Mono| on.now().since(since) < on.settings.patience / 2;
         let is_idle = !self.has_open() && !self.any_sent(|sent| is_recent(sent.since));
         if is_idle && self.any_sent(|sent| sent.term == on.term()) && on.is_served() {
@@ -88,15 +88,15 @@ impl Writes {
 /// queue workers whose outcome the node still awaits. Returns false, and moves nothing, if there
 /// are none.
 fn keep_awaited(
-    on: &Local,
-    (waiters, placed): (&mut [Waiter], &Option<Arc<Placed>>),
+    on: &ReplicaContext,
+    (waiters, placed): (&mut [ReplyHandle], &Option<Arc<InterleavedReads>>),
     (since, has_timed_out): (Mono, &mut bool),
-    late: &mut Vec<Lost>,
+    late: &mut Vec<LostBatch>,
 ) -> bool {
     let pops = waiters.iter().filter(|waiter| waiter.guards_element());
     let awaits_pops = pops.filter(|pop| awaits_outcome(on, pop, since)).count() > 0;
     let awaits_workers = on.now().since(since) <= on.wait_max();
-    let is_awaited = |waiter: &Waiter| {
+    let is_awaited = |waiter: &ReplyHandle| {
         (awaits_pops && waiter.guards_element()) || (awaits_workers && waiter.is_for_worker())
     };
     if !waiters.iter().any(is_awaited) {
@@ -104,7 +104,8 @@ fn keep_awaited(
     }
     // After the first timeout, the batch also contains placeholders, which are abandoned.
     let is_first = !std::mem::replace(has_timed_out, true);
-    let has_expired = |waiter: &Waiter| !is_awaited(waiter) && (is_first || !waiter.is_abandoned());
+    let has_expired =
+        |waiter: &ReplyHandle| !is_awaited(waiter) && (is_first || !waiter.is_abandoned());
     if !waiters.iter().any(has_expired) {
         return true;
     }
@@ -117,12 +118,12 @@ fn keep_awaited(
             expired.push(waiter.placeholder());
         }
     }
-    late.push(Lost { waiters: expired, placed: placed.clone() });
+    late.push(LostBatch { waiters: expired, placed: placed.clone() });
     true
 }
 
 /// Returns the error for a write that has timed out before it was proposed or forwarded.
-pub(crate) fn unsent_error(on: &Local) -> Error {
+pub(crate) fn unsent_error(on: &ReplicaContext) -> Error {
     if !on.is_leading() {
         on.no_leader()
     } else if on.log.borrow().is_short_of_files() {

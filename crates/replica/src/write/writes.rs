@@ -11,10 +11,10 @@ use quorate_consensus::{NodeId, ProposeError, Term};
 use quorate_env::Mono;
 
 use crate::entry;
-use crate::frames::{Frame, Refusal};
-use crate::local::Local;
-use crate::session::Waiter;
-use crate::write::batch::{Batch, Forwarded, Lost, Sent, Writes};
+use crate::frames::{ForwardRefusal, Frame};
+use crate::local::ReplicaContext;
+use crate::session::ReplyHandle;
+use crate::write::batch::{Batch, InboundBatch, LostBatch, PendingWrites, SentBatch};
 
 /// The error for a full disk. Writes that may grow the data get it first, so that space is left for
 /// deletions.
@@ -22,10 +22,10 @@ pub(crate) const FULL: &str = quorate_api::error::DISK_FULL;
 const SILENT: &str = quorate_api::error::LEADER_SILENT;
 const BROKEN: &str = "the connection to the leader was interrupted; retry";
 
-impl Writes {
+impl PendingWrites {
     /// Called on each tick. Rejects the writes that wait for a script, if the script's running time
     /// `ran` exceeds the busy threshold.
-    pub(crate) fn refuse_if_busy(&mut self, on: &mut Local, ran: Option<Duration>) {
+    pub(crate) fn refuse_if_busy(&mut self, on: &mut ReplicaContext, ran: Option<Duration>) {
         let threshold = on.settings.busy_reply_threshold;
         if !threshold.is_zero() && ran.is_some_and(|ran| ran > threshold) {
             self.refuse_as_busy(on);
@@ -33,22 +33,22 @@ impl Writes {
     }
 
     /// Rejects all writes that are not proposed yet, because a slow script is blocking them.
-    pub(crate) fn refuse_as_busy(&mut self, on: &mut Local) {
+    pub(crate) fn refuse_as_busy(&mut self, on: &mut ReplicaContext) {
         self.refuse_open(on, &Error::busy());
-        refuse(on, self.take_inbound(), Refusal::Script);
+        refuse(on, self.take_inbound(), ForwardRefusal::Script);
     }
 
     /// Returns whether the next batch should wait for more commands before it is sent.
-    pub(crate) fn gathers_on(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn gathers_on(&mut self, on: &ReplicaContext, cx: &mut Context<'_>) -> bool {
         let (gathered, on_their_way) = (self.gathered(), self.on_their_way());
         let clock = &*on.env.clock;
         !self.is_sealed() && self.group_commit.goes_on(gathered, on_their_way, clock, cx)
     }
 
     /// Rejects all pending writes immediately, because the disk is full. Reads are still served.
-    pub(crate) fn refuse_full(&mut self, on: &mut Local) -> bool {
+    pub(crate) fn refuse_full(&mut self, on: &mut ReplicaContext) -> bool {
         let any = self.refuse_open(on, &Error::not_applied(FULL)) | !self.inbound.is_empty();
-        refuse(on, self.take_inbound(), Refusal::Full);
+        refuse(on, self.take_inbound(), ForwardRefusal::Full);
         any
     }
 
@@ -58,43 +58,43 @@ impl Writes {
     /// A deletion needs space before it frees any: an entry in every log, and then a snapshot. So
     /// growth is rejected early, and the remaining space is reserved for deletions, expiry and
     /// FLUSHALL.
-    pub(crate) fn refuse_growth(&mut self, on: &mut Local) -> bool {
+    pub(crate) fn refuse_growth(&mut self, on: &mut ReplicaContext) -> bool {
         if !on.is_disk_full() {
             return false;
         }
         let (refused, inbound) = (self.take_growing(), self.take_growing_inbound());
         let any = !refused.is_empty() || !inbound.is_empty();
         answer_lost(on, refused, &Error::not_applied(FULL));
-        refuse(on, inbound, Refusal::Full);
+        refuse(on, inbound, ForwardRefusal::Full);
         any
     }
 
     /// Fails the unsent writes; false if there are none.
-    fn refuse_open(&mut self, on: &mut Local, error: &Error) -> bool {
+    fn refuse_open(&mut self, on: &mut ReplicaContext, error: &Error) -> bool {
         let any = self.has_open();
         answer_lost(on, std::iter::from_fn(|| self.pop()), error);
         any
     }
 
     /// Fails the batches that were lost on their way to the leader while later ones were applied.
-    pub(crate) fn refuse_overtaken(&mut self, on: &mut Local, overtaken: Vec<Batch>) {
+    pub(crate) fn refuse_overtaken(&mut self, on: &mut ReplicaContext, overtaken: Vec<Batch>) {
         if !overtaken.is_empty() {
             answer_lost(on, overtaken, &Error::not_applied(BROKEN));
         }
     }
 
     /// Fails the writes whose entries a snapshot has skipped: their answers are unknown.
-    pub(crate) fn skipped_by_snapshot(&mut self, on: &mut Local) {
+    pub(crate) fn skipped_by_snapshot(&mut self, on: &mut ReplicaContext) {
         let unknown = Error::unknown(
             "this node fell behind and caught up from a snapshot, so it does not know the result \
              of this write",
         );
         let sent = self.take_sent(|_| true).into_iter().map(|(_, sent)| sent.batch.into());
-        answer_lost(on, sent.chain(self.proposed.drain(..).map(Lost::from)), &unknown);
+        answer_lost(on, sent.chain(self.proposed.drain(..).map(LostBatch::from)), &unknown);
     }
 
     /// Fails all of this node's unanswered writes, because the node has stopped.
-    pub(crate) fn fail_all(&mut self, on: &mut Local, stopped: &Error, unknown: &Error) {
+    pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, stopped: &Error, unknown: &Error) {
         while let Some(batch) = self.pop() {
             on.answer_all(batch.waiters, stopped);
         }
@@ -112,12 +112,12 @@ impl Writes {
         self.group_commit.answered(self.gathered() + answers, now.since(since), now);
     }
 
-    pub(crate) fn forward(&mut self, on: &mut Local, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn forward(&mut self, on: &mut ReplicaContext, cx: &mut Context<'_>) -> bool {
         let Some(leader) = on.other_leader() else {
             return false;
         };
         if on.lacks_space() {
-            // A write is answered when it is applied here, and this node applies nothing.
+            // A write gets its reply when this node applies it, which a full disk prevents.
             let error = on.no_space("the node can't apply writes or report their results");
             return self.refuse_open(on, &error);
         }
@@ -157,7 +157,10 @@ impl Writes {
             }
             self.forwarded += batch.writes() as u64;
             let since = on.now();
-            self.insert_sent(number, Sent { leader, term, batch, since, has_timed_out: false });
+            self.insert_sent(
+                number,
+                SentBatch { leader, term, batch, since, has_timed_out: false },
+            );
             any = true;
         }
         any
@@ -166,7 +169,7 @@ impl Writes {
     /// Queues the batch that member `from` has forwarded to this node, or sends back a rejection.
     pub(crate) fn forwarded_to_us(
         &mut self,
-        on: &Local,
+        on: &ReplicaContext,
         from: NodeId,
         term: Term,
         number: u64,
@@ -176,32 +179,35 @@ impl Writes {
         let why = match entry::check_forwarded(&parts) {
             Err(error) => {
                 tracing::warn!(from = from.0, %error, "malformed batch from a member");
-                Refusal::Unusable
+                ForwardRefusal::Unusable
             }
-            Ok(_) if !leads => Refusal::NotLeader,
-            Ok(_) if self.inbound_is_full(on.settings.max_memory_bytes) => Refusal::Busy,
+            Ok(_) if !leads => ForwardRefusal::NotLeader,
+            Ok(_) if self.inbound_is_full(on.settings.max_memory_bytes) => ForwardRefusal::Busy,
             Ok((answers, work)) => {
                 on.count_arguments(work.args);
-                let forwarded = Forwarded { from, number, answers, work, parts, goes_first: false };
+                let forwarded =
+                    InboundBatch { from, number, answers, work, parts, goes_first: false };
                 if self.take_in(forwarded) {
                     return;
                 }
-                Refusal::Unusable
+                ForwardRefusal::Unusable
             }
         };
         on.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
     }
 
     /// Handles the leader's rejection of batch `number`, which was certainly not proposed.
-    pub(crate) fn refused(&mut self, on: &mut Local, number: u64, why: Refusal) {
+    pub(crate) fn refused(&mut self, on: &mut ReplicaContext, number: u64, why: ForwardRefusal) {
         let Some(mut sent) = self.remove_sent(number) else { return };
         let error = match why {
-            Refusal::NotLeader | Refusal::Full if sent.has_timed_out => Error::not_applied(BROKEN),
-            Refusal::NotLeader => {
+            ForwardRefusal::NotLeader | ForwardRefusal::Full if sent.has_timed_out => {
+                Error::not_applied(BROKEN)
+            }
+            ForwardRefusal::NotLeader => {
                 self.deposed_in = Some(sent.term);
                 return self.put_back(sent.batch, number);
             }
-            Refusal::Full => {
+            ForwardRefusal::Full => {
                 // The leader refuses a batch as a whole. Its deletions are worth sending again.
                 let full = Error::not_applied(FULL);
                 if let Some(growing) = sent.batch.take_growing() {
@@ -212,19 +218,19 @@ impl Writes {
                 }
                 full
             }
-            Refusal::Script => Error::busy(),
-            Refusal::Busy => Error::Overloaded {
+            ForwardRefusal::Script => Error::busy(),
+            ForwardRefusal::Busy => Error::Overloaded {
                 reason: "the leader is too busy to accept this write; retry later".into(),
             },
-            Refusal::TooLarge => Error::not_applied(ProposeError::TooLarge.to_string()),
-            Refusal::Unusable => Error::not_applied(BROKEN),
+            ForwardRefusal::TooLarge => Error::not_applied(ProposeError::TooLarge.to_string()),
+            ForwardRefusal::Unusable => Error::not_applied(BROKEN),
         };
         answer_lost(on, [sent.batch], &error);
     }
 
     /// Resends or fails the batches of terms before `term`. An entry of `term` is being applied, so
     /// those batches can never be applied.
-    pub(crate) fn settle_older_than(&mut self, on: &mut Local, term: Term) {
+    pub(crate) fn settle_older_than(&mut self, on: &mut ReplicaContext, term: Term) {
         let error = Error::not_applied("leadership changed before this write was committed");
         // This node still has the batches that it proposed or forwarded, and sends them to the next
         // leader. Their order is safe: no later batch has been sent to that leader (see `forward`)
@@ -244,7 +250,7 @@ impl Writes {
             // A leader that is writing a core dump still looks connected, so a script that has
             // never completed is always suspected.
             let may_have_crashed = !on.links.is_up(sent.leader, LinkKind::Control)
-                || sent.batch.waiters.iter().any(Waiter::is_unmeasured);
+                || sent.batch.waiters.iter().any(ReplyHandle::is_unmeasured);
             if self.fell_silent_over(on, &sent) && sent.batch.may_harm(may_have_crashed) {
                 suspects.push(sent.batch);
             } else if sent.has_timed_out {
@@ -260,7 +266,7 @@ impl Writes {
     /// True if the leader died or hung while it had this batch. A leader that transfers leadership
     /// does not count, because it sends heartbeats to the end. Nor does a leader that had already
     /// missed a heartbeat when the batch was sent: the batch was not the cause.
-    fn fell_silent_over(&self, on: &Local, sent: &Sent) -> bool {
+    fn fell_silent_over(&self, on: &ReplicaContext, sent: &SentBatch) -> bool {
         let pace = on.settings.pace;
         self.heard_at.get(&sent.leader).is_some_and(|at| {
             on.now().since(*at) > on.election_timeout() / 2
@@ -270,7 +276,7 @@ impl Writes {
 
     /// After losing leadership, rejects the unproposed forwarded batches, so that their senders
     /// retry.
-    pub(crate) fn give_back_inbound(&mut self, on: &mut Local) {
+    pub(crate) fn give_back_inbound(&mut self, on: &mut ReplicaContext) {
         if planted::is(Planted::LostLeadIsNotApplied) {
             let mut lost = Vec::new();
             for proposed in &mut self.proposed {
@@ -278,19 +284,19 @@ impl Writes {
             }
             on.answer_all(lost, &Error::not_applied("leadership moved to another node"));
         }
-        refuse(on, self.take_inbound(), Refusal::NotLeader);
+        refuse(on, self.take_inbound(), ForwardRefusal::NotLeader);
     }
 }
 
 /// Replies to the waiters of lost batches. Writes fail with `error`. Pipelined reads are requeued
 /// to run on their own, unless a later write of their session has overtaken them.
 pub(crate) fn answer_lost(
-    on: &mut Local,
-    lost: impl IntoIterator<Item = impl Into<Lost>>,
+    on: &mut ReplicaContext,
+    lost: impl IntoIterator<Item = impl Into<LostBatch>>,
     error: &Error,
 ) {
     let mut reads = Vec::new();
-    for Lost { waiters, placed } in lost.into_iter().map(Into::into) {
+    for LostBatch { waiters, placed } in lost.into_iter().map(Into::into) {
         let Some(placed) = placed else {
             on.answer_all(waiters, error);
             continue;
@@ -315,8 +321,8 @@ pub(crate) fn answer_lost(
 }
 
 /// Tells members that their batches were certainly not proposed.
-pub(crate) fn refuse(on: &Local, batches: Vec<Forwarded>, why: Refusal) {
-    for Forwarded { from, number, .. } in batches {
+pub(crate) fn refuse(on: &ReplicaContext, batches: Vec<InboundBatch>, why: ForwardRefusal) {
+    for InboundBatch { from, number, .. } in batches {
         on.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
     }
 }

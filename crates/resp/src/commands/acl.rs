@@ -13,12 +13,12 @@ use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::command::{self, CATEGORIES, Categories, subcommand};
 use quorate_api::{Answer, Args, CommandId, Error, OwnedArgs, Reply};
 
-use self::set_user::SetUser;
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use self::set_user::PendingSetUser;
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::commands::help;
 use crate::decode::integer;
-use crate::replies::{Awaited, Due};
+use crate::replies::{CommandKind, PendingResponse};
 use crate::session::Session;
 use crate::words::{is, shown};
 
@@ -32,12 +32,12 @@ const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
 
 /// A user as ACL commands report it. `default` is reported even if it has no stored record.
-struct UserView {
+struct NamedAclUser {
     name: Bytes,
     user: User,
 }
 
-impl From<&Arc<Known>> for UserView {
+impl From<&Arc<Known>> for NamedAclUser {
     fn from(known: &Arc<Known>) -> Self {
         Self { name: known.name.clone(), user: known.user.clone() }
     }
@@ -45,7 +45,7 @@ impl From<&Arc<Known>> for UserView {
 
 impl Session {
     /// Executes ACL. The caller has validated the subcommand and the argument count.
-    pub(crate) fn acl(&mut self, of: Counted, args: Args<'_>) {
+    pub(crate) fn acl(&mut self, of: StatsIndex, args: Args<'_>) {
         let name = args.at(1).to_ascii_uppercase();
         let reply = match name.as_slice() {
             b"SETUSER" => return self.set_user(of, args),
@@ -80,15 +80,17 @@ impl Session {
         User::implied(self.server.password.as_deref().map(str::as_bytes))
     }
 
-    fn user(&self, name: &[u8]) -> Option<UserView> {
-        let implied =
-            || UserView { name: Bytes::from_static(DEFAULT_USER), user: self.implied_default() };
-        let known = self.server.users().get(name).map(UserView::from);
+    fn user(&self, name: &[u8]) -> Option<NamedAclUser> {
+        let implied = || NamedAclUser {
+            name: Bytes::from_static(DEFAULT_USER),
+            user: self.implied_default(),
+        };
+        let known = self.server.users().get(name).map(NamedAclUser::from);
         known.or_else(|| (name == DEFAULT_USER).then(implied))
     }
 
     /// Replies with one `line` for each user, sorted by user name.
-    fn list_users(&mut self, of: Counted, line: fn(&Bytes, &User) -> Bytes) {
+    fn list_users(&mut self, of: StatsIndex, line: fn(&Bytes, &User) -> Bytes) {
         let (server, users) = (Rc::clone(&self.server), self.server.users());
         let implied = (!users.has_default()).then(|| self.implied_default());
         let are_many = users.iter().nth(LISTED_HERE_MAX).is_some();
@@ -107,11 +109,11 @@ impl Session {
         let listing = async move { Ok(server.shared.worker.work(&*server.env.tasks, list).await) };
         self.replies.await_told((Box::pin(listing), of, self.muted));
         // Block later commands, because no memory limit counts this large reply while it is queued.
-        self.blocked = Blocked::Answers;
+        self.blocked = BlockReason::Answers;
     }
 
     /// Executes ACL SETUSER: computes the user's new rules, and submits them to the node.
-    fn set_user(&mut self, of: Counted, args: Args<'_>) {
+    fn set_user(&mut self, of: StatsIndex, args: Args<'_>) {
         let change = match self.change(args) {
             Ok(change) => change,
             Err(reply) => return self.reply(reply),
@@ -119,19 +121,19 @@ impl Session {
         let record = || Record::of_rules(args.at(2), args.iter_from(3)).by(self.profile.actor());
         match self.server.audit.begin(record) {
             Ok(record) => {
-                let request = Box::new(SetUser { args: args.into(), tries: 0, record });
+                let request = Box::new(PendingSetUser { args: args.into(), tries: 0, record });
                 self.put_user(of, request, &change);
             }
             Err(error) => self.answer(&Err(error)),
         }
     }
 
-    fn put_user(&mut self, of: Counted, request: Box<SetUser>, change: &OwnedArgs) {
+    fn put_user(&mut self, of: StatsIndex, request: Box<PendingSetUser>, change: &OwnedArgs) {
         self.change_users(CommandId::AclPut, change);
-        self.replies.await_other(Awaited::User { of, request, muted: self.muted });
+        self.replies.await_other(PendingResponse::User { of, request, muted: self.muted });
     }
 
-    fn delete_users(&mut self, of: Counted, args: Args<'_>) {
+    fn delete_users(&mut self, of: StatsIndex, args: Args<'_>) {
         if args.iter_from(2).any(|name| name == DEFAULT_USER) {
             return self.reply(Reply::err("The 'default' user cannot be removed"));
         }
@@ -147,13 +149,13 @@ impl Session {
             Err(error) => return self.answer(&Err(error)),
         };
         self.change_users(CommandId::AclDelete, &words);
-        self.replies.await_other(Awaited::Change { of, record, muted: self.muted });
+        self.replies.await_other(PendingResponse::Change { of, record, muted: self.muted });
     }
 
     fn change_users(&mut self, id: CommandId, words: &OwnedArgs) {
         self.submit(command::spec(id), words.as_args());
         // Order matters: later commands may depend on the new permissions.
-        self.blocked = Blocked::Answers;
+        self.blocked = BlockReason::Answers;
     }
 
     /// Builds the internal ACL.PUT command that applies an ACL SETUSER.
@@ -184,7 +186,12 @@ impl Session {
 
     /// Handles the node's response to ACL SETUSER. Nil means that another client has changed the
     /// same user concurrently, in which case the change is recomputed and retried.
-    pub(crate) fn user_set(&mut self, of: Counted, mut request: Box<SetUser>, answer: Answer) {
+    pub(crate) fn user_set(
+        &mut self,
+        of: StatsIndex,
+        mut request: Box<PendingSetUser>,
+        answer: Answer,
+    ) {
         let answer = match answer {
             Ok(Reply::Nil) if request.tries < TRIES_MAX => {
                 match self.change(request.args.as_args()) {
@@ -202,7 +209,7 @@ impl Session {
         };
         request.record.end(Outcome::of(&answer));
         self.meter.answered(of);
-        self.deliver(of, answer, Due::Write);
+        self.deliver(of, answer, CommandKind::Write);
     }
 
     fn make_password(&self, bits: Option<&[u8]>) -> Reply {

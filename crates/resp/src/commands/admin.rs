@@ -7,12 +7,12 @@ use std::time::Duration;
 use quorate_api::api::Administering;
 use quorate_api::{AdminRequest, Args, CommandId, Reply};
 
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::decode::integer;
 use crate::error;
-use crate::registry::{Profile, Unblocked};
-use crate::session::{Flow, Session};
+use crate::registry::{ClientInfo, UnblockMode};
+use crate::session::{DispatchResult, Session};
 use crate::words::is;
 
 /// The first word of the error after CLIENT UNBLOCK ... ERROR.
@@ -24,7 +24,7 @@ const FIRST_ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(30);
 const FIRST_ATTEMPT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Ends the wait of `target`, if that client is blocked. Returns the reply to CLIENT UNBLOCK.
-fn unblock(target: &Profile, how: Unblocked) -> Reply {
+fn unblock(target: &ClientInfo, how: UnblockMode) -> Reply {
     if !target.in_wait.replace(false) {
         return Reply::Int(0);
     }
@@ -55,17 +55,17 @@ fn parse(command: CommandId, args: Args<'_>) -> Result<WaitArgs, Reply> {
 }
 
 impl Session {
-    pub(crate) fn wait(&mut self, command: CommandId, args: Args<'_>) -> Flow {
+    pub(crate) fn wait(&mut self, command: CommandId, args: Args<'_>) -> DispatchResult {
         // Order matters: WAIT needs the log index from the response to the connection's last write.
         if !self.replies.all_answered() {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         match parse(command, args) {
             Err(reply) => self.reply(reply),
             Ok(WaitArgs { replicas, timeout_ms }) => {
                 let index = self.node.seen_index();
                 let request = AdminRequest::Wait { index, replicas, timeout_ms };
-                self.blocked = Blocked::Replicas {
+                self.blocked = BlockReason::Replicas {
                     command,
                     administering: self.server.api().administer(request),
                     muted: self.muted,
@@ -75,22 +75,22 @@ impl Session {
                 self.profile.in_wait.set(true);
             }
         }
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Executes SCRIPT KILL or FUNCTION KILL.
-    pub(crate) fn kill_script(&mut self) -> Flow {
+    pub(crate) fn kill_script(&mut self) -> DispatchResult {
         // Order matters: the reply bypasses the reply queue, so earlier commands must complete
         // first.
         if !self.replies.all_answered() {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
-        self.blocked = Blocked::Kill {
+        self.blocked = BlockReason::Kill {
             administering: self.server.api().administer(AdminRequest::KillScript),
             muted: self.muted,
         };
         self.profile.blocked.set(true);
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Runs CLIENT UNBLOCK inside a transaction, where the command cannot wait.
@@ -102,7 +102,7 @@ impl Session {
     ///
     /// A blocking command first looks for an element, which takes a commit. In Redis that attempt
     /// is instantaneous, so an application that has sent BLPOP expects one CLIENT UNBLOCK to work.
-    pub(crate) fn unblock_after_first_attempt(&mut self, of: Counted, args: Args<'_>) {
+    pub(crate) fn unblock_after_first_attempt(&mut self, of: StatsIndex, args: Args<'_>) {
         let (target, how) = match self.parse_unblock(args) {
             Ok(Some(request)) => request,
             Ok(None) => return self.reply(Reply::Int(0)),
@@ -126,16 +126,19 @@ impl Session {
             }
         };
         self.replies.await_told((Box::pin(unblocking), of, self.muted));
-        self.blocked = Blocked::Answers;
+        self.blocked = BlockReason::Answers;
     }
 
     /// Parses CLIENT UNBLOCK client-id [TIMEOUT | ERROR]. Returns `None` if no client has that ID.
-    fn parse_unblock(&self, args: Args<'_>) -> Result<Option<(Arc<Profile>, Unblocked)>, Reply> {
+    fn parse_unblock(
+        &self,
+        args: Args<'_>,
+    ) -> Result<Option<(Arc<ClientInfo>, UnblockMode)>, Reply> {
         let how = match args.get(3) {
             _ if args.len() > 4 => return Err(Reply::syntax()),
-            None => Unblocked::Timeout,
-            Some(how) if is(how, "TIMEOUT") => Unblocked::Timeout,
-            Some(how) if is(how, "ERROR") => Unblocked::Error,
+            None => UnblockMode::Timeout,
+            Some(how) if is(how, "TIMEOUT") => UnblockMode::Timeout,
+            Some(how) if is(how, "ERROR") => UnblockMode::Error,
             Some(_) => {
                 return Err(Reply::err("CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
             }
@@ -148,28 +151,28 @@ impl Session {
 
     /// Interrupts this connection's WAIT or blocking command. Returns true if the command has
     /// ended, and false if its reply is still pending.
-    pub(crate) fn end_wait(&mut self, how: Unblocked) -> bool {
-        if how == Unblocked::Close && matches!(self.blocked, Blocked::Replicas { .. }) {
-            (self.blocked, self.ending) = (Blocked::No, true);
+    pub(crate) fn end_wait(&mut self, how: UnblockMode) -> bool {
+        if how == UnblockMode::Close && matches!(self.blocked, BlockReason::Replicas { .. }) {
+            (self.blocked, self.ending) = (BlockReason::No, true);
             return true;
         }
         // Don't close while the node may have popped an element for the client, or it would be
         // lost.
-        if how == Unblocked::Close && (!self.waits_for_element() || self.node.may_be_served()) {
+        if how == UnblockMode::Close && (!self.waits_for_element() || self.node.may_be_served()) {
             return false;
         }
-        if let Blocked::Waiting { ended, .. } = &mut self.blocked {
+        if let BlockReason::Waiting { ended, .. } = &mut self.blocked {
             *ended = Some(how);
             self.node.cut_short();
             return false;
         }
-        let Blocked::Replicas { command, muted, .. } = self.blocked else { return false };
-        if how == Unblocked::Timeout {
+        let BlockReason::Replicas { command, muted, .. } = self.blocked else { return false };
+        if how == UnblockMode::Timeout {
             let administering = self.count_replicas();
-            self.blocked = Blocked::Replicas { command, administering, muted, forever: false };
+            self.blocked = BlockReason::Replicas { command, administering, muted, forever: false };
             return false;
         }
-        self.blocked = Blocked::No;
+        self.blocked = BlockReason::No;
         self.profile.blocked.set(false);
         self.muted = muted;
         self.tell_unblocked();

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use quorate_api::acl::DEFAULT_USER;
 use quorate_api::{Args, Consistency, Reply};
 
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::commands::{help, text};
 use crate::decode::integer;
-use crate::registry::Profile;
-use crate::session::{Replying, Session};
+use crate::registry::ClientInfo;
+use crate::session::{ReplyMode, Session};
 use crate::words::{is, shown};
 
 /// Validates a client name, which must not contain characters that would break CLIENT LIST.
@@ -83,14 +83,14 @@ impl Session {
 
     fn set_replying(&mut self, option: &[u8]) -> Result<Reply, Reply> {
         if is(option, "ON") {
-            self.replying = Replying::On;
+            self.replying = ReplyMode::On;
             self.muted = false;
         } else if is(option, "OFF") {
-            self.replying = Replying::Off;
+            self.replying = ReplyMode::Off;
             self.muted = true;
         } else if is(option, "SKIP") {
-            if self.replying != Replying::Off {
-                self.replying = Replying::Skip;
+            if self.replying != ReplyMode::Off {
+                self.replying = ReplyMode::Skip;
             }
             self.muted = true;
         } else {
@@ -149,13 +149,14 @@ impl Session {
             Some(_) => return Err(Reply::syntax()),
         }
         let now = self.server.env.clock.now();
-        let (sight, own) = (crate::diagnostics::sight::Sight::of(&self.access), self.access.name());
+        let (sight, own) =
+            (crate::diagnostics::sight::ViewPermissions::of(&self.access), self.access.name());
         Ok(text(profiles.iter().map(|it| sight.client_line(it.line(now), &own) + "\n").collect()))
     }
 
     /// Runs CLIENT KILL, and replies when the front threads have closed the connections. Until
     /// then, a blocked command of such a connection could still pop an element.
-    pub(crate) fn kill_and_wait(&mut self, of: Counted, args: Args<'_>) {
+    pub(crate) fn kill_and_wait(&mut self, of: StatsIndex, args: Args<'_>) {
         let reply = self.kill(args).unwrap_or_else(|error| error);
         let shared = Arc::clone(&self.server.shared);
         let closing = async move {
@@ -163,18 +164,18 @@ impl Session {
             Ok(reply)
         };
         self.replies.await_told((Box::pin(closing), of, self.muted));
-        self.blocked = Blocked::Answers;
+        self.blocked = BlockReason::Answers;
     }
 
     fn kill(&mut self, args: Args<'_>) -> Result<Reply, Reply> {
         if args.len() == 3 {
-            let filter = Filter { addr: Some(args.at(2)), ..Filter::default() };
+            let filter = KillFilter { addr: Some(args.at(2)), ..KillFilter::default() };
             return match self.kill_matching(&filter) {
                 0 => Err(Reply::err("No such client")),
                 _ => Ok(Reply::Ok),
             };
         }
-        let filter = Filter::parse(args)?;
+        let filter = KillFilter::parse(args)?;
         filter.id.map_or(Ok(()), |id| self.server.shared.registry.check_id(id.cast_signed()))?;
         let is_there =
             |name: &&[u8]| *name == DEFAULT_USER || self.server.users().get(name).is_some();
@@ -184,7 +185,7 @@ impl Session {
         Ok(Reply::Int(self.kill_matching(&filter)))
     }
 
-    fn kill_matching(&mut self, filter: &Filter<'_>) -> i64 {
+    fn kill_matching(&mut self, filter: &KillFilter<'_>) -> i64 {
         let now = self.server.env.clock.now();
         let mut count = 0;
         for profile in self.server.shared.registry.all() {
@@ -226,7 +227,7 @@ enum ClientKind {
 }
 
 impl ClientKind {
-    fn of(profile: &Profile) -> Self {
+    fn of(profile: &ClientInfo) -> Self {
         if profile.subscriptions.get().is_zero() { Self::Normal } else { Self::PubSub }
     }
 }
@@ -245,7 +246,7 @@ fn kind(argument: &[u8]) -> Result<ClientKind, Reply> {
 
 /// The conditions that select the connections for CLIENT KILL.
 #[derive(Default)]
-struct Filter<'a> {
+struct KillFilter<'a> {
     id: Option<u64>,
     addr: Option<&'a [u8]>,
     laddr: Option<&'a [u8]>,
@@ -255,7 +256,7 @@ struct Filter<'a> {
     skips_me: bool,
 }
 
-impl<'a> Filter<'a> {
+impl<'a> KillFilter<'a> {
     fn parse(args: Args<'a>) -> Result<Self, Reply> {
         let mut filter = Self { skips_me: true, ..Self::default() };
         let mut at = 2;
@@ -294,7 +295,7 @@ impl<'a> Filter<'a> {
         Ok(filter)
     }
 
-    fn matches(&self, profile: &Profile, age: u64) -> bool {
+    fn matches(&self, profile: &ClientInfo, age: u64) -> bool {
         self.id.is_none_or(|id| id == profile.id)
             && self.addr.is_none_or(|addr| addr == profile.addr.as_bytes())
             && self.laddr.is_none_or(|laddr| laddr == profile.laddr.as_bytes())

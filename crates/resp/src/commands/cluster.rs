@@ -8,11 +8,11 @@ use quorate_api::slot::{SLOTS, slot};
 use quorate_api::topology::{Master, Member, Topology};
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Status, command};
 
-use crate::calls::Counted;
+use crate::calls::StatsIndex;
 use crate::commands::help::help;
 use crate::commands::role::host_and_port;
 use crate::commands::text;
-use crate::replies::{Awaited, Due};
+use crate::replies::{CommandKind, PendingResponse};
 use crate::server::Server;
 use crate::session::Session;
 use crate::words::{is, shown};
@@ -85,7 +85,7 @@ impl Session {
     }
 
     /// Submits CLUSTER COUNTKEYSINSLOT or GETKEYSINSLOT to the node.
-    pub(crate) fn ask_for_keys(&mut self, of: Counted, args: Args<'_>) {
+    pub(crate) fn ask_for_keys(&mut self, of: StatsIndex, args: Args<'_>) {
         let counts = is(args.at(1), "COUNTKEYSINSLOT");
         let spec = command::spec(if counts { Id::SlotCount } else { Id::SlotKeys });
         if spec.format > self.format() {
@@ -96,9 +96,9 @@ impl Session {
         let asked = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(2)));
         self.submit(spec, asked.as_args());
         if self.muted {
-            self.replies.await_other(Awaited::Dropped(of));
+            self.replies.await_other(PendingResponse::Dropped(of));
         } else {
-            self.replies.await_answer(of, Due::List);
+            self.replies.await_answer(of, CommandKind::List);
         }
     }
 }
@@ -152,7 +152,7 @@ fn range(slots: &RangeInclusive<u16>) -> [Reply; 2] {
     [slots.start(), slots.end()].map(|slot| Reply::Int((*slot).into()))
 }
 
-/// An entry of CLUSTER SHARDS.
+/// Builds the CLUSTER SHARDS entry for one master and its replicas.
 fn shard(master: &Master) -> Reply {
     let node = |member: &Member| {
         let (host, port) = host_and_port(&member.addr);
@@ -178,7 +178,7 @@ fn shard(master: &Master) -> Reply {
     ])
 }
 
-/// A line of CLUSTER NODES.
+/// Formats one member's line of CLUSTER NODES.
 fn line(master: &Master, member: &Member) -> String {
     let (host, port) = host_and_port(&member.addr);
     let (_, peer_port) = host_and_port(&member.peer_addr);
@@ -198,7 +198,7 @@ fn line(master: &Master, member: &Member) -> String {
     )
 }
 
-/// CLUSTER REPLICAS and SLAVES.
+/// Builds the reply to CLUSTER REPLICAS or CLUSTER SLAVES for the master `id`.
 fn replicas(topology: &Topology, id: &[u8]) -> Reply {
     let is_meant = |member: &Member| member.id.as_bytes() == id;
     match topology.masters.iter().find(|master| master.members().any(is_meant)) {

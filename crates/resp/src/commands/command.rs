@@ -13,10 +13,10 @@ use crate::words::{fits_name, is};
 pub(crate) fn command(args: Args<'_>) -> Reply {
     let name = args.at(1).to_ascii_uppercase();
     match name.as_slice() {
-        b"" => Reply::Array(command::all().map(|spec| Entry::of(spec).info()).collect()),
+        b"" => Reply::Array(command::all().map(|spec| CommandInfo::of(spec).info()).collect()),
         b"COUNT" => Reply::Int(i64::try_from(command::all().count()).unwrap_or(i64::MAX)),
         b"INFO" if args.len() == 2 => {
-            Reply::Array(command::all().map(|spec| Entry::of(spec).info()).collect())
+            Reply::Array(command::all().map(|spec| CommandInfo::of(spec).info()).collect())
         }
         b"INFO" => Reply::Array(args.iter_from(2).map(info_by_name).collect()),
         b"DOCS" => docs(args),
@@ -57,13 +57,13 @@ fn subcommand(name: &[u8]) -> Option<&'static Subcommand> {
 
 fn info_by_name(name: &[u8]) -> Reply {
     if let Some(row) = subcommand(name) {
-        return Entry::of_subcommand(row).info();
+        return CommandInfo::of_subcommand(row).info();
     }
-    public(name).map_or(Reply::Nil, |spec| Entry::of(spec).info())
+    public(name).map_or(Reply::Nil, |spec| CommandInfo::of(spec).info())
 }
 
 /// The description of a command or subcommand.
-struct Entry {
+struct CommandInfo {
     name: String,
     arity: i32,
     flags: Flags,
@@ -74,7 +74,7 @@ struct Entry {
     subcommands: Vec<Self>,
 }
 
-impl Entry {
+impl CommandInfo {
     fn of(spec: &'static Spec) -> Self {
         let subcommands: Vec<_> = subcommands::of(spec.id).map(Self::of_subcommand).collect();
         let whole = Self {
@@ -282,7 +282,7 @@ fn doc_fields(spec: &Spec, summary: &str, since: &str, syntax: &str) -> Vec<(Rep
     ];
     let arguments = syntax::parse(syntax);
     if !arguments.is_empty() {
-        let mut writer = syntax::Writer::new(spec);
+        let mut writer = syntax::ArgumentDocsWriter::new(spec);
         let arguments = arguments.iter().map(|it| writer.reply(it)).collect();
         map.push((bulk("arguments"), Reply::Array(arguments)));
     }
@@ -290,7 +290,7 @@ fn doc_fields(spec: &Spec, summary: &str, since: &str, syntax: &str) -> Vec<(Rep
 }
 
 /// The filter of COMMAND LIST.
-enum Filter<'a> {
+enum CommandListFilter<'a> {
     /// No filter, so every command matches.
     None,
     Pattern(&'a [u8]),
@@ -299,8 +299,8 @@ enum Filter<'a> {
     Module,
 }
 
-impl Filter<'_> {
-    fn matches(&self, entry: &Entry) -> bool {
+impl CommandListFilter<'_> {
+    fn matches(&self, entry: &CommandInfo) -> bool {
         match self {
             Self::Pattern(pattern) => fits_name(pattern, &entry.name),
             Self::Category(wanted) => entry.categories.names().any(|it| is(wanted, it)),
@@ -312,15 +312,15 @@ impl Filter<'_> {
 
 fn list(args: Args<'_>) -> Result<Reply, Reply> {
     let filter = match (args.len(), args.at(3)) {
-        (2, _) => Filter::None,
+        (2, _) => CommandListFilter::None,
         (5, _) if !is(args.at(2), "FILTERBY") => return Err(Reply::syntax()),
-        (5, kind) if is(kind, "PATTERN") => Filter::Pattern(args.at(4)),
-        (5, kind) if is(kind, "ACLCAT") => Filter::Category(args.at(4)),
-        (5, kind) if is(kind, "MODULE") => Filter::Module,
+        (5, kind) if is(kind, "PATTERN") => CommandListFilter::Pattern(args.at(4)),
+        (5, kind) if is(kind, "ACLCAT") => CommandListFilter::Category(args.at(4)),
+        (5, kind) if is(kind, "MODULE") => CommandListFilter::Module,
         _ => return Err(Reply::syntax()),
     };
     let mut found = Vec::new();
-    for mut entry in command::all().map(Entry::of) {
+    for mut entry in command::all().map(CommandInfo::of) {
         let rows = std::mem::take(&mut entry.subcommands);
         let matching = std::iter::once(entry).chain(rows).filter(|entry| filter.matches(entry));
         found.extend(matching.map(|entry| bulk(&entry.name)));

@@ -5,11 +5,11 @@ use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
 use quorate_api::status::Role;
 use quorate_api::{Args, CommandId, EvictionSettings, KeyEvents, OwnedArgs, Reply, Spec, command};
 
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::commands::help;
 use crate::commands::role::{host_and_port, leading};
-use crate::replies::Awaited;
+use crate::replies::PendingResponse;
 use crate::session::Session;
 use crate::settings;
 use crate::words::{fits_name, is, shown};
@@ -17,7 +17,7 @@ use crate::words::{fits_name, is, shown};
 /// The name of a setting, and the older alias that Redis still accepts for it.
 const ALIAS: (&str, &str) = ("busy-reply-threshold", "lua-time-limit");
 
-/// True for a CONFIG SET that applies to all nodes.
+/// Returns true if the command is a CONFIG SET that changes a cluster-wide setting.
 pub(crate) fn sets_shared(args: Args<'_>) -> bool {
     let mut names = args.iter_from(2).step_by(2);
     is(args.at(1), "SET") && (sets_key_events(args) || names.any(is_of_eviction))
@@ -32,7 +32,7 @@ fn sets_key_events(args: Args<'_>) -> bool {
 }
 
 /// A name and a value of CONFIG SET.
-type Pair = (String, String);
+type NameValuePair = (String, String);
 
 impl Session {
     /// Executes CONFIG. The caller has validated the subcommand and the argument count.
@@ -55,7 +55,7 @@ impl Session {
     }
 
     /// Executes CONFIG SET for a cluster-wide setting, which is replicated through the Raft log.
-    pub(crate) fn set_shared(&mut self, of: Counted, args: Args<'_>) {
+    pub(crate) fn set_shared(&mut self, of: StatsIndex, args: Args<'_>) {
         if sets_key_events(args) {
             self.set_key_events(of, args);
         } else if let Err(reply) = self.set_eviction(of, args) {
@@ -65,7 +65,7 @@ impl Session {
 
     /// Submits the cluster-wide eviction settings in a CONFIG SET. Per-node settings in the same
     /// command, such as `maxmemory`, are changed immediately.
-    fn set_eviction(&mut self, of: Counted, args: Args<'_>) -> Result<(), Reply> {
+    fn set_eviction(&mut self, of: StatsIndex, args: Args<'_>) -> Result<(), Reply> {
         let spec = command::spec(CommandId::EvictionSet);
         let pairs = self.pairs(args)?;
         if self.format() < spec.format {
@@ -87,7 +87,7 @@ impl Session {
     }
 
     /// Returns an error with `reason` if `pairs` would change an eviction setting.
-    fn keeps_eviction(&self, pairs: &[Pair], reason: &str) -> Result<(), Reply> {
+    fn keeps_eviction(&self, pairs: &[NameValuePair], reason: &str) -> Result<(), Reply> {
         for (name, value) in pairs.iter().filter(|(name, _)| is_of_eviction(name)) {
             let present = self.server.api().status().eviction;
             let mut wanted = present;
@@ -100,18 +100,18 @@ impl Session {
 
     fn submit_setting(
         &mut self,
-        of: Counted,
+        of: StatsIndex,
         record: OpenRecord,
         spec: &'static Spec,
         args: &OwnedArgs,
     ) {
         self.submit(spec, args.as_args());
-        self.replies.await_other(Awaited::Change { of, record, muted: self.muted });
+        self.replies.await_other(PendingResponse::Change { of, record, muted: self.muted });
         // Order matters: the next command may read the setting.
-        self.blocked = Blocked::Answers;
+        self.blocked = BlockReason::Answers;
     }
 
-    fn set_key_events(&mut self, of: Counted, args: Args<'_>) {
+    fn set_key_events(&mut self, of: StatsIndex, args: Args<'_>) {
         let Some(events) = KeyEvents::parse(args.at(3)) else {
             let reason = "Invalid event class character. Use 'Ag$lshzxetdnocKE'.";
             return self.reply(failed(settings::KEY_EVENTS, reason));
@@ -132,7 +132,7 @@ impl Session {
 
     /// Opens the audit record for a CONFIG SET. The record includes the values, because no
     /// changeable setting is a secret.
-    fn begin_record(&self, pairs: &[Pair]) -> Result<OpenRecord, Reply> {
+    fn begin_record(&self, pairs: &[NameValuePair]) -> Result<OpenRecord, Reply> {
         let record = self.server.audit.begin(|| {
             let changes = pairs.iter().map(|(name, value)| format!("{name}={value}"));
             Record::new(Subject::Settings, "config|set")
@@ -192,7 +192,7 @@ impl Session {
 
     /// Changes this node's own settings. All or nothing, as in Redis: if one setting is refused,
     /// the earlier ones are restored.
-    fn set_all(&self, pairs: &[Pair]) -> Result<OpenRecord, Reply> {
+    fn set_all(&self, pairs: &[NameValuePair]) -> Result<OpenRecord, Reply> {
         let record = self.begin_record(pairs)?;
         let mut undo: Vec<(&str, String)> = Vec::new();
         for (name, value) in pairs {
@@ -214,7 +214,7 @@ impl Session {
 
     /// Parses the names and values of CONFIG SET, and validates them as far as is possible without
     /// changing anything.
-    fn pairs(&self, args: Args<'_>) -> Result<Vec<Pair>, Reply> {
+    fn pairs(&self, args: Args<'_>) -> Result<Vec<NameValuePair>, Reply> {
         let unknown = |name: &[u8]| {
             let name = shown(name);
             let hint = settings::flag_for(&name).map_or_else(String::new, |flag| {
@@ -227,7 +227,7 @@ impl Session {
         if args.len() % 2 == 1 {
             return Err(Reply::syntax());
         }
-        let mut pairs: Vec<Pair> = Vec::new();
+        let mut pairs: Vec<NameValuePair> = Vec::new();
         let mut arguments = args.iter_from(2);
         while let (Some(name), Some(value)) = (arguments.next(), arguments.next()) {
             let text = if is(name, ALIAS.1) {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use quorate_api::{Args, Reply};
 
-use crate::blocked::Blocked;
+use crate::blocked::BlockReason;
 use crate::commands::{help, text};
 use crate::encode::{self, Protocol};
 use crate::error;
-use crate::session::{Flow, Session};
+use crate::session::{DispatchResult, Session};
 use crate::words::{is, shown};
 
 /// The longest DEBUG SLEEP, one day. The limit also prevents an overflow.
@@ -20,7 +20,7 @@ const NO_TYPE: &str = "Wrong protocol type name. Please use one of the following
     string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false";
 
 /// A parsed DEBUG subcommand.
-enum Parsed<'a> {
+enum DebugSubcommand<'a> {
     Sleep(Duration),
     /// DEBUG ERROR, with the error text to return.
     Error(&'a [u8]),
@@ -29,19 +29,19 @@ enum Parsed<'a> {
     Reply(Reply),
 }
 
-fn parse(args: Args<'_>) -> Parsed<'_> {
+fn parse(args: Args<'_>) -> DebugSubcommand<'_> {
     let name = args.at(1);
     if is(name, "HELP") && args.len() == 2 {
-        return Parsed::Reply(help::help("DEBUG"));
+        return DebugSubcommand::Reply(help::help("DEBUG"));
     }
     if is(name, "ERROR") && args.len() == 3 {
-        return Parsed::Error(args.at(2));
+        return DebugSubcommand::Error(args.at(2));
     }
     if is(name, "PROTOCOL") && args.len() == 3 {
-        return Parsed::Protocol(args.at(2));
+        return DebugSubcommand::Protocol(args.at(2));
     }
     if !is(name, "SLEEP") || args.len() != 3 {
-        return Parsed::Reply(Reply::err(format!(
+        return DebugSubcommand::Reply(Reply::err(format!(
             "unknown subcommand or wrong number of arguments for '{}'. Try DEBUG HELP.",
             shown(name)
         )));
@@ -50,7 +50,7 @@ fn parse(args: Args<'_>) -> Parsed<'_> {
     let seconds: f64 =
         str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok()).unwrap_or(0.0);
     let seconds = if seconds.is_finite() { seconds.clamp(0.0, SLEEP_SECONDS_MAX) } else { 0.0 };
-    Parsed::Sleep(Duration::from_secs_f64(seconds))
+    DebugSubcommand::Sleep(Duration::from_secs_f64(seconds))
 }
 
 /// Encodes the sample value of DEBUG PROTOCOL for the type `kind`. [`Reply`] cannot represent big
@@ -100,32 +100,34 @@ fn put_sample(out: &mut Vec<u8>, protocol: Protocol, kind: &[u8]) {
 }
 
 impl Session {
-    pub(crate) fn debug(&mut self, args: Args<'_>) -> Flow {
+    pub(crate) fn debug(&mut self, args: Args<'_>) -> DispatchResult {
         match parse(args) {
-            Parsed::Reply(reply) => self.reply(reply),
-            Parsed::Error(text) => self.answer_with(|out, _| {
+            DebugSubcommand::Reply(reply) => self.reply(reply),
+            DebugSubcommand::Error(text) => self.answer_with(|out, _| {
                 out.push(b'-');
                 error::put_line(out, text);
             }),
-            Parsed::Protocol(kind) => {
+            DebugSubcommand::Protocol(kind) => {
                 self.answer_with(|out, protocol| put_sample(out, protocol, kind));
             }
-            Parsed::Sleep(_) if !self.replies.all_answered() => return Flow::Later,
-            Parsed::Sleep(duration) => self.sleep(duration, self.muted),
+            DebugSubcommand::Sleep(_) if !self.replies.all_answered() => {
+                return DispatchResult::Later;
+            }
+            DebugSubcommand::Sleep(duration) => self.sleep(duration, self.muted),
         }
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Executes DEBUG within EXEC. SLEEP replies immediately, and delays the commands after EXEC.
     pub(crate) fn debug_within_transaction(&mut self, args: Args<'_>) -> Reply {
         match parse(args) {
-            Parsed::Reply(reply) => reply,
+            DebugSubcommand::Reply(reply) => reply,
             // These are refused when they are queued, because they can't be elements of EXEC's
             // reply.
-            Parsed::Error(_) | Parsed::Protocol(_) => {
+            DebugSubcommand::Error(_) | DebugSubcommand::Protocol(_) => {
                 Reply::err("not allowed inside a transaction")
             }
-            Parsed::Sleep(duration) => {
+            DebugSubcommand::Sleep(duration) => {
                 self.sleep(duration, true);
                 Reply::Ok
             }
@@ -133,7 +135,7 @@ impl Session {
     }
 
     fn sleep(&mut self, duration: Duration, muted: bool) {
-        self.blocked = Blocked::Sleep { sleep: self.server.env.clock.sleep(duration), muted };
+        self.blocked = BlockReason::Sleep { sleep: self.server.env.clock.sleep(duration), muted };
         self.profile.blocked.set(true);
     }
 }

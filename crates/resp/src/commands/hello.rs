@@ -5,7 +5,7 @@ use quorate_api::{Args, ErrorCode, Reply};
 use crate::commands::client;
 use crate::decode::integer;
 use crate::encode::Protocol;
-use crate::session::{Flow, Replying, Session};
+use crate::session::{DispatchResult, ReplyMode, Session};
 use crate::words::{is, shown};
 
 /// The Redis version that the server reports, which clients use to detect features.
@@ -61,14 +61,14 @@ fn parse<'a>(args: Args<'a>) -> Result<HelloArgs<'a>, Reply> {
 }
 
 impl Session {
-    pub(crate) fn hello(&mut self, args: Args<'_>) -> Flow {
+    pub(crate) fn hello(&mut self, args: Args<'_>) -> DispatchResult {
         // Order matters: the replies to earlier commands must be encoded in the previous protocol.
         if !self.replies.all_answered() {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         let reply = self.greet(args);
         self.reply(reply);
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Executes HELLO, also within EXEC.
@@ -133,9 +133,9 @@ impl Session {
     }
 
     /// RESET: returns to the state of a new connection.
-    pub(crate) fn reset(&mut self) -> Flow {
+    pub(crate) fn reset(&mut self) -> DispatchResult {
         if !self.replies.all_answered() {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         self.end_transaction();
         self.forget_subscriptions();
@@ -149,10 +149,10 @@ impl Session {
         self.profile.adds_up.set(false);
         self.profile.no_evict.set(false);
         self.profile.no_touch.set(false);
-        self.replying = Replying::On;
+        self.replying = ReplyMode::On;
         self.muted = false;
         self.reply(Reply::Simple("RESET".into()));
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Executes QUIT. The connection closes after all pending replies have been sent.

@@ -22,8 +22,8 @@ use crate::commands::hello::REDIS_VERSION;
 use crate::commands::role::{host_and_port, leading};
 use crate::commands::sentinel::summary;
 use crate::commands::text;
-use crate::denials::Reason;
-use crate::diagnostics::sight::{Kind, Sight};
+use crate::denials::DenialReason;
+use crate::diagnostics::sight::{SensitiveInfo, ViewPermissions};
 use crate::session::Session;
 use crate::stats::Stats;
 use crate::words::is;
@@ -38,10 +38,10 @@ struct InfoData<'a> {
 }
 
 /// Writes a section's lines.
-type Section = fn(&InfoData<'_>, &mut Lines);
+type SectionWriter = fn(&InfoData<'_>, &mut InfoLines);
 
 /// The sections in their order. By default INFO shows all except [`ON_REQUEST`].
-const SECTIONS: [(&str, Section); 18] = [
+const SECTIONS: [(&str, SectionWriter); 18] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
@@ -72,9 +72,9 @@ const BY_NAME: [&str; 4] = ["Sentinel", "Metrics", "Shards", "Load"];
 
 /// Lines of the form `name:value`.
 #[derive(Default)]
-struct Lines(String);
+struct InfoLines(String);
 
-impl Lines {
+impl InfoLines {
     fn line(&mut self, line: &str) {
         self.0.push_str(line);
         self.0.push_str("\r\n");
@@ -122,7 +122,7 @@ impl Session {
                 .iter_from(1)
                 .any(|name| ["all", "everything", "default"].iter().any(|all| is(name, all)));
         let wants_more = args.iter_from(1).any(|name| is(name, "all") || is(name, "everything"));
-        let mut lines = Lines::default();
+        let mut lines = InfoLines::default();
         for (name, section) in SECTIONS {
             let wants = wants_all
                 && !BY_NAME.contains(&name)
@@ -139,14 +139,14 @@ impl Session {
     }
 }
 
-fn modules(_: &InfoData<'_>, lines: &mut Lines) {
+fn modules(_: &InfoData<'_>, lines: &mut InfoLines) {
     const DETAILS: &str = "api=1,filters=0,usedby=[],using=[],options=[]";
     for (name, version) in super::modules::MODULES {
         lines.put("module", format_args!("name={name},ver={version},{DETAILS}"));
     }
 }
 
-fn server(facts: &InfoData<'_>, lines: &mut Lines) {
+fn server(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let server = &facts.session.server;
     let settings = server.settings.borrow();
     let port = settings.iter().find(|setting| setting.name == "port");
@@ -178,7 +178,7 @@ fn server(facts: &InfoData<'_>, lines: &mut Lines) {
     }
 }
 
-fn clients(facts: &InfoData<'_>, lines: &mut Lines) {
+fn clients(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let server = &facts.session.server;
     let profiles = server.shared.registry.all();
     let blocked = profiles.iter().filter(|profile| profile.blocked.get()).count();
@@ -215,7 +215,7 @@ fn percent(part: u64, whole: u64) -> String {
     format!("{}.{:02}%", hundredths / 100, hundredths % 100)
 }
 
-fn memory(facts: &InfoData<'_>, lines: &mut Lines) {
+fn memory(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let used = facts.status.engine_memory_bytes;
     // In Redis, 0 means that there is no limit.
     let max = Some(facts.status.max_memory_bytes).filter(|max| *max != u64::MAX).unwrap_or(0);
@@ -260,7 +260,7 @@ fn memory(facts: &InfoData<'_>, lines: &mut Lines) {
 }
 
 /// Writes the CPU time of the process. The section is empty if that time is unknown.
-fn cpu(facts: &InfoData<'_>, lines: &mut Lines) {
+fn cpu(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let Some(usage) = &facts.usage else { return };
     let parts = [
         ("", usage.cpu),
@@ -275,7 +275,7 @@ fn cpu(facts: &InfoData<'_>, lines: &mut Lines) {
     }
 }
 
-fn persistence(facts: &InfoData<'_>, lines: &mut Lines) {
+fn persistence(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let status = &facts.status;
     lines.put("loading", u8::from(status.loading));
     lines.put("async_loading", 0);
@@ -298,7 +298,7 @@ fn persistence(facts: &InfoData<'_>, lines: &mut Lines) {
     lines.put("aof_current_size", status.log_bytes);
 }
 
-fn stats(facts: &InfoData<'_>, lines: &mut Lines) {
+fn stats(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let stats = &facts.stats;
     lines.put("total_connections_received", stats.connections_accepted);
     lines.put("total_commands_processed", stats.commands);
@@ -318,7 +318,7 @@ fn stats(facts: &InfoData<'_>, lines: &mut Lines) {
     lines.put("pubsub_patterns", topics.patterns);
     lines.put("pubsubshard_channels", topics.shard_channels);
     lines.put("client_output_buffer_limit_disconnections", facts.session.server.counters.cut.get());
-    for reason in Reason::ALL {
+    for reason in DenialReason::ALL {
         lines.put(reason.field(), facts.session.server.shared.denials.count(reason));
     }
     lines.put("total_error_replies", stats.errors.values().sum::<u64>());
@@ -328,7 +328,7 @@ fn stats(facts: &InfoData<'_>, lines: &mut Lines) {
     lines.put("tracking_total_prefixes", tracked.prefixes);
 }
 
-fn replication(facts: &InfoData<'_>, lines: &mut Lines) {
+fn replication(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let status = &facts.status;
     if let Some(others) = facts.session.server.replicas(status) {
         lines.put("role", "master");
@@ -365,7 +365,7 @@ fn replication(facts: &InfoData<'_>, lines: &mut Lines) {
     lines.put("master_repl_offset", status.applied);
 }
 
-fn commandstats(facts: &InfoData<'_>, lines: &mut Lines) {
+fn commandstats(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let calls = &facts.session.server.counters.calls;
     calls.follow_scripts(&facts.status.script_calls);
     for (name, tally) in calls.all() {
@@ -373,7 +373,7 @@ fn commandstats(facts: &InfoData<'_>, lines: &mut Lines) {
     }
 }
 
-fn latencystats(facts: &InfoData<'_>, lines: &mut Lines) {
+fn latencystats(facts: &InfoData<'_>, lines: &mut InfoLines) {
     for (name, tally) in facts.session.server.counters.calls.all() {
         if let Some(percentiles) = tally.percentiles() {
             lines.put(&format!("latency_percentiles_usec_{name}"), percentiles);
@@ -381,13 +381,13 @@ fn latencystats(facts: &InfoData<'_>, lines: &mut Lines) {
     }
 }
 
-fn errorstats(facts: &InfoData<'_>, lines: &mut Lines) {
+fn errorstats(facts: &InfoData<'_>, lines: &mut InfoLines) {
     for (word, count) in &facts.stats.errors {
         lines.put(&format!("errorstat_{word}"), format_args!("count={count}"));
     }
 }
 
-fn cluster(facts: &InfoData<'_>, lines: &mut Lines) {
+fn cluster(facts: &InfoData<'_>, lines: &mut InfoLines) {
     lines.put("cluster_enabled", u8::from(facts.session.server.is_cluster_mode));
     // `quorate import` uses these slot ranges to group its keys by shard.
     let slots = Vec::from_iter(facts.status.shards.iter().map(|shard| shard.slots.to_string()));
@@ -401,7 +401,7 @@ fn cluster(facts: &InfoData<'_>, lines: &mut Lines) {
     }
 }
 
-fn sentinel(facts: &InfoData<'_>, lines: &mut Lines) {
+fn sentinel(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let server = &facts.session.server;
     let topology = server.api().topology();
     let group = topology.own_group();
@@ -412,13 +412,13 @@ fn sentinel(facts: &InfoData<'_>, lines: &mut Lines) {
     }
 }
 
-fn keyspace(facts: &InfoData<'_>, lines: &mut Lines) {
+fn keyspace(facts: &InfoData<'_>, lines: &mut InfoLines) {
     for (db, keys, expires) in &facts.status.databases {
         lines.line(&format!("db{db}:keys={keys},expires={expires},avg_ttl=0"));
     }
 }
 
-fn backups(lines: &mut Lines, backup: &BackupStatus) {
+fn backups(lines: &mut InfoLines, backup: &BackupStatus) {
     lines.put("backup_destination", one_line(&backup.schedule.destination));
     lines.put("backup_endpoint", &backup.schedule.endpoint);
     lines.put("backup_key_ids", &backup.schedule.key_ids);
@@ -459,13 +459,13 @@ fn backups(lines: &mut Lines, backup: &BackupStatus) {
     }
 }
 
-fn alarm(lines: &mut Lines, Alarm { kind, text, advice, .. }: &Alarm) {
+fn alarm(lines: &mut InfoLines, Alarm { kind, text, advice, .. }: &Alarm) {
     let kind = kind.as_str().replace('-', "_");
     lines.put(&format!("alarm_{kind}"), text);
     lines.put(&format!("advice_{kind}"), advice);
 }
 
-fn raft(facts: &InfoData<'_>, lines: &mut Lines) {
+fn raft(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let status = &facts.status;
     lines.put("node_id", &status.id);
     lines.put("node", status.node);
@@ -519,7 +519,7 @@ fn raft(facts: &InfoData<'_>, lines: &mut Lines) {
     members(lines, status);
 }
 
-fn members(lines: &mut Lines, status: &Status) {
+fn members(lines: &mut InfoLines, status: &Status) {
     for (name, value) in status.policy.iter().flat_map(|policy| policy.settings()) {
         lines.put(&format!("policy_{}", name.replace('-', "_")), value);
     }
@@ -545,8 +545,8 @@ fn members(lines: &mut Lines, status: &Status) {
 }
 
 /// Writes every metric of the `/metrics` endpoint. The samples of a labelled metric are numbered.
-fn metrics(facts: &InfoData<'_>, lines: &mut Lines) {
-    let shows_users = Sight::of(&facts.session.access).has(Kind::Users);
+fn metrics(facts: &InfoData<'_>, lines: &mut InfoLines) {
+    let shows_users = ViewPermissions::of(&facts.session.access).has(SensitiveInfo::Users);
     for Figure { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {
         for (at, (labels, value)) in samples.iter().chain(of_shards).enumerate() {
             if !shows_users && labels.iter().any(|(label, _)| *label == "user") {

@@ -7,7 +7,7 @@ use quorate_api::figures::{APPLY, COMMIT, FSYNC, ROUND_TRIP, Value};
 use quorate_api::{Args, Histogram, Reply};
 
 use crate::commands::{help, named, number, text};
-use crate::diagnostics::spikes::History;
+use crate::diagnostics::spikes::SpikeHistory;
 use crate::session::Session;
 use crate::words::{is, shown};
 
@@ -86,7 +86,7 @@ impl Session {
             lines.insert(0, "Since this node started:".to_owned());
         }
         let spikes = self.server.shared.diagnostics.spikes.lock();
-        for (event, History { samples, worst_ms }) in &spikes.events {
+        for (event, SpikeHistory { samples, worst_ms }) in &spikes.events {
             let count = samples.len();
             lines
                 .push(format!("{event}: {count} latency spikes, the worst lasting {worst_ms} ms."));
@@ -106,7 +106,7 @@ impl Session {
     }
 }
 
-fn latest(name: &str, History { samples, worst_ms }: &History) -> Reply {
+fn latest(name: &str, SpikeHistory { samples, worst_ms }: &SpikeHistory) -> Reply {
     let (at_s, ms) = samples.back().copied().unwrap_or_default();
     Reply::Array(vec![Reply::bulk(name.as_bytes()), number(at_s), number(ms), number(*worst_ms)])
 }
@@ -121,7 +121,7 @@ fn distribution(histogram: &Histogram) -> Reply {
 }
 
 /// Draws LATENCY GRAPH, with one column for each spike and the oldest spike on the left.
-fn graph(name: &str, History { samples, worst_ms }: &History) -> String {
+fn graph(name: &str, SpikeHistory { samples, worst_ms }: &SpikeHistory) -> String {
     let all = || samples.iter().map(|(_, ms)| *ms);
     let (high, low) = (all().max().unwrap_or_default(), all().min().unwrap_or_default());
     let head = format!("{name} - high {high} ms, low {low} ms (all time high {worst_ms} ms)\n");

@@ -10,7 +10,7 @@ use crate::words::is;
 /// MEMORY DOCTOR does not report unread replies or unfreed data below this size.
 const NOTABLE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// `part` / `whole` * `scale`, with two decimals.
+/// Returns `part / whole * scale` as a floating point reply with two decimals.
 fn share(part: u64, whole: u64, scale: u128) -> Reply {
     let hundredths = u128::from(part) * scale * 100 / u128::from(whole.max(1));
     Reply::Double(f64::from(u32::try_from(hundredths).unwrap_or(u32::MAX)) / 100.0)

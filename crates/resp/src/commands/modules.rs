@@ -5,7 +5,7 @@ use quorate_api::Reply;
 /// Each module's name, and the version whose behavior Quorate follows.
 pub(crate) const MODULES: [(&str, i64); 2] = [("ReJSON", 20803), ("search", 21005)];
 
-/// MODULE LIST.
+/// Builds the reply to MODULE LIST.
 pub(crate) fn list() -> Reply {
     let describe = |(name, version): (&str, i64)| {
         Reply::Map(vec![

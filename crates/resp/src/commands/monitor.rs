@@ -4,18 +4,22 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{CommandId, OwnedArgs, Reply, command};
 
 use crate::diagnostics::monitors::MONITORS_MAX;
-use crate::diagnostics::sight::Sight;
-use crate::session::{Flow, Session};
+use crate::diagnostics::sight::ViewPermissions;
+use crate::session::{DispatchResult, Session};
 
 impl Session {
-    pub(crate) fn monitor(&mut self) -> Flow {
+    pub(crate) fn monitor(&mut self) -> DispatchResult {
         // Order matters: no monitored command may be sent before the reply to MONITOR.
         if !self.replies.all_answered() {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         if self.feed.is_none() {
-            self.feed =
-                self.server.shared.diagnostics.monitors.add(&self.profile, Sight::of(&self.access));
+            self.feed = self
+                .server
+                .shared
+                .diagnostics
+                .monitors
+                .add(&self.profile, ViewPermissions::of(&self.access));
         }
         self.reply(match self.feed {
             Some(_) => Reply::Ok,
@@ -24,7 +28,7 @@ impl Session {
                  them with the flag O"
             )),
         });
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Moves a monitor's lines to the output buffer. Returns true if lines remain queued until the
@@ -39,7 +43,9 @@ impl Session {
         let args = OwnedArgs::new([spec.name]);
         let is_denied =
             !self.access.is_known() || self.access.denial(spec, args.as_args()).is_some();
-        if is_denied || self.feed.as_ref().is_some_and(|it| it.sight != Sight::of(&self.access)) {
+        if is_denied
+            || self.feed.as_ref().is_some_and(|it| it.sight != ViewPermissions::of(&self.access))
+        {
             // The user's permissions have changed since MONITOR started, so close the connection.
             (self.feed, self.ending) = (None, true);
         }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use quorate_api::{Args, CommandId, Reply, Spec, command::Flags};
 
-use self::state::Pause;
-use crate::blocked::Blocked;
+use self::state::ClientPause;
+use crate::blocked::BlockReason;
 use crate::commands::subcommands;
 use crate::decode::integer;
 use crate::session::Session;
@@ -32,8 +32,10 @@ impl Session {
             .ok_or_else(|| Reply::err("timeout is not an integer or out of range"))?;
         let timeout = u64::try_from(timeout).map_err(|_| Reply::err("timeout is negative"))?;
         let now = self.server.env.clock.now();
-        let mut pause =
-            Pause { until: now + Duration::from_millis(timeout.min(PAUSE_MS_MAX)), writes_only };
+        let mut pause = ClientPause {
+            until: now + Duration::from_millis(timeout.min(PAUSE_MS_MAX)),
+            writes_only,
+        };
         // As in Redis, a second pause can only extend the active pause, or make it stricter.
         if let Some(old) = self.server.pause.get().filter(|old| old.until > now) {
             pause.until = pause.until.max(old.until);
@@ -43,7 +45,7 @@ impl Session {
         Ok(Reply::Ok)
     }
 
-    /// CLIENT UNPAUSE.
+    /// Executes CLIENT UNPAUSE, and wakes all connections so that paused commands resume.
     pub(crate) fn unpause(&self) -> Reply {
         self.server.set_pause(None);
         self.server.shared.registry.all().iter().for_each(|profile| profile.wake());
@@ -53,7 +55,7 @@ impl Session {
     /// Blocks the connection and returns true if the command must wait for the end of `pause`.
     pub(crate) fn is_paused(
         &mut self,
-        pause: Pause,
+        pause: ClientPause,
         found: Option<&'static Spec>,
         args: Args<'_>,
     ) -> bool {
@@ -85,7 +87,7 @@ impl Session {
             _ => may_write(spec, args),
         };
         if waits {
-            self.blocked = Blocked::Pause(clock.sleep_until(pause.until));
+            self.blocked = BlockReason::Pause(clock.sleep_until(pause.until));
             self.profile.blocked.set(true);
         }
         waits

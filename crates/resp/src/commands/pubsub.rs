@@ -10,19 +10,19 @@ use quorate_api::{
     TopicKind,
 };
 
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::commands::help;
 use crate::encode::{self, Protocol};
 use crate::error;
-use crate::replies::Due;
-use crate::session::{Flow, Session, TURN_COPIES_MAX};
-use crate::subscribing::Direction;
-use crate::transaction::Splice;
+use crate::replies::CommandKind;
+use crate::session::{DispatchResult, Session, TURN_COPIES_MAX};
+use crate::subscribing::SubscriptionAction;
+use crate::transaction::ExecReplyMerger;
 use crate::words::{is, shown};
 
 /// The pending replies to a transaction's pub/sub commands, with their positions in EXEC's reply.
-pub(crate) type PendingReplies = Vec<(usize, Telling)>;
+pub(crate) type PendingPubSubReplies = Vec<(usize, Telling)>;
 
 /// The estimated size of a subscription confirmation, excluding the channel name.
 const CONFIRMATION_BYTES: usize = 64;
@@ -88,30 +88,30 @@ impl Session {
         )))
     }
 
-    /// SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE.
-    pub(crate) fn subscribe(&mut self, spec: &'static Spec, args: Args<'_>) -> Flow {
+    /// Executes SUBSCRIBE, PSUBSCRIBE or SSUBSCRIBE.
+    pub(crate) fn subscribe(&mut self, spec: &'static Spec, args: Args<'_>) -> DispatchResult {
         // Order matters: earlier replies come first, then the confirmation, then messages.
         if !self.replies.all_answered() {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         let bytes = args.payload_bytes() + args.len() * CONFIRMATION_BYTES;
         if let Err(error) = self.replies.check_memory(bytes) {
             self.answer(&Err(error));
-            return Flow::Done;
+            return DispatchResult::Done;
         }
-        self.begin_subscribing(spec, kind(spec.id), args, Direction::Subscribe);
-        Flow::Done
+        self.begin_subscribing(spec, kind(spec.id), args, SubscriptionAction::Subscribe);
+        DispatchResult::Done
     }
 
-    /// UNSUBSCRIBE, PUNSUBSCRIBE and SUNSUBSCRIBE.
-    pub(crate) fn unsubscribe(&mut self, spec: &'static Spec, args: Args<'_>) -> Flow {
+    /// Executes UNSUBSCRIBE, PUNSUBSCRIBE or SUNSUBSCRIBE.
+    pub(crate) fn unsubscribe(&mut self, spec: &'static Spec, args: Args<'_>) -> DispatchResult {
         if !self.replies.all_answered() {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         // Order matters: queued messages precede the confirmation, if the output buffer has space.
         self.move_messages();
-        self.begin_subscribing(spec, kind(spec.id), args, Direction::Unsubscribe);
-        Flow::Done
+        self.begin_subscribing(spec, kind(spec.id), args, SubscriptionAction::Unsubscribe);
+        DispatchResult::Done
     }
 
     /// Ends all subscriptions without a confirmation.
@@ -122,7 +122,7 @@ impl Session {
 
     /// PUBLISH and SPUBLISH. The message is sent after the connection's earlier commands are
     /// answered.
-    pub(crate) fn publish(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) {
+    pub(crate) fn publish(&mut self, spec: &'static Spec, of: StatsIndex, args: Args<'_>) {
         let message = match message(spec, args) {
             Ok(message) => message,
             Err(reply) => return self.reply(reply),
@@ -155,7 +155,7 @@ impl Session {
 
     /// Replies to the current command with the result of a pub/sub operation, which may be
     /// deferred.
-    fn tell(&mut self, of: Counted, told: Told) {
+    fn tell(&mut self, of: StatsIndex, told: Told) {
         match told {
             Told::Now(Ok(reply)) => self.reply(reply),
             Told::Now(failure) => self.answer(&failure),
@@ -181,16 +181,16 @@ impl Session {
             self.meter.answered(of);
         }
         let has_effect = [Id::Exec, Id::Publish, Id::Spublish].into_iter().any(|id| of.is(id));
-        self.deliver(of, answer, if has_effect { Due::Write } else { Due::List });
+        self.deliver(of, answer, if has_effect { CommandKind::Write } else { CommandKind::List });
         Poll::Ready(())
     }
 
     /// Executes PUBSUB. The caller has validated the subcommand and the argument count.
-    pub(crate) fn pubsub(&mut self, of: Counted, args: Args<'_>) {
+    pub(crate) fn pubsub(&mut self, of: StatsIndex, args: Args<'_>) {
         let told = self.inquire(args);
         if matches!(told, Told::Later(_)) {
             // Order matters: the reply must not include subscriptions that later commands create.
-            self.blocked = Blocked::Answers;
+            self.blocked = BlockReason::Answers;
         }
         self.tell(of, told);
     }
@@ -211,11 +211,11 @@ impl Session {
     /// replies with the node's replies. `local` executes all such commands except pub/sub commands.
     pub(crate) fn splice(
         &mut self,
-        splice: &Splice,
+        splice: &ExecReplyMerger,
         answer: Answer,
         mut local: impl FnMut(&mut Self, &'static Spec, Args<'_>) -> Reply,
-    ) -> (Answer, PendingReplies) {
-        let mut missing = PendingReplies::new();
+    ) -> (Answer, PendingPubSubReplies) {
+        let mut missing = PendingPubSubReplies::new();
         let answer = splice.splice(answer, |at, spec, args| {
             let told = match spec.id {
                 Id::Publish | Id::Spublish => match message(spec, args) {
@@ -240,9 +240,9 @@ impl Session {
     /// because a transaction with front-end commands blocks the connection until EXEC completes.
     pub(crate) fn await_transaction(
         &mut self,
-        exec: Counted,
+        exec: StatsIndex,
         answer: Answer,
-        missing: PendingReplies,
+        missing: PendingPubSubReplies,
     ) {
         let completed = async move {
             let Ok(Reply::Array(mut replies)) = answer else { return answer };
@@ -262,8 +262,8 @@ impl Session {
             Ok(Reply::Array(replies))
         };
         self.replies.await_told((Box::pin(completed), exec, self.muted));
-        if matches!(self.blocked, Blocked::No) {
-            self.blocked = Blocked::Answers;
+        if matches!(self.blocked, BlockReason::No) {
+            self.blocked = BlockReason::Answers;
         }
     }
 }

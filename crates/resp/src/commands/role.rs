@@ -50,7 +50,7 @@ impl Server {
     }
 }
 
-/// ROLE.
+/// Builds the reply to ROLE.
 pub(crate) fn role(server: &Server) -> Reply {
     let status = &server.api().status();
     if let Some(others) = server.replicas(status) {

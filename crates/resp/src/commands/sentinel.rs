@@ -57,7 +57,7 @@ impl Session {
         }
     }
 
-    /// SENTINEL MYID and CLUSTER MYID.
+    /// Returns this node's ID, as the reply to SENTINEL MYID or CLUSTER MYID.
     pub(crate) fn my_id(&self) -> Reply {
         let status = self.server.api().status();
         if status.node == 0 {
@@ -134,7 +134,8 @@ fn quorum(group: &Group) -> usize {
     group.members().filter(|member| member.is_voter).count() / 2 + 1
 }
 
-/// SENTINEL CKQUORUM.
+/// Builds the reply to SENTINEL CKQUORUM, which reports whether enough voters are reachable to
+/// elect a leader.
 fn check_quorum(group: &Group) -> Reply {
     let usable = group.members().filter(|member| member.is_voter && !member.is_down).count();
     let needed = quorum(group);

@@ -10,12 +10,12 @@ use quorate_api::backup::Target;
 use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{Args, Consistency, Reply};
 
-use self::state::{Sending, SyncOptions};
-use crate::blocked::Blocked;
+use self::state::{RdbTransferProgress, SyncOptions};
+use crate::blocked::BlockReason;
 use crate::decode::integer;
-use crate::replies::Due;
+use crate::replies::CommandKind;
 use crate::server::random_id;
-use crate::session::{Flow, Session};
+use crate::session::{DispatchResult, Session};
 use crate::words::is;
 
 /// The error for a SYNC from a Redis replica. A replica would treat the RDB file as the start of
@@ -78,16 +78,16 @@ impl Session {
         Reply::Ok
     }
 
-    /// SYNC.
-    pub(crate) fn sync(&mut self) -> Flow {
+    /// Executes SYNC, which asks the node to export an RDB file for the client.
+    pub(crate) fn sync(&mut self) -> DispatchResult {
         // Order matters: the file must contain this connection's writes, and follow their replies.
         if !self.replies.all_answered() {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         let SyncOptions { takes_mark, is_file_only, export, consistency } = self.sync_options;
         if !(takes_mark && is_file_only) || self.muted {
             self.reply(Reply::err(NO_REPLICAS));
-            return Flow::Done;
+            return DispatchResult::Done;
         }
         let record = || Record::new(Subject::Backup, "export").by(self.profile.actor());
         match self.server.audit.begin(record) {
@@ -96,16 +96,20 @@ impl Session {
                 let consistency =
                     consistency.or(self.consistency).unwrap_or(Consistency::Linearizable);
                 let backing = self.server.api().export(export, consistency);
-                self.blocked = Blocked::Sync(Box::new(Sending::Asked(backing, Some(record))));
+                self.blocked =
+                    BlockReason::Sync(Box::new(RdbTransferProgress::Asked(backing, Some(record))));
             }
         }
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Returns true from the first byte of the RDB file until the connection closes. Nothing else
     /// may be sent during that time.
     pub(crate) fn is_sending_file(&self) -> bool {
-        matches!(&self.blocked, Blocked::Sync(sending) if !matches!(**sending, Sending::Asked(..)))
+        matches!(
+            &self.blocked,
+            BlockReason::Sync(sending) if !matches!(**sending, RdbTransferProgress::Asked(..))
+        )
     }
 
     /// Returns true if the output buffer has space for more of the RDB file.
@@ -120,26 +124,26 @@ impl Session {
     }
 
     fn poll_next_part(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Blocked::Sync(sending) = &mut self.blocked else { return Poll::Pending };
+        let BlockReason::Sync(sending) = &mut self.blocked else { return Poll::Pending };
         let bytes = match &mut **sending {
-            Sending::Asked(backing, record) => {
+            RdbTransferProgress::Asked(backing, record) => {
                 let answer = ready!(backing.as_mut().poll(cx));
                 let outcome = answer.as_ref().map_or_else(Outcome::of_error, |_| Outcome::Ok);
                 record.take().into_iter().for_each(|record| record.end(outcome));
                 let file = match answer {
                     Ok(file) => file,
                     Err(error) => {
-                        self.blocked = Blocked::No;
-                        self.send(None, Err(error), Due::Write);
+                        self.blocked = BlockReason::No;
+                        self.send(None, Err(error), CommandKind::Write);
                         return Poll::Ready(());
                     }
                 };
                 let mark = random_id(&self.server.env);
                 let header = format!("$EOF:{mark}\r\n");
-                **sending = Sending::Parts { file, mark };
+                **sending = RdbTransferProgress::Parts { file, mark };
                 header.into()
             }
-            Sending::Parts { file, mark } => match ready!(file.pieces.poll_recv(cx)) {
+            RdbTransferProgress::Parts { file, mark } => match ready!(file.pieces.poll_recv(cx)) {
                 Some(Ok(bytes)) if bytes.is_empty() => {
                     self.ending = true;
                     std::mem::take(mark).into()

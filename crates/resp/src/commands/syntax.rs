@@ -61,7 +61,7 @@ struct Parser<'a> {
 
 /// A sequence of arguments. `repeats` is true if the sequence ends with an ellipsis.
 #[derive(Default)]
-struct Sequence {
+struct ArgumentSequence {
     arguments: Vec<Argument>,
     repeats: bool,
 }
@@ -78,9 +78,9 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses sequences that are separated by `|`, up to and including the closing bracket.
-    fn alternatives(&mut self, depth: usize) -> Vec<Sequence> {
+    fn alternatives(&mut self, depth: usize) -> Vec<ArgumentSequence> {
         let mut all = vec![];
-        let mut current = Sequence::default();
+        let mut current = ArgumentSequence::default();
         while let Some(word) = self.next() {
             match word {
                 "]" | ">" => break,
@@ -141,8 +141,8 @@ fn value(name: &str) -> Argument {
 }
 
 /// `[x ...]` after `x` means that `x` may be repeated. Anything else in brackets is optional.
-fn add_optional(arguments: &mut Vec<Argument>, mut inner: Vec<Sequence>) {
-    if let [Sequence { arguments: repeated, repeats: true }] = inner.as_slice() {
+fn add_optional(arguments: &mut Vec<Argument>, mut inner: Vec<ArgumentSequence>) {
+    if let [ArgumentSequence { arguments: repeated, repeats: true }] = inner.as_slice() {
         let start = arguments.len().checked_sub(repeated.len());
         let behind = start.and_then(|start| arguments.get(start..));
         if let Some(start) = start
@@ -171,7 +171,7 @@ fn add_optional(arguments: &mut Vec<Argument>, mut inner: Vec<Sequence>) {
 }
 
 /// Combines alternatives into one argument, which is a `OneOf` if there are several.
-fn group(mut all: Vec<Sequence>) -> Argument {
+fn group(mut all: Vec<ArgumentSequence>) -> Argument {
     match all.len() {
         0 | 1 => all_of(all.pop().unwrap_or_default().arguments),
         _ => one_of(all),
@@ -189,7 +189,7 @@ fn all_of(mut arguments: Vec<Argument>) -> Argument {
     }
 }
 
-fn one_of(all: Vec<Sequence>) -> Argument {
+fn one_of(all: Vec<ArgumentSequence>) -> Argument {
     let arguments = all.into_iter().map(|sequence| all_of(sequence.arguments)).collect();
     Argument {
         name: "options".to_owned(),
@@ -199,13 +199,13 @@ fn one_of(all: Vec<Sequence>) -> Argument {
 }
 
 /// Writes the maps of a command's arguments in COMMAND DOCS.
-pub(crate) struct Writer<'a> {
+pub(crate) struct ArgumentDocsWriter<'a> {
     spec: &'a Spec,
     /// The number of key arguments that have been written so far.
     keys: usize,
 }
 
-impl<'a> Writer<'a> {
+impl<'a> ArgumentDocsWriter<'a> {
     /// Creates a writer for one command, whose arguments must then be written in order.
     pub(crate) fn new(spec: &'a Spec) -> Self {
         Self { spec, keys: 0 }

@@ -13,13 +13,15 @@ use quorate_api::{Args, Error, Reply};
 use crate::commands::pubsub::within_transaction;
 use crate::decode::integer;
 use crate::session::Session;
-use crate::tracking::{Caching, Executed, Mode, Options, Tracking};
+use crate::tracking::{
+    CachingChoice, LastRequestKind, TrackingMode, TrackingOptions, TrackingState,
+};
 use crate::words::{is, shown};
 
 /// The options of CLIENT TRACKING ON.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "as many words as CLIENT TRACKING knows")]
-struct Request<'a> {
+struct TrackingArgs<'a> {
     redirect: Option<u64>,
     prefixes: Vec<&'a [u8]>,
     broadcast: bool,
@@ -28,30 +30,30 @@ struct Request<'a> {
     no_loop: bool,
 }
 
-impl Request<'_> {
+impl TrackingArgs<'_> {
     /// Returns the requested tracking mode, or an error if the options conflict with each other or
     /// with the `present` mode.
-    fn mode(&self, present: Option<Mode>) -> Result<Mode, Reply> {
+    fn mode(&self, present: Option<TrackingMode>) -> Result<TrackingMode, Reply> {
         let again = "before disabling tracking for this client, and then re-enabling it with a \
             different mode.";
         let wrong = if !self.broadcast && !self.prefixes.is_empty() {
             "PREFIX option requires BCAST mode to be enabled".to_owned()
-        } else if present.is_some_and(|mode| (mode == Mode::Broadcast) != self.broadcast) {
+        } else if present.is_some_and(|mode| (mode == TrackingMode::Broadcast) != self.broadcast) {
             format!("You can't switch BCAST mode on/off {again}")
         } else if self.broadcast && (self.opt_in || self.opt_out) {
             "OPTIN and OPTOUT are not compatible with BCAST".to_owned()
         } else if self.opt_in && self.opt_out {
             "You can't specify both OPTIN mode and OPTOUT mode".to_owned()
-        } else if (self.opt_in && present == Some(Mode::OptOut))
-            || (self.opt_out && present == Some(Mode::OptIn))
+        } else if (self.opt_in && present == Some(TrackingMode::OptOut))
+            || (self.opt_out && present == Some(TrackingMode::OptIn))
         {
             format!("You can't switch OPTIN/OPTOUT mode {again}")
         } else {
             return Ok(match self {
-                Self { broadcast: true, .. } => Mode::Broadcast,
-                Self { opt_in: true, .. } => Mode::OptIn,
-                Self { opt_out: true, .. } => Mode::OptOut,
-                _ => Mode::Default,
+                Self { broadcast: true, .. } => TrackingMode::Broadcast,
+                Self { opt_in: true, .. } => TrackingMode::OptIn,
+                Self { opt_out: true, .. } => TrackingMode::OptOut,
+                _ => TrackingMode::Default,
             });
         };
         Err(Reply::err(wrong))
@@ -116,8 +118,8 @@ impl Session {
         Ok(Reply::Ok)
     }
 
-    fn parse_tracking<'a>(&self, args: Args<'a>) -> Result<Request<'a>, Reply> {
-        let (mut request, mut rest) = (Request::default(), args.iter_from(3));
+    fn parse_tracking<'a>(&self, args: Args<'a>) -> Result<TrackingArgs<'a>, Reply> {
+        let (mut request, mut rest) = (TrackingArgs::default(), args.iter_from(3));
         while let Some(word) = rest.next() {
             match () {
                 () if is(word, "BCAST") => request.broadcast = true,
@@ -149,13 +151,13 @@ impl Session {
     }
 
     /// Enables tracking, or changes its options. A refused request changes nothing.
-    fn begin_tracking(&mut self, request: &Request<'_>) -> Result<(), Reply> {
+    fn begin_tracking(&mut self, request: &TrackingArgs<'_>) -> Result<(), Reply> {
         let mode = request.mode(self.tracking.as_ref().map(|it| it.options.mode))?;
         let none = BTreeSet::new();
         let prefixes =
             request.new_prefixes(self.tracking.as_ref().map_or(&none, |it| &it.prefixes))?;
-        let Request { redirect, no_loop, .. } = *request;
-        let options = Options { mode, no_loop, redirect, is_broken: false };
+        let TrackingArgs { redirect, no_loop, .. } = *request;
+        let options = TrackingOptions { mode, no_loop, redirect, is_broken: false };
         let mut new = None;
         let tracking = match &mut self.tracking {
             Some(tracking) => tracking,
@@ -169,7 +171,7 @@ impl Session {
         tracking.options = options;
         // Invalidate the client's whole cache, because the node executed this transaction's reads
         // before they could be tracked.
-        if self.executed == Executed::MultiWithReads {
+        if self.executed == LastRequestKind::MultiWithReads {
             tracking.queue.push(Invalidation::All);
         }
         self.tracking = self.tracking.take().or(new);
@@ -181,14 +183,14 @@ impl Session {
         Ok(())
     }
 
-    fn new_tracking(&mut self, options: Options) -> Result<Box<Tracking>, Error> {
+    fn new_tracking(&mut self, options: TrackingOptions) -> Result<Box<TrackingState>, Error> {
         let queue = self.server.new_invalidations();
         let tracker = self.node.track(Rc::clone(&queue))?;
         // Pass the limit to the node again, because it may have been set before the node had
         // loaded.
         self.server.api().limit_tracking(self.server.tracked_keys_max.get());
-        let (prefixes, caching) = (BTreeSet::new(), Caching::Unsaid);
-        Ok(Box::new(Tracking { tracker, queue, options, prefixes, caching }))
+        let (prefixes, caching) = (BTreeSet::new(), CachingChoice::Unsaid);
+        Ok(Box::new(TrackingState { tracker, queue, options, prefixes, caching }))
     }
 
     /// CLIENT CACHING <YES | NO>.
@@ -200,8 +202,8 @@ impl Session {
             ));
         };
         let (word, needed, name) = match () {
-            () if is(word, "YES") => ("YES", Mode::OptIn, "OPTIN"),
-            () if is(word, "NO") => ("NO", Mode::OptOut, "OPTOUT"),
+            () if is(word, "YES") => ("YES", TrackingMode::OptIn, "OPTIN"),
+            () if is(word, "NO") => ("NO", TrackingMode::OptOut, "OPTOUT"),
             () => return Err(Reply::syntax()),
         };
         if tracking.options.mode != needed {
@@ -211,29 +213,29 @@ impl Session {
         }
         // Within a transaction, CLIENT CACHING has already been applied to that transaction's
         // reads.
-        if self.executed == Executed::Command {
-            tracking.caching = Caching::Said;
+        if self.executed == LastRequestKind::Command {
+            tracking.caching = CachingChoice::Said;
         }
         Ok(Reply::Ok)
     }
 
-    /// CLIENT GETREDIR.
+    /// Builds the reply to CLIENT GETREDIR.
     pub(crate) fn redirection(&self) -> Reply {
         Reply::Int(self.profile.redirection())
     }
 
-    /// CLIENT TRACKINGINFO.
+    /// Builds the reply to CLIENT TRACKINGINFO.
     pub(crate) fn tracking_info(&self) -> Reply {
         let flags = self.tracking.as_ref().map_or(vec!["off"], |tracking| {
-            let Options { mode, no_loop, is_broken, .. } = tracking.options;
-            let is_said = tracking.caching == Caching::Said;
+            let TrackingOptions { mode, no_loop, is_broken, .. } = tracking.options;
+            let is_said = tracking.caching == CachingChoice::Said;
             let flags = [
                 (true, "on"),
-                (mode == Mode::Broadcast, "bcast"),
-                (mode == Mode::OptIn, "optin"),
-                (mode == Mode::OptIn && is_said, "caching-yes"),
-                (mode == Mode::OptOut, "optout"),
-                (mode == Mode::OptOut && is_said, "caching-no"),
+                (mode == TrackingMode::Broadcast, "bcast"),
+                (mode == TrackingMode::OptIn, "optin"),
+                (mode == TrackingMode::OptIn && is_said, "caching-yes"),
+                (mode == TrackingMode::OptOut, "optout"),
+                (mode == TrackingMode::OptOut && is_said, "caching-no"),
                 (no_loop, "noloop"),
                 (is_broken, "broken_redirect"),
             ];

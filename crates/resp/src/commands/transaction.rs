@@ -9,15 +9,15 @@ use quorate_api::{
     Answer, Args, Call, CommandId, Consistency, OwnedCall, Reply, Spec, Transaction, Watch, command,
 };
 
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::commands::pubsub::subscribes;
 use crate::error;
-use crate::replies::{Awaited, Due};
-use crate::session::{Flow, Session};
-use crate::transaction::Multi;
+use crate::replies::{CommandKind, PendingResponse};
+use crate::session::{DispatchResult, Session};
+use crate::transaction::QueuedTransaction;
 use crate::translated::import;
-use crate::watches::Watches;
+use crate::watches::WatchedKeys;
 use crate::words::is;
 
 /// Limits the requests that one EXEC submits to check its watched keys.
@@ -28,13 +28,18 @@ impl Session {
         if self.multi.is_some() {
             return self.reply(Reply::err("MULTI calls can not be nested"));
         }
-        self.multi = Some(Multi::default());
+        self.multi = Some(QueuedTransaction::default());
         self.profile.queued.set(Some(0));
         self.reply(Reply::Ok);
     }
 
     /// Queues a command that has passed every check.
-    pub(crate) fn queue(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
+    pub(crate) fn queue(
+        &mut self,
+        spec: &'static Spec,
+        of: StatsIndex,
+        args: Args<'_>,
+    ) -> DispatchResult {
         // EXEC's reply is one array with a fixed length and protocol. CLIENT REPLY would omit
         // elements, HELLO would change the protocol midway, and SUBSCRIBE would add an element per
         // channel.
@@ -59,9 +64,9 @@ impl Session {
             return self.refuse(spec, of, Ok(reply));
         }
         self.measure_transaction();
-        self.profile.queued.set(self.multi.as_ref().map(Multi::len));
+        self.profile.queued.set(self.multi.as_ref().map(QueuedTransaction::len));
         self.reply(Reply::Simple("QUEUED".into()));
-        Flow::Done
+        DispatchResult::Done
     }
 
     pub(crate) fn exec(&mut self) {
@@ -118,9 +123,9 @@ impl Session {
         if !splice.is_remote() {
             // Block later commands, because the transaction may change the connection's state
             // (SELECT), but only if it commits.
-            self.blocked = Blocked::Answers;
+            self.blocked = BlockReason::Answers;
         }
-        self.replies.await_other(Awaited::Multi { splice, due, muted });
+        self.replies.await_other(PendingResponse::Multi { splice, due, muted });
     }
 
     /// Submits a separate check for each slot of `watches` but one, and returns the remaining
@@ -140,7 +145,7 @@ impl Session {
                 self.tap_transaction(&check);
             }
             self.node.transact(check);
-            self.replies.await_other(Awaited::WatchCheck);
+            self.replies.await_other(PendingResponse::WatchCheck);
         }
         groups.flatten().collect()
     }
@@ -154,9 +159,9 @@ impl Session {
     }
 
     /// Forgets the transaction and the watched keys.
-    pub(crate) fn end_transaction(&mut self) -> Option<Multi> {
+    pub(crate) fn end_transaction(&mut self) -> Option<QueuedTransaction> {
         let multi = self.multi.take();
-        self.watches = Watches::default();
+        self.watches = WatchedKeys::default();
         self.profile.queued.set(None);
         self.profile.watched.set(0);
         self.measure_transaction();
@@ -179,9 +184,13 @@ impl Session {
         let consistency = Consistency::Linearizable;
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
         let keys = args.iter_from(1).map(Bytes::copy_from_slice).collect();
-        self.replies.await_other(Awaited::Revisions { db: self.db, keys, muted: self.muted });
+        self.replies.await_other(PendingResponse::Revisions {
+            db: self.db,
+            keys,
+            muted: self.muted,
+        });
         // Order matters: a read after WATCH must not see an older state than WATCH did.
-        self.blocked = Blocked::Answers;
+        self.blocked = BlockReason::Answers;
     }
 
     /// Handles the node's response to WATCH: stores the revisions of `keys`, and returns the reply.
@@ -203,7 +212,7 @@ impl Session {
     }
 
     pub(crate) fn unwatch(&mut self) -> Reply {
-        self.watches = Watches::default();
+        self.watches = WatchedKeys::default();
         self.profile.watched.set(0);
         self.measure_transaction();
         Reply::Ok
@@ -212,13 +221,14 @@ impl Session {
     /// Records the size of the transaction and the watches. The connection reserves that memory
     /// before it reads further commands.
     fn measure_transaction(&mut self) {
-        self.transaction_bytes = self.multi.as_ref().map_or(0, Multi::bytes) + self.watches.bytes();
+        self.transaction_bytes =
+            self.multi.as_ref().map_or(0, QueuedTransaction::bytes) + self.watches.bytes();
     }
 }
 
 /// Classifies a transaction as a write if any of its commands writes, and otherwise as a read.
-fn due(transaction: &Transaction) -> Due {
+fn due(transaction: &Transaction) -> CommandKind {
     let writes = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_write();
     let writes = transaction.calls.iter().any(writes);
-    if writes { Due::Write } else { Due::Read }
+    if writes { CommandKind::Write } else { CommandKind::Read }
 }

@@ -6,14 +6,14 @@ use quorate_api::api::CatchingUp;
 use quorate_env::Mono;
 
 /// A login that the node has checked only against its own state.
-pub(crate) struct Unconfirmed {
+pub(crate) struct UnconfirmedLogin {
     pub(super) proof: Proof,
     /// When the client logged in.
     pub(super) since: Mono,
-    pub(super) barrier: Barrier,
+    pub(super) barrier: ReadBarrierState,
 }
 
-pub(super) enum Barrier {
+pub(super) enum ReadBarrierState {
     /// The barrier starts later in this poll, so that pipelined logins share one barrier.
     Wanted,
     Running(CatchingUp),

@@ -13,9 +13,9 @@ use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 use quorate_env::peer::PeerState;
 
-use super::{Budget, Connection, TURN_BYTES_MAX, TURN_COMMANDS_MAX};
+use super::{Connection, PollBudget, TURN_BYTES_MAX, TURN_COMMANDS_MAX};
 use crate::delivery::RESET_TIMEOUT;
-use crate::session::Replying;
+use crate::session::ReplyMode;
 
 /// A client is assumed to have timed out if it closes this long after its last command or reply.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
@@ -26,8 +26,8 @@ const STORM_TIME: Duration = Duration::from_secs(1);
 const DOUBTFUL_WAIT: Duration = Duration::from_secs(1);
 
 /// The state of a client that has stopped sending while some of its commands awaited replies.
-pub(super) struct Departure {
-    state: State,
+pub(super) struct DisconnectTracker {
+    state: DisconnectState,
     since: Mono,
     /// The number of responses that the connection had received from the node when the input ended.
     taken: u64,
@@ -41,7 +41,7 @@ pub(super) struct Departure {
 /// | `Doubtful` | clients are timing out, and this client has waited long enough | `Withdrawn` |
 /// | `Doubtful`, `Withdrawn` | the last reply is sent, and it was late | `AwaitingReset` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum DisconnectState {
     /// The client has closed after a period of inactivity, and its queued writes are cancelled.
     GaveUp,
     /// The client may still be reading.
@@ -53,14 +53,14 @@ enum State {
 
 impl Connection {
     #[cold]
-    pub(super) fn on_end_of_input(&mut self, budget: &Budget) {
+    pub(super) fn on_end_of_input(&mut self, budget: &PollBudget) {
         let session = &self.session;
         let was_queued = session.replies.buffers.was_queued();
         if was_queued {
             self.report_late_input();
         }
         // After CLIENT REPLY OFF, a client has no reason to wait, and would not see an error.
-        if session.replies.all_answered() || session.replying == Replying::Off {
+        if session.replies.all_answered() || session.replying == ReplyMode::Off {
             return;
         }
         // A blocked command waits for another client, so this disconnect is no sign of overload.
@@ -73,17 +73,18 @@ impl Connection {
         let taken = session.replies.taken;
         let state = if self.is_drained && !is_active && silence >= SILENCE_MIN {
             self.record_departure();
-            State::GaveUp
+            DisconnectState::GaveUp
         } else if was_queued && self.are_clients_timing_out() {
-            State::Withdrawn
+            DisconnectState::Withdrawn
         } else {
-            State::Doubtful
+            DisconnectState::Doubtful
         };
-        if state != State::Doubtful {
+        if state != DisconnectState::Doubtful {
             self.session.node.withdraw();
         }
         let timer = self.server.env.clock.sleep(SILENCE_MIN);
-        self.departure = Some(Box::new(Departure { state, since: now, taken, was_queued, timer }));
+        self.departure =
+            Some(Box::new(DisconnectTracker { state, since: now, taken, was_queued, timer }));
     }
 
     /// Informs the buffer pool if the client gave up while this connection was waiting for memory.
@@ -123,18 +124,18 @@ impl Connection {
             ready!(departure.timer.as_mut().poll(cx));
             departure.timer = clock.sleep(SILENCE_MIN);
             if self.session.replies.awaits_long_read() {
-                if departure.state == State::GaveUp {
+                if departure.state == DisconnectState::GaveUp {
                     return Poll::Ready(());
                 }
                 continue;
             }
             let has_waited =
                 departure.was_queued || clock.now().since(departure.since) >= DOUBTFUL_WAIT;
-            if departure.state == State::Doubtful && is_storm && has_waited {
-                departure.state = State::Withdrawn;
+            if departure.state == DisconnectState::Doubtful && is_storm && has_waited {
+                departure.state = DisconnectState::Withdrawn;
             }
             // Repeat the cancellation, because the node ignores it while no other client waits.
-            if departure.state != State::Doubtful {
+            if departure.state != DisconnectState::Doubtful {
                 self.session.node.withdraw();
             }
         }
@@ -148,11 +149,13 @@ impl Connection {
         let Some(departure) = &mut self.departure else { return Poll::Ready(()) };
         let clock = &self.server.env.clock;
         let was_late = departure.was_queued || clock.now().since(departure.since) >= SILENCE_MIN;
-        if matches!(departure.state, State::Doubtful | State::Withdrawn) && was_late {
-            departure.state = State::AwaitingReset;
+        if matches!(departure.state, DisconnectState::Doubtful | DisconnectState::Withdrawn)
+            && was_late
+        {
+            departure.state = DisconnectState::AwaitingReset;
             departure.timer = clock.sleep(RESET_TIMEOUT);
         }
-        if departure.state == State::AwaitingReset {
+        if departure.state == DisconnectState::AwaitingReset {
             if self.stream.peer_state() != PeerState::Reset {
                 ready!(departure.timer.as_mut().poll(cx));
             }

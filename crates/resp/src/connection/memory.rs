@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use quorate_api::buffers::{Pool, reservation};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 
-use super::{Budget, Connection, TURN_BYTES_MAX};
+use super::{Connection, PollBudget, TURN_BYTES_MAX};
 
 /// The maximum input that is buffered after a blocked command. The connection keeps reading because
 /// a disconnect is only visible after all data, and an element must not be popped for a client that
@@ -15,10 +15,11 @@ const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The state of a connection whose client may write a whole pipeline before it reads.
 #[derive(Default)]
-pub(super) struct ReadAhead {
+pub(super) struct ReadAheadState {
     /// The number of bytes received since the output was last empty.
     pub(super) received: usize,
-    /// The connection has used up the pool's margin, and can receive nothing more.
+    /// The connection has reached the buffer pool's limit for reading ahead, and can receive no
+    /// more input.
     pub(super) is_full: bool,
 }
 
@@ -104,7 +105,7 @@ impl Connection {
     pub(super) fn poll_eviction(
         &mut self,
         cx: &mut Context<'_>,
-        budget: &Budget,
+        budget: &PollBudget,
         unsent_before: usize,
     ) -> Poll<()> {
         let replies = &self.session.replies;

@@ -7,45 +7,45 @@ use quorate_api::Span;
 use quorate_env::Stream;
 
 use super::Connection;
-use crate::access::Who;
-use crate::buffers::Buffers;
+use crate::access::AuthUser;
+use crate::buffers::BufferAccounting;
 use crate::commands::sync::state::SyncOptions;
 use crate::decode::Decoder;
-use crate::fronts::placement::Placement;
-use crate::input::{DetachedInput, Input};
+use crate::fronts::placement::ThreadMigrationHeuristic;
+use crate::input::{DetachedInput, InputBuffer};
 use crate::output::DetachedOutput;
-use crate::registry::Profile;
+use crate::registry::ClientInfo;
 use crate::server::Server;
 use crate::session::Session;
-use crate::transaction::Multi;
-use crate::watches::Watches;
+use crate::transaction::QueuedTransaction;
+use crate::watches::WatchedKeys;
 
 /// A connection that is moving between two threads. The node has responded to all its commands.
-pub(crate) struct Detached {
+pub(crate) struct DetachedConnection {
     /// Also carries the selected database, the protocol version and the read consistency.
-    pub(crate) profile: Arc<Profile>,
+    pub(crate) profile: Arc<ClientInfo>,
     stream: Box<dyn Stream>,
     input: DetachedInput,
     /// Waiting for the client to read this output could deadlock, because some clients send a whole
     /// pipeline first.
-    output: (DetachedOutput, Buffers),
+    output: (DetachedOutput, BufferAccounting),
     decoder: Decoder,
     spans: Vec<Span>,
     is_at_end: bool,
-    user: Who,
-    multi: Option<Multi>,
-    watches: Watches,
+    user: AuthUser,
+    multi: Option<QueuedTransaction>,
+    watches: WatchedKeys,
     transaction_bytes: usize,
     sync_options: SyncOptions,
-    placement: Placement,
+    placement: ThreadMigrationHeuristic,
 }
 
 impl Connection {
     /// Returns the connection's state, and its session with the node, which cannot change threads.
-    pub(crate) fn detach(self) -> (Box<Detached>, Box<dyn quorate_api::Session>) {
+    pub(crate) fn detach(self) -> (Box<DetachedConnection>, Box<dyn quorate_api::Session>) {
         let Self { stream, session, input, decoder, spans, is_at_end, .. } = self;
         assert_eq!(session.node.outstanding(), 0, "a connection moves only between requests");
-        let detached = Detached {
+        let detached = DetachedConnection {
             profile: session.profile,
             stream,
             input: input.detach(),
@@ -67,7 +67,7 @@ impl Connection {
     /// again, and notices a CLIENT KILL that ran during the move.
     pub(crate) fn attach(
         server: Rc<Server>,
-        mut detached: Detached,
+        mut detached: DetachedConnection,
         node: Box<dyn quorate_api::Session>,
     ) -> Self {
         if let Err(error) = detached.stream.move_to_this_thread() {
@@ -86,7 +86,7 @@ impl Connection {
         session.sync_options = detached.sync_options;
         session.placement = detached.placement.moved(server.is_front());
         Self {
-            input: Input::attach(server, detached.input),
+            input: InputBuffer::attach(server, detached.input),
             decoder: detached.decoder,
             spans: detached.spans,
             is_at_end: detached.is_at_end,

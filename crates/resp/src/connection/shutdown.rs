@@ -7,9 +7,9 @@
 use std::io;
 use std::task::Context;
 
-use super::{Budget, Connection};
-use crate::blocked::Blocked;
-use crate::session::Replying;
+use super::{Connection, PollBudget};
+use crate::blocked::BlockReason;
+use crate::session::ReplyMode;
 
 impl Connection {
     /// During a shutdown, starts to discard the input once the connection will execute no more
@@ -18,7 +18,7 @@ impl Connection {
     pub(super) fn end_for_shutdown(
         &mut self,
         cx: &mut Context<'_>,
-        budget: &mut Budget,
+        budget: &mut PollBudget,
     ) -> io::Result<()> {
         self.server.follow_controls();
         if !self.server.is_draining() || self.session.replies.has_last_words {
@@ -26,7 +26,7 @@ impl Connection {
         }
         // A client that writes its whole pipeline first would never make space for more replies.
         let is_paused = self.session.replies.is_output_full()
-            && matches!(self.session.blocked, Blocked::No | Blocked::Answers);
+            && matches!(self.session.blocked, BlockReason::No | BlockReason::Answers);
         if !is_paused && !self.is_done() {
             return Ok(());
         }
@@ -36,7 +36,7 @@ impl Connection {
         // An idle client would not notice the end of the stream, and would delay the shutdown.
         let is_sending = has_unexecuted || self.thrown_away > 0;
         // A client that never reads learns only from a reset that its commands are discarded.
-        let reads_replies = !matches!(self.session.replying, Replying::Off);
+        let reads_replies = !matches!(self.session.replying, ReplyMode::Off);
         self.session.replies.has_last_words = is_sending && reads_replies;
         Ok(())
     }

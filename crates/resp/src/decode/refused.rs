@@ -3,11 +3,11 @@
 
 use quorate_api::limits::REFUSED_BYTES_MAX;
 
-use super::{Decoded, Decoder, Length, ProtocolError, length, unfinished};
+use super::{DecodeResult, Decoder, ParsedLength, ProtocolError, length, unfinished};
 
 /// Why the decoder refuses a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum ExceededLimit {
     /// An argument exceeds the maximum size of a value.
     Argument {
         /// The length of the argument.
@@ -19,8 +19,8 @@ pub enum Refusal {
 
 /// The progress of discarding a command.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Refused {
-    why: Refusal,
+pub(super) struct DiscardProgress {
+    why: ExceededLimit,
     /// The number of bytes to discard before the next argument's header.
     left: usize,
     /// The sum of the lengths in the argument headers that have been skipped so far.
@@ -29,14 +29,15 @@ pub(super) struct Refused {
 
 impl Decoder {
     /// Discards the rest of the current command.
-    pub(super) fn refuse(&mut self, why: Refusal) {
+    pub(super) fn refuse(&mut self, why: ExceededLimit) {
         if self.missing > 0 && self.refused.is_none() {
-            self.refused = Some(Refused { why, left: std::mem::take(&mut self.at), bytes: 0 });
+            self.refused =
+                Some(DiscardProgress { why, left: std::mem::take(&mut self.at), bytes: 0 });
         }
     }
 
     /// Skips the rest of a refused command.
-    pub(super) fn throw_away(&mut self, input: &[u8]) -> Result<Decoded, ProtocolError> {
+    pub(super) fn throw_away(&mut self, input: &[u8]) -> Result<DecodeResult, ProtocolError> {
         let mut at = 0;
         while let Some(refused) = &mut self.refused {
             let here = refused.left.min(input.len() - at);
@@ -45,7 +46,7 @@ impl Decoder {
             if refused.left == 0 && self.missing == 0 {
                 let why = refused.why;
                 self.refused = None;
-                return Ok(Decoded::Refused { length: at, why });
+                return Ok(DecodeResult::Refused { length: at, why });
             }
             if at == input.len() {
                 break;
@@ -54,10 +55,10 @@ impl Decoder {
                 return Err(ProtocolError::Expected(input.get(at).copied().unwrap_or_default()));
             }
             let (bytes, next) = match length(input, at + 1) {
-                Length::Is(bytes, next) => (bytes, next),
-                Length::Missing if at > 0 => break,
-                Length::Missing => return unfinished(input, 1, ProtocolError::BulkDigits),
-                Length::Bad => return Err(ProtocolError::BulkLength),
+                ParsedLength::Is(bytes, next) => (bytes, next),
+                ParsedLength::Missing if at > 0 => break,
+                ParsedLength::Missing => return unfinished(input, 1, ProtocolError::BulkDigits),
+                ParsedLength::Bad => return Err(ProtocolError::BulkLength),
             };
             let bytes = usize::try_from(bytes).map_err(|_| ProtocolError::BulkLength)?;
             refused.bytes = refused.bytes.saturating_add(bytes);
@@ -68,9 +69,9 @@ impl Decoder {
             self.missing -= 1;
         }
         Ok(if at > 0 {
-            Decoded::Refusing { length: at }
+            DecodeResult::Refusing { length: at }
         } else {
-            Decoded::Incomplete { needed: 1 }
+            DecodeResult::Incomplete { needed: 1 }
         })
     }
 }

@@ -11,24 +11,24 @@ fn decode_in_pieces(input: &[u8], cuts: &[usize]) -> (Vec<Vec<Vec<u8>>>, Option<
     for cut in cuts.iter().copied().chain([input.len()]) {
         loop {
             let bytes = &input[start..cut.max(start)];
-            let (length, buffer) = match decoder.decode(bytes, &mut spans, Trust::Known) {
+            let (length, buffer) = match decoder.decode(bytes, &mut spans, AuthStatus::Known) {
                 Err(error) => return (commands, Some(error)),
-                Ok(Decoded::Incomplete { needed }) => {
+                Ok(DecodeResult::Incomplete { needed }) => {
                     assert!(needed > bytes.len());
                     break;
                 }
-                Ok(Decoded::Nothing { length } | Decoded::Refusing { length }) => {
+                Ok(DecodeResult::Nothing { length } | DecodeResult::Refusing { length }) => {
                     assert!(length > 0);
                     start += length;
                     continue;
                 }
-                Ok(Decoded::Refused { length, why }) => {
+                Ok(DecodeResult::Refused { length, why }) => {
                     commands.push(vec![format!("{why:?}").into_bytes()]);
                     start += length;
                     continue;
                 }
-                Ok(Decoded::Command { length }) => (length, bytes),
-                Ok(Decoded::Inline { length }) => (length, decoder.line()),
+                Ok(DecodeResult::Command { length }) => (length, bytes),
+                Ok(DecodeResult::Inline { length }) => (length, decoder.line()),
             };
             let slice = |span: &Span| buffer[span.start as usize..span.end as usize].to_vec();
             commands.push(spans.iter().map(slice).collect());
@@ -112,9 +112,9 @@ fn a_command_that_is_too_large_is_refused_and_the_next_one_understood() {
         .extend([b"*3\r\n".as_slice(), &bulk(1), &bulk(VALUE_BYTES_MAX), &bulk(10 << 20)].concat());
     input.extend(b"*1\r\n$4\r\nPING\r\n");
     let ping = || vec![b"PING".to_vec()];
-    let refused = |why: Refusal| vec![format!("{why:?}").into_bytes()];
-    let argument = refused(Refusal::Argument { bytes: one });
-    let expected = vec![argument, ping(), refused(Refusal::Command), ping()];
+    let refused = |why: ExceededLimit| vec![format!("{why:?}").into_bytes()];
+    let argument = refused(ExceededLimit::Argument { bytes: one });
+    let expected = vec![argument, ping(), refused(ExceededLimit::Command), ping()];
     assert!(decode(&input) == (expected.clone(), None));
     // Split the input within headers, within arguments, and within the CR LF after an argument.
     let first = 13 + 11;
@@ -130,13 +130,13 @@ fn what_nobody_would_take_is_no_request() {
     let mut decoder = Decoder::new();
     let mut spans = Vec::new();
     let text = format!("*9\r\n${REFUSED_BYTES_MAX}\r\n");
-    let decoded = decoder.decode(text.as_bytes(), &mut spans, Trust::Known);
-    assert_eq!(decoded, Ok(Decoded::Refusing { length: text.len() }));
+    let decoded = decoder.decode(text.as_bytes(), &mut spans, AuthStatus::Known);
+    assert_eq!(decoded, Ok(DecodeResult::Refusing { length: text.len() }));
     let part = vec![b'x'; 1 << 20];
     for _ in 0..REFUSED_BYTES_MAX >> 20 {
-        assert!(decoder.decode(&part, &mut spans, Trust::Known).is_ok());
+        assert!(decoder.decode(&part, &mut spans, AuthStatus::Known).is_ok());
     }
-    let decoded = decoder.decode(b"\r\n$1\r\n", &mut spans, Trust::Known);
+    let decoded = decoder.decode(b"\r\n$1\r\n", &mut spans, AuthStatus::Known);
     assert_eq!(decoded, Err(ProtocolError::Request));
 }
 
@@ -144,7 +144,7 @@ fn what_nobody_would_take_is_no_request() {
 fn a_stranger_may_send_only_a_handshake() {
     let mut decoder = Decoder::new();
     let mut spans = Vec::new();
-    let mut decode = |input: &[u8]| decoder.decode(input, &mut spans, Trust::Stranger);
+    let mut decode = |input: &[u8]| decoder.decode(input, &mut spans, AuthStatus::Stranger);
     assert_eq!(decode(b"*11\r\n"), Err(ProtocolError::StrangerMultibulk));
     assert!(decode(b"*10\r\n").is_ok());
     assert_eq!(decode(b"*10\r\n$16385\r\n"), Err(ProtocolError::StrangerBulk));
@@ -154,8 +154,9 @@ fn a_stranger_may_send_only_a_handshake() {
 fn a_large_argument_says_how_many_bytes_it_needs() {
     let mut decoder = Decoder::new();
     let mut spans = Vec::new();
-    let decoded = decoder.decode(b"*2\r\n$3\r\nGET\r\n$1000000\r\nab", &mut spans, Trust::Known);
-    assert_eq!(decoded, Ok(Decoded::Incomplete { needed: 23 + 1_000_000 + 2 }));
+    let decoded =
+        decoder.decode(b"*2\r\n$3\r\nGET\r\n$1000000\r\nab", &mut spans, AuthStatus::Known);
+    assert_eq!(decoded, Ok(DecodeResult::Incomplete { needed: 23 + 1_000_000 + 2 }));
 }
 
 proptest! {

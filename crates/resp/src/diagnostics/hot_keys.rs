@@ -25,7 +25,7 @@ const EXACT_SAMPLES: u64 = 16;
 const MEAN_DISTANCE_MAX: u64 = 128;
 
 #[derive(Debug)]
-struct Counter {
+struct KeyCounter {
     db: u8,
     key: Vec<u8>,
     count: u64,
@@ -35,9 +35,9 @@ struct Counter {
 
 /// The key counters of the current and the previous sampling period, shared by all threads.
 #[derive(Debug, Default)]
-pub(crate) struct Periods {
-    current: Vec<Counter>,
-    previous: Vec<Counter>,
+pub(crate) struct KeySampleWindows {
+    current: Vec<KeyCounter>,
+    previous: Vec<KeyCounter>,
     /// The number of the current period, counted from the origin of the monotonic clock.
     number: u64,
     samples: u64,
@@ -46,15 +46,15 @@ pub(crate) struct Periods {
 
 /// Samples the commands of one thread.
 #[derive(Debug, Default)]
-pub(crate) struct HotKeys {
+pub(crate) struct HotKeySampler {
     /// The number of commands to skip before the next sample.
     skipped: Cell<u64>,
     /// How many commands the next sample stands for.
     weight: Cell<u64>,
-    periods: Arc<Mutex<Periods>>,
+    periods: Arc<Mutex<KeySampleWindows>>,
 }
 
-impl Periods {
+impl KeySampleWindows {
     fn advance(&mut self, now: Mono) {
         let number = now.0.as_secs() / PERIOD.as_secs();
         if number != self.number {
@@ -74,7 +74,7 @@ impl Periods {
         {
             counter.count += weight;
         } else if counters.len() < KEYS_MAX {
-            counters.push(Counter { db, key: key.to_vec(), count: weight, inherited: 0 });
+            counters.push(KeyCounter { db, key: key.to_vec(), count: weight, inherited: 0 });
         } else if let Some(lowest) = counters.iter_mut().min_by_key(|it| it.count) {
             key.clone_into(&mut lowest.key);
             (lowest.db, lowest.inherited, lowest.count) = (db, lowest.count, lowest.count + weight);
@@ -82,12 +82,12 @@ impl Periods {
     }
 }
 
-impl HotKeys {
-    pub(crate) fn new(periods: Arc<Mutex<Periods>>) -> Self {
+impl HotKeySampler {
+    pub(crate) fn new(periods: Arc<Mutex<KeySampleWindows>>) -> Self {
         Self { periods, ..Self::default() }
     }
 
-    /// Counts a command, and returns true if the caller must [sample](HotKeys::sample) it.
+    /// Counts a command, and returns true if the caller must [sample](HotKeySampler::sample) it.
     #[inline]
     pub(crate) fn is_due(&self) -> bool {
         let skipped = self.skipped.get();
@@ -118,7 +118,8 @@ impl HotKeys {
         let periods = &mut *self.periods.lock();
         periods.advance(now);
         let mut sums = BTreeMap::<_, u64>::new();
-        for Counter { db, key, count, inherited } in periods.previous.iter().chain(&periods.current)
+        for KeyCounter { db, key, count, inherited } in
+            periods.previous.iter().chain(&periods.current)
         {
             *sums.entry((*db, key)).or_default() += count - inherited;
         }
@@ -135,7 +136,7 @@ mod tests {
 
     #[test]
     fn hot_keys_are_found_among_many_in_a_repeating_load_and_forgotten_after_two_periods() {
-        let (hot, at) = (HotKeys::default(), |s| Mono(Duration::from_secs(s)));
+        let (hot, at) = (HotKeySampler::default(), |s| Mono(Duration::from_secs(s)));
         for n in 0..1_000_000 {
             let key = match n % 32 {
                 0..4 => "hottest".to_owned(),

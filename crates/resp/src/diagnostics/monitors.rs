@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use quorate_api::{Args, Spec};
 
-use super::sight::Sight;
+use super::sight::ViewPermissions;
 use super::{REDACTED, secrets_from};
-use crate::atomic::Atomic;
-use crate::registry::Profile;
+use crate::atomic::ThreadSafeCell;
+use crate::registry::ClientInfo;
 
 /// The maximum number of MONITOR clients. Every command is copied once for each of these clients.
 pub(crate) const MONITORS_MAX: usize = 8;
@@ -20,38 +20,45 @@ const LINE_BYTES_MAX: usize = 4096;
 
 /// The unsent lines of one MONITOR client. Dropping the feed ends the monitoring.
 #[derive(Debug)]
-pub(crate) struct Feed {
-    profile: Arc<Profile>,
-    pub(crate) sight: Sight,
+pub(crate) struct MonitorFeed {
+    profile: Arc<ClientInfo>,
+    pub(crate) sight: ViewPermissions,
     pub(crate) lines: Mutex<Vec<u8>>,
 }
 
-impl Drop for Feed {
+impl Drop for MonitorFeed {
     fn drop(&mut self) {
         self.profile.is_monitor.set(false);
     }
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Monitors {
-    feeds: Mutex<Vec<Weak<Feed>>>,
+pub(crate) struct MonitorRegistry {
+    feeds: Mutex<Vec<Weak<MonitorFeed>>>,
     /// Lets commands skip the lock on `feeds` while there is no monitor.
-    has_feeds: Atomic<bool>,
+    has_feeds: ThreadSafeCell<bool>,
 }
 
-impl Monitors {
+impl MonitorRegistry {
     #[inline]
     pub(crate) fn may_be_any(&self) -> bool {
         self.has_feeds.get()
     }
 
     /// Registers a MONITOR client. Returns `None` if the node already has the maximum number.
-    pub(crate) fn add(&self, profile: &Arc<Profile>, sight: Sight) -> Option<Arc<Feed>> {
+    pub(crate) fn add(
+        &self,
+        profile: &Arc<ClientInfo>,
+        sight: ViewPermissions,
+    ) -> Option<Arc<MonitorFeed>> {
         let mut feeds = self.feeds.lock();
         feeds.retain(|feed| feed.strong_count() > 0);
         (feeds.len() < MONITORS_MAX).then(|| {
-            let feed =
-                Arc::new(Feed { profile: Arc::clone(profile), sight, lines: Mutex::default() });
+            let feed = Arc::new(MonitorFeed {
+                profile: Arc::clone(profile),
+                sight,
+                lines: Mutex::default(),
+            });
             profile.is_monitor.set(true);
             feeds.push(Arc::downgrade(&feed));
             self.has_feeds.set(true);
@@ -61,7 +68,13 @@ impl Monitors {
 
     /// Appends a command to every monitor's feed. Returns the number of monitors that were closed
     /// because they read too slowly.
-    pub(crate) fn show(&self, wall_us: u64, client: &Profile, spec: &Spec, args: Args<'_>) -> u64 {
+    pub(crate) fn show(
+        &self,
+        wall_us: u64,
+        client: &ClientInfo,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> u64 {
         let mut closed = 0;
         let mut feeds = self.feeds.lock();
         feeds.retain(|feed| {
@@ -82,7 +95,12 @@ impl Monitors {
     }
 }
 
-fn line(wall_us: u64, client: &Profile, (spec, args): (&Spec, Args<'_>), sight: Sight) -> Vec<u8> {
+fn line(
+    wall_us: u64,
+    client: &ClientInfo,
+    (spec, args): (&Spec, Args<'_>),
+    sight: ViewPermissions,
+) -> Vec<u8> {
     let (seconds, us, db) = (wall_us / 1_000_000, wall_us % 1_000_000, client.db.get());
     let mut line = format!("+{seconds}.{us:06} [{db} {}]", sight.addr(&client.addr)).into_bytes();
     let secrets_from = if sight.has_arguments_of(spec) { secrets_from(spec.id, args) } else { 1 };

@@ -18,7 +18,7 @@ use quorate_api::command::{self, Family};
 use quorate_api::versioned::{KeyRange, RangeRequest, Request as _};
 use quorate_api::{CommandId as Id, OwnedArgs, Spec};
 
-use crate::access::Access;
+use crate::access::AuthState;
 
 /// Replaces a client address that the user may not see. Redis shows an unknown address in this
 /// form, and tools expect a host and a port.
@@ -26,7 +26,7 @@ pub(crate) const HIDDEN_ADDR: &str = "?:0";
 
 /// A category of information that diagnostics can reveal about the activity of all users.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum SensitiveInfo {
     /// Keys with their values.
     Keys,
     KeyNames,
@@ -41,53 +41,58 @@ pub(crate) enum Kind {
     Functions,
 }
 
-/// The set of information categories that a user may see, with one bit for each `Kind`.
+/// The set of information categories that a user may see, with one bit for each `SensitiveInfo`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Sight(u16);
+pub(crate) struct ViewPermissions(u16);
 
-impl Sight {
-    pub(crate) fn of(access: &Access) -> Self {
+impl ViewPermissions {
+    pub(crate) fn of(access: &AuthState) -> Self {
         let may = |id, args: OwnedArgs| {
             access.is_known() && access.denial(command::spec(id), args.as_args()).is_none()
         };
         let runs = |id, word| may(id, OwnedArgs::new([command::spec(id).name, word, "*"]));
         let kinds = [
-            (Kind::Keys, access.reads_all_keys()),
-            (Kind::KeyNames, runs(Id::Scan, "0") || runs(Id::Keys, "*")),
-            (Kind::VersionedKeys, may(Id::VkvRange, RangeRequest::new(KeyRange::all()).args())),
-            (Kind::Channels, access.hears_all_channels()),
-            (Kind::ChannelNames, runs(Id::Pubsub, "CHANNELS")),
-            (Kind::Users, runs(Id::Acl, "USERS") || runs(Id::Acl, "LIST")),
-            (Kind::Clients, runs(Id::Client, "LIST")),
-            (Kind::Settings, runs(Id::Config, "GET")),
-            (Kind::Functions, runs(Id::Function, "LIST")),
+            (SensitiveInfo::Keys, access.reads_all_keys()),
+            (SensitiveInfo::KeyNames, runs(Id::Scan, "0") || runs(Id::Keys, "*")),
+            (
+                SensitiveInfo::VersionedKeys,
+                may(Id::VkvRange, RangeRequest::new(KeyRange::all()).args()),
+            ),
+            (SensitiveInfo::Channels, access.hears_all_channels()),
+            (SensitiveInfo::ChannelNames, runs(Id::Pubsub, "CHANNELS")),
+            (SensitiveInfo::Users, runs(Id::Acl, "USERS") || runs(Id::Acl, "LIST")),
+            (SensitiveInfo::Clients, runs(Id::Client, "LIST")),
+            (SensitiveInfo::Settings, runs(Id::Config, "GET")),
+            (SensitiveInfo::Functions, runs(Id::Function, "LIST")),
         ];
         Self(kinds.into_iter().map(|(kind, sees)| u16::from(sees) << kind as u8).sum())
     }
 
-    pub(crate) fn has(self, kind: Kind) -> bool {
+    pub(crate) fn has(self, kind: SensitiveInfo) -> bool {
         self.0 & (1 << kind as u8) != 0
     }
 
     /// Returns true if the user may see the arguments of another client's command. Any argument may
     /// be a key or a value.
     pub(crate) fn has_arguments_of(self, spec: &Spec) -> bool {
-        self.has(Kind::Keys)
+        self.has(SensitiveInfo::Keys)
             && match (spec.family, spec.id) {
-                (Family::Versioned, _) => self.has(Kind::VersionedKeys),
-                (Family::PubSub, _) => self.has(Kind::Channels),
-                (_, Id::Acl) => self.has(Kind::Users),
+                (Family::Versioned, _) => self.has(SensitiveInfo::VersionedKeys),
+                (Family::PubSub, _) => self.has(SensitiveInfo::Channels),
+                (_, Id::Acl) => self.has(SensitiveInfo::Users),
                 // CLIENT KILL may name a user.
-                (_, Id::Client | Id::Hello) => self.has(Kind::Clients) && self.has(Kind::Users),
-                (_, Id::Config) => self.has(Kind::Settings),
-                (_, Id::Function) => self.has(Kind::Functions),
+                (_, Id::Client | Id::Hello) => {
+                    self.has(SensitiveInfo::Clients) && self.has(SensitiveInfo::Users)
+                }
+                (_, Id::Config) => self.has(SensitiveInfo::Settings),
+                (_, Id::Function) => self.has(SensitiveInfo::Functions),
                 _ => true,
             }
     }
 
     /// Returns another client's address, or a placeholder if the user may not see it.
     pub(crate) fn addr(self, addr: &str) -> &str {
-        if self.has(Kind::Clients) { addr } else { HIDDEN_ADDR }
+        if self.has(SensitiveInfo::Clients) { addr } else { HIDDEN_ADDR }
     }
 
     /// Redacts the user name in a line of CLIENT LIST, unless the name is the viewer's `own` or the
@@ -95,7 +100,7 @@ impl Sight {
     pub(crate) fn client_line(self, line: String, own: &[u8]) -> String {
         let Some((before, rest)) = line.split_once(" user=") else { return line };
         let (user, after) = rest.split_once(' ').unwrap_or((rest, ""));
-        if self.has(Kind::Users) || user.as_bytes() == own {
+        if self.has(SensitiveInfo::Users) || user.as_bytes() == own {
             return line;
         }
         format!("{before} user=(redacted) {after}")

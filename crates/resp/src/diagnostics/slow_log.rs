@@ -16,7 +16,7 @@ const BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// A slow command.
 #[derive(Debug)]
-pub(crate) struct Entry {
+pub(crate) struct SlowLogEntry {
     /// When the command completed, in seconds since the Unix epoch.
     pub(crate) at_s: u64,
     pub(crate) took: Duration,
@@ -28,7 +28,7 @@ pub(crate) struct Entry {
     pub(crate) name: String,
 }
 
-impl Entry {
+impl SlowLogEntry {
     fn bytes(&self) -> usize {
         let words: usize = self.words.iter().map(|word| size_of::<Bytes>() + word.len()).sum();
         size_of::<Self>() + words + self.addr.len() + self.name.len()
@@ -40,10 +40,10 @@ pub(crate) struct SlowLog {
     /// The minimum duration of a logged command. `None` disables the slow log.
     pub(crate) threshold: Option<Duration>,
     /// The commands whose execution time alone has reached the threshold, with their entry IDs.
-    executed: VecDeque<(u64, Entry)>,
+    executed: VecDeque<(u64, SlowLogEntry)>,
     /// The commands that were slow because they waited, and all INFO, CLIENT and SLOWLOG commands,
     /// which monitoring tools send regularly.
-    waited: VecDeque<(u64, Entry)>,
+    waited: VecDeque<(u64, SlowLogEntry)>,
     entries_max: u64,
     bytes: usize,
     /// The number of entries added since the node started, which is also the next entry's ID.
@@ -51,7 +51,7 @@ pub(crate) struct SlowLog {
 }
 
 impl SlowLog {
-    pub(crate) fn add(&mut self, entry: Entry) {
+    pub(crate) fn add(&mut self, entry: SlowLogEntry) {
         let is_poll =
             matches!(entry.spec.id, CommandId::Info | CommandId::Client | CommandId::Slowlog);
         let is_slow = !is_poll && self.threshold.is_some_and(|it| entry.executed >= it);
@@ -79,7 +79,7 @@ impl SlowLog {
     }
 
     /// Returns the latest `count` entries with their IDs, the newest first.
-    pub(crate) fn latest(&self, count: usize) -> Vec<&(u64, Entry)> {
+    pub(crate) fn latest(&self, count: usize) -> Vec<&(u64, SlowLogEntry)> {
         let mut all = Vec::from_iter(self.executed.iter().take(count));
         all.extend(self.waited.iter().take(count));
         all.sort_by_key(|(id, _)| std::cmp::Reverse(*id));
@@ -104,7 +104,7 @@ mod tests {
             for _ in 0..count {
                 let (spec, (words, addr, name)) =
                     (quorate_api::command::spec(id), Default::default());
-                log.add(Entry { at_s: 0, took, executed, spec, words, addr, name });
+                log.add(SlowLogEntry { at_s: 0, took, executed, spec, words, addr, name });
             }
             Vec::from_iter(log.latest(usize::MAX).into_iter().map(|(id, _)| *id))
         };

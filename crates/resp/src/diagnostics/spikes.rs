@@ -9,26 +9,26 @@ const SAMPLES_MAX: usize = 160;
 
 /// The spikes of one event.
 #[derive(Debug, Default)]
-pub(crate) struct History {
+pub(crate) struct SpikeHistory {
     /// The Unix time in seconds and the duration in milliseconds of each spike, the oldest first.
     pub(crate) samples: VecDeque<(u64, u64)>,
     pub(crate) worst_ms: u64,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Spikes {
+pub(crate) struct LatencyMonitor {
     /// The minimum duration of a recorded spike. `None` disables the latency monitor.
     pub(crate) threshold: Option<Duration>,
-    pub(crate) events: BTreeMap<&'static str, History>,
+    pub(crate) events: BTreeMap<&'static str, SpikeHistory>,
 }
 
-impl Spikes {
+impl LatencyMonitor {
     pub(crate) fn note(&mut self, event: &'static str, at_s: u64, took: Duration) {
         if self.threshold.is_none_or(|threshold| took < threshold) {
             return;
         }
         let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        let History { samples, worst_ms } = self.events.entry(event).or_default();
+        let SpikeHistory { samples, worst_ms } = self.events.entry(event).or_default();
         *worst_ms = ms.max(*worst_ms);
         match samples.back_mut() {
             Some((last_s, last_ms)) if *last_s == at_s => *last_ms = ms.max(*last_ms),

@@ -32,12 +32,12 @@ struct PendingCommand {
     /// The command is complete once the connection has received this many responses from the node.
     answers: u64,
     arguments: usize,
-    /// The number of bytes that the command's arguments occupy in [`Unanswered::words`].
+    /// The number of bytes that the command's arguments occupy in [`InFlightCommands::words`].
     bytes: usize,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Unanswered {
+pub(crate) struct InFlightCommands {
     commands: VecDeque<PendingCommand>,
     /// The saved arguments, each encoded as its full length (`u32`) followed by its first bytes.
     words: Vec<u8>,
@@ -74,7 +74,7 @@ pub(crate) struct SlowCommand {
     pub(crate) executed: Duration,
 }
 
-impl Unanswered {
+impl InFlightCommands {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.commands.is_empty()
@@ -206,8 +206,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn noted(lines: &[&str], takes_all: bool) -> Unanswered {
-        let mut unanswered = Unanswered::default();
+    fn noted(lines: &[&str], takes_all: bool) -> InFlightCommands {
+        let mut unanswered = InFlightCommands::default();
         for (line, answers) in lines.iter().zip(1..) {
             let args = OwnedArgs::new(line.split(' '));
             unanswered.note(
@@ -220,7 +220,7 @@ mod tests {
         unanswered
     }
 
-    fn slow(unanswered: &Unanswered, count: usize, threshold: Duration) -> Vec<String> {
+    fn slow(unanswered: &InFlightCommands, count: usize, threshold: Duration) -> Vec<String> {
         let line = |words: Vec<Bytes>| String::from_utf8(words.join(&b' ')).unwrap();
         let slow = unanswered.slow(count, (MS, threshold), |_| Duration::ZERO);
         slow.map(|slow| line(slow.words)).collect()

@@ -4,10 +4,10 @@
 use quorate_api::command::{Family, Flags};
 use quorate_api::{CommandId as Id, Consistency, Spec};
 
-use crate::blocked::Blocked;
+use crate::blocked::BlockReason;
 use crate::encode::Protocol;
-use crate::server::Thread;
-use crate::session::{Replying, Session};
+use crate::server::ThreadRole;
+use crate::session::{ReplyMode, Session};
 
 /// A new connection moves to a front thread after this many consecutive data commands.
 const THRESHOLD_MIN: u32 = 64;
@@ -20,19 +20,19 @@ const SHORT_STAY: u32 = 1024;
 const ENDLESS_PIPELINE: u32 = 16 * 1024;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Placement {
+pub(crate) struct ThreadMigrationHeuristic {
     /// The number of consecutive commands on the current thread that a front thread could execute.
     streak: u32,
     threshold: u32,
 }
 
-impl Default for Placement {
+impl Default for ThreadMigrationHeuristic {
     fn default() -> Self {
         Self { streak: 0, threshold: THRESHOLD_MIN }
     }
 }
 
-impl Placement {
+impl ThreadMigrationHeuristic {
     /// Returns the placement state for a connection that has just moved to another thread.
     pub(crate) fn moved(self, is_to_front: bool) -> Self {
         let threshold = match self.streak {
@@ -44,7 +44,7 @@ impl Placement {
     }
 }
 
-/// Returns true if the command needs only a [`FrontApi`](super::FrontApi).
+/// Returns true if the command needs only a [`FrontThreadApi`](super::FrontThreadApi).
 #[inline]
 fn runs_on_front(spec: &Spec) -> bool {
     match spec.family {
@@ -65,13 +65,15 @@ impl Session {
     #[inline]
     pub(crate) fn moves_before(&mut self, command: Option<&Spec>) -> bool {
         let is_eligible = command.is_some_and(runs_on_front) && self.server.pause.get().is_none();
-        let Placement { streak, threshold } = self.placement;
+        let ThreadMigrationHeuristic { streak, threshold } = self.placement;
         let moves = match self.server.thread {
-            Thread::Front { .. } => !is_eligible || self.profile.is_redirect_target.get(),
-            Thread::Main(_) => is_eligible && streak >= threshold && self.may_leave_main_thread(),
+            ThreadRole::Front { .. } => !is_eligible || self.profile.is_redirect_target.get(),
+            ThreadRole::Main(_) => {
+                is_eligible && streak >= threshold && self.may_leave_main_thread()
+            }
         };
         if moves {
-            self.blocked = Blocked::Moving;
+            self.blocked = BlockReason::Moving;
         } else {
             self.placement.streak = if is_eligible { streak.saturating_add(1) } else { 0 };
         }
@@ -90,7 +92,7 @@ impl Session {
             && self.multi.is_none()
             && self.access.is_known()
             && self.unconfirmed.is_none()
-            && self.replying == Replying::On
+            && self.replying == ReplyMode::On
             && !self.receives_pushes()
             && !self.profile.is_http.get()
             && !self.profile.is_dismissed()
@@ -118,11 +120,11 @@ impl Session {
     pub(crate) fn is_ready_to_move(&mut self) -> bool {
         if self.profile.is_redirect_target.get()
             && self.server.is_front()
-            && matches!(self.blocked, Blocked::No)
+            && matches!(self.blocked, BlockReason::No)
         {
-            self.blocked = Blocked::Moving;
+            self.blocked = BlockReason::Moving;
         }
-        matches!(self.blocked, Blocked::Moving) && self.replies.all_answered() && !self.ending
+        matches!(self.blocked, BlockReason::Moving) && self.replies.all_answered() && !self.ending
     }
 }
 
@@ -145,11 +147,16 @@ mod tests {
 
     #[test]
     fn short_stays_raise_the_threshold_up_to_a_limit_and_a_long_stay_resets_it() {
-        let mut placement = Placement::default();
+        let mut placement = ThreadMigrationHeuristic::default();
         for expected in [128, 256, 512, 1024, 2048, 4096, 4096] {
-            placement = Placement { streak: SHORT_STAY - 1, ..placement.moved(true) }.moved(false);
+            placement =
+                ThreadMigrationHeuristic { streak: SHORT_STAY - 1, ..placement.moved(true) }
+                    .moved(false);
             assert_eq!(placement.threshold, expected);
         }
-        assert_eq!(Placement { streak: SHORT_STAY, ..placement }.moved(false).threshold, 64);
+        assert_eq!(
+            ThreadMigrationHeuristic { streak: SHORT_STAY, ..placement }.moved(false).threshold,
+            64
+        );
     }
 }

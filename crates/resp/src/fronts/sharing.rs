@@ -8,15 +8,15 @@ use std::sync::Arc;
 
 use quorate_api::acl::Users;
 
-use crate::commands::pause::state::Pause;
-use crate::server::{Server, Thread};
+use crate::commands::pause::state::ClientPause;
+use crate::server::{Server, ThreadRole};
 
 /// The main thread's state that also governs the connections on front threads.
 #[derive(Clone, Default)]
-pub(crate) struct Controls {
+pub(crate) struct MainThreadSnapshot {
     pub(crate) users: Arc<Users>,
     users_version: u64,
-    pause: Option<Pause>,
+    pause: Option<ClientPause>,
     is_draining: bool,
     lets_go: bool,
     /// The number of times that CONFIG RESETSTAT has run.
@@ -24,12 +24,12 @@ pub(crate) struct Controls {
 }
 
 impl Server {
-    /// Publishes the main thread's [`Controls`]. Call this method after each change, and before
-    /// waking any connection.
+    /// Publishes the main thread's [`MainThreadSnapshot`]. Call this method after each change, and
+    /// before waking any connection.
     pub(crate) fn publish_controls(&self) {
         assert!(!self.is_front(), "only the main thread changes users and settings");
         self.shared.controls.send_modify(|controls| {
-            *controls = Controls {
+            *controls = MainThreadSnapshot {
                 users: self.users(),
                 users_version: self.users_version.get(),
                 pause: self.pause.get(),
@@ -40,10 +40,10 @@ impl Server {
         });
     }
 
-    /// On a front thread, applies the latest [`Controls`].
+    /// On a front thread, applies the latest [`MainThreadSnapshot`].
     #[inline]
     pub(crate) fn follow_controls(&self) {
-        let Thread::Front { changes, controls, .. } = &self.thread else { return };
+        let ThreadRole::Front { changes, controls, .. } = &self.thread else { return };
         if matches!(changes.borrow().has_changed(), Ok(true)) {
             let new = changes.borrow_mut().borrow_and_update().clone();
             self.apply_controls(&mut controls.borrow_mut(), new);
@@ -51,7 +51,7 @@ impl Server {
     }
 
     #[cold]
-    fn apply_controls(&self, current: &mut Controls, new: Controls) {
+    fn apply_controls(&self, current: &mut MainThreadSnapshot, new: MainThreadSnapshot) {
         self.users_version.set(new.users_version);
         self.pause.set(new.pause);
         self.draining.set(new.is_draining);

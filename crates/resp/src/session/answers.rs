@@ -9,13 +9,13 @@ use quorate_api::{Answer, Args, CommandId as Id, Error, Reply, Spec, command};
 
 use super::Session;
 use super::offloading::has_many_items;
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::encode::{self, Protocol};
-use crate::large::Shape;
+use crate::large::MapEncoding;
 use crate::output::PIECE_BYTES;
-use crate::replies::{Awaited, Due, Next};
-use crate::transaction::Splice;
+use crate::replies::{CommandKind, NextReplyKind, PendingResponse};
+use crate::transaction::ExecReplyMerger;
 use crate::translated;
 
 /// A map with at least this many pairs counts as a large reply, however short the pairs are.
@@ -56,7 +56,7 @@ impl Session {
 
     /// Replies to the latest command, which may have taken several polls of the connection. Such a
     /// command was already counted as a call after its first poll, so it is not counted twice.
-    pub(crate) fn answer_late(&mut self, of: Counted, answer: &Answer) {
+    pub(crate) fn answer_late(&mut self, of: StatsIndex, answer: &Answer) {
         if self.under_way.replace(of).is_none() {
             self.server.counters.calls.take_back(of);
         }
@@ -77,7 +77,9 @@ impl Session {
         if self.meter.is_idle() && !self.replies.all_answered() {
             self.meter.start(self.server.env.clock.now());
         }
-        while let next @ (Next::Answer | Next::Message | Next::Told) = self.replies.next() {
+        while let next @ (NextReplyKind::Answer | NextReplyKind::Message | NextReplyKind::Told) =
+            self.replies.next()
+        {
             if self.replies.is_output_full() {
                 break;
             }
@@ -85,7 +87,7 @@ impl Session {
                 self.has_more_answers = true;
                 break;
             }
-            if let Next::Message | Next::Told = next {
+            if let NextReplyKind::Message | NextReplyKind::Told = next {
                 if self.has_said_much() || self.poll_channels(cx).is_pending() {
                     break;
                 }
@@ -103,43 +105,43 @@ impl Session {
     }
 
     /// Handles one response from the node, as `awaited` specifies.
-    fn take_answer(&mut self, awaited: Awaited, answer: Answer) {
+    fn take_answer(&mut self, awaited: PendingResponse, answer: Answer) {
         match awaited {
-            Awaited::Sent(of, due) => {
+            PendingResponse::Sent(of, due) => {
                 self.meter.answered(of);
                 self.send_shaped(of, answer, due);
             }
-            Awaited::Dropped(of) => {
+            PendingResponse::Dropped(of) => {
                 self.meter.answered(of);
                 self.count(Some(of), &answer);
                 self.forget(answer);
             }
-            Awaited::Revisions { db, keys, muted } => {
+            PendingResponse::Revisions { db, keys, muted } => {
                 self.muted = muted;
-                let of = Counted::command(command::spec(Id::Watch));
+                let of = StatsIndex::command(command::spec(Id::Watch));
                 self.meter.answered(of);
                 let answer = self.watched(db, keys, answer);
-                self.deliver(of, answer, Due::Write);
+                self.deliver(of, answer, CommandKind::Write);
             }
-            Awaited::Flush { of, call, muted } => {
+            PendingResponse::Flush { of, call, muted } => {
                 self.muted = muted;
                 self.flushed(of, &call, answer);
             }
-            Awaited::User { of, request, muted } => {
+            PendingResponse::User { of, request, muted } => {
                 self.muted = muted;
                 self.user_set(of, request, answer);
             }
-            Awaited::Change { of, record, muted } => {
+            PendingResponse::Change { of, record, muted } => {
                 record.end(Outcome::of(&answer));
                 self.muted = muted;
                 self.meter.answered(of);
-                self.deliver(of, answer, Due::Write);
+                self.deliver(of, answer, CommandKind::Write);
             }
-            Awaited::Waiting { of, due, muted } => {
+            PendingResponse::Waiting { of, due, muted } => {
                 self.muted = muted;
                 self.end_waiting(of, due, answer);
             }
-            Awaited::Translated { of, finish, due, muted } => {
+            PendingResponse::Translated { of, finish, due, muted } => {
                 // `muted` may already belong to a later command.
                 let muted_now = std::mem::replace(&mut self.muted, muted);
                 self.meter.answered(of);
@@ -148,20 +150,20 @@ impl Session {
                 self.deliver(of, answer, due);
                 self.muted = muted_now;
             }
-            Awaited::WatchCheck => {
+            PendingResponse::WatchCheck => {
                 if !matches!(answer, Ok(Reply::Array(_))) {
                     self.failed_watch_check = Some(Box::new(answer));
                 }
             }
-            Awaited::Multi { splice, muted, .. }
+            PendingResponse::Multi { splice, muted, .. }
                 if splice.counts_replicas()
                     && self.failed_watch_check.is_none()
                     && matches!(answer, Ok(Reply::Array(_))) =>
             {
                 let administering = self.count_replicas();
-                self.blocked = Blocked::Multi { administering, answer, splice, muted };
+                self.blocked = BlockReason::Multi { administering, answer, splice, muted };
             }
-            Awaited::Multi { splice, due, muted } => {
+            PendingResponse::Multi { splice, due, muted } => {
                 self.muted = muted;
                 let answer = self.failed_watch_check.take().map_or(answer, |failed| *failed);
                 self.deliver_transaction(&splice, answer, due, Self::local);
@@ -172,13 +174,13 @@ impl Session {
     /// Moves queued pub/sub messages to the output buffer, as long as that buffer holds few bytes.
     pub(crate) fn move_messages(&mut self) {
         // Order matters: a message must not overtake the confirmation of its subscription.
-        if !matches!(self.blocked, Blocked::Subscribing(_)) {
+        if !matches!(self.blocked, BlockReason::Subscribing(_)) {
             self.replies.move_messages(&mut self.subscriptions);
         }
     }
 
     /// Sends `answer` to the client. If the command is muted, only updates the error statistics.
-    pub(crate) fn deliver(&mut self, of: Counted, answer: Answer, due: Due) {
+    pub(crate) fn deliver(&mut self, of: StatsIndex, answer: Answer, due: CommandKind) {
         if self.muted {
             self.count(Some(of), &answer);
             self.forget(answer);
@@ -198,7 +200,7 @@ impl Session {
     }
 
     /// Converts the replies of a transaction to the connection's protocol.
-    fn shaped(&self, splice: &Splice, answer: Answer) -> Answer {
+    fn shaped(&self, splice: &ExecReplyMerger, answer: Answer) -> Answer {
         match answer {
             Ok(Reply::Array(replies)) if self.replies.protocol == Protocol::Resp3 => {
                 let replies = splice.counted().zip(replies).map(|(of, reply)| of.resp3(reply));
@@ -212,9 +214,9 @@ impl Session {
     /// front-end handles itself. Then sends the reply to EXEC, unless EXEC is muted.
     pub(crate) fn deliver_transaction(
         &mut self,
-        splice: &Splice,
+        splice: &ExecReplyMerger,
         answer: Answer,
-        due: Due,
+        due: CommandKind,
         local: impl FnMut(&mut Self, &'static Spec, Args<'_>) -> Reply,
     ) {
         let (answer, missing) = self.splice(splice, answer, local);
@@ -227,12 +229,12 @@ impl Session {
     }
 
     /// Sends the reply to a data command, converted to its RESP3 form if the connection uses RESP3.
-    pub(crate) fn send_shaped(&mut self, of: Counted, answer: Answer, due: Due) {
+    pub(crate) fn send_shaped(&mut self, of: StatsIndex, answer: Answer, due: CommandKind) {
         match answer {
             answer if self.replies.protocol != Protocol::Resp3 => self.send(Some(of), answer, due),
             // The encoder turns each pair of this large map into an array while it sends the reply.
             Ok(Reply::Map(pairs)) if pairs.len() >= LONG_PAIRS && of.has_pairs() => {
-                self.send_as(Shape::Lists, Some(of), Ok(Reply::Map(pairs)), due);
+                self.send_as(MapEncoding::Lists, Some(of), Ok(Reply::Map(pairs)), due);
             }
             Ok(reply)
                 if matches!(reply, Reply::Map(_) | Reply::Array(_)) || of.reshapes_scalars() =>
@@ -244,11 +246,17 @@ impl Session {
     }
 
     /// Encodes `answer` into the output buffer. All earlier replies must already be in that buffer.
-    pub(crate) fn send(&mut self, of: Option<Counted>, answer: Answer, due: Due) {
-        self.send_as(Shape::AsItIs, of, answer, due);
+    pub(crate) fn send(&mut self, of: Option<StatsIndex>, answer: Answer, due: CommandKind) {
+        self.send_as(MapEncoding::AsItIs, of, answer, due);
     }
 
-    fn send_as(&mut self, shape: Shape, of: Option<Counted>, answer: Answer, due: Due) {
+    fn send_as(
+        &mut self,
+        shape: MapEncoding,
+        of: Option<StatsIndex>,
+        answer: Answer,
+        due: CommandKind,
+    ) {
         let bytes = match &answer {
             Ok(Reply::Bulk(bytes) | Reply::Verbatim(_, bytes)) => bytes.len(),
             // Only a script can return a status or error line of this length.
@@ -280,12 +288,14 @@ impl Session {
     }
 
     /// Returns the error that replaces a reply above [`OUTPUT_BYTES_MAX`].
-    fn too_large(&mut self, due: Due) -> Answer {
+    fn too_large(&mut self, due: CommandKind) -> Answer {
         let text = format!("the reply would exceed {OUTPUT_BYTES_MAX} bytes");
         match due {
-            Due::Read | Due::List => Ok(Reply::err(format!("{text}; request less data at a time"))),
+            CommandKind::Read | CommandKind::List => {
+                Ok(Reply::err(format!("{text}; request less data at a time")))
+            }
             // The write has taken effect, so the error must not say that nothing was changed.
-            Due::Write => {
+            CommandKind::Write => {
                 self.ending = true;
                 Err(Error::unknown(format!("{text}; closing")))
             }

@@ -4,13 +4,13 @@ use quorate_api::scope::is_cross_slot;
 use quorate_api::{Answer, CommandId as Id, Error, ErrorCode, Reply, ReplyError, command};
 
 use super::Session;
-use crate::calls::Counted;
+use crate::calls::StatsIndex;
 use crate::error;
-use crate::transaction::Splice;
+use crate::transaction::ExecReplyMerger;
 
 impl Session {
     /// Counts the current command as executed.
-    pub(crate) fn end_command(&mut self) -> Option<Counted> {
+    pub(crate) fn end_command(&mut self) -> Option<StatsIndex> {
         let of = self.under_way.take()?;
         self.server.counters.calls.begin(of);
         self.meter.answered(of);
@@ -19,8 +19,12 @@ impl Session {
 
     /// Records the statistics of EXEC, and of the queued commands if the transaction took effect.
     /// Returns the statistics key of EXEC.
-    pub(crate) fn count_transaction(&mut self, splice: &Splice, answer: &Answer) -> Counted {
-        let exec = Counted::command(command::spec(Id::Exec));
+    pub(crate) fn count_transaction(
+        &mut self,
+        splice: &ExecReplyMerger,
+        answer: &Answer,
+    ) -> StatsIndex {
+        let exec = StatsIndex::command(command::spec(Id::Exec));
         let mut commands = 0;
         if let Ok(Reply::Array(replies)) = answer {
             for (of, reply) in splice.counted().zip(replies) {
@@ -41,7 +45,7 @@ impl Session {
 
     /// If `answer` is an error, counts it, and counts the command `of` as failed or rejected.
     #[inline]
-    pub(super) fn count(&self, of: Option<Counted>, answer: &Answer) {
+    pub(super) fn count(&self, of: Option<StatsIndex>, answer: &Answer) {
         let counters = &self.server.counters;
         let is_executed = match answer {
             Ok(Reply::Error(error)) => {
@@ -71,7 +75,7 @@ impl Session {
     /// Records a CROSSSLOT error for `quorate doctor`. Only the command's name is kept, because
     /// every user who may run INFO can read the record.
     #[cold]
-    fn note_cross_slot(&self, of: Option<Counted>, error: &ReplyError) {
+    fn note_cross_slot(&self, of: Option<StatsIndex>, error: &ReplyError) {
         if !is_cross_slot(error) {
             return;
         }

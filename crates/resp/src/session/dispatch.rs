@@ -11,15 +11,15 @@ use quorate_api::{
     Answer, Args, Call, CommandId as Id, Consistency, Error, ErrorCode, Reply, Spec,
 };
 
-use super::{Flow, Replying, Session};
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use super::{DispatchResult, ReplyMode, Session};
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::commands::config;
 use crate::commands::subcommands::{self, Subcommand};
 use crate::error;
-use crate::replies::{Awaited, Due};
-use crate::tracking::Executed;
-use crate::transaction::Multi;
+use crate::replies::{CommandKind, PendingResponse};
+use crate::tracking::LastRequestKind;
+use crate::transaction::QueuedTransaction;
 use crate::translated::{self, Translation};
 use crate::words::{is, is_about_node};
 
@@ -28,15 +28,15 @@ const DATA: Flags = Flags::READ.with(Flags::WRITE);
 
 impl Session {
     /// Executes a command.
-    pub(crate) fn execute(&mut self, args: Args<'_>) -> Flow {
+    pub(crate) fn execute(&mut self, args: Args<'_>) -> DispatchResult {
         let found = lookup(args.at(0));
         if self.server.is_sharded.get() && self.moves_before(found) {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         if let Some(pause) = self.server.pause.get()
             && self.is_paused(pause, found, args)
         {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         self.begin_timing();
         if let Some(spec) = found
@@ -48,7 +48,7 @@ impl Session {
             && self.multi.is_none()
             && self.watches.is_empty()
             && self.tracking.is_none()
-            && self.replying == Replying::On
+            && self.replying == ReplyMode::On
             && !self.only_listens()
             && !self.server.is_loading()
             // Order matters: check for loading first, because `users_version` changes when loading
@@ -56,57 +56,57 @@ impl Session {
             && self.access.is_free(self.server.users_version.get())
         {
             self.profile.command.set(Some(spec));
-            let of = Counted::command(spec);
+            let of = StatsIndex::command(spec);
             self.server.counters.calls.begin(of);
             self.submit(spec, args);
             self.replies.await_answer(of, due(spec, args));
             self.note_command(spec, args);
             self.note_unanswered(spec, args, self.replies.asked);
-            return Flow::Done;
+            return DispatchResult::Done;
         }
         let replying = self.replying;
-        self.muted = replying != Replying::On;
-        if replying == Replying::Skip {
-            self.replying = Replying::On;
+        self.muted = replying != ReplyMode::On;
+        if replying == ReplyMode::Skip {
+            self.replying = ReplyMode::On;
         }
-        self.executed = Executed::Command;
+        self.executed = LastRequestKind::Command;
         self.forget_used_caching();
         let flow = self.execute_checked(found, args);
         match flow {
-            Flow::Later => {
+            DispatchResult::Later => {
                 self.replying = replying;
-                if matches!(self.blocked, Blocked::No) {
-                    self.blocked = Blocked::Answers;
+                if matches!(self.blocked, BlockReason::No) {
+                    self.blocked = BlockReason::Answers;
                 }
                 flow
             }
-            Flow::Done | Flow::Refused => {
+            DispatchResult::Done | DispatchResult::Refused => {
                 if found.is_none_or(|spec| spec.id != Id::Client) {
                     self.use_caching();
                 }
-                Flow::Done
+                DispatchResult::Done
             }
         }
     }
 
     /// Executes a command on the slow path, which performs every check in the same order as Redis.
-    fn execute_checked(&mut self, found: Option<&'static Spec>, args: Args<'_>) -> Flow {
+    fn execute_checked(&mut self, found: Option<&'static Spec>, args: Args<'_>) -> DispatchResult {
         if !self.renew_access() {
             self.end_access();
-            return Flow::Done;
+            return DispatchResult::Done;
         }
         let Some(spec) = found.filter(|spec| !spec.flags.has(Flags::INTERNAL)) else {
             return self.unknown(args);
         };
         let (subcommand, checked) = subcommands::check(spec, args);
-        let of = subcommand.map_or_else(|| Counted::command(spec), Counted::subcommand);
+        let of = subcommand.map_or_else(|| StatsIndex::command(spec), StatsIndex::subcommand);
         if let Err(reply) = checked {
             return self.refuse(spec, of, Ok(reply));
         }
         self.profile.command.set(Some(spec));
         self.profile.subcommand.set(subcommand.map(|row| row.name));
         if self.waits_for_new_users(spec, args) {
-            return Flow::Later;
+            return DispatchResult::Later;
         }
         if !self.access.is_known() && !spec.flags.has(Flags::NO_AUTH) {
             return self.refuse(spec, of, Ok(error::no_auth()));
@@ -132,12 +132,12 @@ impl Session {
             return self.queue(spec, of, args);
         }
         match self.await_confirmation(spec, args) {
-            Poll::Pending => return Flow::Later,
+            Poll::Pending => return DispatchResult::Later,
             // Close the connection instead of failing a blocking command: job queue workers
             // reconnect after a disconnect, but exit after an error.
             Poll::Ready(Err(_)) if spec.may_wait(args) => {
                 self.ending = true;
-                return Flow::Done;
+                return DispatchResult::Done;
             }
             Poll::Ready(Err(error)) => return self.refuse(spec, of, Err(error)),
             Poll::Ready(Ok(())) => {}
@@ -146,30 +146,30 @@ impl Session {
         let outline =
             if spec.id == Id::Exec { self.outline_of_transaction(args.at(0)) } else { None };
         let flow = self.carry_out(spec, of, args);
-        if flow == Flow::Done {
+        if flow == DispatchResult::Done {
             self.note_command(spec, args);
             self.time_command(spec, outline.as_ref().map_or(args, |outline| outline.as_args()));
         }
         let is_answered = self.under_way.take().is_none();
-        if flow == Flow::Done && !is_answered {
+        if flow == DispatchResult::Done && !is_answered {
             self.server.counters.calls.begin(of);
         }
         flow
     }
 
     /// Executes a command that is neither refused nor queued.
-    fn carry_out(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
+    fn carry_out(&mut self, spec: &'static Spec, of: StatsIndex, args: Args<'_>) -> DispatchResult {
         match spec.id {
             Id::Multi => self.multi(),
             // Order matters: a PUBLISH or a function change in the transaction must not overtake
             // the connection's earlier commands.
             Id::Exec
-                if self.multi.as_ref().is_some_and(Multi::could_overtake)
+                if self.multi.as_ref().is_some_and(QueuedTransaction::could_overtake)
                     && !self.replies.all_answered() =>
             {
-                return Flow::Later;
+                return DispatchResult::Later;
             }
-            Id::Exec if self.translates_transaction_elsewhere() => return Flow::Later,
+            Id::Exec if self.translates_transaction_elsewhere() => return DispatchResult::Later,
             Id::Exec => {
                 let read = self.track_transaction();
                 self.exec();
@@ -204,7 +204,7 @@ impl Session {
             Id::Acl | Id::Function | Id::Config
                 if !self.replies.all_answered() && self.has_shards() =>
             {
-                return Flow::Later;
+                return DispatchResult::Later;
             }
             Id::Client if is(args.at(1), "KILL") && !self.server.fronts.borrow().is_empty() => {
                 self.kill_and_wait(of, args);
@@ -221,15 +221,20 @@ impl Session {
                 self.reply(reply);
             }
         }
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Submits a data command to the node, and reserves a position for its reply in the reply
     /// queue.
-    fn carry_out_data(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
+    fn carry_out_data(
+        &mut self,
+        spec: &'static Spec,
+        of: StatsIndex,
+        args: Args<'_>,
+    ) -> DispatchResult {
         if spec.family == Family::Search {
             self.search(spec, of, args);
-            return Flow::Done;
+            return DispatchResult::Done;
         }
         if spec.flags.has(Flags::TRANSLATED) {
             return self.submit_translated(spec, of, args);
@@ -238,22 +243,22 @@ impl Session {
             self.begin_delivery(spec, args);
             self.submit(spec, args);
             let (due, muted) = (due(spec, args), self.muted);
-            self.replies.await_other(Awaited::Waiting { of, due, muted });
+            self.replies.await_other(PendingResponse::Waiting { of, due, muted });
             self.invalidate_after_wait(spec, args);
             let multi_key = super::tapping::MultiKeyWait::of(self.db, spec, args);
-            self.blocked = Blocked::Waiting { ended: None, multi_key };
+            self.blocked = BlockReason::Waiting { ended: None, multi_key };
             self.profile.first_attempt.set(self.replies.asked);
-            return Flow::Done;
+            return DispatchResult::Done;
         }
         let read = self.track_read(spec, args);
         self.submit(spec, args);
         if self.muted {
-            self.replies.await_other(Awaited::Dropped(of));
+            self.replies.await_other(PendingResponse::Dropped(of));
         } else {
             self.replies.await_answer(of, due(spec, args));
         }
         self.await_tracked(read);
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Charges the `bytes` of the next submitted request to the connection's memory account, until
@@ -279,7 +284,12 @@ impl Session {
     }
 
     /// Translates a command that the node does not implement, and submits the resulting command.
-    fn submit_translated(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
+    fn submit_translated(
+        &mut self,
+        spec: &'static Spec,
+        of: StatsIndex,
+        args: Args<'_>,
+    ) -> DispatchResult {
         if !self.may_translate(translated::bytes_at_most(spec, args)) {
             return self.translate_elsewhere(spec, of, args);
         }
@@ -287,14 +297,14 @@ impl Session {
             Ok(translation) => self.submit_translation(spec, of, args, translation),
             Err(reply) => self.reply(reply),
         }
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Sends the `translation` of a command to the node.
     pub(super) fn submit_translation(
         &mut self,
         spec: &'static Spec,
-        of: Counted,
+        of: StatsIndex,
         args: Args<'_>,
         translation: Translation,
     ) {
@@ -311,9 +321,9 @@ impl Session {
         // Block later commands, because building the reply keeps the node's thread busy, or because
         // the next command may call a function that the shards have yet to copy.
         if finish.is_work() || is_copied {
-            self.blocked = Blocked::Answers;
+            self.blocked = BlockReason::Answers;
         }
-        self.replies.await_other(Awaited::Translated { of, finish, due, muted });
+        self.replies.await_other(PendingResponse::Translated { of, finish, due, muted });
         self.await_tracked(read);
     }
 
@@ -327,14 +337,14 @@ impl Session {
     }
 
     /// Replies to an unknown command with an error, or closes the connection if the input is HTTP.
-    fn unknown(&mut self, args: Args<'_>) -> Flow {
+    fn unknown(&mut self, args: Args<'_>) -> DispatchResult {
         let name = args.at(0);
         if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
             // As in Redis, send no reply: a web page may have tricked a browser into connecting
             // here.
             tracing::warn!(addr = %self.profile.addr, "HTTP on a Redis connection: closed");
             self.ending = true;
-            return Flow::Done;
+            return DispatchResult::Done;
         }
         self.abort_transaction();
         let text = error::unknown_command(args);
@@ -343,11 +353,16 @@ impl Session {
         if !self.muted {
             self.replies.push_with(|out, _| error::put(out, word, &text));
         }
-        Flow::Done
+        DispatchResult::Done
     }
 
     /// Refuses a command. An open transaction will then fail; if the command is EXEC, it fails now.
-    pub(crate) fn refuse(&mut self, spec: &'static Spec, of: Counted, answer: Answer) -> Flow {
+    pub(crate) fn refuse(
+        &mut self,
+        spec: &'static Spec,
+        of: StatsIndex,
+        answer: Answer,
+    ) -> DispatchResult {
         self.server.counters.calls.reject(of);
         if spec.id == Id::Exec {
             self.end_transaction();
@@ -356,18 +371,18 @@ impl Session {
                 other => other,
             };
             self.answer(&answer);
-            return Flow::Refused;
+            return DispatchResult::Refused;
         }
         self.abort_transaction();
         self.answer(&answer);
-        Flow::Refused
+        DispatchResult::Refused
     }
 
     /// Replies with an error to an oversized command that the decoder has discarded.
     pub(crate) fn refuse_whole(&mut self, answer: &Answer) {
-        self.muted = self.replying != Replying::On;
-        if self.replying == Replying::Skip {
-            self.replying = Replying::On;
+        self.muted = self.replying != ReplyMode::On;
+        if self.replying == ReplyMode::Skip {
+            self.replying = ReplyMode::On;
         }
         self.abort_transaction();
         self.answer(answer);
@@ -383,13 +398,13 @@ impl Session {
 
 /// Classifies a data command as a write, a read, or a read that may return many elements.
 #[inline]
-fn due(spec: &'static Spec, args: Args<'_>) -> Due {
+fn due(spec: &'static Spec, args: Args<'_>) -> CommandKind {
     let spec = spec.asked_for(args);
     if spec.flags.has(Flags::WRITE) {
-        Due::Write
+        CommandKind::Write
     } else if spec.flags.has(Flags::FAST) || spec.family == Family::String {
-        Due::Read
+        CommandKind::Read
     } else {
-        Due::List
+        CommandKind::List
     }
 }

@@ -7,9 +7,9 @@ use quorate_api::{Args, CommandId, OwnedArgs, Spec};
 use quorate_env::Mono;
 
 use super::Session;
-use crate::blocked::Blocked;
+use crate::blocked::BlockReason;
 use crate::commands::subcommands;
-use crate::diagnostics::slow_log::Entry;
+use crate::diagnostics::slow_log::SlowLogEntry;
 use crate::diagnostics::unanswered::{ARGUMENTS_MAX, SlowCommand};
 use crate::stats;
 
@@ -82,7 +82,7 @@ impl Session {
     /// Registers an executed command for the slow log. The time for which a blocking command waits
     /// does not count.
     pub(super) fn time_command(&mut self, spec: &'static Spec, args: Args<'_>) {
-        let waits = matches!(self.blocked, Blocked::Waiting { .. });
+        let waits = matches!(self.blocked, BlockReason::Waiting { .. });
         self.note_unanswered(spec, args, if waits { 0 } else { self.replies.asked });
     }
 
@@ -98,7 +98,7 @@ impl Session {
     pub(super) fn time_answered(&mut self, now: Mono) {
         let is_last_under_way = matches!(
             self.blocked,
-            Blocked::Translating(_) | Blocked::Subscribing(_) | Blocked::Sleep { .. }
+            BlockReason::Translating(_) | BlockReason::Subscribing(_) | BlockReason::Sleep { .. }
         );
         let count = self.unanswered.answered(self.replies.taken, is_last_under_way);
         if count > 0 {
@@ -125,7 +125,7 @@ impl Session {
             diagnostics.spikes.lock().note(event, at_s, took);
             if slow_log.threshold.is_some_and(|threshold| took >= threshold) {
                 let name = self.profile.name.read().chars().take(NAME_CHARS_MAX).collect();
-                slow_log.add(Entry {
+                slow_log.add(SlowLogEntry {
                     at_s,
                     took,
                     executed,

@@ -5,13 +5,13 @@ use std::task::{Context, Poll, ready};
 
 use quorate_api::{Answer, Args, OwnedArgs, Reply, Spec};
 
-use super::{Flow, Session};
-use crate::blocked::Blocked;
-use crate::calls::Counted;
+use super::{DispatchResult, Session};
+use crate::blocked::BlockReason;
+use crate::calls::StatsIndex;
 use crate::encode;
-use crate::replies::Awaited;
-use crate::transaction::Multi;
-use crate::translated::{self, Finish, LcsBudget, Translation};
+use crate::replies::PendingResponse;
+use crate::transaction::QueuedTransaction;
+use crate::translated::{self, LcsBudget, ReplyConversion, Translation};
 use crate::worker::{Job, Permit};
 
 /// The worker thread computes the encoded size of a response that has more items than this.
@@ -24,13 +24,13 @@ const FINISHED_BYTES_MAX: usize = 2 * 1024;
 const TURN_TRANSLATED_BYTES_MAX: usize = 256 * 1024;
 
 /// A response from the node, and its size according to [`encode::bytes`].
-pub(crate) type Measured = (Answer, usize);
+pub(crate) type ResponseWithSize = (Answer, usize);
 
 /// A command that the worker thread is translating into a node command.
-pub(crate) struct Translating {
+pub(crate) struct TranslationJob {
     job: Job<(OwnedArgs, Result<Translation, Reply>)>,
     spec: &'static Spec,
-    of: Counted,
+    of: StatsIndex,
     muted: bool,
 }
 
@@ -72,7 +72,10 @@ impl Session {
         let (answer, bytes) = ready!(job.poll(cx));
         self.preparing = None;
         // The size is not final for a transaction, if the front-end has yet to add its own replies.
-        let may_grow = matches!(self.replies.next_other(), Some(Awaited::Multi { splice, .. }) if !splice.is_remote());
+        let may_grow = matches!(
+            self.replies.next_other(),
+            Some(PendingResponse::Multi { splice, .. }) if !splice.is_remote()
+        );
         self.measured_bytes = (!may_grow).then_some(bytes);
         Poll::Ready(answer)
     }
@@ -93,17 +96,19 @@ impl Session {
     /// LCS.
     fn is_next_made_here(&mut self) -> bool {
         match self.replies.next_other() {
-            Some(Awaited::Translated { finish, .. }) => finish.is_work(),
-            Some(Awaited::Multi { splice, .. }) => splice.has_work(),
+            Some(PendingResponse::Translated { finish, .. }) => finish.is_work(),
+            Some(PendingResponse::Multi { splice, .. }) => splice.has_work(),
             _ => false,
         }
     }
 
-    fn prepare(&mut self, mut reply: Reply) -> Job<Measured> {
+    fn prepare(&mut self, mut reply: Reply) -> Job<ResponseWithSize> {
         let (whole, each) = match self.replies.next_other() {
-            Some(Awaited::Translated { finish, .. }) => (finish.take(), Vec::new()),
-            Some(Awaited::Multi { splice, .. }) => (Finish::Plain, splice.take_finishes()),
-            _ => (Finish::Plain, Vec::new()),
+            Some(PendingResponse::Translated { finish, .. }) => (finish.take(), Vec::new()),
+            Some(PendingResponse::Multi { splice, .. }) => {
+                (ReplyConversion::Plain, splice.take_finishes())
+            }
+            _ => (ReplyConversion::Plain, Vec::new()),
         };
         // Start the job even without a permit: no memory limit would count a waiting response.
         self.server.shared.worker.run(
@@ -136,7 +141,7 @@ impl Session {
     fn take_permit(&mut self) -> Option<Permit> {
         let permit = self.permit.take().or_else(|| self.server.shared.worker.permit());
         if permit.is_none() {
-            self.blocked = Blocked::Worker(self.server.shared.worker.queue());
+            self.blocked = BlockReason::Worker(self.server.shared.worker.queue());
         }
         permit
     }
@@ -145,22 +150,24 @@ impl Session {
     pub(super) fn translate_elsewhere(
         &mut self,
         spec: &'static Spec,
-        of: Counted,
+        of: StatsIndex,
         args: Args<'_>,
-    ) -> Flow {
-        let permit @ Some(_) = self.take_permit() else { return Flow::Later };
+    ) -> DispatchResult {
+        let permit @ Some(_) = self.take_permit() else { return DispatchResult::Later };
         let (args, format) = (OwnedArgs::from(args), self.format());
         let job = self.server.shared.worker.run(&*self.server.env.tasks, permit, move || {
             let translation = translated::translate(spec, args.as_args(), || format);
             (args, translation)
         });
-        self.blocked = Blocked::Translating(Translating { job, spec, of, muted: self.muted });
-        Flow::Done
+        self.blocked =
+            BlockReason::Translating(TranslationJob { job, spec, of, muted: self.muted });
+        DispatchResult::Done
     }
 
     /// Returns true if EXEC must wait for the worker thread to translate the queued commands.
     pub(super) fn translates_transaction_elsewhere(&mut self) -> bool {
-        if self.may_translate(self.multi.as_ref().map_or(0, Multi::untranslated_bytes)) {
+        if self.may_translate(self.multi.as_ref().map_or(0, QueuedTransaction::untranslated_bytes))
+        {
             return false;
         }
         let permit @ Some(_) = self.take_permit() else { return true };
@@ -169,7 +176,7 @@ impl Session {
             multi.translate(|| format);
             multi
         });
-        self.blocked = Blocked::TranslatingMulti(job);
+        self.blocked = BlockReason::TranslatingMulti(job);
         true
     }
 
@@ -177,25 +184,25 @@ impl Session {
     /// wait.
     pub(crate) fn poll_worker(&mut self, cx: &mut Context<'_>) -> bool {
         match &mut self.blocked {
-            Blocked::TranslatingMulti(job) => {
+            BlockReason::TranslatingMulti(job) => {
                 let Poll::Ready(multi) = job.poll(cx) else { return false };
                 self.multi = Some(multi);
             }
-            Blocked::Worker(queueing) => {
+            BlockReason::Worker(queueing) => {
                 let Poll::Ready(permit) = queueing.as_mut().poll(cx) else { return false };
                 self.permit = Some(permit);
             }
             _ => return self.poll_translating(cx),
         }
-        self.blocked = Blocked::No;
+        self.blocked = BlockReason::No;
         true
     }
 
     fn poll_translating(&mut self, cx: &mut Context<'_>) -> bool {
-        let Blocked::Translating(waiting) = &mut self.blocked else { return false };
+        let BlockReason::Translating(waiting) = &mut self.blocked else { return false };
         let Poll::Ready((args, translation)) = waiting.job.poll(cx) else { return false };
         let (spec, of, args) = (waiting.spec, waiting.of, args.as_args());
-        (self.muted, self.blocked) = (waiting.muted, Blocked::No);
+        (self.muted, self.blocked) = (waiting.muted, BlockReason::No);
         if self.ending {
             return true;
         }

@@ -8,13 +8,13 @@ use quorate_api::reply::ReplyClass;
 use quorate_api::{Args, CommandId, Error, ReplyError, Spec, command};
 
 use super::Session;
-use crate::calls::Counted;
-use crate::denials::{Denial, Reason};
+use crate::calls::StatsIndex;
+use crate::denials::{Denial, DenialReason};
 
 impl Session {
     /// Records that a client has sent wrong credentials for `user` with `command` (AUTH or HELLO).
     pub(crate) fn note_failed_login(&self, command: &[u8], user: &[u8]) {
-        self.note_denial(Reason::Auth, self.context(), command, user);
+        self.note_denial(DenialReason::Auth, self.context(), command, user);
         self.server.audit.note(Outcome::Failed, || {
             let actor =
                 Actor { user: self.server.users().existing_name(user), ..self.profile.actor() };
@@ -29,7 +29,12 @@ impl Session {
         let Some(first) = names.first().filter(|_| !self.server.is_loading()) else { return };
         if let Err(why) = self.server.users().certified(names) {
             let object = format!("certificate: {why}");
-            self.note_denial(Reason::Auth, self.context(), object.as_bytes(), first.as_bytes());
+            self.note_denial(
+                DenialReason::Auth,
+                self.context(),
+                object.as_bytes(),
+                first.as_bytes(),
+            );
             let actor = Actor { user: None, ..self.profile.actor() };
             self.server
                 .audit
@@ -41,10 +46,10 @@ impl Session {
     pub(crate) fn note_denied(&self, denied: Denied, spec: &Spec, args: Args<'_>) {
         let record = Record::of_denial(denied, spec, args);
         let row = match denied {
-            Denied::Command => Some((Reason::Command, record.action.as_bytes())),
-            Denied::Key(at) => Some((Reason::Key, args.at(at))),
-            Denied::Channel(at) => Some((Reason::Channel, args.at(at))),
-            Denied::AllData => Some((Reason::Key, &b"*"[..])),
+            Denied::Command => Some((DenialReason::Command, record.action.as_bytes())),
+            Denied::Key(at) => Some((DenialReason::Key, args.at(at))),
+            Denied::Channel(at) => Some((DenialReason::Channel, args.at(at))),
+            Denied::AllData => Some((DenialReason::Key, &b"*"[..])),
             // Redis treats this as a wrong option, and leaves it out of ACL LOG.
             Denied::AllKeys(_) => None,
         };
@@ -70,17 +75,19 @@ impl Session {
 
     /// Records a search that was denied because the user may not access all keys of the index.
     fn note_index_denial(&self) {
-        self.note_denial(Reason::Key, self.context(), b"search index", &self.access.name());
+        self.note_denial(DenialReason::Key, self.context(), b"search index", &self.access.name());
         self.server.audit.note(Outcome::Failed, || {
-            Record::new(Subject::Denial, "search").with(Reason::Key.word()).by(self.profile.actor())
+            Record::new(Subject::Denial, "search")
+                .with(DenialReason::Key.word())
+                .by(self.profile.actor())
         });
     }
 
     fn note_script_denial(&self, missing: MissingPermission<'_>) {
         let (reason, name) = match missing {
-            MissingPermission::Command(name) => (Reason::Command, Some(name)),
-            MissingPermission::Channel => (Reason::Channel, None),
-            MissingPermission::Key => (Reason::Key, None),
+            MissingPermission::Command(name) => (DenialReason::Command, Some(name)),
+            MissingPermission::Channel => (DenialReason::Channel, None),
+            MissingPermission::Key => (DenialReason::Key, None),
         };
         // A script can forge such an error, so only a name from the command table is logged.
         let spec = name.and_then(|name| command::lookup(name.as_bytes()));
@@ -98,7 +105,7 @@ impl Session {
     /// Writes an audit record for a flush whose outcome is unknown. If the flush is applied later,
     /// the node no longer knows which client sent it.
     #[cold]
-    pub(super) fn note_unknown_flush(&self, of: Option<Counted>, failure: &Error) {
+    pub(super) fn note_unknown_flush(&self, of: Option<StatsIndex>, failure: &Error) {
         let flushes = [CommandId::Flushall, CommandId::Flushdb, CommandId::Swapdb];
         let id = flushes.into_iter().find(|id| of.is_some_and(|of| of.is(*id)));
         if let (Some(id), Error::Unknown { .. }) = (id, failure) {
@@ -114,11 +121,17 @@ impl Session {
         if self.multi.is_some() || is_exec { "multi" } else { "toplevel" }
     }
 
-    fn note_denial(&self, reason: Reason, context: &'static str, object: &[u8], user: &[u8]) {
+    fn note_denial(&self, reason: DenialReason, context: &'static str, object: &[u8], user: &[u8]) {
         self.server.shared.denials.note(self.denial(reason, context, object, user));
     }
 
-    fn denial(&self, reason: Reason, context: &'static str, object: &[u8], user: &[u8]) -> Denial {
+    fn denial(
+        &self,
+        reason: DenialReason,
+        context: &'static str,
+        object: &[u8],
+        user: &[u8],
+    ) -> Denial {
         let clock = &self.server.env.clock;
         let at = clock.now();
         Denial {

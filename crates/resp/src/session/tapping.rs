@@ -4,7 +4,7 @@ use quorate_api::traffic::{BlockedGuard, Observed, Origin};
 use quorate_api::{Args, Call, Consistency, OwnedCall, Spec, Transaction};
 
 use super::Session;
-use crate::blocked::Blocked;
+use crate::blocked::BlockReason;
 
 /// A blocking command with several keys. A traffic observer (`quorate shard plan`) must see the
 /// command even if the observer starts while the command is already blocked.
@@ -43,10 +43,10 @@ impl Session {
 
     /// Registers the connection's multi-key command, if any, once that command has blocked.
     pub(crate) fn tap_blocked_command(&mut self) {
-        let Blocked::Waiting { multi_key: Some(wait), .. } = &mut self.blocked else { return };
+        let BlockReason::Waiting { multi_key: Some(wait), .. } = &mut self.blocked else { return };
         let Some(call) = wait.call.take() else { return };
         let guard = self.with_origin(|origin| self.server.tap.remember_blocked(origin, call));
-        if let Blocked::Waiting { multi_key: Some(wait), .. } = &mut self.blocked {
+        if let BlockReason::Waiting { multi_key: Some(wait), .. } = &mut self.blocked {
             wait.guard.replace(guard);
         }
     }

@@ -4,7 +4,7 @@
 use quorate_api::{Args, CommandId, Kind, OwnedArgs, Reply, command};
 use quorate_rdb::{Field, Piece, words};
 
-use super::{Finish, Translation};
+use super::{ReplyConversion, Translation};
 
 /// Translates DUMP into KV.CONTENT. If the cluster's format version supports only strings, the
 /// translation is GET instead, which older members implement.
@@ -12,7 +12,7 @@ pub(super) fn translate(args: Args<'_>, format: u64) -> Translation {
     let content = command::spec(CommandId::KvContent);
     let spec = if format < content.format { command::spec(CommandId::Get) } else { content };
     let args = OwnedArgs::new([spec.name.as_bytes(), args.at(1)]);
-    Translation { spec, args, finish: Finish::Dump }
+    Translation { spec, args, finish: ReplyConversion::Dump }
 }
 
 pub(super) fn reply(value: &Reply) -> Reply {

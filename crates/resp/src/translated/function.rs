@@ -6,7 +6,7 @@ use quorate_api::limits::{ARGS_MAX, LIBRARIES_BYTES_MAX};
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 use quorate_rdb::{Cause, libraries};
 
-use super::{Finish, Translation};
+use super::{ReplyConversion, Translation};
 use crate::commands::help;
 use crate::words::{is, shown};
 
@@ -16,9 +16,10 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
         name if is(name, "DELETE") => Ok(ask(CommandId::FunctionDelete, &[args.at(2)])),
         name if is(name, "FLUSH") => flush(args),
         name if is(name, "LIST") => list(args),
-        name if is(name, "DUMP") => {
-            Ok(Translation { finish: Finish::FunctionDump, ..ask(CommandId::FunctionDump, &[]) })
-        }
+        name if is(name, "DUMP") => Ok(Translation {
+            finish: ReplyConversion::FunctionDump,
+            ..ask(CommandId::FunctionDump, &[])
+        }),
         name if is(name, "RESTORE") => restore(args),
         name if is(name, "STATS") => Ok(stats(None, false)),
         name if is(name, "HELP") => Err(help::help("FUNCTION")),
@@ -29,7 +30,7 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
 fn ask(id: CommandId, words: &[&[u8]]) -> Translation {
     let spec = command::spec(id);
     let args = OwnedArgs::new([spec.name.as_bytes()].iter().chain(words));
-    Translation { spec, args, finish: Finish::Plain }
+    Translation { spec, args, finish: ReplyConversion::Plain }
 }
 
 /// Rewrites a library change so that it succeeds if it has already been applied. Cluster clients
@@ -42,7 +43,9 @@ pub(crate) fn repeatable(translation: Translation) -> Translation {
         {
             ask(id, &Vec::from_iter([functions::REPEAT].into_iter().chain(args.iter_from(2))))
         }
-        CommandId::FunctionDelete => Translation { finish: Finish::FunctionGone, ..translation },
+        CommandId::FunctionDelete => {
+            Translation { finish: ReplyConversion::FunctionGone, ..translation }
+        }
         _ => translation,
     }
 }
@@ -128,7 +131,7 @@ pub(crate) fn stats(mut running: Option<Running>, shows_arguments: bool) -> Tran
     if let Some(running) = running.as_mut().filter(|it| !shows_arguments && it.command.len() > 2) {
         running.command.splice(2.., [crate::diagnostics::REDACTED.into()]);
     }
-    let finish = Finish::FunctionStats(running.map(Box::new));
+    let finish = ReplyConversion::FunctionStats(running.map(Box::new));
     Translation { finish, ..ask(CommandId::FunctionStats, &[]) }
 }
 

@@ -3,7 +3,7 @@
 use quorate_api::prefix::Prefix;
 use quorate_api::{Args, CommandId, OwnedArgs, OwnedCall, Reply, Watch, command};
 
-use super::{Finish, Translation};
+use super::{ReplyConversion, Translation};
 use crate::commands::help;
 use crate::decode::integer;
 use crate::words::is;
@@ -18,7 +18,8 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     };
     let spec = command::spec(id);
     let args = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(2)));
-    let finish = if id == CommandId::CacheList { Finish::Caches } else { Finish::Plain };
+    let finish =
+        if id == CommandId::CacheList { ReplyConversion::Caches } else { ReplyConversion::Plain };
     Ok(Translation { spec, args, finish })
 }
 

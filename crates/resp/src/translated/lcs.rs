@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 
-use super::{Finish, LcsBudget, Translation};
+use super::{LcsBudget, ReplyConversion, Translation};
 use crate::decode::integer;
 use crate::words::is;
 
@@ -15,7 +15,7 @@ const _: () = assert!(CELLS_MAX < 1 << 32);
 
 /// The options of LCS.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Lcs {
+pub(crate) struct LcsOptions {
     length_only: bool,
     with_matches: bool,
     match_length_min: usize,
@@ -23,7 +23,7 @@ pub(crate) struct Lcs {
 }
 
 pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
-    let mut lcs = Lcs::default();
+    let mut lcs = LcsOptions::default();
     let mut words = args.iter_from(3);
     while let Some(word) = words.next() {
         if is(word, "LEN") {
@@ -45,7 +45,7 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     }
     let spec = command::spec(CommandId::Mget);
     let args = OwnedArgs::new([spec.name.as_bytes(), args.at(1), args.at(2)]);
-    Ok(Translation { spec, args, finish: Finish::Lcs(lcs) })
+    Ok(Translation { spec, args, finish: ReplyConversion::Lcs(lcs) })
 }
 
 /// A run of `length` bytes that occurs at offset `a` in one value and at offset `b` in the other.
@@ -57,13 +57,13 @@ struct Match {
 }
 
 /// The lengths of the longest common subsequences of all prefixes of `a` and `b`.
-struct Table<'a> {
+struct LcsTable<'a> {
     a: &'a [u8],
     b: &'a [u8],
     cells: Vec<u16>,
 }
 
-impl<'a> Table<'a> {
+impl<'a> LcsTable<'a> {
     fn new(a: &'a [u8], b: &'a [u8]) -> Self {
         let width = b.len() + 1;
         let mut cells = vec![0; (a.len() + 1) * width];
@@ -117,7 +117,7 @@ fn number(number: usize) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-impl Lcs {
+impl LcsOptions {
     /// Computes the reply to LCS from the node's reply to MGET.
     pub(super) fn reply(self, values: &Reply, budget: &mut LcsBudget) -> Reply {
         // A key that does not exist is an empty value.
@@ -139,7 +139,7 @@ impl Lcs {
             ));
         };
         budget.cells = left;
-        let table = Table::new(&a, &b);
+        let table = LcsTable::new(&a, &b);
         let length = usize::from(table.length(a.len(), b.len()));
         if self.length_only {
             return number(length);

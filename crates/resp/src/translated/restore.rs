@@ -5,7 +5,7 @@ use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTE
 use quorate_api::{Args, CommandId, ErrorCode, Kind, OwnedArgs, Reply, command, stream_fields};
 use quorate_rdb::{Cause, Dump, Piece, words};
 
-use super::{Finish, Translation};
+use super::{ReplyConversion, Translation};
 use crate::decode::integer;
 use crate::words::is;
 
@@ -19,7 +19,7 @@ const BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * KEY_BYTES_MAX;
 const UNPACKED_BYTES_MAX: usize = 4 * BYTES_MAX;
 
 #[derive(Default)]
-struct Options {
+struct RestoreOptions {
     replaces: bool,
     /// ABSTTL was specified, so the TTL argument is a Unix timestamp.
     is_absolute: bool,
@@ -29,8 +29,8 @@ struct Options {
 }
 
 /// Parses the options after the value.
-fn options(args: Args<'_>) -> Result<Options, Reply> {
-    let mut options = Options::default();
+fn options(args: Args<'_>) -> Result<RestoreOptions, Reply> {
+    let mut options = RestoreOptions::default();
     let mut words = args.iter_from(4);
     while let Some(word) = words.next() {
         if is(word, "REPLACE") {
@@ -55,7 +55,7 @@ fn options(args: Args<'_>) -> Result<Options, Reply> {
 }
 
 /// The decoded value of a payload, in the form that the node command requires.
-enum Value {
+enum DecodedPayload {
     /// Decoded pieces, which are written with SET or KV.RESTORE.
     Pieces(Vec<Piece>),
     /// Pieces that are each packed into one argument of KV.LOAD.
@@ -74,7 +74,7 @@ pub(super) fn translate(args: Args<'_>, format: impl Fn() -> u64) -> Result<Tran
             // As in Redis, the error for an existing key comes first.
             let spec = command::spec(CommandId::Exists);
             let args = OwnedArgs::new([spec.name.as_bytes(), key]);
-            Ok(Translation { spec, args, finish: Finish::NotRestored(why) })
+            Ok(Translation { spec, args, finish: ReplyConversion::NotRestored(why) })
         }
         translation => translation.map(|write| with_uses(write, &options, format)),
     }
@@ -82,7 +82,11 @@ pub(super) fn translate(args: Args<'_>, format: impl Fn() -> u64) -> Result<Tran
 
 /// Adds IDLETIME or FREQ to a write. If the cluster's format version is too old for these options,
 /// they are ignored, because such a cluster evicts nothing.
-fn with_uses(write: Translation, options: &Options, format: impl FnOnce() -> u64) -> Translation {
+fn with_uses(
+    write: Translation,
+    options: &RestoreOptions,
+    format: impl FnOnce() -> u64,
+) -> Translation {
     let (spec, uses) =
         (command::spec(CommandId::KvUsed), [options.idle_seconds, options.frequency]);
     if uses == [None; 2] || format() < spec.format {
@@ -95,11 +99,16 @@ fn with_uses(write: Translation, options: &Options, format: impl FnOnce() -> u64
     Translation { spec, args, finish: write.finish }
 }
 
-fn write(key: &[u8], ttl: &str, options: &Options, value: &Value) -> Result<Translation, Reply> {
+fn write(
+    key: &[u8],
+    ttl: &str,
+    options: &RestoreOptions,
+    value: &DecodedPayload,
+) -> Result<Translation, Reply> {
     let mut unpacked = Vec::new();
     let (id, elements) = match value {
-        Value::Packed(pieces) => (CommandId::KvLoad, pieces),
-        Value::Pieces(pieces) => {
+        DecodedPayload::Packed(pieces) => (CommandId::KvLoad, pieces),
+        DecodedPayload::Pieces(pieces) => {
             if let [Piece::String(value)] = pieces.as_slice() {
                 return Ok(set(key, ttl, options, value));
             }
@@ -119,10 +128,10 @@ fn write(key: &[u8], ttl: &str, options: &Options, value: &Value) -> Result<Tran
         return Err(too_large());
     }
     let args = OwnedArgs::new(head.into_iter().chain(elements.iter().map(Vec::as_slice)));
-    Ok(Translation { spec, args, finish: Finish::Restore })
+    Ok(Translation { spec, args, finish: ReplyConversion::Restore })
 }
 
-fn set(key: &[u8], ttl: &str, options: &Options, value: &[u8]) -> Translation {
+fn set(key: &[u8], ttl: &str, options: &RestoreOptions, value: &[u8]) -> Translation {
     let spec = command::spec(CommandId::Set);
     let mut words = vec![spec.name.as_bytes(), key, value];
     if ttl != "0" {
@@ -132,11 +141,11 @@ fn set(key: &[u8], ttl: &str, options: &Options, value: &[u8]) -> Translation {
     if !options.replaces {
         words.push(b"NX");
     }
-    Translation { spec, args: OwnedArgs::new(words), finish: Finish::Restore }
+    Translation { spec, args: OwnedArgs::new(words), finish: ReplyConversion::Restore }
 }
 
 /// Decodes a payload within size limits, because a short payload can decompress to a huge value.
-fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
+fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DecodedPayload, Reply> {
     let mut dump =
         Dump::within(payload, UNPACKED_BYTES_MAX).map_err(|error| refusal(&error.cause))?;
     let is_document = dump.kind() == quorate_rdb::Kind::Json;
@@ -148,7 +157,7 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
         }
         // Submit a document as KV.LOAD. Validating a large document takes long, and only KV.LOAD
         // has a work budget for that validation, whereas KV.RESTORE has none.
-        return packed(rest).map(Value::Packed);
+        return packed(rest).map(DecodedPayload::Packed);
     }
     let (mut pieces, mut bytes, mut elements) = (Vec::new(), 0, 0);
     let mut format = Some(format);
@@ -165,7 +174,7 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
         if pieces.len() > FEW_PIECES
             && format.take().is_some_and(|it| it() >= command::spec(CommandId::KvLoad).format)
         {
-            return packed(pieces.into_iter().map(Ok).chain(rest)).map(Value::Packed);
+            return packed(pieces.into_iter().map(Ok).chain(rest)).map(DecodedPayload::Packed);
         }
     }
     // KV.RESTORE requires a stream's consumer groups last, sorted by name.
@@ -173,7 +182,7 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
         Piece::Group(group) => Some(group.name.clone()),
         _ => None,
     });
-    Ok(Value::Pieces(pieces))
+    Ok(DecodedPayload::Pieces(pieces))
 }
 
 fn packed(pieces: impl Iterator<Item = Result<Piece, Reply>>) -> Result<Vec<Vec<u8>>, Reply> {

@@ -3,7 +3,7 @@
 
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 
-use super::{Finish, Translation};
+use super::{ReplyConversion, Translation};
 use crate::commands::help;
 use crate::words::is;
 
@@ -25,5 +25,5 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     let spec = command::spec(id);
     let words = if id == CommandId::ScriptFlush { args.len() } else { 2 };
     let args = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(words)));
-    Ok(Translation { spec, args, finish: Finish::Plain })
+    Ok(Translation { spec, args, finish: ReplyConversion::Plain })
 }

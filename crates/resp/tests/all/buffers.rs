@@ -7,16 +7,16 @@ use quorate_api::limits::{PIPELINE_BYTES_MAX, UNREAD_PAUSE_MS_MAX, UNREAD_STALL_
 use quorate_resp::Options;
 
 use crate::connection::{encode, write_whole};
-use crate::support::World;
+use crate::support::TestHarness;
 
 const MB: usize = 1_000_000;
 const POOL_BYTES: usize = 20 * MB;
 /// The size of the reply to `GET big`.
 const REPLY_BYTES: usize = "$1000000\r\n\r\n".len() + MB;
 
-fn world() -> (World, Pool) {
+fn world() -> (TestHarness, Pool) {
     let pool = Pool::with_limit(POOL_BYTES);
-    let world = World::new(Options { buffers: pool.clone(), ..Options::default() });
+    let world = TestHarness::new(Options { buffers: pool.clone(), ..Options::default() });
     world.fake.put(b"big", Bytes::from(vec![b'v'; MB]));
     (world, pool)
 }
@@ -25,7 +25,7 @@ fn set(bytes: usize) -> Vec<u8> {
     encode(&[b"SET", b"k", &vec![b'x'; bytes]])
 }
 
-fn review_for_two_seconds(world: &mut World, pool: &Pool) {
+fn review_for_two_seconds(world: &mut TestHarness, pool: &Pool) {
     for _ in 0..20 {
         pool.review();
         world.advance_ms(100);
@@ -131,8 +131,8 @@ fn far_beyond_the_pool_a_reply_that_the_node_has_admitted_is_still_sent() {
     assert_eq!(world.send(link, b"GET big\r\n").len(), REPLY_BYTES);
 }
 
-/// A client of the random test.
-struct Client {
+/// The state of one simulated client in the randomized test.
+struct SimulatedClient {
     link: usize,
     requests: Vec<u8>,
     sent: usize,
@@ -142,7 +142,7 @@ struct Client {
     writes_first: bool,
 }
 
-impl Client {
+impl SimulatedClient {
     fn draw(link: usize, below: &mut impl FnMut(usize) -> usize) -> Self {
         let value = vec![b'x'; [2_000, 100_000, 2 * MB][below(3)]];
         let echo_bytes = format!("${}\r\n\r\n", value.len()).len() + value.len();
@@ -162,7 +162,7 @@ impl Client {
     }
 
     /// Sends and reads up to a megabyte.
-    fn step(&mut self, world: &mut World) {
+    fn step(&mut self, world: &mut TestHarness) {
         let end = self.requests.len().min(self.sent + MB);
         self.sent += world.push(self.link, &self.requests[self.sent..end]);
         if self.sent == self.requests.len() || !self.writes_first {
@@ -186,8 +186,9 @@ fn random_pipelines_complete_within_the_bound_beside_hung_readers_and_a_stalling
         for link in &hung {
             world.push(*link, &b"GET big\r\n".repeat(20_000));
         }
-        let mut clients =
-            Vec::from_iter((0..2 + below(8)).map(|_| Client::draw(world.connect(), &mut below)));
+        let mut clients = Vec::from_iter(
+            (0..2 + below(8)).map(|_| SimulatedClient::draw(world.connect(), &mut below)),
+        );
         let mut stall_rounds = 0;
         while !clients.is_empty() {
             if stall_rounds == 0 && below(50) == 0 {

@@ -8,11 +8,12 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use quorate_resp::{Client, ClientError, Options, Value, serve};
 
-use crate::support::{Pipe, World};
+use crate::support::{Pipe, TestHarness};
 
-/// Runs `work` and a server beside it until the work is done.
+/// Runs `work` with a client that is connected to a test server, and polls both until `work`
+/// completes.
 fn talk<F: Future>(work: impl FnOnce(Client) -> F) -> F::Output {
-    let world = World::new(Options::default());
+    let world = TestHarness::new(Options::default());
     let (client, server) = Pipe::pair(64);
     let mut server = pin!(serve(Rc::clone(&world.server), Box::new(server)));
     let mut work = pin!(work(Client::new(Box::new(client))));

@@ -10,15 +10,15 @@ use quorate_api::limits::{
 };
 use quorate_resp::Options;
 
-use crate::support::{PIPE_BYTES, World};
+use crate::support::{PIPE_BYTES, TestHarness};
 
-fn world() -> (World, usize) {
-    let mut world = World::new(Options::default());
+fn world() -> (TestHarness, usize) {
+    let mut world = TestHarness::new(Options::default());
     let link = world.connect();
     (world, link)
 }
 
-/// The command in RESP.
+/// Encodes `command` as a RESP array of bulk strings.
 pub(crate) fn encode(command: &[&[u8]]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", command.len()).into_bytes();
     for part in command {
@@ -29,8 +29,8 @@ pub(crate) fn encode(command: &[&[u8]]) -> Vec<u8> {
     bytes
 }
 
-/// Bytes that wait for clients to read them, of all connections together.
-fn unread(world: &mut World) -> usize {
+/// Returns the size of the replies that clients have not read yet, summed over all connections.
+fn unread(world: &mut TestHarness) -> usize {
     let other = world.connect();
     let list = String::from_utf8(world.send(other, b"CLIENT LIST\r\n")).unwrap();
     world.hang_up(other);
@@ -38,9 +38,10 @@ fn unread(world: &mut World) -> usize {
     fields.map(|number| number.parse::<usize>().unwrap()).sum()
 }
 
-/// A member with a value of 1 MB, and what asks for it the given number of times.
-fn world_with_a_big_value(times: usize) -> (World, Vec<u8>) {
-    let world = World::new(Options::default());
+/// Returns a harness whose node stores a 1 MB value, and an MGET that reads the value `times`
+/// times.
+fn world_with_a_big_value(times: usize) -> (TestHarness, Vec<u8>) {
+    let world = TestHarness::new(Options::default());
     world.fake.put(b"big", Bytes::from(vec![b'v'; BIG]));
     let mut command: Vec<&[u8]> = vec![b"MGET"];
     command.resize(times + 1, b"big");
@@ -49,8 +50,9 @@ fn world_with_a_big_value(times: usize) -> (World, Vec<u8>) {
 
 const BIG: usize = 1_000_000;
 
-/// `CLIENT LIST`'s figure for the first connection, as another one sees it.
-fn figure(world: &mut World, name: &str) -> usize {
+/// Returns the numeric field `name` of the first connection, which a second connection reads from
+/// `CLIENT LIST`.
+fn figure(world: &mut TestHarness, name: &str) -> usize {
     let other = world.connect();
     let list = String::from_utf8(world.send(other, b"CLIENT LIST ID 1\r\n")).unwrap();
     world.hang_up(other);
@@ -60,7 +62,7 @@ fn figure(world: &mut World, name: &str) -> usize {
 
 #[test]
 fn a_member_that_reads_its_data_back_says_so_until_it_has_them() {
-    let mut world = World::new(Options::default());
+    let mut world = TestHarness::new(Options::default());
     world.fake.is_loading.set(true);
     let link = world.connect();
     let loading =
@@ -68,7 +70,8 @@ fn a_member_that_reads_its_data_back_says_so_until_it_has_them() {
     for command in [&b"PING\r\n"[..], b"GET k\r\n", b"SET k v\r\n", b"DBSIZE\r\n"] {
         assert_eq!(world.send(link, command), loading);
     }
-    // What a client says before its first command, and what it asks to know when to try again.
+    // While the node is loading, a client can still set up its connection, and can poll INFO to
+    // learn when to retry.
     assert_eq!(world.send(link, b"SELECT 1\r\nCLIENT SETNAME c\r\n"), b"+OK\r\n+OK\r\n");
     let info = world.send(link, b"INFO persistence\r\n");
     assert!(String::from_utf8(info).unwrap().contains("\r\nloading:1\r\n"));
@@ -84,7 +87,7 @@ fn a_member_that_reads_its_data_back_says_so_until_it_has_them() {
 fn an_unlocked_node_lets_default_do_everything_also_when_it_learns_of_its_users_late() {
     for (is_unlocked, expected) in [(true, &b"+OK\r\n"[..]), (false, b"-NOPERM ")] {
         let password = Some("file".to_owned());
-        let mut world = World::new(Options { password, is_unlocked, ..Options::default() });
+        let mut world = TestHarness::new(Options { password, is_unlocked, ..Options::default() });
         let link = world.connect();
         assert_eq!(world.send(link, b"AUTH file\r\nSET k v\r\n"), b"+OK\r\n+OK\r\n");
         let (mut users, mut user) = (Users::default(), User::default());
@@ -93,7 +96,8 @@ fn an_unlocked_node_lets_default_do_everything_also_when_it_learns_of_its_users_
         }
         let name = Bytes::from_static(DEFAULT_USER);
         users.put(Known { name, user, born: 100, acl_version: AclVersion(100), changed: 100 });
-        // After a start, it may have been the last entry of the log.
+        // The node now learns of the ACL change, which after a restart may be the last entry that
+        // it loads from the log.
         world.fake.roster.follow(&Arc::new(users));
         let answer = world.send(link, b"SET k v\r\n");
         assert!(answer.starts_with(expected), "{is_unlocked}: {}", answer.escape_ascii());
@@ -128,7 +132,7 @@ fn a_large_value_arrives_and_leaves_again() {
     assert_eq!(world.send(link, &encode(&[b"SET", b"k", &value])), b"+OK\r\n");
     let expected = [format!("${}\r\n", value.len()).as_bytes(), &value, b"\r\n"].concat();
     assert!(world.send(link, &encode(&[b"GET", b"k"])) == expected);
-    // The memory was given back.
+    // The connection has released its input buffer.
     assert_eq!((figure(&mut world, "qbuf"), figure(&mut world, "qbuf-free")), (0, 0));
 }
 
@@ -164,7 +168,7 @@ fn a_client_that_does_not_read_costs_bounded_memory() {
     assert!(pushed < input.len(), "the socket was read although nothing was");
     assert!(figure(&mut world, "obl") <= UNREAD_BYTES_EASY + OUTPUT_BYTES_PAUSE);
     assert!(world.fake.submitted.get() <= PIPELINE_COMMANDS_MAX);
-    // When it does read, everything comes, in order and complete.
+    // Once the client starts reading, it receives every reply, complete and in order.
     let mut received = 0;
     let mut sent = pushed;
     loop {
@@ -232,7 +236,7 @@ fn a_busy_connection_lets_others_have_their_turn() {
 #[test]
 fn a_large_reply_lets_others_have_their_turn() {
     let (mut world, get) = world_with_a_big_value(20);
-    // Its client could take all of it at once.
+    // The pipe is large enough for the whole reply, so the client never slows the connection down.
     let link = world.connect_with(64 << 20);
     let before = world.turns;
     world.push(link, &get);
@@ -243,7 +247,7 @@ fn a_large_reply_lets_others_have_their_turn() {
 }
 
 /// Writes all of `input` before it reads anything, as most clients do with a pipeline.
-pub(crate) fn write_whole(world: &mut World, link: usize, input: &[u8]) {
+pub(crate) fn write_whole(world: &mut TestHarness, link: usize, input: &[u8]) {
     let mut sent = 0;
     while sent < input.len() {
         let pushed = world.push(link, &input[sent..]);
@@ -262,7 +266,7 @@ fn a_pipeline_that_is_written_whole_before_it_is_read_is_answered() {
     world.fake.put(b"k", Bytes::from(vec![b'v'; 5_000]));
     write_whole(&mut world, link, &encode(&[b"GET", b"k"]).repeat(40_000));
     assert_eq!(world.receive(link).len(), 40_000 * (b"$5000\r\n".len() + 5_000 + 2));
-    // One large reply, and a large value behind it.
+    // The pipeline contains a read with a large reply, followed by a write of a large value.
     world.fake.put(b"k", Bytes::from(vec![b'v'; 10 << 20]));
     let set = encode(&[b"SET", b"other", &vec![b'x'; 20 << 20]]);
     write_whole(&mut world, link, &[encode(&[b"GET", b"k"]), set].concat());
@@ -295,7 +299,8 @@ fn a_command_that_is_too_large_is_refused_and_the_connection_goes_on() {
     let expected =
         "-ERR nothing was changed: an argument has 33554433 bytes, but the limit is 33554432; ";
     assert!(text.starts_with(expected) && text.ends_with("\r\n$-1\r\n"), "{text}");
-    // All arguments together; and within a transaction, which is not executed without it.
+    // The arguments of this MSET exceed the size limit only in total. Rejecting the MSET must also
+    // abort its transaction.
     let part = vec![b'x'; 1 << 20];
     let mut mset: Vec<&[u8]> = vec![b"MSET"];
     mset.extend([b"key".as_slice(), &part].repeat(50));
@@ -317,7 +322,7 @@ fn the_last_words_reach_a_client_that_is_still_writing() {
     assert_eq!(world.push(link, &input), input.len());
     assert_eq!(world.receive(link), b"-ERR Protocol error: invalid bulk length\r\n");
     assert!(world.is_closed(link) && !world.is_gone(link));
-    // It closes, too, or has had time enough.
+    // The server drops the connection after a timeout, even if the client never closes its side.
     world.advance_ms(5_000);
     assert!(world.is_gone(link));
 }
@@ -388,7 +393,7 @@ fn a_read_whose_reply_is_too_large_says_so_and_nothing_about_doubt() {
 
 #[test]
 fn a_subscriber_that_reads_nothing_holds_one_message_and_is_closed_when_it_is_cut_off() {
-    let mut world = World::new(Options::default());
+    let mut world = TestHarness::new(Options::default());
     let (slow, quick, publisher) = (world.connect(), world.connect(), world.connect());
     for link in [slow, quick] {
         world.send(link, b"SUBSCRIBE a\r\n");
@@ -410,7 +415,7 @@ fn a_subscriber_that_reads_nothing_holds_one_message_and_is_closed_when_it_is_cu
 
 #[test]
 fn large_dumps_restores_and_lists_are_left_to_the_worker_and_keep_their_order() {
-    let mut world = World::new(Options::default());
+    let mut world = TestHarness::new(Options::default());
     let (link, value) = (world.connect(), vec![b'x'; 100_000]);
     world.send(link, &encode(&[b"SET", b"k", &value]));
     let dump = world.send(link, b"DUMP k\r\n");
@@ -443,7 +448,8 @@ fn payloads_that_may_unpack_to_much_are_left_to_the_worker_also_in_a_transaction
     assert!(world.send(link, &multi).ends_with(b"*3\r\n+OK\r\n+OK\r\n+OK\r\n+PONG\r\n"));
     assert_eq!(world.jobs, 2);
 
-    // More clients than the worker takes jobs, all in the same turn of the loop.
+    // In one event loop iteration, the clients send more jobs than the worker thread accepts at
+    // once.
     let links: Vec<_> = (0..10).map(|_| world.connect()).collect();
     links.iter().for_each(|link| world.push_unsettled(*link, &long));
     world.settle();
@@ -453,7 +459,7 @@ fn payloads_that_may_unpack_to_much_are_left_to_the_worker_also_in_a_transaction
 
 #[test]
 fn many_channels_are_subscribed_in_several_turns_and_all_or_none() {
-    let mut world = World::new(Options::default());
+    let mut world = TestHarness::new(Options::default());
     let (link, publisher) = (world.connect_with(1 << 20), world.connect());
     let names: Vec<String> = (1..=3000).map(|n| format!("{n:04}")).collect();
     let told = |word: &str, count: fn(usize) -> usize| {
@@ -482,7 +488,8 @@ fn nothing_is_popped_for_a_client_that_has_gone_however_much_it_sent_behind() {
         let more = encode(&[b"SET", b"heartbeat", &value]).repeat(behind);
         let sent = [b"BLPOP jobs 0\r\n", &more[..]].concat();
         assert_eq!(world.push(worker, &sent), sent.len());
-        // With too much behind it, the wait has ended as if its time were over.
+        // If too much input follows the blocked command, the command returns nil as if it had timed
+        // out.
         assert_eq!(world.receive(worker).starts_with(b"*-1\r\n+OK\r\n"), behind == 400);
         world.hang_up(worker);
         assert!(world.is_gone(worker), "{behind}");
@@ -496,7 +503,7 @@ fn nothing_is_popped_for_a_client_that_has_gone_however_much_it_sent_behind() {
 fn pipelining_publishers_build_no_backlog_for_a_subscriber_whose_socket_has_space() {
     const PUBLISHERS: usize = 8;
     const MESSAGES: usize = 300;
-    let mut world = World::new(Options::default());
+    let mut world = TestHarness::new(Options::default());
     let subscriber = world.connect_with(64 << 20);
     world.send(subscriber, b"SUBSCRIBE c\r\n");
     let payload = [b'x'; 10_000];
@@ -509,7 +516,7 @@ fn pipelining_publishers_build_no_backlog_for_a_subscriber_whose_socket_has_spac
 
     let message = encode(&[b"message", b"c", &payload]);
     assert_eq!(world.receive(subscriber).len(), PUBLISHERS * MESSAGES * message.len());
-    // A publisher's turn ends after 64 KiB, which is seven messages.
+    // Each publisher yields after 64 KiB, which is seven messages.
     assert_eq!(world.fake.channels.longest_queue.get(), PUBLISHERS * 7);
 }
 

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use quorate_resp::Options;
 
-use crate::support::World;
+use crate::support::TestHarness;
 
-/// Commands, what differs, and why.
+/// The expected differences from Redis. Each row contains the commands, the field that differs, and
+/// the reason.
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("pfcount", "keys", "Redis writes a cache into the value, Quorate only reads"),
     ("sinterstore", "keys", "RW as in earlier releases, for OW: both need the right to write"),
@@ -45,8 +46,9 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
 const FIELDS: [&str; 9] =
     ["name", "arity", "flags", "first", "last", "step", "categories", "tips", "keys"];
 
-/// A reply as text, sets and maps in a fixed order; the bytes behind it.
-fn text(bytes: &[u8]) -> (Node, &[u8]) {
+/// Parses one reply into a tree of strings, with sets and maps sorted. Also returns the remaining
+/// bytes.
+fn text(bytes: &[u8]) -> (ReplyTree, &[u8]) {
     let end = bytes.windows(2).position(|pair| pair == b"\r\n").unwrap();
     let (line, rest) = (&bytes[1..end], &bytes[end + 2..]);
     let line = String::from_utf8(line.to_vec()).unwrap();
@@ -63,54 +65,55 @@ fn text(bytes: &[u8]) -> (Node, &[u8]) {
     match bytes[0] {
         b'$' => {
             let value = String::from_utf8(rest[..count()].to_vec()).unwrap();
-            (Node::Leaf(value), &rest[count() + 2..])
+            (ReplyTree::Leaf(value), &rest[count() + 2..])
         }
         b'*' => {
             let (items, rest) = many(count());
-            (Node::List(items), rest)
+            (ReplyTree::List(items), rest)
         }
         b'~' => {
             let (mut items, rest) = many(count());
             items.sort();
-            (Node::List(items), rest)
+            (ReplyTree::List(items), rest)
         }
         b'%' => {
             let (items, rest) = many(2 * count());
-            let mut pairs: Vec<Node> =
-                items.chunks(2).map(|pair| Node::List(pair.to_vec())).collect();
-            // Notes are for people.
-            pairs.retain(|pair| !matches!(pair, Node::List(pair) if pair[0] == Node::Leaf("notes".to_owned())));
+            let mut pairs: Vec<ReplyTree> =
+                items.chunks(2).map(|pair| ReplyTree::List(pair.to_vec())).collect();
+            // Ignore `notes` fields, which contain free-form text.
+            let notes = ReplyTree::Leaf("notes".to_owned());
+            pairs.retain(|pair| !matches!(pair, ReplyTree::List(pair) if pair[0] == notes));
             pairs.sort();
-            (Node::List(pairs), rest)
+            (ReplyTree::List(pairs), rest)
         }
-        _ => (Node::Leaf(line), rest),
+        _ => (ReplyTree::Leaf(line), rest),
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Node {
+enum ReplyTree {
     Leaf(String),
     List(Vec<Self>),
 }
 
-/// A command's fields, its subcommands' behind it.
-fn entries(node: &Node, into: &mut Vec<Vec<Node>>) {
-    let Node::List(fields) = node else { return };
+/// Appends a command's COMMAND INFO fields to `into`, followed by the fields of its subcommands.
+fn entries(node: &ReplyTree, into: &mut Vec<Vec<ReplyTree>>) {
+    let ReplyTree::List(fields) = node else { return };
     into.push(fields[..9].to_vec());
-    let Node::List(subcommands) = &fields[9] else { panic!("no list: {:?}", fields[9]) };
+    let ReplyTree::List(subcommands) = &fields[9] else { panic!("no list: {:?}", fields[9]) };
     subcommands.iter().for_each(|row| entries(row, into));
 }
 
-/// What it says of all commands.
-fn all(reply: &[u8]) -> Vec<Vec<Node>> {
-    let (Node::List(commands), rest) = text(reply) else { panic!("no list") };
+/// Parses a COMMAND reply into one row of fields for each command and subcommand.
+fn all(reply: &[u8]) -> Vec<Vec<ReplyTree>> {
+    let (ReplyTree::List(commands), rest) = text(reply) else { panic!("no list") };
     assert!(rest.is_empty());
     let mut rows = Vec::new();
     commands.iter().for_each(|command| entries(command, &mut rows));
     rows
 }
 
-/// The first two numbers of the version that `program` says it has.
+/// Returns the major and minor version that `program --version` reports.
 fn version_of(program: &str) -> Option<[u32; 2]> {
     let said =
         String::from_utf8(Command::new(program).arg("--version").output().ok()?.stdout).ok()?;
@@ -118,13 +121,14 @@ fn version_of(program: &str) -> Option<[u32; 2]> {
     Some([numbers.next()??, numbers.next()??])
 }
 
-struct Redis {
+struct RedisProcess {
     child: Child,
     dir: tempfile::TempDir,
 }
 
-impl Redis {
-    /// `None` if it is missing or too old: then the test is skipped, but fails in CI.
+impl RedisProcess {
+    /// Starts a Redis server. If Redis is missing or too old, returns `None` to skip the test, or
+    /// fails the test in CI.
     #[allow(clippy::disallowed_methods, reason = "a program of this machine")]
     fn start() -> Option<Self> {
         let program = std::env::var("QUORATE_TEST_REDIS_SERVER");
@@ -132,7 +136,8 @@ impl Redis {
         if version_of(program).is_none_or(|version| version < [8, 8]) {
             let why = format!("{program} is no Redis 8.8 or later; set QUORATE_TEST_REDIS_SERVER");
             assert!(std::env::var("CI").is_err(), "{why}, and CI must not skip");
-            // Past the test harness, which shows nothing of a test that passes.
+            // Write directly to stdout, because the test runner hides the captured output of a
+            // passing test.
             let line = format!("SKIPPED a comparison with Redis: {why}\n");
             std::io::stdout().write_all(line.as_bytes()).unwrap();
             return None;
@@ -148,7 +153,8 @@ impl Redis {
         Some(Self { child, dir })
     }
 
-    /// The bytes of one reply, after which comes PONG.
+    /// Sends `command` to Redis and returns the raw reply. The PONG of a subsequent PING marks the
+    /// end of that reply.
     fn ask(&self, command: &str) -> Vec<u8> {
         let path = self.dir.path().join("redis.sock");
         let mut stream = (0..3_000)
@@ -179,9 +185,9 @@ fn wait() {
     std::thread::sleep(Duration::from_millis(10));
 }
 
-impl Drop for Redis {
+impl Drop for RedisProcess {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // Ignore errors, because the Redis process may already have exited.
         drop(self.child.kill());
         drop(self.child.wait());
     }
@@ -189,9 +195,9 @@ impl Drop for Redis {
 
 #[test]
 fn what_command_info_says_is_what_redis_says() {
-    let Some(redis) = Redis::start() else { return };
+    let Some(redis) = RedisProcess::start() else { return };
     let theirs = all(&redis.ask("COMMAND"));
-    let mut world = World::new(Options::default());
+    let mut world = TestHarness::new(Options::default());
     let link = world.connect();
     drop(world.send(link, b"HELLO 3\r\n"));
     let ours = all(&world.send(link, b"COMMAND\r\n"));
@@ -204,7 +210,7 @@ fn what_command_info_says_is_what_redis_says() {
     for row in &ours {
         let Some(their) = theirs.iter().find(|their| their[0] == row[0]) else { continue };
         compared += 1;
-        let Node::Leaf(name) = &row[0] else { panic!("{:?}", row[0]) };
+        let ReplyTree::Leaf(name) = &row[0] else { panic!("{:?}", row[0]) };
         for ((field, our), their) in FIELDS.iter().zip(row).zip(their).filter(|((_, a), b)| a != b)
         {
             let known = differences.iter().position(|(of, what)| of == name && what == field);
@@ -220,29 +226,34 @@ fn what_command_info_says_is_what_redis_says() {
     assert!(stale.is_empty(), "no difference any more: {stale:?}");
 }
 
-/// The value of a field of COMMAND DOCS, without what is for people.
-fn doc_field(reply: &[u8], field: &str) -> Node {
-    let (Node::List(commands), _) = text(reply) else { panic!("no map") };
-    let Node::List(named) = &commands[0] else { panic!("no pair") };
-    let Node::List(fields) = &named[1] else { panic!("no map") };
-    let is_field =
-        |pair: &Node| matches!(pair, Node::List(pair) if pair[0] == Node::Leaf(field.to_owned()));
+/// Extracts `field` from a COMMAND DOCS reply, omitting the descriptive text.
+fn doc_field(reply: &[u8], field: &str) -> ReplyTree {
+    let (ReplyTree::List(commands), _) = text(reply) else { panic!("no map") };
+    let ReplyTree::List(named) = &commands[0] else { panic!("no pair") };
+    let ReplyTree::List(fields) = &named[1] else { panic!("no map") };
+    let name = ReplyTree::Leaf(field.to_owned());
+    let is_field = |pair: &ReplyTree| matches!(pair, ReplyTree::List(pair) if pair[0] == name);
     let found = fields.iter().find(|pair| is_field(pair)).cloned();
-    found.map_or(Node::List(Vec::new()), without_history)
+    found.map_or(ReplyTree::List(Vec::new()), without_history)
 }
 
-fn without_history(node: Node) -> Node {
-    let Node::List(mut items) = node else { return node };
-    let for_people = ["since", "display_text"].map(|name| Node::Leaf(name.to_owned()));
-    let is_history = |item: &Node| matches!(item, Node::List(pair) if pair.first().is_some_and(|name| for_people.contains(name)));
+fn without_history(node: ReplyTree) -> ReplyTree {
+    let ReplyTree::List(mut items) = node else { return node };
+    let for_people = ["since", "display_text"].map(|name| ReplyTree::Leaf(name.to_owned()));
+    let is_history = |item: &ReplyTree| {
+        matches!(
+            item,
+            ReplyTree::List(pair) if pair.first().is_some_and(|name| for_people.contains(name))
+        )
+    };
     items.retain(|item| !is_history(item));
-    Node::List(items.into_iter().map(without_history).collect())
+    ReplyTree::List(items.into_iter().map(without_history).collect())
 }
 
 #[test]
 fn groups_and_arguments_of_command_docs_are_those_of_redis() {
-    let Some(redis) = Redis::start() else { return };
-    let mut world = World::new(Options::default());
+    let Some(redis) = RedisProcess::start() else { return };
+    let mut world = TestHarness::new(Options::default());
     let link = world.connect();
     drop(world.send(link, b"HELLO 3\r\n"));
     let mut compare = |name: &str, field: &str| {

@@ -3,16 +3,16 @@
 //!
 //! `> text` sends an inline command, and `>> bytes` sends raw bytes (both support escapes). `<`
 //! marks a received line, and `!` marks an observed event. `@ word` performs an action: see
-//! [`Script::act`].
+//! [`ScriptRunner::act`].
 
 use std::fmt::Write;
 use std::path::Path;
 
 use quorate_resp::{Options, Setting};
 
-use crate::support::World;
+use crate::support::TestHarness;
 
-/// Rust's escapes, as far as scripts need them.
+/// Decodes the subset of Rust's string escapes that the test scripts use.
 fn unescape(text: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut letters = text.chars();
@@ -41,17 +41,17 @@ fn unescape(text: &str) -> Vec<u8> {
     bytes
 }
 
-struct Script {
-    world: World,
-    /// The connections by the number that the script gives them.
+struct ScriptRunner {
+    world: TestHarness,
+    /// Maps each client number in the script to the index of its connection in the harness.
     links: Vec<(u32, usize)>,
     current: usize,
     shown: String,
 }
 
-impl Script {
+impl ScriptRunner {
     fn new(options: Options) -> Self {
-        let mut world = World::new(options);
+        let mut world = TestHarness::new(options);
         let first = world.connect();
         Self { world, links: vec![(1, first)], current: first, shown: String::new() }
     }
@@ -61,7 +61,7 @@ impl Script {
         self.shown.push('\n');
     }
 
-    /// Shows what came back.
+    /// Appends the received bytes to the script's output, line by line.
     fn show(&mut self, received: &[u8]) {
         if !received.is_empty() {
             let body = received.strip_suffix(b"\r\n").unwrap_or(received);
@@ -80,7 +80,7 @@ impl Script {
     fn act(&mut self, action: &str) {
         let (word, rest) = action.split_once(' ').unwrap_or((action, ""));
         match word {
-            // Speaks as another client, who is connected on first mention.
+            // Switch to another client, and connect that client if the script has not used it yet.
             "client" => {
                 let number = rest.parse().unwrap();
                 let known = self.links.iter().find(|(other, _)| *other == number);
@@ -93,11 +93,11 @@ impl Script {
                 self.show(&received);
                 return;
             }
-            // The node holds its answers back, gives some, or all.
+            // Make the node withhold its responses, or release some or all of them.
             "hold" => self.world.fake.hold(),
             "release" => self.world.release(rest.parse().unwrap_or(usize::MAX)),
             "advance" => self.world.advance_ms(rest.parse().unwrap()),
-            // The topology changes.
+            // Change the cluster topology that the fake node reports.
             "follower" | "down" | "behind" | "learners" | "cut-off" | "shard-leaders" => {
                 let fake = &self.world.fake;
                 self.world.server.topology_changed();
@@ -122,7 +122,7 @@ impl Script {
                 self.world.server.drain();
                 self.world.settle();
             }
-            // All who have subscribed left too many messages waiting.
+            // Mark every subscriber as cut off for having too many unread messages.
             "cut" => self.world.fake.channels.cut(),
             "told" => {
                 let told = format!("! {:?}", self.world.fake.consistencies.take());
@@ -187,7 +187,7 @@ fn options(script: &str) -> Options {
 fn replay(name: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts").join(name);
     let script = std::fs::read_to_string(&path).unwrap();
-    let shown = Script::new(options(&script)).run(&script);
+    let shown = ScriptRunner::new(options(&script)).run(&script);
     if std::env::var_os("QUORATE_BLESS").is_some() {
         std::fs::write(&path, shown).unwrap();
         return;

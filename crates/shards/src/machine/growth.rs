@@ -24,7 +24,7 @@ use quorate_api::{AdminReply, AdminRequest, Api as _, CommandId, Consistency, Er
 use quorate_api::{OwnedArgs, OwnedCall, Reply, command};
 use quorate_env::{Env, Mono};
 use quorate_node::Node;
-use quorate_node::shards::{Layout, NO_SHARDS, SplitReport, SplitWish, Stage};
+use quorate_node::shards::{Layout, NO_SHARDS, RequestedSplitOutcome, SplitReport, Stage};
 
 use self::capacity::Capacity;
 use self::checks::Checks;
@@ -174,7 +174,7 @@ async fn plan_growth(
 
 /// Returns true if a split is planned and has not been cancelled.
 fn is_splitting(layout: &Layout) -> bool {
-    layout.split.is_some() && layout.wish == SplitWish::GoOn
+    layout.split.is_some() && layout.wish == RequestedSplitOutcome::GoOn
 }
 
 /// Returns a layout with a planned split that moves `slots` of the default namespace into a new
@@ -302,9 +302,10 @@ fn monitor_split(machine: &Machine, overview: &ClusterOverview, plan: &Split) ->
     let capacity = Capacity::of(overview);
     let exclusion_reason = plan.machines.iter().find_map(|name| capacity.exclusion_reason(name));
     if let Some(why) = exclusion_reason
-        && overview.layout.wish == SplitWish::GoOn
+        && overview.layout.wish == RequestedSplitOutcome::GoOn
     {
-        let next = Layout { wish: SplitWish::Cancel, ..Layout::clone(&overview.layout) };
+        let next =
+            Layout { wish: RequestedSplitOutcome::Cancel, ..Layout::clone(&overview.layout) };
         let root = machine.root().clone();
         let child = plan.child;
         machine.spawn_exclusive(Work::Layout, async move {

@@ -20,7 +20,7 @@
 use quorate_api::placement::Wanted;
 use quorate_api::shards::ShardId;
 use quorate_node::planted::{self, Planted};
-use quorate_node::shards::{ShardReport, SplitWish};
+use quorate_node::shards::{RequestedSplitOutcome, ShardReport};
 
 use super::overview::{ClusterOverview, has_or_gets_vote};
 
@@ -144,7 +144,7 @@ impl Demand {
             return Self::Orphaned;
         }
         if !overview.has_shard(shard) {
-            let is_planned = layout.wish == SplitWish::GoOn
+            let is_planned = layout.wish == RequestedSplitOutcome::GoOn
                 && layout
                     .split
                     .as_ref()
@@ -162,7 +162,8 @@ impl Demand {
 /// True if the member is not, and will never be, a member of a shard in the layout.
 fn has_no_group(overview: &ClusterOverview, shard: ShardId, report: &ShardReport) -> bool {
     let layout = &overview.layout;
-    let plan = if layout.wish == SplitWish::Adopt { None } else { layout.split.as_ref() };
+    let plan =
+        if layout.wish == RequestedSplitOutcome::Adopt { None } else { layout.split.as_ref() };
     match report.origin {
         Some(split) => {
             !layout.made_by.contains(&split) && plan.is_none_or(|plan| plan.number != split)

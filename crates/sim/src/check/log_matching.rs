@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::observer::Appended;
+use quorate_consensus::observer::AppendedEntry;
 use quorate_consensus::{Index, Term};
 
 use super::violation::Violation;
@@ -19,8 +19,8 @@ pub struct Logs {
 
 impl Logs {
     /// An entry is appended to a log.
-    pub fn appended(&mut self, entry: Appended) -> Option<Violation> {
-        let Appended { index, term, before, print } = entry;
+    pub fn appended(&mut self, entry: AppendedEntry) -> Option<Violation> {
+        let AppendedEntry { index, term, before, print } = entry;
         let known = self.entries.entry((index, term)).or_insert((before, print));
         known.0 = known.0.or(before);
         let differs = known.1 != print || before.is_some_and(|before| known.0 != Some(before));

@@ -71,13 +71,13 @@ impl Moment {
     }
 }
 
-impl From<observer::Moment> for Moment {
-    fn from(moment: observer::Moment) -> Self {
+impl From<observer::CriticalPoint> for Moment {
+    fn from(moment: observer::CriticalPoint) -> Self {
         match moment {
-            observer::Moment::HandsOver => Self::HandsOver,
-            observer::Moment::ChangesMembers => Self::ChangesMembers,
-            observer::Moment::CutsLog => Self::CutsLog,
-            observer::Moment::AsksQuorum => Self::AsksQuorum,
+            observer::CriticalPoint::HandsOver => Self::HandsOver,
+            observer::CriticalPoint::ChangesMembers => Self::ChangesMembers,
+            observer::CriticalPoint::CutsLog => Self::CutsLog,
+            observer::CriticalPoint::AsksQuorum => Self::AsksQuorum,
         }
     }
 }

@@ -9,11 +9,11 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use quorate_api::shards::ShardId;
-use quorate_consensus::observer::{self, Appended, GroupObserver};
+use quorate_consensus::observer::{self, AppendedEntry, GroupObserver};
 use quorate_consensus::{Configuration, Index, NodeId, Term};
 use quorate_keyspace::snapshot::export;
 use quorate_keyspace::{Keyspace, Spent};
-use quorate_node::observer::{Applied, Catalog, Observer};
+use quorate_node::observer::{AppliedEntryId, Catalog, Observer};
 use quorate_node::shards::Stage;
 
 use super::standing::Standing;
@@ -152,14 +152,14 @@ impl GroupObserver for Seat {
         self.check(|checks| checks.committed.elected(node, term, term_at));
     }
 
-    fn appended(&self, _: NodeId, entry: Appended) {
+    fn appended(&self, _: NodeId, entry: AppendedEntry) {
         // Otherwise the entry may be of any forebear. It is compared when it is applied.
         if self.has_own_state() {
             self.check(|checks| checks.logs.appended(entry));
         }
     }
 
-    fn at(&self, _: NodeId, moment: observer::Moment) {
+    fn at(&self, _: NodeId, moment: observer::CriticalPoint) {
         self.note(moment.into());
     }
 }
@@ -222,8 +222,8 @@ impl Observer for Seat {
         }
     }
 
-    fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace) {
-        let (Applied { index, term, known_in }, before) = (entry, self.before.take());
+    fn applied(&self, node: NodeId, entry: AppliedEntryId, state: &Keyspace) {
+        let (AppliedEntryId { index, term, known_in }, before) = (entry, self.before.take());
         let (now, is_own) = (self.standing.borrow().stage, self.has_own_state());
         let has_forked = now == Some(Stage::Forked { at: index });
         let is_split = matches!(now, Some(Stage::Made { at, .. }) if at == index);

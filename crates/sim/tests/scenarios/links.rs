@@ -9,7 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_consensus::peers::{
-    Admission, ClusterId, Event, FrameKind, Hello, Inbox, LinkKind, NodeInfo, Peers, Secret,
+    AdmissionPolicy, ClusterId, Event, FrameKind, Hello, Inbox, LinkKind, NodeInfo, Peers, Secret,
 };
 use quorate_consensus::{NodeId, Pace};
 use quorate_env::tasks::Task;
@@ -24,7 +24,7 @@ const NOTICED: Duration = Duration::from_millis(360 * 7);
 /// Accepts every peer.
 struct Open(u64);
 
-impl Admission for Open {
+impl AdmissionPolicy for Open {
     fn info(&self) -> NodeInfo {
         NodeInfo { cluster: ClusterId(1), node: NodeId(self.0), ..NodeInfo::default() }
     }

@@ -7,9 +7,9 @@ use super::*;
 const LEADER: NodeId = NodeId(1);
 const FOLLOWER: NodeId = NodeId(2);
 
-/// Lets `group` and its log work, and returns the messages for `to`.
+/// Runs `group` and its log until both are idle, and returns the messages addressed to `to`.
 fn sent(group: &mut Group, to: NodeId) -> Vec<Message> {
-    let (mut out, cx) = (Output::default(), &mut Context::from_waker(Waker::noop()));
+    let (mut out, cx) = (GroupOutput::default(), &mut Context::from_waker(Waker::noop()));
     loop {
         while group.advance(&mut out).unwrap() {}
         let Poll::Ready(done) = group.log.borrow_mut().poll_done(cx) else { break };
@@ -37,7 +37,7 @@ fn exchange(leader: &mut Group, follower: &mut Group) {
     }
 }
 
-/// A leader and a follower, whose logs end at entry 2. The third voter is down.
+/// Returns a leader and a follower whose logs end at entry 2. The third voter is down.
 fn pair() -> (Group, Group) {
     let [mut leader, mut follower] =
         [LEADER, FOLLOWER].map(|node| started_as(node, 1, Duration::ZERO));
@@ -58,7 +58,8 @@ fn matched(leader: &Group) -> Index {
     leader.progress().iter().find(|it| it.node == FOLLOWER).unwrap().matched
 }
 
-/// #557: the next index may fall to the matched one, or below it.
+/// raft-rs defect #557: a late rejection can lower a follower's next index to its matched index, or
+/// below it.
 #[test]
 fn a_late_rejection_only_makes_the_leader_send_an_acknowledged_entry_again() {
     let (mut leader, mut follower) = pair();
@@ -101,8 +102,8 @@ fn a_follower_whose_log_was_cut_gets_acknowledged_entries_again_from_the_same_le
     assert_eq!((leader.commit(), follower.last()), (Index(5), leader.last()));
 }
 
-/// #530: before a campaign, raft-rs reads all committed entries that are not applied, at once.
-/// After a start these may be gigabytes.
+/// raft-rs defect #530: before a campaign, raft-rs reads all committed but unapplied entries at
+/// once. After a restart, these entries may amount to gigabytes.
 #[test]
 fn a_member_that_still_replays_its_log_starts_no_campaign_even_if_the_leader_hands_over() {
     let mut group = started_as(FOLLOWER, 1, Duration::ZERO);
@@ -121,8 +122,8 @@ fn a_member_that_still_replays_its_log_starts_no_campaign_even_if_the_leader_han
     assert_eq!(group.role(), GroupRole::Candidate);
 }
 
-/// raft-rs drops such a transfer request, so the leader would reject writes for an election
-/// timeout.
+/// raft-rs drops a leadership transfer request while a committed membership change is unapplied, so
+/// the leader would reject writes for an election timeout.
 #[test]
 fn a_handover_that_comes_with_the_commit_of_a_change_of_members_is_followed() {
     for (ticks, role) in
@@ -130,7 +131,7 @@ fn a_handover_that_comes_with_the_commit_of_a_change_of_members_is_followed() {
     {
         let (mut leader, mut follower) = pair();
         let steps = vec![MemberChange::Promote(LEADER)];
-        leader.change(&Change { steps, context: Bytes::new() }).unwrap();
+        leader.change(&ConfigurationChange { steps, context: Bytes::new() }).unwrap();
         leader.transfer(FOLLOWER);
         deliver(&mut follower, &sent(&mut leader, FOLLOWER));
         deliver(&mut leader, &sent(&mut follower, LEADER));

@@ -10,7 +10,7 @@ use quorate_env::Mono;
 
 use super::WriteQueue;
 use crate::log::ballast;
-use crate::log::draft::Progress;
+use crate::log::draft::ZeroFillProgress;
 
 /// The minimum number of bytes that one step fills with zeros.
 pub(in crate::log) const STEP_BYTES: u32 = 128 * 1024;
@@ -27,16 +27,16 @@ pub(in crate::log) const REMOVED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// When the latest log write and the latest zero-filling step finished.
 #[derive(Debug, Default)]
-pub(super) struct Activity {
+pub(super) struct LastIoTimes {
     pub(super) written_at: Mono,
     pub(super) filled_at: Mono,
 }
 
 impl WriteQueue {
     /// Returns how far the next job should zero-fill `draft`, or `None` if no step is due.
-    pub(super) fn next_step(&self, draft: Progress) -> Option<Progress> {
+    pub(super) fn next_step(&self, draft: ZeroFillProgress) -> Option<ZeroFillProgress> {
         if self.is_in_a_hurry() {
-            return Some(Progress::whole(draft.bytes));
+            return Some(ZeroFillProgress::whole(draft.bytes));
         }
         let (bytes, filled) = (u64::from(draft.bytes), u64::from(draft.filled_bytes));
         let used = self.used_bytes();
@@ -45,7 +45,10 @@ impl WriteQueue {
             return None;
         }
         let filled = owed.max(filled + 1).next_multiple_of(STEP_BYTES.into()).min(bytes);
-        Some(Progress { filled_bytes: u32::try_from(filled).unwrap_or(draft.bytes), ..draft })
+        Some(ZeroFillProgress {
+            filled_bytes: u32::try_from(filled).unwrap_or(draft.bytes),
+            ..draft
+        })
     }
 
     /// Returns true if there is time for a throttled removal, and then shortens `dead` to the
@@ -67,7 +70,7 @@ impl WriteQueue {
     /// Returns true if throttling must be skipped: writes are waiting or being rejected until a
     /// spare segment exists, or the ballast file needs a refill, which also waits for the spare.
     fn is_in_a_hurry(&self) -> bool {
-        self.wanted > 0 || self.spare_retry.is_some() || self.ballast != ballast::State::Full
+        self.wanted > 0 || self.spare_retry.is_some() || self.ballast != ballast::BallastState::Full
     }
 
     fn owes_whole_spare(&self) -> bool {
@@ -80,7 +83,7 @@ impl WriteQueue {
     }
 
     fn is_resting(&self) -> bool {
-        let (now, Activity { written_at, filled_at }) = (self.clock.now(), &self.activity);
+        let (now, LastIoTimes { written_at, filled_at }) = (self.clock.now(), &self.activity);
         let is_in_use = self.writing_since.is_some() || now.since(*written_at) < REST;
         is_in_use && now.since(*filled_at) < REST
     }

@@ -4,7 +4,7 @@
 use super::{WriteQueue, WriterState};
 use crate::Share;
 use crate::log::ballast;
-use crate::log::draft::Progress;
+use crate::log::draft::ZeroFillProgress;
 use crate::log::encoder::END_BYTES;
 use crate::log::files::BallastAction;
 use crate::log::record::record_bytes;
@@ -23,7 +23,7 @@ const ROUND_BYTES: u64 = 4096;
 
 /// Whether the file worker should create the next segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NextSegment {
+pub(super) enum NextSegmentAction {
     /// A large enough spare segment already exists.
     IsThere,
     /// Another segment would exceed the log's size limit, so the log must be compacted first.
@@ -31,7 +31,7 @@ pub(super) enum NextSegment {
     /// Create a segment of this size.
     Make(u32),
     /// Continue zero-filling the partly created segment.
-    Continue(Progress),
+    Continue(ZeroFillProgress),
 }
 
 impl WriteQueue {
@@ -63,9 +63,9 @@ impl WriteQueue {
 
     /// Decides whether to create the next segment, assuming that the segments in `removed` are
     /// gone.
-    pub(super) fn next_segment(&self, removed: &[u64], groups: usize) -> NextSegment {
+    pub(super) fn next_segment(&self, removed: &[u64], groups: usize) -> NextSegmentAction {
         if let Some(draft) = self.draft {
-            return NextSegment::Continue(draft);
+            return NextSegmentAction::Continue(draft);
         }
         let spare = self.spare.as_ref().map(|spare| spare.name);
         let needed = match self.wanted {
@@ -73,7 +73,7 @@ impl WriteQueue {
             wanted => overhead(groups) + wanted + self.config.reserve_bytes,
         };
         if spare.is_some_and(|spare| needed <= u64::from(spare.bytes)) {
-            return NextSegment::IsThere;
+            return NextSegmentAction::IsThere;
         }
         let size = needed.next_multiple_of(ROUND_BYTES).max(self.usual_bytes());
         let size = size.min(self.config.segment_bytes);
@@ -88,13 +88,13 @@ impl WriteQueue {
         // One segment besides the active one is always allowed. Without it the log could neither
         // grow nor remove the active segment after compaction.
         if count > 1 && bytes + size + unwritten > self.bytes_max {
-            return NextSegment::IsTooMuch;
+            return NextSegmentAction::IsTooMuch;
         }
-        u32::try_from(size).map_or(NextSegment::IsTooMuch, NextSegment::Make)
+        u32::try_from(size).map_or(NextSegmentAction::IsTooMuch, NextSegmentAction::Make)
     }
 
     pub(in crate::log) fn is_limited(&self, groups: usize) -> bool {
-        self.next_segment(&[], groups) == NextSegment::IsTooMuch
+        self.next_segment(&[], groups) == NextSegmentAction::IsTooMuch
     }
 
     pub(super) fn active_space(&self) -> u64 {
@@ -134,7 +134,7 @@ impl WriteQueue {
 
     /// Decides whether the file worker should now empty or refill the ballast file.
     pub(super) fn ballast_needs(&mut self) -> Option<BallastAction> {
-        if self.ballast == ballast::State::Full {
+        if self.ballast == ballast::BallastState::Full {
             return self.is_stuck().then_some(BallastAction::Empty);
         }
         let now = self.clock.now();
@@ -149,10 +149,10 @@ impl WriteQueue {
 
     /// Records the ballast state that the file worker has reported. If the file was just emptied, a
     /// write that failed on the full disk is retried immediately.
-    pub(super) fn note_ballast(&mut self, found: ballast::State) {
+    pub(super) fn note_ballast(&mut self, found: ballast::BallastState) {
         let now = self.clock.now();
         if let WriterState::Refused(.., retry) = &mut self.writer
-            && (self.ballast, found) == (ballast::State::Full, ballast::State::Empty)
+            && (self.ballast, found) == (ballast::BallastState::Full, ballast::BallastState::Empty)
         {
             *retry = now;
         }
@@ -171,7 +171,8 @@ impl WriteQueue {
 
     /// Returns true if an entry of `bytes` fits after all queued batches and `granted` more bytes.
     pub(in crate::log) fn fits_after(&self, granted: u64, bytes: u64, groups: usize) -> bool {
-        if self.failure.is_some() || self.is_stuck() || self.ballast == ballast::State::Empty {
+        if self.failure.is_some() || self.is_stuck() || self.ballast == ballast::BallastState::Empty
+        {
             return false;
         }
         let need = self.queued_bytes + granted + record_bytes(bytes);
@@ -194,7 +195,7 @@ impl WriteQueue {
     pub(in crate::log) fn is_disk_full(&self) -> bool {
         (self.spare_retry.is_some() && !self.short_of_files)
             || self.is_stuck()
-            || self.ballast == ballast::State::Empty
+            || self.ballast == ballast::BallastState::Empty
     }
 
     pub(in crate::log) fn stats(&self) -> LogStats {

@@ -6,12 +6,12 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use super::world::{GROUP, World, drain, entries, entry, hard, read, write};
 use crate::id::{GroupId, Index, NodeId, Term};
-use crate::log::{HardState, LogBatch, LogConfig, LogError, SubmitError, Ticket};
+use crate::log::{HardState, LogBatch, LogConfig, LogError, SubmitError, WriteTicket};
 
 #[test]
 fn an_empty_log_starts_at_index_one() {
     let (log, recovered) = World::new().open().unwrap();
-    assert_eq!(recovered, crate::log::Recovered::default());
+    assert_eq!(recovered, crate::log::RecoveryReport::default());
     assert_eq!((log.first_index(GROUP), log.last_index(GROUP)), (Index(1), Index(0)));
     assert_eq!(log.term(GROUP, Index(0)), Some(Term(0)));
     assert_eq!(log.term(GROUP, Index(1)), None);
@@ -61,7 +61,7 @@ fn groups_do_not_see_each_other() {
 fn batches_that_wait_become_one_write_and_one_fsync() {
     let world = World::new();
     let (mut log, _) = world.open().unwrap();
-    // Now the file worker brings a spare segment.
+    // Polling the log lets the file worker create the spare segment.
     assert!(drain(&mut log).is_empty());
     world.hold_jobs();
     for index in 1..=20 {
@@ -73,7 +73,7 @@ fn batches_that_wait_become_one_write_and_one_fsync() {
     assert_eq!(drain(&mut log).len(), 1, "the first was written alone");
     assert!(world.run_job());
     let done: Vec<_> = drain(&mut log).into_iter().map(|done| done.ticket).collect();
-    assert_eq!(done, (2..=20).map(Ticket).collect::<Vec<_>>());
+    assert_eq!(done, (2..=20).map(WriteTicket).collect::<Vec<_>>());
     assert_eq!((log.stats().fsyncs, log.in_flight()), (2, 0));
 }
 
@@ -95,18 +95,18 @@ fn a_batch_that_nobody_waits_for_is_written_with_the_next_one() {
 
 #[test]
 fn a_completion_wakes_the_caller_once() {
-    struct Count(AtomicUsize);
-    impl Wake for Count {
+    struct WakeCounter(AtomicUsize);
+    impl Wake for WakeCounter {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
     }
     let world = World::new();
     let (mut log, _) = world.open().unwrap();
-    // Now the file worker brings a spare segment.
+    // Polling the log lets the file worker create the spare segment.
     assert!(drain(&mut log).is_empty());
     world.hold_jobs();
-    let count = Arc::new(Count(AtomicUsize::new(0)));
+    let count = Arc::new(WakeCounter(AtomicUsize::new(0)));
     let waker = Waker::from(Arc::clone(&count));
     let mut cx = Context::from_waker(&waker);
     assert!(log.poll_done(&mut cx).is_pending());
@@ -114,7 +114,7 @@ fn a_completion_wakes_the_caller_once() {
     log.submit(entries(2, 3, 1)).unwrap();
     world.run_job();
     assert_eq!(count.0.load(Ordering::Relaxed), 1, "woken though nobody polled after the submit");
-    assert!(matches!(log.poll_done(&mut cx), Poll::Ready(done) if done.ticket == Ticket(1)));
+    assert!(matches!(log.poll_done(&mut cx), Poll::Ready(done) if done.ticket == WriteTicket(1)));
     assert!(log.poll_done(&mut cx).is_pending());
     world.run_job();
     assert_eq!(count.0.load(Ordering::Relaxed), 2);

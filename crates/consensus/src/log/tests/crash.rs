@@ -5,7 +5,7 @@ use super::disk::{Crash, FaultyDisk, Random};
 use super::model::{Oracle, open, random_batch, submit, take};
 use super::world::{GROUP, World, entries, write};
 use crate::id::Index;
-use crate::log::{CutReason, LogError};
+use crate::log::{LogError, TruncationReason};
 
 const CRASHES: [Crash; 9] = [
     Crash::Kill,
@@ -47,15 +47,15 @@ fn recover_again(disk: &FaultyDisk, first: Crash, crash: Crash, oracle: &mut Ora
         world.disk.set_capacity(world.disk.used());
     }
     let (log, found, recovered) = open(&world).unwrap_or_else(|error| panic!("{crash:?}: {error}"));
-    // In doubt because of this recovery or the one before.
-    let cut = recovered.cuts.iter().any(|cut| cut.reason == CutReason::InDoubt);
+    // Either this recovery or the previous one may have truncated acknowledged entries.
+    let cut = recovered.cuts.iter().any(|cut| cut.reason == TruncationReason::InDoubt);
     match cut || recovered.groups.values().any(|group| group.doubt.is_some()) {
         false => oracle.check(&found),
         true => oracle.check_with_later_votes(&found),
     }
     for cut in &recovered.cuts {
         let blocks = [first, crash].iter().any(|crash| matches!(crash, Crash::Blocks(_)));
-        assert!(cut.reason == CutReason::Torn || blocks, "{crash:?}: {cut:?}");
+        assert!(cut.reason == TruncationReason::Torn || blocks, "{crash:?}: {cut:?}");
     }
     drop(log);
     world
@@ -152,8 +152,8 @@ fn power_lost_on_a_full_disk_loses_nothing_acknowledged() {
         filled.disk.set_capacity(filled.disk.used());
         filled.disk.cut_power_at(filled.disk.operations() + 30 + seed);
         run(&filled, 100 + seed, 30, &mut oracle);
-        // On a full disk, blocks that are lost twice may look like damage. Then the node reports
-        // damage.
+        // Skip the crashes that lose arbitrary blocks. On a full disk, blocks that are lost twice
+        // may look like corruption, which the node then reports.
         let prefixes = CRASHES.into_iter().filter(|crash| !matches!(crash, Crash::Blocks(_)));
         for first in prefixes {
             let broken = filled.disk.image();

@@ -6,7 +6,7 @@ use super::disk::{Crash, FaultyDisk, Random};
 use super::model::{Oracle, open, random_batch, submit, take};
 use super::world::{DIR, GROUP, World, entries, entry, write};
 use crate::id::{Index, Term};
-use crate::log::{CutReason, Doubt, LogBatch, LogError};
+use crate::log::{LogBatch, LogError, PossibleEntryLoss, TruncationReason};
 
 fn filled(seed: u64, batches: usize) -> (World, Oracle) {
     let world = World::new();
@@ -26,8 +26,8 @@ fn manifest() -> PathBuf {
     Path::new(DIR).join("manifest")
 }
 
-/// Opens a damaged copy. This must give an error that reports damage, or everything that was
-/// acknowledged, or a doubt that covers the missing entries. True for the error.
+/// Opens the log on a corrupted disk. Recovery must report corruption, return all acknowledged
+/// data, or mark the missing entries as possibly lost. Returns true if it reports corruption.
 fn open_damaged(disk: FaultyDisk, oracle: &Oracle, what: &str) -> bool {
     let world = World::on(disk);
     match open(&world) {
@@ -38,7 +38,7 @@ fn open_damaged(disk: FaultyDisk, oracle: &Oracle, what: &str) -> bool {
         Ok((_, found, recovered)) => {
             if !oracle.holds(&found) {
                 assert!(
-                    recovered.cuts.iter().any(|cut| cut.reason == CutReason::InDoubt),
+                    recovered.cuts.iter().any(|cut| cut.reason == TruncationReason::InDoubt),
                     "{what}: lost silently: {:?}",
                     recovered.cuts
                 );
@@ -96,11 +96,11 @@ fn a_zeroed_or_garbled_block_anywhere_is_harmless_or_noticed() {
                 let world = World::on(image);
                 match open(&world) {
                     Err(error) => assert!(error.is_damage(), "{what}: {error}"),
-                    // A whole lost block at the very end can look like a write that never happened,
-                    // because the disk lied about an fsync. So we only ask for a prefix of what was
-                    // written.
+                    // A lost block at the very end of the log can look like a write that never
+                    // happened, because the disk lied about an fsync. So require only a prefix of
+                    // the written data.
                     Ok((_, found, recovered)) => {
-                        if recovered.cuts.iter().all(|cut| cut.reason == CutReason::Torn) {
+                        if recovered.cuts.iter().all(|cut| cut.reason == TruncationReason::Torn) {
                             let lost_end = !garbled;
                             assert!(oracle.holds(&found) || lost_end, "{what}");
                         } else {
@@ -154,7 +154,7 @@ fn a_write_of_which_a_block_is_missing_is_cut_in_doubt_until_a_leader_passes() {
     let block = at.div_ceil(512);
     content[block * 512..(block + 1) * 512].fill(0);
     world.disk.put(&path, content);
-    let doubt = Some(Doubt { index: Index(5), term: Term(3) });
+    let doubt = Some(PossibleEntryLoss { index: Index(5), term: Term(3) });
     for _ in 0..2 {
         let (log, recovered) = world.open().unwrap();
         assert_eq!(recovered.groups[&GROUP].last, Index(2));

@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use quorate_env::disk::DirLock;
 use quorate_env::{Disk, DiskFile, OpenMode};
 
-/// A change of a file that was not synced.
+/// A write or a change of length that has not been synced yet.
 #[derive(Clone, Debug)]
-enum Change {
+enum UnsyncedChange {
     Write(usize, Vec<u8>),
     Length(usize),
 }
@@ -24,7 +24,7 @@ fn resize(bytes: &mut Vec<u8>, length: usize) {
     bytes.extend_from_slice(&vec![0; length - bytes.len()]);
 }
 
-impl Change {
+impl UnsyncedChange {
     fn apply(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Write(at, data) => {
@@ -43,12 +43,12 @@ struct Inode {
     now: Vec<u8>,
     /// The content after a power failure.
     durable: Vec<u8>,
-    /// The changes between the two.
-    pending: Vec<Change>,
+    /// The unsynced changes that turn `durable` into `now`.
+    pending: Vec<UnsyncedChange>,
 }
 
 impl Inode {
-    fn change(&mut self, change: Change) {
+    fn change(&mut self, change: UnsyncedChange) {
         change.apply(&mut self.now);
         self.pending.push(change);
     }
@@ -65,16 +65,18 @@ impl Inode {
 pub(super) enum Crash {
     /// The process is killed; the page cache survives.
     Kill,
-    /// All are lost.
+    /// The power fails, and all unsynced changes are lost.
     Power,
-    /// All are kept, but only so many thousandths of the last write's bytes.
+    /// Unsynced changes survive, but a file's last write keeps only this many thousandths of its
+    /// bytes.
     Torn(usize),
-    /// Each block of 512 bytes and each name is kept or lost, depending on this seed.
+    /// Each unsynced 512-byte block and directory entry survives or is lost, depending on this
+    /// seed.
     Blocks(u64),
 }
 
 #[derive(Default)]
-struct State {
+struct FaultyDiskState {
     inodes: Vec<Inode>,
     names: BTreeMap<PathBuf, usize>,
     durable_names: BTreeMap<PathBuf, usize>,
@@ -84,7 +86,7 @@ struct State {
     /// The total number of bytes that allocations have filled with zeros.
     filled_bytes: u64,
     gentle_removals: usize,
-    /// From this operation on, everything fails.
+    /// The number of the disk operation during which the power fails. All later operations fail.
     power_cut_at: Option<u64>,
     fail_syncs: bool,
     fail_writes: Option<ErrorKind>,
@@ -92,7 +94,7 @@ struct State {
     too_many_files: bool,
 }
 
-impl State {
+impl FaultyDiskState {
     /// Fails with `EMFILE` while the test simulates too many open files.
     fn may_open(&self) -> io::Result<()> {
         const EMFILE: i32 = 24;
@@ -126,7 +128,7 @@ impl State {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct FaultyDisk(Arc<Mutex<State>>);
+pub(crate) struct FaultyDisk(Arc<Mutex<FaultyDiskState>>);
 
 impl FaultyDisk {
     pub(crate) fn new() -> Self {
@@ -135,7 +137,7 @@ impl FaultyDisk {
         disk
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, FaultyDiskState> {
         self.0.lock().unwrap()
     }
 
@@ -215,7 +217,7 @@ impl FaultyDisk {
         self.put(path, content);
     }
 
-    /// A copy of this disk, which shares nothing with it.
+    /// Returns an independent copy of this disk.
     pub(super) fn image(&self) -> Self {
         let state = self.state();
         let image = Self::new();
@@ -228,7 +230,7 @@ impl FaultyDisk {
         image
     }
 
-    /// The process ends, perhaps with a power failure. The disk works again afterwards.
+    /// Simulates a process crash or a power failure. The disk works again afterwards.
     pub(super) fn crash(&self, crash: Crash) {
         let mut state = self.state();
         let mut random = Random(if let Crash::Blocks(seed) = crash { seed } else { 0 });
@@ -240,8 +242,8 @@ impl FaultyDisk {
             Crash::Power => state.names = state.durable_names.clone(),
             Crash::Blocks(_) => state.crash_names(&mut random),
         }
-        // When only the process is killed, the names stay in the page cache, but that does not make
-        // them durable.
+        // If only the process is killed, directory entries stay in the page cache but do not become
+        // durable.
         if crash != Crash::Kill {
             state.durable_names = state.names.clone();
         }
@@ -269,8 +271,8 @@ impl Inode {
     }
 }
 
-impl State {
-    /// Each unsynced change of a name has happened or not.
+impl FaultyDiskState {
+    /// Randomly keeps or undoes each unsynced change of a directory entry.
     fn crash_names(&mut self, random: &mut Random) {
         let (now, durable) = (self.names.clone(), self.durable_names.clone());
         let paths: Vec<_> = now.keys().chain(durable.keys()).cloned().collect();
@@ -284,27 +286,27 @@ impl State {
     }
 }
 
-fn torn(mut pending: Vec<Change>, thousandths: usize) -> Vec<Change> {
-    if let Some(Change::Write(_, data)) = pending.last_mut() {
+fn torn(mut pending: Vec<UnsyncedChange>, thousandths: usize) -> Vec<UnsyncedChange> {
+    if let Some(UnsyncedChange::Write(_, data)) = pending.last_mut() {
         data.truncate(data.len() * thousandths / 1000);
     }
     pending
 }
 
 /// Splits a write into writes of its blocks.
-fn blocks(change: &Change) -> Vec<Change> {
-    let Change::Write(at, data) = change else { return vec![change.clone()] };
+fn blocks(change: &UnsyncedChange) -> Vec<UnsyncedChange> {
+    let UnsyncedChange::Write(at, data) = change else { return vec![change.clone()] };
     let mut from = 0;
     let mut parts = Vec::new();
     while from < data.len() {
         let to = (((at + from) / 512 + 1) * 512 - at).min(data.len());
-        parts.push(Change::Write(at + from, data[from..to].to_vec()));
+        parts.push(UnsyncedChange::Write(at + from, data[from..to].to_vec()));
         from = to;
     }
     parts
 }
 
-/// A small random generator: the tests must not depend on that of the crate.
+/// A small random number generator, so that the tests do not depend on the crate's generator.
 pub(super) struct Random(pub(super) u64);
 
 impl Random {
@@ -358,7 +360,7 @@ impl DiskFile for File {
         if grows > 0 && state.used() + grows as u64 > state.capacity {
             return Err(ErrorKind::StorageFull.into());
         }
-        state.inodes[self.inode].change(Change::Write(at, data));
+        state.inodes[self.inode].change(UnsyncedChange::Write(at, data));
         state.during()
     }
 
@@ -370,7 +372,7 @@ impl DiskFile for File {
             return Err(ErrorKind::StorageFull.into());
         }
         let length = usize::try_from(len.max(have)).unwrap();
-        state.inodes[self.inode].change(Change::Length(length));
+        state.inodes[self.inode].change(UnsyncedChange::Length(length));
         state.during()
     }
 
@@ -384,7 +386,7 @@ impl DiskFile for File {
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.disk.state();
         state.operation()?;
-        state.inodes[self.inode].change(Change::Length(usize::try_from(len).unwrap()));
+        state.inodes[self.inode].change(UnsyncedChange::Length(usize::try_from(len).unwrap()));
         state.during()
     }
 
@@ -411,11 +413,12 @@ impl DiskFile for File {
     }
 }
 
-struct Held(FaultyDisk, PathBuf);
+/// A directory lock on a `FaultyDisk`, which is released when this value is dropped.
+struct FakeDirLock(FaultyDisk, PathBuf);
 
-impl DirLock for Held {}
+impl DirLock for FakeDirLock {}
 
-impl Drop for Held {
+impl Drop for FakeDirLock {
     fn drop(&mut self) {
         self.0.state().locks.retain(|path| *path != self.1);
     }
@@ -495,7 +498,7 @@ impl Disk for FaultyDisk {
             return Err(ErrorKind::WouldBlock.into());
         }
         state.locks.push(path.to_owned());
-        Ok(Box::new(Held(self.clone(), path.to_owned())))
+        Ok(Box::new(FakeDirLock(self.clone(), path.to_owned())))
     }
 
     fn free_bytes(&self, _dir: &Path) -> io::Result<u64> {

@@ -9,12 +9,12 @@ use crate::id::{GroupId, Index, NodeId, Term};
 use crate::log::encoder::Encoder;
 use crate::log::manifest::{MANIFEST, Manifest};
 use crate::log::record::Position;
-use crate::log::segment::SegmentName;
-use crate::log::state::State;
-use crate::log::{Doubt, HardState, LogBatch};
+use crate::log::segment::SegmentDescriptor;
+use crate::log::state::GroupMetadata;
+use crate::log::{HardState, LogBatch, PossibleEntryLoss};
 
-const NAME: SegmentName =
-    SegmentName { id: 7, salt: 0x0102_0304_0506_0708, bytes: 4096, end: None };
+const NAME: SegmentDescriptor =
+    SegmentDescriptor { id: 7, salt: 0x0102_0304_0506_0708, bytes: 4096, end: None };
 const MARK: Position = Position { segment: 6, offset: 0x200 };
 
 fn hex(bytes: &[u8]) -> String {
@@ -76,11 +76,11 @@ fn golden_settled() {
 
 #[test]
 fn golden_state() {
-    let state = State {
+    let state = GroupMetadata {
         hard: HardState { term: Term(4), vote: NodeId(2), commit: Index(9) },
         purged: (Index(5), Term(3)),
         last: Index(11),
-        doubt: Some(Doubt { index: Index(12), term: Term(4) }),
+        doubt: Some(PossibleEntryLoss { index: Index(12), term: Term(4) }),
     };
     let mut encoder = Encoder::new(NAME.start(), MARK);
     encoder.state(GroupId(3), &state);
@@ -109,7 +109,7 @@ fn golden_segment_header() {
 
 #[test]
 fn golden_manifest() {
-    let sealed = SegmentName { id: 3, salt: 5, bytes: 4096, end: Some(640) };
+    let sealed = SegmentDescriptor { id: 3, salt: 5, bytes: 4096, end: Some(640) };
     let manifest = Manifest { sequence: 9, segments: vec![sealed, NAME], slot: 0 };
     let expected = "51524d414e494631e32088bc4000000001000000020000000900000000000000\
         030000000000000005000000000000000010000080020000\
@@ -160,7 +160,7 @@ fn a_log_of_format_1_opens() {
     for (name, size, bytes) in FIXTURE {
         let mut bytes = bytes.to_vec();
         if name == "manifest" {
-            // Both slots are the same, so the repository has only one.
+            // The manifest's two slots are identical, so the stored fixture contains only one slot.
             bytes.resize(size / 2, 0);
             bytes = bytes.repeat(2);
         }

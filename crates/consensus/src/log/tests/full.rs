@@ -82,7 +82,7 @@ fn a_purge_makes_space_on_a_full_disk() {
 fn what_was_granted_together_fits_together() {
     let world = World::new();
     let (mut log, _) = world.open().unwrap();
-    // Now the file worker brings a spare segment.
+    // Polling the log lets the file worker create the spare segment.
     assert!(drain(&mut log).is_empty());
     world.disk.set_capacity(world.disk.used());
     let mut granted = 0;

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::disk::Random;
 use super::world::{World, drain, read};
 use crate::id::{GroupId, Index, NodeId, Term};
-use crate::log::{HardState, Log, LogBatch, LogEntry, LogError, Recovered, Ticket};
+use crate::log::{HardState, Log, LogBatch, LogEntry, LogError, RecoveryReport, WriteTicket};
 
-/// One group.
+/// The entries, hard state and purge point of one Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupModel {
     pub(super) entries: Vec<LogEntry>,
@@ -43,7 +43,7 @@ impl GroupModel {
         }
     }
 
-    /// The same group after a recovery.
+    /// Corrects the hard state to match the entries, as recovery does.
     fn normal(mut self) -> Self {
         let (last, term) = self.last();
         if term > self.hard.term {
@@ -54,9 +54,10 @@ impl GroupModel {
     }
 }
 
-/// All groups that are not empty.
+/// The content of a log: the model of each non-empty Raft group.
 pub(super) type LogModel = BTreeMap<GroupId, GroupModel>;
 
+/// Records submitted and acknowledged batches, and checks a recovered log against them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Oracle {
     steps: Vec<LogBatch>,
@@ -82,11 +83,11 @@ impl Oracle {
         self.ends.push(self.steps.len());
     }
 
-    pub(super) fn acknowledged(&mut self, ticket: Ticket) {
+    pub(super) fn acknowledged(&mut self, ticket: WriteTicket) {
         self.acknowledged = self.ends[usize::try_from(ticket.0).unwrap() - 1];
     }
 
-    /// Everything that was submitted, whether durable or not.
+    /// Returns the log content after all submitted batches, whether they are durable or not.
     pub(super) fn now(&self) -> LogModel {
         self.after(self.steps.len())
     }
@@ -100,8 +101,7 @@ impl Oracle {
         normal.filter(|(_, group)| *group != GroupModel::default()).collect()
     }
 
-    /// Checks the recovered content. From then on it is the expected content, and all of it is
-    /// durable.
+    /// Checks the recovered content `found`, which the oracle then treats as expected and durable.
     pub(super) fn check(&mut self, found: &LogModel) {
         let least = self.acknowledged;
         let matching = (least..=self.steps.len()).find(|steps| self.after(*steps) == *found);
@@ -112,8 +112,8 @@ impl Oracle {
         self.truth(steps, found);
     }
 
-    /// As [`Oracle::check`], but votes from behind a cut may also have survived, because they are
-    /// promises.
+    /// As [`Oracle::check`], but also accepts votes from truncated records, because recovery keeps
+    /// a vote that may already have been sent.
     pub(super) fn check_with_later_votes(&mut self, found: &LogModel) {
         let alike = |expected: &LogModel| {
             let ids: BTreeSet<_> = expected.keys().chain(found.keys()).collect();
@@ -134,7 +134,8 @@ impl Oracle {
     fn truth(&mut self, steps: usize, found: &LogModel) {
         self.steps.truncate(steps);
         for (group, model) in found {
-            // The recovery may have changed a hard state; this change stays.
+            // Recovery may have corrected the hard state, so expect the corrected state from now
+            // on.
             let (group, hard_state) = (*group, Some(model.hard));
             self.steps.push(LogBatch { group, hard_state, ..LogBatch::default() });
         }
@@ -147,9 +148,9 @@ impl Oracle {
         (self.acknowledged..=self.steps.len()).any(|steps| self.after(steps) == *found)
     }
 
-    /// Checks a log that was cut in doubt: it must have a prefix, and the doubt must cover each
-    /// missing entry.
-    pub(super) fn check_doubt(&self, found: &LogModel, recovered: &Recovered) {
+    /// Checks a log whose recovery may have truncated acknowledged entries. The log must contain a
+    /// prefix of the submitted steps, and must mark each missing entry as possibly lost.
+    pub(super) fn check_doubt(&self, found: &LogModel, recovered: &RecoveryReport) {
         assert!(
             (0..=self.steps.len()).any(|steps| self.after(steps) == *found),
             "{}",
@@ -175,7 +176,7 @@ impl Oracle {
     }
 }
 
-/// A model in a few lines of text.
+/// Formats `model` for failure messages, with one line per group.
 fn brief(model: &LogModel) -> String {
     let group = |(id, group): (&GroupId, &GroupModel)| {
         let entries = group.entries.iter().map(|entry| format!("{}@{}", entry.index, entry.term));
@@ -185,8 +186,8 @@ fn brief(model: &LogModel) -> String {
     model.iter().map(group).collect()
 }
 
-/// The content of an open log. Reads every byte.
-pub(super) fn content(log: &Log, recovered: &Recovered) -> LogModel {
+/// Reads all entries and states of an open log into a model.
+pub(super) fn content(log: &Log, recovered: &RecoveryReport) -> LogModel {
     let mut model = LogModel::new();
     for (id, state) in &recovered.groups {
         let group =
@@ -199,8 +200,8 @@ pub(super) fn content(log: &Log, recovered: &Recovered) -> LogModel {
     model
 }
 
-/// Opens and reads everything.
-pub(super) fn open(world: &World) -> Result<(Log, LogModel, Recovered), LogError> {
+/// Opens the log and reads its whole content.
+pub(super) fn open(world: &World) -> Result<(Log, LogModel, RecoveryReport), LogError> {
     let (log, recovered) = world.open()?;
     let found = content(&log, &recovered);
     Ok((log, found, recovered))
@@ -228,7 +229,7 @@ pub(super) fn take(log: &mut Log, oracle: &mut Oracle) -> bool {
     alive
 }
 
-/// A random batch of any kind that fits `now`.
+/// Returns a random batch that is valid for a log with the content `now`.
 pub(super) fn random_batch(random: &mut Random, now: &LogModel) -> LogBatch {
     let id = GroupId(1 + random.below(2));
     let group = now.get(&id).cloned().unwrap_or_default();

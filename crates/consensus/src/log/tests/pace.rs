@@ -92,7 +92,7 @@ fn an_entry_that_needs_the_next_segment_has_it_completed_at_once() {
 fn a_draft_that_is_too_small_for_an_entry_is_replaced() {
     let world = world();
     let (mut log, _) = world.open().unwrap();
-    // Segments of a sixteenth of this.
+    // Each segment gets a sixteenth of this size limit.
     log.keep_within(16 * 4 * STEP);
     drain(&mut log);
     while world.segments().len() < 3 {

@@ -9,14 +9,16 @@ use proptest::{collection::vec, test_runner::Config};
 use super::model::{Oracle, content, submit};
 use super::world::{DIR, World, entries, hard};
 use crate::log::manifest::{MANIFEST, Manifest};
-use crate::log::record::{HEADER_BYTES, Header, Place, Position, RecordKind};
-use crate::log::segment::{SegmentName, read_header};
-use crate::log::walk::Walk;
+use crate::log::record::{HEADER_BYTES, Header, Position, RecordKind, SaltedPosition};
+use crate::log::segment::{SegmentDescriptor, read_header};
+use crate::log::walk::SegmentScan;
 use crate::{GroupId, Index, Term};
 
-fn place() -> impl Strategy<Value = Place> {
-    (any::<u64>(), any::<u32>(), any::<u64>())
-        .prop_map(|(segment, offset, salt)| Place { at: Position { segment, offset }, salt })
+fn place() -> impl Strategy<Value = SaltedPosition> {
+    (any::<u64>(), any::<u32>(), any::<u64>()).prop_map(|(segment, offset, salt)| SaltedPosition {
+        at: Position { segment, offset },
+        salt,
+    })
 }
 
 fn kind() -> impl Strategy<Value = RecordKind> {
@@ -77,8 +79,8 @@ proptest! {
 
     #[test]
     fn any_bytes_are_no_records(bytes in vec(any::<u8>(), 0..3000), offset in 0_u32..4000) {
-        let name = SegmentName { id: 1, salt: 2, bytes: 4096, end: None };
-        let walk = Walk::new(&bytes, name.place(offset), None);
+        let name = SegmentDescriptor { id: 1, salt: 2, bytes: 4096, end: None };
+        let walk = SegmentScan::new(&bytes, name.place(offset), None);
         assert!(walk.records.is_empty() && !walk.has_content());
         assert!(Header::decode(&bytes, name.start()).is_none());
     }
@@ -87,10 +89,10 @@ proptest! {
     fn any_header_with_a_valid_checksum_is_walked_without_panic(
         header in header(), bytes in vec(any::<u8>(), 0..200), end in any::<Option<u32>>(),
     ) {
-        let name = SegmentName { id: 1, salt: 2, bytes: 4096, end: None };
+        let name = SegmentDescriptor { id: 1, salt: 2, bytes: 4096, end: None };
         let mut file = header.encode(name.place(0)).to_vec();
         file.extend(bytes);
-        let walk = Walk::new(&file, name.place(0), end);
+        let walk = SegmentScan::new(&file, name.place(0), end);
         assert!(walk.stop as usize <= file.len());
         assert!(file.len() >= HEADER_BYTES as usize);
     }
@@ -124,7 +126,8 @@ proptest! {
             Err(error) => assert!(error.is_damage(), "{error}"),
             Ok((log, recovered)) => {
                 let found = content(&log, &recovered);
-                // Several blocks of random bytes may be taken for a torn write, but never for data.
+                // Recovery may mistake several blocks of random bytes for a torn write, but never
+                // for data.
                 oracle.check_doubt_or_prefix(&found);
             }
         }

@@ -9,27 +9,27 @@ use quorate_env::{Disk, Env};
 
 use super::world::{GROUP, entries, entry, read};
 use crate::id::Index;
-use crate::log::{Done, Log, LogBatch, LogConfig};
+use crate::log::{Log, LogBatch, LogConfig, WriteCompletion};
 
-struct Unpark(Thread);
+struct ThreadWaker(Thread);
 
-impl Wake for Unpark {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
     }
 }
 
 /// A directory that is removed when this value is dropped.
-struct Directory(PathBuf, Arc<dyn Disk>);
+struct TempDirectory(PathBuf, Arc<dyn Disk>);
 
-impl Directory {
+impl TempDirectory {
     fn new(name: &str, env: &Env) -> Self {
         let name = format!("quorate-log-{name}-{}", std::process::id());
         Self(std::env::temp_dir().join(name), Arc::clone(&env.disk))
     }
 }
 
-impl Drop for Directory {
+impl Drop for TempDirectory {
     fn drop(&mut self) {
         for name in self.1.list(&self.0).unwrap_or_default() {
             self.1.remove(&self.0.join(name)).unwrap_or_default();
@@ -38,8 +38,8 @@ impl Drop for Directory {
     }
 }
 
-fn next_done(log: &mut Log) -> Done {
-    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+fn next_done(log: &mut Log) -> WriteCompletion {
+    let waker = Waker::from(Arc::new(ThreadWaker(std::thread::current())));
     loop {
         match log.poll_done(&mut Context::from_waker(&waker)) {
             Poll::Ready(done) => return done,
@@ -57,7 +57,7 @@ fn open(env: &Env, dir: &Path) -> Log {
 #[test]
 fn a_log_on_a_real_disk_survives_a_restart() {
     let env = quorate_env::real::env();
-    let dir = Directory::new("restart", &env);
+    let dir = TempDirectory::new("restart", &env);
     let mut log = open(&env, &dir.0);
     for index in 1..20 {
         let data = vec![u8::try_from(index).unwrap(); 200_000].into();
@@ -79,7 +79,7 @@ fn a_log_on_a_real_disk_survives_a_restart() {
 #[ignore = "a measurement"]
 fn cost_of_a_write() {
     let env = quorate_env::real::env();
-    let dir = Directory::new("cost", &env);
+    let dir = TempDirectory::new("cost", &env);
     let (mut log, _) = Log::open(&env, &dir.0, LogConfig::default()).unwrap();
     let mut next = 1;
     for (rounds, batch) in [(500, 1), (500, 25), (100, 1000)] {

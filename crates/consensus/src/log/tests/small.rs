@@ -7,7 +7,7 @@ use super::world::{GROUP, World, drain, entries, entry, write};
 use crate::id::{Index, Term};
 use crate::log::{Log, LogBatch};
 
-/// Segments of up to 64 KiB; small ones have 4 KiB.
+/// Returns a fixture whose segments have up to 64 KiB, or 4 KiB if they are small.
 fn world() -> World {
     let mut world = World::new();
     world.config.segment_bytes = 64 * 1024;
@@ -27,7 +27,7 @@ fn sizes(world: &World) -> Vec<usize> {
     world.segments().iter().map(|path| world.disk.content(path).len()).collect()
 }
 
-/// Writes small entries until the log has reached its limit; returns the last one.
+/// Writes small entries until the log reaches its size limit, and returns the last entry's index.
 fn fill(log: &mut Log) -> u64 {
     let mut next = log.last_index(GROUP).next().0;
     while log.has_space(40) {
@@ -48,7 +48,7 @@ fn a_log_that_is_to_stay_small_waits_to_be_cut_and_goes_on_right_behind_that() {
     assert!(log.stats().bytes <= 60_000 && log.stats().segments > 4, "{:?}", log.stats());
     assert_eq!(log.usual_bytes(), 4096);
 
-    // Nobody waits for a purge, and nothing is written after it.
+    // The purge does not request a sync, and no later write makes it durable.
     log.submit(purge(last)).unwrap();
     log.flush();
     drain(&mut log);
@@ -116,7 +116,7 @@ fn a_spare_that_is_too_small_for_one_batch_stays_where_there_is_no_space_for_a_l
     assert!(last > 50, "{last}");
 }
 
-/// Submits small and large batches, and cuts the log, until the power fails.
+/// Submits small and large batches, and compacts the log, until the power fails.
 fn run(world: &World, oracle: &mut Oracle) {
     let Ok((mut log, ..)) = open(world) else { return };
     log.keep_within(20_000);

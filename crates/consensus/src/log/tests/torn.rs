@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use super::world::{GROUP, World, entry, read, write};
 use crate::id::Index;
-use crate::log::{CutReason, LogBatch, LogEntry};
+use crate::log::{LogBatch, LogEntry, TruncationReason};
 
 /// A log with one durable write, and a segment's bytes before and after a second one.
-struct Torn {
+struct TornWriteFixture {
     world: World,
     path: PathBuf,
     before: Vec<u8>,
@@ -17,9 +17,9 @@ struct Torn {
     written: Vec<LogEntry>,
 }
 
-impl Torn {
-    /// The first write has entries with the sizes `durable`, the second one with the sizes
-    /// `written`.
+impl TornWriteFixture {
+    /// Performs two log writes. `durable` lists the entry sizes of the first write, and `written`
+    /// lists those of the second write.
     fn new(durable: &[usize], written: &[usize]) -> Self {
         let mut world = World::new();
         // The first segment has space for both writes.
@@ -41,13 +41,14 @@ impl Torn {
         Self { world, path, before, after, durable: first.entries, written: second.entries }
     }
 
-    /// The units of `bytes` bytes that the second write has changed.
+    /// Divides the segment into blocks of `bytes`, and returns the numbers of the blocks that the
+    /// second write has changed.
     fn changed(&self, bytes: usize) -> Vec<usize> {
         let units = self.before.chunks(bytes).zip(self.after.chunks(bytes)).enumerate();
         units.filter(|(_, (before, after))| before != after).map(|(unit, _)| unit).collect()
     }
 
-    /// A world in which only the changed units in `kept` have reached the disk.
+    /// Returns a fixture in which only the blocks in `kept` of the second write are on disk.
     fn keeping(&self, bytes: usize, kept: &[usize]) -> World {
         let mut content = self.before.clone();
         for unit in kept {
@@ -61,20 +62,21 @@ impl Torn {
         world
     }
 
-    /// What a recovery finds then.
-    fn recover(&self, bytes: usize, kept: &[usize]) -> (Vec<LogEntry>, Option<CutReason>) {
+    /// Recovers a log in which only the blocks in `kept` of the second write are on disk. Returns
+    /// the entries and the reason for any truncation.
+    fn recover(&self, bytes: usize, kept: &[usize]) -> (Vec<LogEntry>, Option<TruncationReason>) {
         let (log, recovered) = self
             .keeping(bytes, kept)
             .open()
             .unwrap_or_else(|error| panic!("{bytes} bytes, kept {kept:?}: {error}"));
         let reason = recovered.cuts.first().map(|cut| cut.reason);
-        let (entries, lost) = (read(&log, GROUP), reason == Some(CutReason::InDoubt));
+        let (entries, lost) = (read(&log, GROUP), reason == Some(TruncationReason::InDoubt));
         let last = entries.last().map_or(Index(0), |entry| entry.index);
         assert!(!lost || log.doubt(GROUP).is_some_and(|doubt| doubt.index > last), "{kept:?}");
         (entries, reason)
     }
 
-    /// Tries every subset of the units that the second write has changed.
+    /// Checks recovery with every subset of the blocks that the second write has changed.
     fn every_subset(&self, bytes: usize) {
         let units = self.changed(bytes);
         assert!((2..=10).contains(&units.len()), "{} units of {bytes} bytes", units.len());
@@ -98,9 +100,9 @@ impl Torn {
     }
 }
 
-/// A write was fsynced, and the disk has lost one sector of it. If this looks like a torn write,
-/// the log is cut in doubt. The doubt must cover every entry that may have been acknowledged, even
-/// those without a header.
+/// The disk has lost one sector of an fsynced write. If this looks like a torn write, recovery
+/// truncates the log. It must then mark every entry that may have been acknowledged as possibly
+/// lost, even if the entry's header is missing.
 #[test]
 fn a_doubt_reaches_all_that_one_missing_sector_has_taken() {
     let mut doubts = 0;
@@ -108,9 +110,9 @@ fn a_doubt_reaches_all_that_one_missing_sector_has_taken() {
         for written in
             [&[40; 12][..], &[40, 40, 900, 40], &[0, 0, 0, 0, 700], &[700, 0, 0, 0, 0, 0]]
         {
-            let torn = Torn::new(&[first], written);
+            let torn = TornWriteFixture::new(&[first], written);
             let sectors = torn.changed(512);
-            // Without its last sector the write has no end record, so nobody can know that it was
+            // Keep the last sector. Without its end record, recovery can't know that the write was
             // complete.
             for lost in sectors.iter().take(sectors.len() - 1) {
                 let kept: Vec<_> = sectors.iter().copied().filter(|it| it != lost).collect();
@@ -125,13 +127,13 @@ fn a_doubt_reaches_all_that_one_missing_sector_has_taken() {
     assert!(doubts > 50, "{doubts}");
 }
 
-/// The position of the write in its first block, and of its records in their blocks, differs each
-/// time.
+/// Each case varies the offset of the write in its first block, and the offsets of the records in
+/// their blocks.
 #[test]
 fn a_write_of_which_any_sectors_are_missing_is_cut_and_never_called_damage() {
     for first in [0, 40, 380, 388, 512, 700, 1_500] {
         for written in [&[1_500, 1_500][..], &[40, 40, 900, 40], &[3_000], &[448, 448, 448]] {
-            Torn::new(&[first], written).every_subset(512);
+            TornWriteFixture::new(&[first], written).every_subset(512);
         }
     }
 }
@@ -140,7 +142,7 @@ fn a_write_of_which_any_sectors_are_missing_is_cut_and_never_called_damage() {
 fn a_write_of_which_any_pages_are_missing_is_cut_and_never_called_damage() {
     for first in [40, 1_500, 3_900, 4_000] {
         for written in [&[1_500; 12][..], &[9_000, 9_000], &[40, 20_000, 40], &[4_032; 5]] {
-            Torn::new(&[first], written).every_subset(4096);
+            TornWriteFixture::new(&[first], written).every_subset(4096);
         }
     }
 }
@@ -149,7 +151,7 @@ fn a_write_of_which_any_pages_are_missing_is_cut_and_never_called_damage() {
 /// damage, not a torn write.
 #[test]
 fn a_sector_that_is_missing_below_the_durable_mark_is_damage() {
-    let torn = Torn::new(&[1_500, 1_500], &[40]);
+    let torn = TornWriteFixture::new(&[1_500, 1_500], &[40]);
     let first = torn.durable[0].data.clone();
     let at = torn.after.windows(first.len()).position(|bytes| bytes == first).unwrap();
     let sector = at.div_ceil(512);

@@ -14,17 +14,19 @@ use quorate_env::{Clock, Env, Lane, Listener, Mono, Net, Rng, Tasks};
 
 use super::disk::FaultyDisk;
 use crate::id::{GroupId, Index, NodeId, Term};
-use crate::log::{Done, HardState, Log, LogBatch, LogConfig, LogEntry, LogError, Recovered};
+use crate::log::{
+    HardState, Log, LogBatch, LogConfig, LogEntry, LogError, RecoveryReport, WriteCompletion,
+};
 
 /// The directory of every log in these tests.
 pub(super) const DIR: &str = "/log";
-/// The group of tests that need only one.
+/// The Raft group ID for tests that need only one group.
 pub(crate) const GROUP: GroupId = GroupId(1);
 
 #[derive(Default)]
-struct StillClock(AtomicU64);
+struct ManualClock(AtomicU64);
 
-impl Clock for StillClock {
+impl Clock for ManualClock {
     fn now(&self) -> Mono {
         Mono(Duration::from_millis(self.0.load(Ordering::Relaxed)))
     }
@@ -36,9 +38,9 @@ impl Clock for StillClock {
     }
 }
 
-struct Counter(AtomicU64);
+struct CountingRng(AtomicU64);
 
-impl Rng for Counter {
+impl Rng for CountingRng {
     fn next_u64(&self) -> u64 {
         self.0.fetch_add(0x0101_0101_0101_0101, Ordering::Relaxed)
     }
@@ -55,14 +57,15 @@ impl Net for NoNet {
     }
 }
 
-/// The jobs of all threads, in order of submission.
+/// Replaces all worker threads. Runs each job immediately, or queues jobs in order of submission
+/// while the test holds them.
 #[derive(Clone, Default)]
-struct Jobs {
+struct ManualJobQueue {
     waiting: Arc<Mutex<Vec<Job>>>,
     held: Arc<AtomicBool>,
 }
 
-impl Lane for Jobs {
+impl Lane for ManualJobQueue {
     fn submit(&self, job: Job) {
         if self.held.load(Ordering::Relaxed) {
             self.waiting.lock().unwrap().push(job);
@@ -72,20 +75,21 @@ impl Lane for Jobs {
     }
 }
 
-impl Tasks for Jobs {
+impl Tasks for ManualJobQueue {
     fn spawn(&self, _task: Task) {}
     fn lane(&self, _name: &str) -> Box<dyn Lane> {
         Box::new(self.clone())
     }
 }
 
+/// The fake disk, clock and worker threads, and the settings, with which a test opens a log.
 #[derive(Clone)]
 pub(crate) struct World {
     pub(super) disk: FaultyDisk,
     pub(crate) config: LogConfig,
-    clock: Arc<StillClock>,
-    jobs: Jobs,
-    rng: Arc<Counter>,
+    clock: Arc<ManualClock>,
+    jobs: ManualJobQueue,
+    rng: Arc<CountingRng>,
 }
 
 impl World {
@@ -100,21 +104,21 @@ impl World {
             reserve_bytes: 512,
             retry_after: Duration::from_secs(1),
         };
-        let rng = Arc::new(Counter(AtomicU64::new(0x1122_3344_5566_7788)));
-        Self { disk, config, clock: Arc::default(), jobs: Jobs::default(), rng }
+        let rng = Arc::new(CountingRng(AtomicU64::new(0x1122_3344_5566_7788)));
+        Self { disk, config, clock: Arc::default(), jobs: ManualJobQueue::default(), rng }
     }
 
     pub(super) fn env(&self) -> Env {
         Env {
-            clock: Arc::<StillClock>::clone(&self.clock),
-            rng: Arc::<Counter>::clone(&self.rng),
+            clock: Arc::<ManualClock>::clone(&self.clock),
+            rng: Arc::<CountingRng>::clone(&self.rng),
             net: Arc::new(NoNet),
             disk: Arc::new(self.disk.clone()),
             tasks: Arc::new(self.jobs.clone()),
         }
     }
 
-    pub(crate) fn open(&self) -> Result<(Log, Recovered), LogError> {
+    pub(crate) fn open(&self) -> Result<(Log, RecoveryReport), LogError> {
         Log::open(&self.env(), Path::new(DIR), self.config)
     }
 
@@ -152,8 +156,8 @@ impl World {
     }
 }
 
-/// All available completions.
-pub(crate) fn drain(log: &mut Log) -> Vec<Done> {
+/// Polls the log, and returns the results of all completed batches.
+pub(crate) fn drain(log: &mut Log) -> Vec<WriteCompletion> {
     let mut done = Vec::new();
     let mut cx = Context::from_waker(Waker::noop());
     while let Poll::Ready(one) = log.poll_done(&mut cx) {
@@ -169,13 +173,13 @@ pub(super) fn entry(index: u64, term: u64, bytes: usize) -> LogEntry {
     LogEntry { index: Index(index), term: Term(term), kind: 9, data }
 }
 
-/// The entries `from..to` of `term`, in a batch that somebody waits for.
+/// Returns a batch with `sync: true` that appends the entries `from..to` of `term`.
 pub(super) fn entries(from: u64, to: u64, term: u64) -> LogBatch {
     let entries = (from..to).map(|index| entry(index, term, 40)).collect();
     LogBatch { group: GROUP, entries, sync: true, ..LogBatch::default() }
 }
 
-/// A hard state, in a batch that somebody waits for.
+/// Returns a batch with `sync: true` that sets the hard state.
 pub(super) fn hard(term: u64, vote: u64, commit: u64) -> LogBatch {
     let state = HardState { term: Term(term), vote: NodeId(vote), commit: Index(commit) };
     LogBatch { group: GROUP, hard_state: Some(state), sync: true, ..LogBatch::default() }
@@ -188,7 +192,7 @@ pub(crate) fn write(log: &mut Log, batch: LogBatch) {
     assert!(done.iter().any(|done| done.ticket == ticket && done.result.is_ok()), "{done:?}");
 }
 
-/// All entries of a group.
+/// Reads all entries of `group` from the log.
 pub(super) fn read(log: &Log, group: GroupId) -> Vec<LogEntry> {
     let (first, next) = (log.first_index(group), log.last_index(group).next());
     let mut all: Vec<LogEntry> = Vec::new();

@@ -8,26 +8,27 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Buf as _, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::super::beat::Beat;
+use super::super::beat::KeepaliveTimer;
 use super::super::frame::TURN_BYTES_MAX;
 use super::*;
 
 const TURNS: usize = 5;
 const ENTRY_BYTES: usize = TURNS * TURN_BYTES_MAX + 1000;
 
-/// A connection that never makes anybody wait. It notes where in memory each read and write was.
+/// A fake stream that accepts writes and returns its unread data without delay. It records the
+/// memory address and size of each read and write.
 #[derive(Clone, Default)]
-struct Fast(Arc<Mutex<Traffic>>);
+struct AlwaysReadyStream(Arc<Mutex<RecordedTraffic>>);
 
 #[derive(Default)]
-struct Traffic {
+struct RecordedTraffic {
     written: Vec<u8>,
     unread: Bytes,
     places: Vec<(usize, usize)>,
 }
 
-impl Fast {
-    /// Polls `task` some times, and returns the bytes that it has moved in each turn.
+impl AlwaysReadyStream {
+    /// Polls `task` repeatedly, and returns the number of bytes that each poll has read or written.
     fn turns(&self, task: impl Future) -> Vec<usize> {
         let mut task = pin!(task);
         let moved = || self.0.lock().unwrap().places.iter().map(|(_, bytes)| bytes).sum::<usize>();
@@ -39,7 +40,7 @@ impl Fast {
         (0..3 * TURNS).map(turn).collect()
     }
 
-    /// How many bytes were moved to or from the memory of `bytes` itself.
+    /// Returns how many bytes the stream transferred directly to or from the buffer `bytes`.
     fn moved_in_place(&self, bytes: &[u8]) -> usize {
         let range = bytes.as_ptr().addr()..bytes.as_ptr().addr() + bytes.len();
         let traffic = self.0.lock().unwrap();
@@ -47,7 +48,7 @@ impl Fast {
     }
 }
 
-impl AsyncRead for Fast {
+impl AsyncRead for AlwaysReadyStream {
     fn poll_read(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -67,7 +68,7 @@ impl AsyncRead for Fast {
     }
 }
 
-impl AsyncWrite for Fast {
+impl AsyncWrite for AlwaysReadyStream {
     fn poll_write(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -86,7 +87,7 @@ impl AsyncWrite for Fast {
     }
 }
 
-impl Stream for Fast {
+impl Stream for AlwaysReadyStream {
     fn peer_addr(&self) -> String {
         "far:1".to_owned()
     }
@@ -98,25 +99,27 @@ impl Stream for Fast {
 #[test]
 fn a_large_entry_is_checked_sent_and_received_in_pieces_and_never_copied() {
     Executor::new().unwrap().run(async {
-        let beat = || Beat::new(&env(), Duration::from_hours(1));
+        let beat = || KeepaliveTimer::new(&env(), Duration::from_hours(1));
         let entry = Bytes::from(b"0123456789a".repeat(ENTRY_BYTES / 11));
         let (addr, link_kind) = (String::new(), LinkKind::Bulk);
-        let to = link::Target { node: NodeId(2), instance: 1, addr, link_kind };
+        let to = link::LinkTarget { node: NodeId(2), instance: 1, addr, link_kind };
         let link = link::Link::new(to, crate::Share::WHOLE);
         link.up.set(true);
         for tail in [Bytes::from_static(b"before"), entry.clone(), Bytes::from_static(b"after")] {
             assert!(link.push(FrameKind::Raft, |out| out.push(b'>'), Some(&tail)));
         }
-        let sender = Fast::default();
+        let sender = AlwaysReadyStream::default();
         let sent = sender.turns(link::pump(&link, Box::new(sender.clone()), beat(), &|| 1));
         assert!(sent[..TURNS].iter().all(|bytes| *bytes < 100), "checking takes turns: {sent:?}");
         assert!(sent.iter().all(|bytes| *bytes <= TURN_BYTES_MAX), "{sent:?}");
         assert_eq!(sender.moved_in_place(&entry), entry.len());
 
-        let (receiver, inbox) = (Fast::default(), Inbox::default());
+        let (receiver, inbox) = (AlwaysReadyStream::default(), Inbox::default());
         receiver.0.lock().unwrap().unread = sender.0.lock().unwrap().written.clone().into();
-        let (hello, stream) = (Hello::to_anyone(Open.info(), Purpose::Bulk), receiver.clone());
-        let reading = incoming::read_frames(&Open, &inbox, &hello, beat(), Box::new(stream));
+        let (hello, stream) =
+            (Hello::to_anyone(AdmitAllPeers.info(), ConnectionPurpose::Bulk), receiver.clone());
+        let reading =
+            incoming::read_frames(&AdmitAllPeers, &inbox, &hello, beat(), Box::new(stream));
         let received = receiver.turns(reading);
         assert!(received.iter().all(|bytes| *bytes <= TURN_BYTES_MAX), "{received:?}");
         let payloads = Vec::from_iter(std::iter::from_fn(|| match inbox.pop()? {

@@ -14,7 +14,7 @@ use crate::{GroupId, Index, Term};
 const PART_BYTES_MAX: usize = CHUNK_BYTES_MAX + 8;
 
 /// The source from which a reader gets the snapshot's bytes.
-pub(super) enum Source {
+pub(super) enum SnapshotInput {
     File(Box<dyn DiskFile>),
     /// The bytes that have arrived from a peer and have not been read yet.
     Pieces(BytesMut),
@@ -22,7 +22,7 @@ pub(super) enum Source {
 
 /// Reads a snapshot chunk by chunk; every byte is checked before it is returned.
 pub struct SnapshotReader {
-    source: Source,
+    source: SnapshotInput,
     name: String,
     offset: u64,
     chunks: u64,
@@ -37,7 +37,7 @@ impl std::fmt::Debug for SnapshotReader {
 }
 
 impl SnapshotReader {
-    pub(super) fn of(source: Source, name: String) -> Self {
+    pub(super) fn of(source: SnapshotInput, name: String) -> Self {
         Self { source, name, offset: 0, chunks: 0, bytes: 0, mark: SnapshotMark::default() }
     }
 
@@ -52,8 +52,8 @@ impl SnapshotReader {
     /// [`SnapshotError`].
     pub fn total_bytes(&self) -> Result<u64, SnapshotError> {
         match &self.source {
-            Source::File(file) => file.len().map_err(|source| self.failed(source)),
-            Source::Pieces(unread) => Ok(self.offset + unread.len() as u64),
+            SnapshotInput::File(file) => file.len().map_err(|source| self.failed(source)),
+            SnapshotInput::Pieces(unread) => Ok(self.offset + unread.len() as u64),
         }
     }
 
@@ -72,7 +72,7 @@ impl SnapshotReader {
 
     fn read(&mut self, len: usize) -> Result<Bytes, SnapshotError> {
         let bytes = match &mut self.source {
-            Source::File(file) => {
+            SnapshotInput::File(file) => {
                 let mut bytes = vec![0; len];
                 match read_exact(&**file, &mut bytes, self.offset) {
                     Ok(()) => Some(bytes.into()),
@@ -80,7 +80,9 @@ impl SnapshotReader {
                     Err(error) => return Err(self.failed(error)),
                 }
             }
-            Source::Pieces(unread) => (len <= unread.len()).then(|| unread.split_to(len).freeze()),
+            SnapshotInput::Pieces(unread) => {
+                (len <= unread.len()).then(|| unread.split_to(len).freeze())
+            }
         };
         let bytes = bytes.ok_or_else(|| self.damage("ends too early"))?;
         self.offset += len as u64;
@@ -176,7 +178,7 @@ pub struct PieceReader {
 
 impl PieceReader {
     pub(super) fn new(group: GroupId, name: String) -> Self {
-        Self { reader: SnapshotReader::of(Source::Pieces(BytesMut::new()), name), group }
+        Self { reader: SnapshotReader::of(SnapshotInput::Pieces(BytesMut::new()), name), group }
     }
 
     /// Buffers the next piece, and passes the chunks that are known to be complete to `take`. After
@@ -190,7 +192,7 @@ impl PieceReader {
         is_last: bool,
         mut take: impl FnMut(&[u8]) -> Result<(), SnapshotError>,
     ) -> Result<(), SnapshotError> {
-        if let Source::Pieces(unread) = &mut self.reader.source {
+        if let SnapshotInput::Pieces(unread) = &mut self.reader.source {
             unread.extend_from_slice(piece);
         }
         while is_last || self.reader.total_bytes()? - self.reader.offset >= PART_BYTES_MAX as u64 {

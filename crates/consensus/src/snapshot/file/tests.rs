@@ -7,14 +7,14 @@ use quorate_env::local::MemoryDisk;
 use super::*;
 use crate::log::tests::disk::FaultyDisk;
 
-/// A file that notes its length at each sync, and can't grow beyond a limit.
-struct Watched {
+/// A file that records its length at each sync, and can't grow beyond `bytes_max`.
+struct SyncRecordingFile {
     file: Box<dyn DiskFile>,
     synced: Arc<AtomicU64>,
     bytes_max: u64,
 }
 
-impl DiskFile for Watched {
+impl DiskFile for SyncRecordingFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buf, offset)
     }
@@ -68,8 +68,11 @@ fn all_snapshots_but_the_newest_are_removed_gently() {
 #[test]
 fn little_of_a_snapshot_is_ever_written_and_not_synced() {
     let (writer, synced) = (store().writer(&SnapshotMark::default()).unwrap(), Arc::default());
-    let file =
-        Box::new(Watched { file: writer.file, synced: Arc::clone(&synced), bytes_max: u64::MAX });
+    let file = Box::new(SyncRecordingFile {
+        file: writer.file,
+        synced: Arc::clone(&synced),
+        bytes_max: u64::MAX,
+    });
     let mut writer = SnapshotWriter { file, ..writer };
     for bytes in [60_000; 100].into_iter().chain([7_000_000]) {
         writer.write(&vec![1; bytes]).unwrap();
@@ -83,8 +86,11 @@ fn a_snapshot_whose_end_does_not_fit_leaves_no_file() {
     let store = store();
     let mut writer = store.writer(&SnapshotMark::default()).unwrap();
     writer.write(&vec![1; 3 * CHUNK_BYTES]).unwrap();
-    let file =
-        Box::new(Watched { file: writer.file, synced: Arc::default(), bytes_max: writer.offset });
+    let file = Box::new(SyncRecordingFile {
+        file: writer.file,
+        synced: Arc::default(),
+        bytes_max: writer.offset,
+    });
     assert!(matches!(SnapshotWriter { file, ..writer }.finish(), Err(SnapshotError::Io { .. })));
     assert_eq!(store.list().unwrap(), [""; 0]);
 }
@@ -96,7 +102,7 @@ fn encoded(mark: &SnapshotMark, content: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The mark and the content of `bytes`, which arrive in pieces of `piece_bytes`.
+/// Decodes the snapshot `bytes` in pieces of `piece_bytes`, and returns its metadata and content.
 fn from_pieces(bytes: &[u8], piece_bytes: usize) -> Result<(SnapshotMark, Vec<u8>), SnapshotError> {
     let (mut reader, mut content) = (store().piece_reader("pieces".to_owned()), Vec::new());
     let count = bytes.len().div_ceil(piece_bytes);

@@ -2,23 +2,23 @@
 
 use quorate_keyspace::COLDNESS_CLASSES;
 
-use super::{LIMIT, MIB, Machine, Shard, member};
-use crate::memory_share::{MemoryPressure, Neighbours, Profile};
+use super::{LIMIT, MIB, TestNode, TestShard, member};
+use crate::memory_share::{ColdnessHistogram, MemoryPressure, NodeUsageCounters};
 
 const WARM: usize = 2;
 const COLD: usize = 12;
 
-/// Gives `shard` an exact profile, with all evictable data in `class`.
-fn sample(shard: &mut Shard, class: usize) {
+/// Gives `shard` an exact coldness histogram, with all evictable data in `class`.
+fn sample(shard: &mut TestShard, class: usize) {
     let mut classes = vec![0; COLDNESS_CLASSES];
     classes[class] = shard.cached;
-    shard.share.part.profile = Some(Profile::new(classes, shard.held()));
+    shard.share.part.profile = Some(ColdnessHistogram::new(classes, shard.held()));
     shard.look();
 }
 
 /// Builds a node from each shard's MiB that cannot be evicted, its evictable MiB, and their class.
-fn node(shards: [(u64, u64, usize); 2]) -> Machine {
-    let mut machine = Machine::new(shards.len());
+fn node(shards: [(u64, u64, usize); 2]) -> TestNode {
+    let mut machine = TestNode::new(shards.len());
     for (shard, (lasting, cached, class)) in machine.shards.iter_mut().zip(shards) {
         shard.lasting = lasting * MIB;
         shard.cached = cached * MIB;
@@ -28,8 +28,8 @@ fn node(shards: [(u64, u64, usize); 2]) -> Machine {
 }
 
 /// Lets every shard evict down to its part, and returns the resulting sizes in MiB.
-fn evict(machine: &mut Machine) -> [u64; 2] {
-    machine.shards.iter_mut().for_each(Shard::look);
+fn evict(machine: &mut TestNode) -> [u64; 2] {
+    machine.shards.iter_mut().for_each(TestShard::look);
     [0, 1].map(|at| {
         let shard = &mut machine.shards[at];
         shard.cached -= shard.held().saturating_sub(shard.share.eviction_bytes).min(shard.cached);
@@ -99,7 +99,7 @@ fn a_shard_without_evictable_keys_waits_only_while_a_neighbour_has_some() {
 
 #[test]
 fn a_leader_also_waits_for_a_cache_that_only_a_follower_has_as_its_neighbour() {
-    let (mut leader, _counted) = member(&Neighbours::default(), false, 0);
+    let (mut leader, _counted) = member(&NodeUsageCounters::default(), false, 0);
     leader.tell(super::data(700, false), 0);
     for (part, waits) in [(950, true), (700, false)] {
         let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 300 * MIB, part * MIB);
@@ -112,7 +112,7 @@ fn a_leader_also_waits_for_a_cache_that_only_a_follower_has_as_its_neighbour() {
 
 #[test]
 fn a_queue_grows_into_its_part_of_a_full_node_only_after_eviction() {
-    let (mut leader, _counted) = member(&Neighbours::default(), false, 0);
+    let (mut leader, _counted) = member(&NodeUsageCounters::default(), false, 0);
     leader.tell(super::data(10, false), 0);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 990 * MIB, 500 * MIB);
     let full = MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 };

@@ -15,11 +15,11 @@ use quorate_keyspace::scripts::SHA_DIGITS;
 use quorate_keyspace::{Budget, Keyspace, reply_size};
 use quorate_script::{Halt, Host, LogLevel};
 
-use super::{Halted, Inputs, log};
+use super::{PartAbortReason, TrialInputs, log};
 use crate::apply::carry;
-use crate::entry::{self, Part, Parts};
+use crate::entry::{self, Part, PartDecoder};
 use crate::scripts::budget::ScriptBudget;
-use crate::scripts::context::{Called, ScriptContext};
+use crate::scripts::context::{CallAction, ScriptContext};
 
 /// On a worker thread, a script's calls check for SCRIPT KILL only after this many records of work,
 /// so that a short script does not consume a kill meant for a later, slow script.
@@ -34,7 +34,7 @@ pub(super) struct EntrySpace {
 }
 
 /// Executes the commands of one part, and collects the commands that changed the data.
-pub(super) struct Calls<'t> {
+pub(super) struct CallExecutor<'t> {
     pub(super) keyspace: &'t mut Keyspace,
     pub(super) out: Vec<u8>,
     pub(super) count: usize,
@@ -58,7 +58,7 @@ pub(super) struct Calls<'t> {
     draws: u64,
 }
 
-impl<'t> Calls<'t> {
+impl<'t> CallExecutor<'t> {
     pub(super) fn new(keyspace: &'t mut Keyspace, memory: u64) -> Self {
         Self {
             keyspace,
@@ -83,19 +83,19 @@ impl<'t> Calls<'t> {
         db: u8,
         spec: &'static Spec,
         words: &[impl AsRef<[u8]>],
-    ) -> Result<Reply, Halted> {
+    ) -> Result<Reply, PartAbortReason> {
         let (start, mut spans) = (self.out.len(), std::mem::take(&mut self.spans));
         if !entry::put_words(&mut self.out, db, spec.id, words, &mut spans) {
-            return Err(Halted::Full);
+            return Err(PartAbortReason::Full);
         }
         self.draws += 1;
         let reply = self.carry_out((start, db), spec, &spans, self.draws)?;
         self.spans = spans;
         // SORT has reached another namespace, so its script or transaction must have no effect.
         if matches!(&reply, Reply::Error(error) if is_cross_slot(error)) {
-            return Err(Halted::Refused(reply));
+            return Err(PartAbortReason::Refused(reply));
         }
-        if self.is_full() { Err(Halted::Full) } else { Ok(reply) }
+        if self.is_full() { Err(PartAbortReason::Full) } else { Ok(reply) }
     }
 
     pub(super) fn begin(&mut self, space: EntrySpace) {
@@ -105,7 +105,11 @@ impl<'t> Calls<'t> {
     }
 
     /// Returns the body of the script `sha`, and marks the script as recently used.
-    pub(super) fn use_script(&mut self, db: u8, sha: &[u8]) -> Result<Option<Bytes>, Halted> {
+    pub(super) fn use_script(
+        &mut self,
+        db: u8,
+        sha: &[u8],
+    ) -> Result<Option<Bytes>, PartAbortReason> {
         if let Some((_, body)) = self.last_script.as_ref().filter(|(last, _)| last == sha) {
             return Ok(Some(body.clone()));
         }
@@ -123,10 +127,10 @@ impl<'t> Calls<'t> {
         self.last_script.as_ref().is_some_and(|(_, last)| last == body)
     }
 
-    /// Runs a part without scripts, which goes into the entry as it is.
+    /// Executes a part without scripts. The log entry contains such a part unchanged.
     pub(super) fn run_as_it_is(
         &mut self,
-        parts: &Parts<'_>,
+        parts: &PartDecoder<'_>,
         part: &Part,
     ) -> Result<Reply, EngineError> {
         if part.commands().iter().any(|one| one.spec.flags.has(Flags::INTERNAL)) {
@@ -227,30 +231,30 @@ impl<'t> Calls<'t> {
         left.is_some() && !self.is_full()
     }
 
-    /// True when the entry has no space for more.
+    /// True when the log entry has no space for further commands.
     fn is_full(&self) -> bool {
         self.out.len() > self.space.bytes || self.keyspace.position() >= self.space.position
     }
 }
 
 /// The host interface through which a running script calls commands.
-pub(super) struct Caller<'c, 't> {
-    calls: &'c RefCell<Calls<'t>>,
+pub(super) struct TrialScriptHost<'c, 't> {
+    calls: &'c RefCell<CallExecutor<'t>>,
     around: ScriptContext,
-    inputs: &'c Inputs<'c>,
+    inputs: &'c TrialInputs<'c>,
     /// The script's work budget on the event loop. `None` on a worker thread.
     budget: Option<ScriptBudget<'c>>,
     /// On a worker thread: the work count beyond which the next call checks whether the script must
     /// stop.
     asks_at: u64,
-    pub(super) why: Option<Halted>,
+    pub(super) why: Option<PartAbortReason>,
 }
 
-impl<'c, 't> Caller<'c, 't> {
+impl<'c, 't> TrialScriptHost<'c, 't> {
     pub(super) fn new(
-        calls: &'c RefCell<Calls<'t>>,
+        calls: &'c RefCell<CallExecutor<'t>>,
         around: ScriptContext,
-        inputs: &'c Inputs<'c>,
+        inputs: &'c TrialInputs<'c>,
     ) -> Self {
         let budget = inputs.loop_since.map(|it| ScriptBudget::new(calls.borrow().keyspace, it));
         let asks_at = calls.borrow().keyspace.spent().records + ASKED_EVERY_RECORDS;
@@ -258,7 +262,7 @@ impl<'c, 't> Caller<'c, 't> {
     }
 }
 
-impl Inputs<'_> {
+impl TrialInputs<'_> {
     /// Halts the script if it was killed or the leader has abandoned the trial.
     fn unless_ended(&self) -> Result<(), Halt> {
         // Stop the whole trial. A mere kill would continue with other scripts, which may never end.
@@ -273,7 +277,7 @@ impl Inputs<'_> {
     }
 }
 
-impl Caller<'_, '_> {
+impl TrialScriptHost<'_, '_> {
     fn answer(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
         let (mut calls, node) = (self.calls.borrow_mut(), self.inputs.node);
         if let Some(budget) = &self.budget {
@@ -284,26 +288,26 @@ impl Caller<'_, '_> {
             self.inputs.unless_ended()?;
         }
         match self.around.call(words, node) {
-            Called::Answered(reply) => Ok(reply),
-            Called::Aborted(reply) => {
-                self.why = Some(Halted::Refused(reply));
+            CallAction::Answered(reply) => Ok(reply),
+            CallAction::Aborted(reply) => {
+                self.why = Some(PartAbortReason::Refused(reply));
                 Err(Halt::Killed)
             }
-            Called::Message(message) if !calls.publish(&message) => {
-                self.why = Some(Halted::Full);
+            CallAction::Message(message) if !calls.publish(&message) => {
+                self.why = Some(PartAbortReason::Full);
                 Err(Halt::Killed)
             }
-            Called::Message(message) => {
+            CallAction::Message(message) => {
                 let inquiry = Inquiry::Receivers(message.topic.clone());
                 calls.messages.push(message);
                 drop(calls);
                 node.inquire(&inquiry, || self.go_on())
             }
-            Called::Inquiry(inquiry) => {
+            CallAction::Inquiry(inquiry) => {
                 drop(calls);
                 node.inquire(&inquiry, || self.go_on())
             }
-            Called::Command(spec) => calls.call(self.around.db, spec, words).map_err(|why| {
+            CallAction::Command(spec) => calls.call(self.around.db, spec, words).map_err(|why| {
                 self.why = Some(why);
                 Halt::Killed
             }),
@@ -311,7 +315,7 @@ impl Caller<'_, '_> {
     }
 }
 
-impl Host for Caller<'_, '_> {
+impl Host for TrialScriptHost<'_, '_> {
     fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
         self.answer(words).inspect(|reply| self.inputs.node.note(words, reply))
     }

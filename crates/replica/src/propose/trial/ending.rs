@@ -7,8 +7,8 @@ use quorate_api::{Reply, ReplyError};
 use quorate_consensus::NodeId;
 use quorate_consensus::planted::{self, Planted};
 
-use super::{Exit, Run, put_reply};
-use crate::entry::{self, Part, Parts};
+use super::{TrialExit, TrialRun, put_reply};
+use crate::entry::{self, Part, PartDecoder};
 use crate::scripts::budget::ENTRY_RECORDS;
 
 /// From this cluster format on, an entry may end within a forwarded batch. An older member would
@@ -23,9 +23,9 @@ const WORKER_TIME_MAX: Duration = Duration::from_millis(50);
 const BEHIND_A_REFUSAL: &str = "TRYAGAIN nothing was changed: a write that was sent together with \
                                 this one did not fit; send it again";
 
-/// A forwarded batch in the entry.
+/// The position of one forwarded batch within the log entry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Origin {
+pub(super) struct ForwardedSpan {
     node: NodeId,
     forward: u64,
     /// The byte range of the batch's origin marker in the entry.
@@ -41,10 +41,10 @@ pub(super) struct CutPoint {
     bytes: usize,
     messages: usize,
     carried: usize,
-    origin: Option<Origin>,
+    origin: Option<ForwardedSpan>,
 }
 
-impl Run<'_, '_, '_, '_> {
+impl TrialRun<'_, '_, '_, '_> {
     pub(super) fn here(&self) -> CutPoint {
         CutPoint {
             requests: self.requests,
@@ -67,10 +67,12 @@ impl Run<'_, '_, '_, '_> {
         let (start, parts) = (self.out.len(), usize::try_from(parts).unwrap_or(usize::MAX));
         entry::put_origin(&mut self.out, node, forward, parts);
         let requests = [self.requests, self.requests.saturating_add(parts)];
-        self.origin = Some(Origin { node, forward, bytes: [start, self.out.len()], requests });
+        self.origin =
+            Some(ForwardedSpan { node, forward, bytes: [start, self.out.len()], requests });
     }
 
-    /// How many requests must follow before the entry may end.
+    /// Returns how many more requests of the current forwarded batch the entry must include before
+    /// it may end.
     fn owed(&self) -> usize {
         let splits = self.inputs.format >= SPLIT_FORMAT && !planted::is(Planted::BatchCannotEnd);
         let open = self.origin.filter(|it| !splits || it.requests[0] == self.requests);
@@ -84,7 +86,7 @@ impl Run<'_, '_, '_, '_> {
 
     /// Like `mark_ending`, for the request at byte `taken` of the input. Ends the entry here if
     /// scripts have made it large or have run for a long time, because that delays all clients.
-    pub(super) fn may_end(&mut self, taken: usize) -> Result<(), Exit> {
+    pub(super) fn may_end(&mut self, taken: usize) -> Result<(), TrialExit> {
         let Some(ending) = self.mark_ending() else { return Ok(()) };
         let calls = self.calls.borrow();
         let is_large = ending.bytes + calls.published_bytes > taken + ENTRY_BYTES_TARGET;
@@ -94,17 +96,17 @@ impl Run<'_, '_, '_, '_> {
                 self.inputs.loop_since.is_some() && calls.keyspace.spent().records > ENTRY_RECORDS
             }
         };
-        if is_large || is_long { Err(Exit::Ends(ending)) } else { Ok(()) }
+        if is_large || is_long { Err(TrialExit::Ends(ending)) } else { Ok(()) }
     }
 
     /// Handles a part that has executed but does not fit. The entry ends before that part if
     /// possible, so only a first part is rejected with `refusal`.
-    pub(super) fn does_not_fit(&self, refusal: Reply) -> Exit {
-        self.ending.map_or(Exit::Refused(refusal), Exit::Ends)
+    pub(super) fn does_not_fit(&self, refusal: Reply) -> TrialExit {
+        self.ending.map_or(TrialExit::Refused(refusal), TrialExit::Ends)
     }
 
     /// Ends the entry at the earliest permitted point, without executing another part.
-    pub(super) fn end_after_refusal(&mut self, parts: &mut Parts<'_>) -> Exit {
+    pub(super) fn end_after_refusal(&mut self, parts: &mut PartDecoder<'_>) -> TrialExit {
         while self.owed() > 0 {
             match parts.next() {
                 Ok(Some(Part::Once { .. })) => continue,
@@ -116,13 +118,13 @@ impl Run<'_, '_, '_, '_> {
             put_reply(&mut self.out, parts.conditions(), &refusal);
             self.requests += 1;
         }
-        Exit::Ends(self.here())
+        TrialExit::Ends(self.here())
     }
 
     /// Cuts the entry, and returns how many requests it has.
     pub(super) fn end_at(&mut self, ending: CutPoint) -> usize {
         self.go_back(ending);
-        if let Some(Origin { node, forward, bytes: [start, end], requests: [first, last] }) =
+        if let Some(ForwardedSpan { node, forward, bytes: [start, end], requests: [first, last] }) =
             ending.origin
             && ending.requests < last
         {

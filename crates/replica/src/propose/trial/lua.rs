@@ -10,37 +10,39 @@ use quorate_keyspace::functions::put_command;
 use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
 use quorate_script::{Halt, sha1_hex};
 
-use super::calls::Caller;
-use super::{Halted, Run};
-use crate::scripts::code::{Code, Wanted, reply_to};
+use super::calls::TrialScriptHost;
+use super::{PartAbortReason, TrialRun};
+use crate::scripts::code::{CodeRef, LuaCode, reply_to};
 use crate::scripts::context::ScriptContext;
 
-impl From<Reply> for Halted {
+impl From<Reply> for PartAbortReason {
     fn from(reply: Reply) -> Self {
         Self::Answered(reply)
     }
 }
 
-impl From<ReplyError> for Halted {
+impl From<ReplyError> for PartAbortReason {
     fn from(error: ReplyError) -> Self {
         Self::Answered(Reply::Error(error))
     }
 }
 
 /// Returns why Lua was halted, preferring the more precise reason that `caller` has recorded.
-fn why(halt: Halt, caller: &mut Caller<'_, '_>) -> Halted {
-    caller.why.take().unwrap_or_else(|| reply_to(halt).map_or_else(Halted::Failed, Halted::Refused))
+fn why(halt: Halt, caller: &mut TrialScriptHost<'_, '_>) -> PartAbortReason {
+    caller.why.take().unwrap_or_else(|| {
+        reply_to(halt).map_or_else(PartAbortReason::Failed, PartAbortReason::Refused)
+    })
 }
 
-impl<'c, 't> Run<'_, '_, 'c, 't> {
+impl<'c, 't> TrialRun<'_, '_, 'c, 't> {
     /// Executes a command that needs Lua, which the flag `TRIED` indicates.
     pub(super) fn with_lua(
         &mut self,
         db: u8,
         spec: &Spec,
         args: Args<'_>,
-    ) -> Result<Reply, Halted> {
-        let outcome = match (spec.id, Wanted::of(spec, args)) {
+    ) -> Result<Reply, PartAbortReason> {
+        let outcome = match (spec.id, CodeRef::of(spec, args)) {
             (_, Some(wanted)) => self.call(db, spec, wanted, args),
             (CommandId::ScriptLoad, _) => self.keep_script(db, spec, args.at(1), Origin::Load),
             (CommandId::FunctionLoad | CommandId::FunctionRestore, _) => {
@@ -49,7 +51,7 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
             _ => unreachable!("{} has no Lua", spec.name),
         };
         match outcome {
-            Ok(reply) | Err(Halted::Answered(reply)) => Ok(reply),
+            Ok(reply) | Err(PartAbortReason::Answered(reply)) => Ok(reply),
             halted => halted,
         }
     }
@@ -66,8 +68,8 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         }
     }
 
-    fn caller(&self, around: ScriptContext) -> Caller<'c, 't> {
-        Caller::new(self.calls, around, self.inputs)
+    fn caller(&self, around: ScriptContext) -> TrialScriptHost<'c, 't> {
+        TrialScriptHost::new(self.calls, around, self.inputs)
     }
 
     /// Executes EVAL, FCALL or one of their variants.
@@ -75,9 +77,9 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         &mut self,
         db: u8,
         spec: &Spec,
-        wanted: Wanted<'_>,
+        wanted: CodeRef<'_>,
         args: Args<'_>,
-    ) -> Result<Reply, Halted> {
+    ) -> Result<Reply, PartAbortReason> {
         let code = self.find(db, spec, wanted)?;
         let invocation = code.invocation(args)?;
         let mut around = self.surroundings(db, spec);
@@ -94,16 +96,21 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         ran.map_err(|halt| why(halt, &mut caller))
     }
 
-    /// Like [`Wanted::find`], but also marks a script as recently used, and stores a new script.
-    fn find<'a>(&mut self, db: u8, spec: &Spec, wanted: Wanted<'a>) -> Result<Code<'a>, Halted> {
+    /// Like [`CodeRef::find`], but also marks a script as recently used, and stores a new script.
+    fn find<'a>(
+        &mut self,
+        db: u8,
+        spec: &Spec,
+        wanted: CodeRef<'a>,
+    ) -> Result<LuaCode<'a>, PartAbortReason> {
         match wanted {
-            Wanted::Sha(sha) => {
-                return Ok(Code::stored(self.calls.borrow_mut().use_script(db, sha)?)?);
+            CodeRef::Sha(sha) => {
+                return Ok(LuaCode::stored(self.calls.borrow_mut().use_script(db, sha)?)?);
             }
-            Wanted::Text(body) if !self.calls.borrow().is_last_script(body) => {
+            CodeRef::Text(body) if !self.calls.borrow().is_last_script(body) => {
                 self.keep_script(db, spec, body, Origin::Eval)?;
             }
-            Wanted::Text(_) | Wanted::Function(_) => {}
+            CodeRef::Text(_) | CodeRef::Function(_) => {}
         }
         Ok(wanted.find(self.calls.borrow().keyspace.code())??)
     }
@@ -115,7 +122,7 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         spec: &Spec,
         body: &[u8],
         origin: Origin,
-    ) -> Result<Reply, Halted> {
+    ) -> Result<Reply, PartAbortReason> {
         let sha = sha1_hex(body);
         if origin == Origin::Load || self.calls.borrow_mut().use_script(db, &sha)?.is_none() {
             let caller = self.caller(self.surroundings(db, spec));
@@ -133,7 +140,12 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
 
     /// Executes FUNCTION.LOAD or FUNCTION.RESTORE, whose arguments are `policy [code ...]`. The
     /// entry records each library with the functions that the library registered on the leader.
-    fn add_libraries(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Reply, Halted> {
+    fn add_libraries(
+        &mut self,
+        db: u8,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> Result<Reply, PartAbortReason> {
         let policy = if args.at(1) == functions::REPEAT {
             let stored = self.calls.borrow().keyspace.code().libraries()?;
             let stored = BTreeSet::from_iter(stored.iter().map(|code| &**code));

@@ -6,17 +6,17 @@ use quorate_api::{ErrorCode, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::Sizes;
 
-use super::{Exit, Run};
-use crate::entry::{Part, Parts, Work};
+use super::{TrialExit, TrialRun};
+use crate::entry::{Part, PartDecoder, WorkEstimate};
 
-/// The reply to a part that takes more memory than is free.
+/// Returns the OOM error for a request that needs more memory than is free.
 pub(super) fn too_large() -> Reply {
     let text = "nothing was changed: this needs more memory than is left below 'maxmemory'; do \
                 less at a time, delete data, or raise the limit";
     Reply::error(ErrorCode::Oom, text)
 }
 
-impl Run<'_, '_, '_, '_> {
+impl TrialRun<'_, '_, '_, '_> {
     /// Returns whether the data, including the trial's writes so far, has reached the limit.
     pub(super) fn is_full(&self) -> bool {
         let below_limit = self.inputs.space.below_limit.max(self.versioned_bytes);
@@ -36,7 +36,7 @@ impl Run<'_, '_, '_, '_> {
     }
 
     /// The most that the entry may have added to the data after this part.
-    fn growth_max(&self, work: Work) -> u64 {
+    fn growth_max(&self, work: WorkEstimate) -> u64 {
         // As in Redis, a write that begins below the limit is not refused for its own size.
         let own = if self.is_full() { 0 } else { work.memory_bytes() };
         let below_ceiling = self.inputs.space.below_ceiling.max(self.versioned_bytes);
@@ -46,9 +46,9 @@ impl Run<'_, '_, '_, '_> {
     /// Returns the refusal if the part must not run. Otherwise sets the memory limit for its run.
     pub(super) fn admit(
         &mut self,
-        (parts, part): (&Parts<'_>, &Part),
-        work: Work,
-    ) -> Result<Option<Reply>, Exit> {
+        (parts, part): (&PartDecoder<'_>, &Part),
+        work: WorkEstimate,
+    ) -> Result<Option<Reply>, TrialExit> {
         let (space, commands) = (&self.inputs.space, part.commands());
         let is_versioned = commands.iter().all(|one| one.spec.family == Family::Versioned);
         self.versioned_bytes = if is_versioned { space.for_versioned } else { 0 };
@@ -56,7 +56,7 @@ impl Run<'_, '_, '_, '_> {
         // than they added, or eviction may make space, so the part may fit into the next entry.
         let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);
         if let Some(ending) = ending.filter(|_| work.scripts > 0 && self.is_full()) {
-            return Err(Exit::Ends(ending));
+            return Err(TrialExit::Ends(ending));
         }
         let keyspace = &mut *self.calls.borrow_mut().keyspace;
         let memory_max = space.memory.saturating_add(work.memory_bytes());
@@ -74,12 +74,16 @@ impl Run<'_, '_, '_, '_> {
             keyspace.limit_memory(memory_max);
             return Ok(None);
         };
-        ending.map_or(Ok(Some(refusal)), |ending| Err(Exit::Ends(ending)))
+        ending.map_or(Ok(Some(refusal)), |ending| Err(TrialExit::Ends(ending)))
     }
 
     /// Checks that the part that has just executed did not grow the data too much. `grows` is true
     /// if one of its commands may grow the data.
-    pub(super) fn check_growth(&mut self, work: Work, grows: bool) -> Result<(), Exit> {
+    pub(super) fn check_growth(
+        &mut self,
+        work: WorkEstimate,
+        grows: bool,
+    ) -> Result<(), TrialExit> {
         let growth = self.calls.borrow().keyspace.growth(self.inputs.space.below_limit);
         let growth_max = self.growth_max(work);
         // A job queue worker that frees more than it adds must not be rejected. Checking that needs
@@ -96,7 +100,7 @@ impl Run<'_, '_, '_, '_> {
     }
 
     /// Ends the entry or rejects the current part, because that part has used too much memory.
-    pub(super) fn out_of_memory(&self) -> Exit {
+    pub(super) fn out_of_memory(&self) -> TrialExit {
         let why = self.inputs.space.why;
         let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };
         self.does_not_fit(reply)

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use quorate_consensus::planted::{self, Planted};
 
-use super::{Exit, Request, Run};
+use super::{TrialExit, TrialRequest, TrialRun};
 use crate::apply::machine::is_nothing;
-use crate::entry::{self, Parts, Work};
-use crate::propose::carried::Carrier;
-use crate::tickets::waiting::{Place, Ticket, Waiting};
+use crate::entry::{self, PartDecoder, WorkEstimate};
+use crate::propose::carried::RetrySelector;
+use crate::tickets::waiting::{AwaitedKey, BlockedCommandIndex, BlockedCommandRecord};
 
 /// The blocked clients, as they were when the trial began.
 #[derive(Debug)]
-pub(crate) struct Blocked {
-    pub(crate) waiting: Arc<Waiting>,
+pub(crate) struct BlockedClientsView {
+    pub(crate) waiting: Arc<BlockedCommandIndex>,
     /// The awaited keys that already have elements before the entry.
-    pub(crate) supplied: Vec<Place>,
+    pub(crate) supplied: Vec<AwaitedKey>,
     /// Whether retries of blocked commands may follow other parts. If not, the entry ends where the
     /// first blocked client could be served.
     pub(crate) may_carry: bool,
@@ -24,7 +24,7 @@ pub(crate) struct Blocked {
 
 /// Describes which blocked clients an entry serves.
 #[derive(Debug, Default)]
-pub(crate) struct Served {
+pub(crate) struct ServedClients {
     /// The tickets of the blocked commands that the entry retries after other parts.
     pub(crate) carried: Vec<u64>,
     /// The entry ends at a point where another client could be served.
@@ -35,35 +35,35 @@ pub(crate) struct Served {
     pub(crate) has_refused: bool,
 }
 
-impl Blocked {
-    pub(super) fn carrier(&self) -> Carrier<'_> {
-        Carrier::new(&self.waiting, Work::default(), &self.supplied)
+impl BlockedClientsView {
+    pub(super) fn carrier(&self) -> RetrySelector<'_> {
+        RetrySelector::new(&self.waiting, WorkEstimate::default(), &self.supplied)
     }
 }
 
-impl<'c> Run<'_, '_, 'c, '_> {
+impl<'c> TrialRun<'_, '_, 'c, '_> {
     /// Retries all blocked commands that can be served after `request`, the oldest first. If a
     /// retry does not fit, the entry ends, so that no later write takes that client's element.
-    pub(super) fn serve_clients(&mut self, request: &Request<'_>) -> Result<(), Exit> {
+    pub(super) fn serve_clients(&mut self, request: &TrialRequest<'_>) -> Result<(), TrialExit> {
         let had_left = self.served.has_left;
         while let Some((number, ticket)) = self.next_client() {
             let ending = self.mark_ending();
             self.served.has_left = true;
             if !self.has_space(request, ticket) || !self.attempt(request, number, ticket)? {
-                return self.mark_ending().or(ending).map_or(Ok(()), |it| Err(Exit::Ends(it)));
+                return self.mark_ending().or(ending).map_or(Ok(()), |it| Err(TrialExit::Ends(it)));
             }
             self.served.has_left = had_left;
         }
         Ok(())
     }
 
-    fn next_client(&mut self) -> Option<(u64, &'c Ticket)> {
+    fn next_client(&mut self) -> Option<(u64, &'c BlockedCommandRecord)> {
         let (carrier, keyspace) = (self.carrier.as_mut()?, &mut *self.calls.borrow_mut().keyspace);
         carrier.note(keyspace.take_changes());
         carrier.next(|((db, key), kind), _| keyspace.has_supply_within(*db, key, kind))
     }
 
-    fn has_space(&mut self, request: &Request<'_>, ticket: &Ticket) -> bool {
+    fn has_space(&mut self, request: &TrialRequest<'_>, ticket: &BlockedCommandRecord) -> bool {
         let space = self.space_for(request);
         self.inputs.clients.is_some_and(|clients| clients.may_carry)
             && !ticket.goes_first
@@ -76,21 +76,21 @@ impl<'c> Run<'_, '_, 'c, '_> {
     /// blocked, and a later push in this entry would skip that client.
     fn attempt(
         &mut self,
-        behind: &Request<'_>,
+        behind: &TrialRequest<'_>,
         number: u64,
-        ticket: &Ticket,
-    ) -> Result<bool, Exit> {
+        ticket: &BlockedCommandRecord,
+    ) -> Result<bool, TrialExit> {
         let (before, mut encoded) = (self.here(), Vec::new());
         entry::put_attempt(&mut encoded, number, &ticket.part);
-        let mut parts = Parts::bare(&encoded, Vec::new());
+        let mut parts = PartDecoder::bare(&encoded, Vec::new());
         let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
-        let request = Request { name: None, encoded: [&[], &encoded], ..*behind };
+        let request = TrialRequest { name: None, encoded: [&[], &encoded], ..*behind };
         match self.take_part(&request, (&parts, &part)) {
             Ok(reply) => {
                 self.served.carried.push(number);
                 Ok(!reply.as_ref().is_some_and(is_nothing))
             }
-            Err(Exit::Ends(_)) if planted::is(Planted::AttemptRefusedBehindPush) => {
+            Err(TrialExit::Ends(_)) if planted::is(Planted::AttemptRefusedBehindPush) => {
                 self.go_back(before);
                 self.put_refusal((&parts, &part), &super::memory::too_large());
                 self.served.carried.push(number);

@@ -4,13 +4,13 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use quorate_api::{Call, Consistency, OwnedArgs, OwnedCall, Transaction, Watch, command};
-use quorate_consensus::{Body, Committed, Index, NodeId, Term};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, NodeId, Term};
 use quorate_engine::MemoryEngine;
 use quorate_script::sha1_hex;
 
 use super::*;
-use crate::apply::machine::{Machine as State, Output};
-use crate::scripts::node::Shared;
+use crate::apply::machine::{ApplyOutput, StateMachine as State};
+use crate::scripts::node::SharedScriptState;
 
 fn killed() -> Reply {
     crate::scripts::code::reply_to(quorate_script::Halt::Killed).unwrap()
@@ -20,10 +20,10 @@ fn no_script() -> Reply {
     Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.")
 }
 
-/// No script is ended because it took long.
-struct Still;
+/// A clock that never advances, so that no script is stopped for taking too long.
+struct FrozenClock;
 
-impl Clock for Still {
+impl Clock for FrozenClock {
     fn now(&self) -> Mono {
         Mono(Duration::ZERO)
     }
@@ -56,12 +56,12 @@ impl Clock for ScriptClock {
         0
     }
     fn sleep_until(&self, at: Mono) -> quorate_env::clock::Sleep {
-        Still.sleep_until(at)
+        FrozenClock.sleep_until(at)
     }
 }
 
-/// Two replicas, and the Lua of the one that leads.
-struct Play {
+/// A leader's and a follower's state machines, and the leader's Lua VM.
+struct TrialFixture {
     leader: State,
     follower: State,
     lua: Interpreter,
@@ -74,10 +74,10 @@ struct Play {
     is_given_up: AtomicBool,
     lane_clock: Option<ScriptClock>,
     space: FreeSpace,
-    known: Option<free_space::Bounds>,
+    known: Option<free_space::GrowthBounds>,
 }
 
-impl Default for Play {
+impl Default for TrialFixture {
     fn default() -> Self {
         let state = || State::open(Box::new(MemoryEngine::new())).unwrap();
         let lua = Interpreter::new(quorate_script::Limits::default());
@@ -100,19 +100,19 @@ impl Default for Play {
                 memory: u64::MAX,
                 why: "full",
             },
-            known: Some(free_space::Bounds::default()),
+            known: Some(free_space::GrowthBounds::default()),
         }
     }
 }
 
-fn reply(told: Output) -> Option<Reply> {
+fn reply(told: ApplyOutput) -> Option<Reply> {
     match told {
-        Output::Answer(answer) => Some(answer.unwrap()),
-        Output::Batch(_) | Output::Took(_) | Output::Flushed(_) => None,
-        Output::Waits { .. } => panic!("nobody waits"),
-        Output::Everywhere(_) => panic!("nobody changes users"),
-        Output::View(_) => panic!("no read is placed"),
-        Output::Wrote(_) => panic!("nobody listens to changes"),
+        ApplyOutput::Answer(answer) => Some(answer.unwrap()),
+        ApplyOutput::Batch(_) | ApplyOutput::Took(_) | ApplyOutput::Flushed(_) => None,
+        ApplyOutput::Waits { .. } => panic!("nobody waits"),
+        ApplyOutput::Everywhere(_) => panic!("nobody changes users"),
+        ApplyOutput::View(_) => panic!("no read is placed"),
+        ApplyOutput::Wrote(_) => panic!("nobody listens to changes"),
     }
 }
 
@@ -130,16 +130,16 @@ fn put(out: &mut Vec<u8>, words: &[&str]) {
 }
 
 /// Every channel has three subscribers.
-struct Three;
+struct ThreeSubscribers;
 
-impl crate::Listeners for Three {
-    fn frozen(&self) -> crate::Inquirer {
+impl crate::SubscriberCounts for ThreeSubscribers {
+    fn frozen(&self) -> crate::PubSubQueryFn {
         Box::new(|_, _| Some(Reply::Int(3)))
     }
 }
 
-impl Play {
-    /// The entry that is made of `parts`.
+impl TrialFixture {
+    /// Runs a trial execution of `parts`, and returns the resulting log entry.
     fn make(&mut self, parts: &[u8], killed: &AtomicBool) -> Result<Vec<u8>, ApplyError> {
         self.make_on(None, parts, killed)
     }
@@ -157,7 +157,7 @@ impl Play {
         self.timestamp_ms += 10;
         entry::seal(&mut input, self.timestamp_ms, 0x5eed);
         let unobserved = AtomicBool::new(false);
-        let inputs = Inputs {
+        let inputs = TrialInputs {
             loop_since: clock.map(|clock| (clock, clock.now())),
             lane_since: self.lane_clock.as_ref().map(|clock| (clock as &dyn Clock, clock.now())),
             has_ended_script: self
@@ -172,7 +172,7 @@ impl Play {
             clients: None,
             format: self.format,
             catalog: &self.leader.catalog().clone(),
-            node: &ScriptNode::new(&Three, Shared::default()),
+            node: &ScriptNodeInfo::new(&ThreeSubscribers, SharedScriptState::default()),
         };
         let scripts = count(parts);
         let state = self.leader.keyspace_mut();
@@ -185,7 +185,7 @@ impl Play {
     /// Applies an entry on both replicas.
     fn apply(&mut self, entry: Vec<u8>) -> Vec<Reply> {
         let index = Index(self.leader.keyspace().applied() + 1);
-        let entry = Committed { index, term: Term(1), body: Body::Normal(entry.into()) };
+        let entry = CommittedEntry { index, term: Term(1), body: EntryBody::Normal(entry.into()) };
         let mut replies = [Vec::new(), Vec::new()];
         for (state, replies) in [&mut self.leader, &mut self.follower].into_iter().zip(&mut replies)
         {
@@ -197,7 +197,7 @@ impl Play {
         ours
     }
 
-    /// The replies to `parts`, in as many entries as it takes.
+    /// Builds and applies as many entries as `parts` needs, and returns the replies.
     fn play(&mut self, mut parts: &[u8]) -> Vec<Reply> {
         let mut replies = Vec::new();
         loop {
@@ -218,7 +218,7 @@ impl Play {
 }
 
 fn count(parts: &[u8]) -> usize {
-    let mut parts = Parts::bare(parts, Vec::new());
+    let mut parts = PartDecoder::bare(parts, Vec::new());
     std::iter::from_fn(|| parts.next().unwrap()).filter(Part::is_tried).count()
 }
 
@@ -226,7 +226,7 @@ const SET_AND_GET: &str = "redis.call('SET', KEYS[1], ARGV[1]); return redis.cal
 
 #[test]
 fn a_script_sees_what_comes_before_it_in_its_entry_and_others_see_what_it_wrote() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     put(&mut parts, &["SET", "a", "5"]);
     put(&mut parts, &["EVAL", "return redis.call('INCRBY', KEYS[1], ARGV[1])", "1", "a", "2"]);
@@ -240,7 +240,7 @@ fn a_script_sees_what_comes_before_it_in_its_entry_and_others_see_what_it_wrote(
 
 #[test]
 fn a_script_is_known_by_its_sha1_once_it_was_seen_or_loaded() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let sha = sha1_hex(SET_AND_GET.as_bytes());
     let sha = std::str::from_utf8(&sha).unwrap();
     let evalsha = ["EVALSHA", sha, "1", "k", "v"];
@@ -257,7 +257,7 @@ fn a_script_is_known_by_its_sha1_once_it_was_seen_or_loaded() {
 
 #[test]
 fn a_script_that_is_flushed_is_gone_for_the_rest_of_its_entry() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let sha = sha1_hex(b"return 1");
     let evalsha = ["EVALSHA", std::str::from_utf8(&sha).unwrap(), "0"];
     let (eval, flush) = (["EVAL", "return 1", "0"], ["SCRIPT.FLUSH"]);
@@ -271,7 +271,7 @@ fn a_script_that_is_flushed_is_gone_for_the_rest_of_its_entry() {
 
 #[test]
 fn a_block_with_scripts_is_one_part_and_takes_no_effect_when_a_watched_key_has_changed() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     assert_eq!(play.say(&["SET", "seen", "1"]), Reply::Ok);
     let calls = || {
         vec![
@@ -298,7 +298,7 @@ fn a_block_with_scripts_is_one_part_and_takes_no_effect_when_a_watched_key_has_c
 
 #[test]
 fn what_a_script_publishes_waits_for_its_entry_and_is_lost_with_a_script_that_is_ended() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let publish = "return redis.call('PUBLISH', KEYS[1], ARGV[1])";
     put(&mut parts, &["EVAL", publish, "1", "news", "one"]);
@@ -311,7 +311,7 @@ fn what_a_script_publishes_waits_for_its_entry_and_is_lost_with_a_script_that_is
 
 #[test]
 fn a_named_script_takes_effect_once() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut script = Vec::new();
     put(&mut script, &["EVAL", "return redis.call('INCR', KEYS[1])", "1", "n"]);
     let mut parts = Vec::new();
@@ -326,12 +326,12 @@ fn a_named_script_takes_effect_once() {
 
 #[test]
 fn a_script_that_is_ended_has_changed_nothing_and_others_have() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     put(&mut parts, &["EVAL", "return redis.call('INCR', KEYS[1])", "1", "n"]);
     put(&mut parts, &["EVAL", "redis.call('INCR', KEYS[1]); while true do end", "1", "n"]);
     put(&mut parts, &["EVAL", "return redis.call('INCR', KEYS[1])", "1", "n"]);
-    // The first one is over before anybody asks.
+    // The first script finishes before Lua checks the kill flag.
     let entry = play.make(&parts, &AtomicBool::new(true)).unwrap();
     assert_eq!((play.apply(entry), play.kept), (vec![Reply::Int(1), killed()], Some(2)));
     assert_eq!(play.say(&["GET", "n"]), Reply::bulk(b"1"));
@@ -339,7 +339,7 @@ fn a_script_that_is_ended_has_changed_nothing_and_others_have() {
 
 #[test]
 fn what_does_not_fit_into_an_entry_is_refused_and_changes_nothing() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let large = "local v = string.rep('x', 1000000) \
                  for i = 1, tonumber(ARGV[1]) do redis.call('SET', KEYS[1] .. i, v) end return 1";
@@ -354,7 +354,7 @@ fn what_does_not_fit_into_an_entry_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_script_that_writes_thousands_of_keys_says_so_in_its_entry() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let many = "for i = 1, 5000 do redis.call('SET', 'k' .. i, i) end return 'done'";
     put(&mut parts, &["EVAL", many, "0"]);
@@ -365,7 +365,7 @@ fn a_script_that_writes_thousands_of_keys_says_so_in_its_entry() {
 
 #[test]
 fn a_script_that_copies_a_large_collection_leaves_the_loop() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let fill = "for i = 1, 9000 do redis.call('RPUSH', KEYS[1], i) end return 'done'";
     put(&mut parts, &["EVAL", fill, "1", "l"]);
@@ -374,7 +374,7 @@ fn a_script_that_copies_a_large_collection_leaves_the_loop() {
     parts.clear();
     put(&mut parts, &["EVAL", "return redis.call('COPY', KEYS[1], KEYS[2])", "2", "l", "copy"]);
     let killed = AtomicBool::new(false);
-    let on_loop = play.make_on(Some(&Still), &parts, &killed);
+    let on_loop = play.make_on(Some(&FrozenClock), &parts, &killed);
     assert!(on_loop.as_ref().is_err_and(ApplyError::is_deferred), "{on_loop:?}");
     let entry = play.make(&parts, &killed).unwrap();
     assert_eq!(play.apply(entry), [Reply::Int(1)]);
@@ -382,7 +382,7 @@ fn a_script_that_copies_a_large_collection_leaves_the_loop() {
 
 #[test]
 fn sort_finds_its_keys_on_the_leader_alone_and_the_list_is_logged() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     for words in [
         &["RPUSH", "l", "1", "2", "3"][..],
@@ -398,7 +398,7 @@ fn sort_finds_its_keys_on_the_leader_alone_and_the_list_is_logged() {
     }
     let entry = play.make(&parts, &AtomicBool::new(false)).unwrap();
     let mut commands = Vec::new();
-    let (_, _, mut logged) = Parts::of_entry(&entry, Vec::new()).unwrap();
+    let (_, _, mut logged) = PartDecoder::of_entry(&entry, Vec::new()).unwrap();
     while let Some(part) = logged.next().unwrap() {
         assert!(!part.is_tried());
         if let Part::Tried { commands: written, .. } = part {
@@ -425,7 +425,7 @@ fn sort_finds_its_keys_on_the_leader_alone_and_the_list_is_logged() {
 
 #[test]
 fn a_block_in_which_anything_is_sorted_is_tried_out_as_a_whole() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let calls = [&["RPUSH", "l", "2", "1"][..], &["SORT", "l"], &["SORT_RO", "l", "DESC"]];
     let calls = calls.into_iter().map(call).collect();
     let mut parts = Vec::new();
@@ -438,7 +438,7 @@ fn a_block_in_which_anything_is_sorted_is_tried_out_as_a_whole() {
 
 #[test]
 fn a_large_collection_is_not_sorted_on_the_loop() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let fill = "for i = 1, 9000 do redis.call('RPUSH', KEYS[1], i) end return 'done'";
     put(&mut parts, &["EVAL", fill, "1", "l"]);
@@ -446,7 +446,7 @@ fn a_large_collection_is_not_sorted_on_the_loop() {
     parts.clear();
     put(&mut parts, &["SORT", "l", "DESC", "STORE", "to"]);
     let killed = AtomicBool::new(false);
-    let on_loop = play.make_on(Some(&Still), &parts, &killed);
+    let on_loop = play.make_on(Some(&FrozenClock), &parts, &killed);
     assert!(on_loop.as_ref().is_err_and(ApplyError::is_deferred), "{on_loop:?}");
     let entry = play.make(&parts, &killed).unwrap();
     assert!(entry::is_long(&entry), "so long a list is not put together on any loop");
@@ -456,7 +456,7 @@ fn a_large_collection_is_not_sorted_on_the_loop() {
 
 #[test]
 fn a_large_command_behind_a_script_takes_none_of_its_positions() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     put(&mut parts, &["EVAL", "return redis.call('INCR', KEYS[1])", "1", "n"]);
     put(&mut parts, &["SET", "large", &"v".repeat(8 << 20)]);
@@ -465,7 +465,7 @@ fn a_large_command_behind_a_script_takes_none_of_its_positions() {
 
 #[test]
 fn a_trial_that_is_given_up_ends_with_all_of_its_scripts() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     put(&mut parts, &["EVAL", "while true do end", "0"]);
     put(&mut parts, &["EVAL", "while true do end", "0"]);
@@ -476,7 +476,7 @@ fn a_trial_that_is_given_up_ends_with_all_of_its_scripts() {
 
 #[test]
 fn what_a_script_publishes_has_no_more_space_than_what_it_writes() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let publish = "local v = string.rep('x', 1000000)
         for _ = 1, tonumber(ARGV[1]) do redis.call('PUBLISH', 'c', v) end return 1";
@@ -490,7 +490,7 @@ fn what_a_script_publishes_has_no_more_space_than_what_it_writes() {
 
 #[test]
 fn a_script_reads_no_large_collection_on_the_loop() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let fill = "for i = 1, 9000 do redis.call('RPUSH', KEYS[1], i) redis.call('SET', i, i) end";
     put(&mut parts, &["EVAL", fill, "1", "l"]);
@@ -504,7 +504,7 @@ fn a_script_reads_no_large_collection_on_the_loop() {
         parts.clear();
         put(&mut parts, &["EVAL", &format!("return #redis.call({read})"), "0"]);
         let killed = AtomicBool::new(false);
-        let on_loop = play.make_on(Some(&Still), &parts, &killed);
+        let on_loop = play.make_on(Some(&FrozenClock), &parts, &killed);
         assert_eq!(on_loop.is_ok(), is_short, "{read}");
         assert!(play.make(&parts, &killed).is_ok(), "{read}");
     }
@@ -512,7 +512,7 @@ fn a_script_reads_no_large_collection_on_the_loop() {
 
 #[test]
 fn no_script_is_refused_because_others_have_taken_the_space_in_its_entry() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     let large = "redis.call('INCR', KEYS[1]) return string.rep('x', 20 * 1024 * 1024)";
     let mut parts = Vec::new();
     (0..3).for_each(|_| put(&mut parts, &["EVAL", large, "1", "n"]));
@@ -521,10 +521,10 @@ fn no_script_is_refused_because_others_have_taken_the_space_in_its_entry() {
     assert_eq!(play.say(&["GET", "n"]), Reply::bulk(b"3"));
 }
 
-/// The replies to a forwarded batch of scripts that each write so many kilobytes, where 100 are
-/// free in each entry. Also how often scripts have run.
+/// Runs a forwarded batch of scripts that write `sizes` kilobytes each, with 100 kilobytes free for
+/// each entry. Returns the replies and the number of script runs.
 fn forwarded(format: u64, sizes: &[u32]) -> (Vec<String>, u64) {
-    let mut play = Play { format, known: None, ..Play::default() };
+    let mut play = TrialFixture { format, known: None, ..TrialFixture::default() };
     (play.space.below_limit, play.space.below_ceiling) = (100_000, 100_000);
     let script = "return redis.call('SET', ARGV[2], string.rep('v', ARGV[1] * 1000))";
     let mut replies = Vec::new();
@@ -546,7 +546,7 @@ fn forwarded(format: u64, sizes: &[u32]) -> (Vec<String>, u64) {
 
 #[test]
 fn an_undelivered_element_returns_although_the_memory_reserve_is_used_up() {
-    let mut play = Play { format: 6, known: None, ..Play::default() };
+    let mut play = TrialFixture { format: 6, known: None, ..TrialFixture::default() };
     (play.space.below_limit, play.space.below_ceiling) = (0, 0);
     let args = OwnedArgs::new(["LIST.RETURN", "q", "LEFT", "job"]);
     let spec = command::spec(quorate_api::CommandId::ListReturn);
@@ -560,7 +560,7 @@ fn an_undelivered_element_returns_although_the_memory_reserve_is_used_up() {
 fn only_a_part_that_does_not_fit_alone_is_refused_and_none_runs_more_than_twice() {
     let (replies, runs) = forwarded(4, &[60, 60, 500, 500, 1, 500, 1]);
     assert_eq!(replies, ["OK", "OK", "OOM", "OOM", "OK", "OOM", "OK"]);
-    // Three have not fitted behind another one.
+    // Three scripts ran twice, because they did not fit after another script in the same entry.
     assert_eq!(runs, 7 + 3);
 }
 
@@ -571,7 +571,7 @@ fn in_an_older_format_a_batch_stays_whole_and_what_follows_a_refusal_can_be_sent
 
 #[test]
 fn a_request_whose_stored_reply_exceeds_the_memory_of_the_trial_is_refused() {
-    let mut play = Play::default();
+    let mut play = TrialFixture::default();
     play.say(&["SET", "k", &"v".repeat(60_000)]);
     (play.space.memory, play.known) = (100_000, None);
     let mut parts = Vec::new();
@@ -584,7 +584,8 @@ fn a_request_whose_stored_reply_exceeds_the_memory_of_the_trial_is_refused() {
 
 #[test]
 fn an_entry_ends_after_50_ms_on_the_worker_thread_and_no_script_runs_twice() {
-    let mut play = Play { lane_clock: Some(ScriptClock::default()), ..Play::default() };
+    let mut play =
+        TrialFixture { lane_clock: Some(ScriptClock::default()), ..TrialFixture::default() };
     let mut parts = Vec::new();
     for _ in 0..20 {
         put(&mut parts, &["EVAL", "return redis.call('INCR', 'n')", "0"]);

@@ -11,14 +11,14 @@ fn sessions_take_turns_and_each_has_one_read_out_at_a_time() {
     let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
     for (session, pipeline) in (0..).zip(&sessions) {
         for nth in 0..3 {
-            let Turn::Go(waiter) = pipeline.enter(kind) else { panic!("a read is held") };
+            let StartDecision::Go(waiter) = pipeline.enter(kind) else { panic!("a read is held") };
             reads.push(&[session, nth], waiter, Mono::default());
         }
     }
     let out = [(); 3].map(|()| reads.take_next().unwrap());
     assert_eq!(out.each_ref().map(|passed| passed.part.clone()), [[0, 0], [1, 0], [2, 0]]);
     assert!(reads.take_next().is_none());
-    // The second one is lost, and goes again before the later reads of its session.
+    // The second read is lost, and is resent before the later reads of its session.
     let [first, second, third] = out;
     reads.queue(second);
     for answered in [first, third] {

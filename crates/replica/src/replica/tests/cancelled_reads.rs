@@ -7,11 +7,11 @@ use quorate_api::OwnedCall;
 use quorate_engine::{Deferral, EngineError};
 use quorate_keyspace::Budget;
 
-use super::world::World;
+use super::world::ReplicaFixture;
 
 #[test]
 fn a_read_that_waits_for_a_worker_thread_runs_only_if_its_client_is_still_connected() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     world.submit([&["RPUSH", "list"][..], &vec!["x"; 40_000]].concat());
     world.pass_ms(90);
@@ -39,7 +39,7 @@ fn a_read_that_waits_for_a_worker_thread_runs_only_if_its_client_is_still_connec
 
 #[test]
 fn a_running_read_stops_at_its_next_record_when_it_is_cancelled() {
-    let mut world = World::new();
+    let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     world.command("FT.CREATE index SCHEMA n NUMERIC");
     world.command("HSET hash n 1");

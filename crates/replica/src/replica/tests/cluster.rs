@@ -9,28 +9,28 @@ use quorate_consensus::NodeId;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::snapshot::{PIECE_BYTES, Piece};
 
-use super::world::{ROUNDS_MAX, Setup, TICK_MS, World};
+use super::world::{ROUNDS_MAX, ReplicaFixture, ReplicaSetup, TICK_MS};
 use crate::frames::Frame;
-use crate::{Payload, Transport};
+use crate::{PayloadWriter, Transport};
 
-/// Nodes compare their digests once in so many ticks: about once a second.
+/// The number of ticks between two comparisons of the nodes' digests: about one second.
 const GOSSIP_TICKS: u64 = 33;
 
-/// A frame on its way: sender, receiver, kind and payload.
-type Sent = (NodeId, NodeId, FrameKind, Vec<u8>);
+/// A frame in transit: sender, receiver, kind and payload.
+type InFlightFrame = (NodeId, NodeId, FrameKind, Vec<u8>);
 
 #[derive(Default)]
 struct Network {
-    frames: RefCell<VecDeque<Sent>>,
+    frames: RefCell<VecDeque<InFlightFrame>>,
     /// The node whose links are known to be down.
     disconnected: Cell<Option<NodeId>>,
 }
 
-/// The links of one node.
-struct Wire(NodeId, Rc<Network>);
+/// The transport through which one node sends frames to the simulated network.
+struct TestTransport(NodeId, Rc<Network>);
 
-impl Transport for Wire {
-    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: Payload<'_>) -> bool {
+impl Transport for TestTransport {
+    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: PayloadWriter<'_>) -> bool {
         if !self.is_up(to, link) {
             return false;
         }
@@ -51,7 +51,7 @@ impl Transport for Wire {
 
 #[derive(Default)]
 pub(super) struct Cluster {
-    pub(super) nodes: Vec<World>,
+    pub(super) nodes: Vec<ReplicaFixture>,
     network: Rc<Network>,
     /// The node whose frames are lost without notice, as in a partition.
     pub(super) isolated: Option<NodeId>,
@@ -63,10 +63,10 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Starts a voter for each setup. n1 is elected, and only n1 and n2 ever lead.
-    pub(super) fn start(&mut self, setups: Vec<Setup>) {
+    pub(super) fn start(&mut self, setups: Vec<ReplicaSetup>) {
         for (node, setup) in (1..).map(NodeId).zip(setups) {
-            let mut world = World::member(node, setup);
-            world.replica.connect(Rc::new(Wire(node, Rc::clone(&self.network))));
+            let mut world = ReplicaFixture::member(node, setup);
+            world.replica.connect(Rc::new(TestTransport(node, Rc::clone(&self.network))));
             world.replica.set_may_lead(node == NodeId(1));
             self.nodes.push(world);
         }
@@ -103,8 +103,8 @@ impl Cluster {
         panic!("the nodes never stop sending:\n{}", self.shown);
     }
 
-    /// The node `to`, if what `from` sends reaches it.
-    fn receiver(&mut self, from: NodeId, to: NodeId) -> Option<&mut World> {
+    /// Returns the node `to`, if frames from `from` can reach it.
+    fn receiver(&mut self, from: NodeId, to: NodeId) -> Option<&mut ReplicaFixture> {
         let is_lost = [Some(from), Some(to)].contains(&self.isolated);
         let receiver = self.nodes.iter_mut().find(|it| it.replica.node() == to);
         receiver.filter(|it| !is_lost && it.replica.stopped().is_none())
@@ -133,7 +133,7 @@ impl Cluster {
     /// Advances the clock by `ms` milliseconds, one tick at a time.
     pub(super) fn pass(&mut self, ms: u64) {
         for _ in 0..ms.div_ceil(TICK_MS) {
-            self.nodes.iter_mut().for_each(World::tick);
+            self.nodes.iter_mut().for_each(ReplicaFixture::tick);
             self.ticks += 1;
             if self.ticks.is_multiple_of(GOSSIP_TICKS) {
                 self.gossip();
@@ -163,7 +163,7 @@ impl Cluster {
     }
 
     /// Calls `act` for both ends of each link of `node`, with the node at the other end.
-    fn each_link(&mut self, node: NodeId, act: impl Fn(&mut World, NodeId)) {
+    fn each_link(&mut self, node: NodeId, act: impl Fn(&mut ReplicaFixture, NodeId)) {
         let all: Vec<_> = self.nodes.iter().map(|world| world.replica.node()).collect();
         for world in &mut self.nodes {
             let own = world.replica.node();
@@ -173,7 +173,7 @@ impl Cluster {
         }
     }
 
-    /// Isolates `node`, and both ends of its links know it.
+    /// Isolates `node`, and reports the link failures to the nodes at both ends.
     pub(super) fn disconnect(&mut self, node: NodeId) {
         self.isolated = Some(node);
         self.network.disconnected.set(Some(node));

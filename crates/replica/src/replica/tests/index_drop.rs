@@ -3,12 +3,12 @@
 use quorate_consensus::NodeId;
 
 use super::cluster::Cluster;
-use super::world::Setup;
+use super::world::ReplicaSetup;
 
 /// Starts three nodes with 5,000 documents, and one invalid document that DD must keep.
 fn indexed() -> Cluster {
     let mut cluster = Cluster::default();
-    cluster.start(Vec::from_iter((0..3).map(|_| Setup::new(3))));
+    cluster.start(Vec::from_iter((0..3).map(|_| ReplicaSetup::new(3))));
     let fill = "for n = 1, 5000 do redis.call('HSET', 'd' .. n, 'n', n) end";
     cluster.nodes[0].submit(vec!["EVAL", fill, "0"]);
     send(&mut cluster, 0, &["HSET d3x n x", "FT.CREATE i PREFIX 1 d SCHEMA n NUMERIC"]);

@@ -3,14 +3,14 @@
 use quorate_consensus::NodeId;
 
 use super::cluster::Cluster;
-use super::world::Setup;
+use super::world::ReplicaSetup;
 
 const LEADER: usize = 0;
 const WORKER: usize = 2;
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::default();
-    cluster.start((0..3).map(|_| Setup::new(3)).collect());
+    cluster.start((0..3).map(|_| ReplicaSetup::new(3)).collect());
     cluster.nodes[WORKER].speak_as("worker");
     cluster
 }

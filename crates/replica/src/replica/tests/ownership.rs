@@ -7,13 +7,13 @@ use quorate_api::scope::Scope;
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::{Answer, Error, Idempotency, OwnedCall, Reply};
 
-use super::world::{Setup, World};
+use super::world::{ReplicaFixture, ReplicaSetup};
 use crate::shards::{Ownership, ShardRecord};
 
 const OWN: Scope = Scope::Slots { first: 8192, last: 16_383 };
 
 /// Sends `requests` as one pipeline. Each write has the idempotency key of its text.
-fn ask(world: &mut World, requests: &[(Scope, &str)]) -> Vec<Answer> {
+fn ask(world: &mut ReplicaFixture, requests: &[(Scope, &str)]) -> Vec<Answer> {
     let pipeline = world.replica.open_session();
     for (scope, line) in requests {
         let idempotency = Some(Idempotency { client: line.to_string().into(), sequence: 0 });
@@ -34,7 +34,7 @@ fn a_request_for_data_that_the_shard_does_not_own_is_not_applied_and_not_remembe
     let slots = ShardMap::even(2).slots(ShardId(2)).unwrap().clone();
     let shards =
         Some(ShardRecord::Shard(Ownership { shard: ShardId(2), slots, ..Ownership::default() }));
-    let mut world = World::alone(Setup { shards, ..Setup::new(1) });
+    let mut world = ReplicaFixture::alone(ReplicaSetup { shards, ..ReplicaSetup::new(1) });
     world.pass_ms(1500);
     let script = "EVAL return(redis.call('INCR','a')) 1 a";
     let partly = Scope::Slots { first: 8191, last: 8192 };

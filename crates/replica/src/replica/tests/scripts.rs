@@ -2,7 +2,7 @@
 //! output with the actual output.
 //!
 //! An upper-case word starts a client command, and the commands in one block are sent together.
-//! [`Script::act`] and [`setups`] define the other commands. The output shows the leader, the
+//! [`ScriptRunner::act`] and [`setups`] define the other commands. The output shows the leader, the
 //! entries that leaders append, completed background jobs, and the replies to clients.
 
 use std::collections::BTreeSet;
@@ -14,21 +14,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use goldenscript::{Block, Command, Context, Runner};
 use quorate_api::{EvictionOrder, EvictionPolicy};
-use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_env::disk::{OpenMode, read_file};
 
 use super::cluster::Cluster;
-use super::world::{DIR, Setup, World, member};
-use crate::members::{DesiredRole, Member, Note};
+use super::world::{DIR, ReplicaFixture, ReplicaSetup, member};
+use crate::members::{DesiredRole, Member, MetadataChange};
 
 #[derive(Default)]
-struct Script {
+struct ScriptRunner {
     cluster: Cluster,
     /// The position of the node to which the current client is connected.
     current: usize,
 }
 
-/// The position of the node `n1`, `n2` and so on.
+/// Converts a node name, such as `n1` or `n2`, to the node's position in the cluster.
 fn position(name: &str) -> usize {
     name[1..].parse::<usize>().unwrap() - 1
 }
@@ -37,9 +37,9 @@ fn id(name: &str) -> NodeId {
     NodeId(position(name) as u64 + 1)
 }
 
-/// The nodes of `nodes COUNT [OPTION=VALUE ...]`.
-fn setups(count: u64, options: &[(&str, &str)]) -> Vec<Setup> {
-    let mut setups: Vec<_> = (0..count).map(|_| Setup::new(count)).collect();
+/// Returns the node setups that the script command `nodes COUNT [OPTION=VALUE ...]` describes.
+fn setups(count: u64, options: &[(&str, &str)]) -> Vec<ReplicaSetup> {
+    let mut setups: Vec<_> = (0..count).map(|_| ReplicaSetup::new(count)).collect();
     for (at, setup) in setups.iter_mut().enumerate() {
         let settings = &mut setup.settings;
         for option in options {
@@ -66,8 +66,8 @@ fn setups(count: u64, options: &[(&str, &str)]) -> Vec<Setup> {
     setups
 }
 
-/// Changes a byte of `text` where the log of `world` has it.
-fn damage_log(world: &World, text: &str) {
+/// Corrupts one byte of `text` in the log of `world`.
+fn damage_log(world: &ReplicaFixture, text: &str) {
     let dir = Path::new(DIR).join("log");
     let places = world.disk.list(&dir).unwrap().into_iter().find_map(|name| {
         let bytes = read_file(&*world.disk, &dir.join(&name)).unwrap();
@@ -78,12 +78,13 @@ fn damage_log(world: &World, text: &str) {
     file.write_at(&[IoSlice::new(b"?")], at as u64).unwrap();
 }
 
-impl Script {
+impl ScriptRunner {
     /// Executes a script command that acts as a client.
     fn act(&mut self, words: &[&str]) {
         let world = &mut self.cluster.nodes[self.current];
         match *words {
-            // The following commands are those of this client, which is connected to this node.
+            // Selects the client that sends the following commands, and the node to which it
+            // connects.
             ["client", name, node] => {
                 self.current = position(node);
                 self.cluster.nodes[self.current].speak_as(name);
@@ -96,11 +97,11 @@ impl Script {
                 let numbers = (1..=count.parse::<u32>().unwrap()).map(|n| format!(" {n}"));
                 world.command(&(command.join(" ") + &String::from_iter(numbers)));
             }
-            // Sets a key to a value of so many bytes.
+            // Sets a key to a value of the given size in bytes.
             ["large", key, bytes] => {
                 world.command(&format!("SET {key} {}", ".".repeat(bytes.parse().unwrap())));
             }
-            // Sends a command `count` times, each in an entry of its own. Shows the last time.
+            // Sends a command `count` times, each in its own entry. Shows only the last output.
             ["repeat", count, ref command @ ..] => {
                 let before = self.cluster.shown.len();
                 for _ in 0..count.parse::<u32>().unwrap() {
@@ -125,7 +126,7 @@ impl Script {
             ["isolate", node, "at", text] => cluster.isolate_at = Some((id(node), text.to_owned())),
             ["disconnect", node] => cluster.disconnect(id(node)),
             ["heal"] => cluster.heal(),
-            // This lane stops working on the named nodes, or on all, until `release`.
+            // Pauses this worker thread on the named nodes, or on all nodes, until `release`.
             ["hold", lane, ref nodes @ ..] => {
                 for (at, world) in cluster.nodes.iter().enumerate() {
                     if nodes.is_empty() || nodes.iter().any(|node| position(node) == at) {
@@ -133,14 +134,14 @@ impl Script {
                     }
                 }
             }
-            // The named lanes work again, or all.
+            // Resumes the named worker threads, or all worker threads.
             ["release", ref lanes @ ..] => {
                 let stays = |lane: &String| !lanes.is_empty() && !lanes.contains(&&**lane);
                 cluster.nodes.iter().for_each(|it| it.outside.held.lock().unwrap().retain(stays));
             }
             // Sets the cluster's memory limit.
             ["limit", bytes] => {
-                for World { replica, .. } in &mut cluster.nodes {
+                for ReplicaFixture { replica, .. } in &mut cluster.nodes {
                     replica.set_cluster_limits(bytes.parse().unwrap(), BTreeSet::new());
                 }
             }
@@ -151,7 +152,10 @@ impl Script {
             ["add", name] => {
                 let learner = Member { desired_role: DesiredRole::StaysLearner, ..member(name) };
                 let steps = vec![MemberChange::AddLearner(id(name))];
-                let change = Change { steps, context: Note::Put(id(name), learner).encode() };
+                let change = ConfigurationChange {
+                    steps,
+                    context: MetadataChange::Put(id(name), learner).encode(),
+                };
                 cluster.nodes[0].replica.change_members(&change).unwrap();
             }
             _ => panic!("unknown action {words:?}"),
@@ -159,7 +163,7 @@ impl Script {
     }
 }
 
-impl Runner for Script {
+impl Runner for ScriptRunner {
     type Command = Command;
 
     fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
@@ -189,10 +193,10 @@ fn replay(name: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts").join(name);
     if std::env::var_os("QUORATE_BLESS").is_some() {
         let script = std::fs::read_to_string(&path).unwrap();
-        let shown = goldenscript::generate(&mut Script::default(), &script).unwrap();
+        let shown = goldenscript::generate(&mut ScriptRunner::default(), &script).unwrap();
         return std::fs::write(&path, shown).unwrap();
     }
-    goldenscript::run(&mut Script::default(), path).unwrap();
+    goldenscript::run(&mut ScriptRunner::default(), path).unwrap();
 }
 
 macro_rules! scripts {

@@ -6,7 +6,7 @@ use quorate_consensus::NodeId;
 use quorate_env::Mono;
 
 use super::cluster::Cluster;
-use super::world::{Setup, TICK_MS};
+use super::world::{ReplicaSetup, TICK_MS};
 use crate::frames::Frame;
 
 const LEADER: usize = 0;
@@ -14,7 +14,7 @@ const READER: usize = 2;
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::default();
-    cluster.start((0..3).map(|_| Setup::new(3)).collect());
+    cluster.start((0..3).map(|_| ReplicaSetup::new(3)).collect());
     cluster.nodes[READER].speak_as("reader");
     cluster.nodes[READER].read_stale();
     cluster

@@ -29,29 +29,32 @@ use quorate_keyspace::KeyChange;
 use crate::effects::Effect;
 use crate::members::Member;
 use crate::shards::ShardRecord;
-use crate::snapshots::Measured;
-use crate::{Jobs, Lanes, Listeners, Machine, Pipeline, Replica, Report, Settings, Start, Stop};
+use crate::snapshots::DiskUsage;
+use crate::{
+    FatalError, JobReport, JobRunner, Pipeline, Replica, ReplicaInit, Settings, StateMachine,
+    SubscriberCounts, WorkerThreads,
+};
 
 /// The wall clock at the beginning of every script.
 const WALL_MS: u64 = 1_700_000_000_000;
 pub(super) const TICK_MS: u64 = 30;
-/// More turns or deliveries than this without a tick are a busy loop.
+/// More event loop iterations or frame deliveries than this without a tick indicate a busy loop.
 pub(super) const ROUNDS_MAX: u32 = 10_000;
 pub(super) const DIR: &str = "/data";
 
 /// The test environment. Time passes only on request, and jobs run when the replica is idle.
 #[derive(Default)]
-pub(super) struct Outside {
+pub(super) struct TestEnv {
     now_ms: Arc<Mutex<u64>>,
-    pub(super) work: Waiting,
+    pub(super) work: JobQueue,
     /// The names of the worker threads that are paused.
     pub(super) held: Mutex<BTreeSet<String>>,
 }
 
-/// Jobs, each with the name of its lane.
-type Waiting = Arc<Mutex<VecDeque<(String, Work)>>>;
+/// The queued jobs, each with the name of its worker thread.
+type JobQueue = Arc<Mutex<VecDeque<(String, Work)>>>;
 
-impl Outside {
+impl TestEnv {
     pub(super) fn next_work(&self) -> Option<Work> {
         let (mut work, held) = (self.work.lock().unwrap(), self.held.lock().unwrap());
         let at = work.iter().position(|(lane, _)| !held.contains(lane))?;
@@ -59,7 +62,7 @@ impl Outside {
     }
 }
 
-impl Clock for Outside {
+impl Clock for TestEnv {
     fn now(&self) -> Mono {
         Mono(Duration::from_millis(*self.now_ms.lock().unwrap()))
     }
@@ -77,13 +80,13 @@ impl Clock for Outside {
     }
 }
 
-impl Rng for Outside {
+impl Rng for TestEnv {
     fn next_u64(&self) -> u64 {
         7
     }
 }
 
-impl Net for Outside {
+impl Net for TestEnv {
     fn listen(&self, _: &str) -> io::Result<Box<dyn Listener>> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -93,29 +96,29 @@ impl Net for Outside {
     }
 }
 
-struct Queued(String, Waiting);
+struct QueueingLane(String, JobQueue);
 
-impl quorate_env::Lane for Queued {
+impl quorate_env::Lane for QueueingLane {
     fn submit(&self, job: Work) {
         self.1.lock().unwrap().push_back((self.0.clone(), job));
     }
 }
 
-impl Tasks for Outside {
+impl Tasks for TestEnv {
     fn spawn(&self, _: Task) {
         panic!("a replica starts no tasks");
     }
 
     fn lane(&self, name: &str) -> Box<dyn quorate_env::Lane> {
-        Box::new(Queued(name.to_owned(), Arc::clone(&self.work)))
+        Box::new(QueueingLane(name.to_owned(), Arc::clone(&self.work)))
     }
 }
 
-/// A `Listeners` implementation without any subscribers.
-struct Nobody;
+/// A `SubscriberCounts` implementation without any subscribers.
+struct NoSubscribers;
 
-impl Listeners for Nobody {
-    fn frozen(&self) -> crate::Inquirer {
+impl SubscriberCounts for NoSubscribers {
+    fn frozen(&self) -> crate::PubSubQueryFn {
         Box::new(|_, _| Some(Reply::Int(0)))
     }
 }
@@ -165,7 +168,7 @@ fn show(reply: &Reply) -> String {
 }
 
 /// The initial configuration of a member.
-pub(super) struct Setup {
+pub(super) struct ReplicaSetup {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) settings: Settings,
     pub(super) engine: Box<dyn Engine>,
@@ -174,7 +177,7 @@ pub(super) struct Setup {
     pub(super) shards: Option<ShardRecord>,
 }
 
-impl Setup {
+impl ReplicaSetup {
     /// Creates the setup for a member of a cluster with `count` voters.
     pub(super) fn new(count: u64) -> Self {
         Self {
@@ -187,12 +190,12 @@ impl Setup {
     }
 }
 
-pub(super) struct World {
+pub(super) struct ReplicaFixture {
     pub(super) disk: Arc<dyn Disk>,
     log: Rc<RefCell<Log>>,
-    pub(super) outside: Arc<Outside>,
+    pub(super) outside: Arc<TestEnv>,
     pub(super) replica: Replica,
-    pub(super) finished: mpsc::Receiver<Report>,
+    pub(super) finished: mpsc::Receiver<JobReport>,
     /// The client sessions, with the names that the test script gives them.
     pub(super) clients: Vec<(String, Pipeline)>,
     current: usize,
@@ -206,28 +209,28 @@ pub(super) struct World {
     pub(super) shown: String,
 }
 
-impl World {
+impl ReplicaFixture {
     pub(super) fn new() -> Self {
         Self::on(Arc::new(MemoryDisk::new()))
     }
 
     /// Starts a single voter on `disk`, with any data that the disk already contains.
     pub(super) fn on(disk: Arc<dyn Disk>) -> Self {
-        Self::alone(Setup { disk, ..Setup::new(1) })
+        Self::alone(ReplicaSetup { disk, ..ReplicaSetup::new(1) })
     }
 
     /// Starts a replica that is the only voter of its cluster.
-    pub(super) fn alone(setup: Setup) -> Self {
+    pub(super) fn alone(setup: ReplicaSetup) -> Self {
         let mut world = Self::member(NodeId(1), setup);
         world.replica.set_may_lead(true);
         world.speak_as("a");
         world
     }
 
-    /// Bootstraps, or replays the log that the disk has.
-    pub(super) fn member(node: NodeId, setup: Setup) -> Self {
-        let Setup { disk, settings, engine, members, shards } = setup;
-        let outside = Arc::new(Outside::default());
+    /// Bootstraps a new replica, or replays the log that is already on the disk.
+    pub(super) fn member(node: NodeId, setup: ReplicaSetup) -> Self {
+        let ReplicaSetup { disk, settings, engine, members, shards } = setup;
+        let outside = Arc::new(TestEnv::default());
         let env = Env {
             clock: Arc::clone(&outside) as Arc<dyn Clock>,
             rng: Arc::clone(&outside) as Arc<dyn Rng>,
@@ -237,35 +240,35 @@ impl World {
         };
         let (sender, finished) = mpsc::channel();
         let sender = Mutex::new(sender);
-        let jobs = Jobs::new(Arc::new(move |job| sender.lock().unwrap().send(job).unwrap()));
+        let jobs = JobRunner::new(Arc::new(move |job| sender.lock().unwrap().send(job).unwrap()));
         let dir = Path::new(DIR);
         let (log, found) = Log::open(&env, &dir.join("log"), LogConfig::default()).unwrap();
         let store =
             SnapshotStore::open(Arc::clone(&env.disk), &dir.join("snapshots"), GroupId(1)).unwrap();
-        let (log, mut machine) = (Rc::new(RefCell::new(log)), Machine::open(engine).unwrap());
+        let (log, mut machine) = (Rc::new(RefCell::new(log)), StateMachine::open(engine).unwrap());
         let hard_state = found.groups.get(&GroupId(1)).map(|group| group.hard_state);
         let mark = hard_state.map(|_| {
             machine.bootstrap(&members, FORMAT_NEWEST, shards.clone(), None).unwrap();
             let configuration = machine.configuration().clone();
             SnapshotMark { index: Index(1), term: Term(1), configuration }
         });
-        let start = Start {
+        let start = ReplicaInit {
             id: GroupId(1),
             settings,
             cluster: ClusterId(5),
             node,
             name: format!("n{node}"),
             waits_for: String::new(),
-            listeners: Rc::new(Nobody),
+            listeners: Rc::new(NoSubscribers),
             log: Rc::clone(&log),
-            lanes: Rc::new(Lanes::start(&*env.tasks, &MemoryEngine::new())),
+            lanes: Rc::new(WorkerThreads::start(&*env.tasks, &MemoryEngine::new())),
             hard_state: hard_state.unwrap_or_default(),
             doubt: None,
             machine,
             mark,
             store,
             snapshot_bytes: 0,
-            volume: Measured { free: 1 << 40, used: 0 },
+            volume: DiskUsage { free: 1 << 40, used: 0 },
             verdict: None,
         };
         let mut replica = Replica::new(&env, start, jobs);
@@ -303,7 +306,7 @@ impl World {
         }
     }
 
-    /// Drives the replica as a node's turn does.
+    /// Drives the replica as one iteration of a node's event loop does.
     pub(super) fn turn(&mut self) -> bool {
         if self.replica.stopped().is_some() {
             return self.replica.release_held();
@@ -316,7 +319,7 @@ impl World {
             busy = true;
         }
         self.replica.send_due(cx);
-        // Scripts choose the next leader, so it must not lack the last entries.
+        // Test scripts choose the next leader, so that node must not be missing the last entries.
         self.replica.send_all_bundles();
         while let Ok(report) = self.finished.try_recv() {
             self.replica.take_report(report).unwrap();
@@ -421,7 +424,7 @@ impl World {
         self.status = now;
     }
 
-    /// Lets replica and lanes work until nothing is left to do.
+    /// Runs the replica and its worker thread jobs until no work is left.
     pub(super) fn work_off(&mut self) {
         for _ in 0..ROUNDS_MAX {
             let busy = self.turn();
@@ -435,7 +438,7 @@ impl World {
         panic!("the replica never comes to rest:\n{}", self.shown);
     }
 
-    /// Shows the entries that it has appended as the leader.
+    /// Adds the entries that this replica has appended as the leader to the test output.
     fn show_entries(&mut self) {
         let last = self.replica.group().unwrap().last().0;
         while self.shown_to < last && self.replica.is_elected() {
@@ -465,7 +468,7 @@ impl World {
         self.shown_to = last;
     }
 
-    /// Works, and shows the answers that its clients have got.
+    /// Runs the replica, and adds the replies that its clients have received to the test output.
     pub(super) fn settle(&mut self) {
         self.work_off();
         self.show_status();
@@ -485,7 +488,7 @@ impl World {
         *self.outside.now_ms.lock().unwrap() += TICK_MS;
         if self.replica.stopped().is_none() {
             self.replica.tick_commands().unwrap();
-            if let Err(Stop(why)) = self.replica.tick_state() {
+            if let Err(FatalError(why)) = self.replica.tick_state() {
                 self.stop(why);
             }
             self.heed();
@@ -499,19 +502,19 @@ impl World {
         }
     }
 
-    /// The reads of the present client may be answered from an older state.
+    /// Allows stale reads for the current client.
     pub(super) fn read_stale(&self) {
         let stale = Consistency::Stale { max_staleness: None };
         self.clients[self.current].1.set_consistency(Some(stale));
     }
 
-    /// The present client acts with the rights that this node knows for `user` now.
+    /// Gives the current client the permissions that this node now has on record for `user`.
     pub(super) fn log_in(&self, user: &str) {
         let users = self.replica.roster().users();
         self.clients[self.current].1.act_under(users.get(user.as_bytes()).unwrap().acl_version);
     }
 
-    /// The present client closes its connection.
+    /// Closes the connection of the current client.
     pub(super) fn hang_up(&mut self) {
         let (_, pipeline) = self.clients.remove(self.current);
         pipeline.abandon();

@@ -15,10 +15,10 @@ use quorate_consensus::snapshot::{Piece, PieceReader, Sink, SnapshotError, Snaps
 use quorate_engine::{EngineError, EngineFactory};
 use quorate_env::DiskFile;
 
-use crate::snapshots::file::{Loading, Restored, note_of};
+use crate::snapshots::file::{RestoredState, SnapshotLoader, note_of};
 
-/// The storage in which a [`Landing`] is created for each incoming snapshot.
-pub(super) struct Storage {
+/// The storage in which a [`SnapshotSink`] is created for each incoming snapshot.
+pub(super) struct ReceiveStorage {
     pub(super) store: SnapshotStore,
     pub(super) factory: Arc<dyn EngineFactory>,
     pub(super) engine_dir: PathBuf,
@@ -27,9 +27,9 @@ pub(super) struct Storage {
 }
 
 /// The destination of an incoming snapshot: a temporary file, or a new engine that is being loaded.
-pub(crate) enum Landing {
+pub(crate) enum SnapshotSink {
     File(TemporaryFile),
-    State(Box<(PieceReader, Loading)>),
+    State(Box<(PieceReader, SnapshotLoader)>),
 }
 
 /// A temporary file that is removed on drop, unless it has been published under its final name.
@@ -55,10 +55,10 @@ impl TemporaryFile {
     }
 }
 
-impl Sink for Landing {
-    type Error = NotTaken;
+impl Sink for SnapshotSink {
+    type Error = ReceiveError;
 
-    fn take(&mut self, piece: &Piece) -> Result<(), NotTaken> {
+    fn take(&mut self, piece: &Piece) -> Result<(), ReceiveError> {
         let taken = match self {
             Self::File(temporary) => temporary.write(piece).map_err(|source| SnapshotError::Io {
                 file: temporary.path.display().to_string(),
@@ -73,23 +73,28 @@ impl Sink for Landing {
     }
 }
 
-impl Storage {
+impl ReceiveStorage {
     /// Creates the destination of a transfer when its first piece arrives.
-    pub(super) fn open(&self) -> Result<Landing, NotTaken> {
+    pub(super) fn open(&self) -> Result<SnapshotSink, ReceiveError> {
         let Self { store, factory, engine_dir, is_durable } = self;
         if *is_durable {
             let pieces = store.piece_reader(engine_dir.display().to_string());
-            let loading = Loading::new(engine_dir, factory.fresh(engine_dir)?);
-            return Ok(Landing::State(Box::new((pieces, loading))));
+            let loading = SnapshotLoader::new(engine_dir, factory.fresh(engine_dir)?);
+            return Ok(SnapshotSink::State(Box::new((pieces, loading))));
         }
         let path = store.temporary("receiving");
         let file = store.create(&path)?;
-        Ok(Landing::File(TemporaryFile { store: store.clone(), path, file, is_published: false }))
+        Ok(SnapshotSink::File(TemporaryFile {
+            store: store.clone(),
+            path,
+            file,
+            is_published: false,
+        }))
     }
 
     /// Loads a snapshot file into memory. Fails if the state needs more than `memory_max` bytes.
-    fn load(&self, path: &Path, memory_max: u64) -> Result<Restored, NotTaken> {
-        let mut loading = Loading::new(path, self.factory.fresh(&self.engine_dir)?);
+    fn load(&self, path: &Path, memory_max: u64) -> Result<RestoredState, ReceiveError> {
+        let mut loading = SnapshotLoader::new(path, self.factory.fresh(&self.engine_dir)?);
         let mut reader = self.store.reader(path)?;
         while let Some(chunk) = reader.next_chunk()? {
             loading.feed(&chunk)?;
@@ -100,7 +105,7 @@ impl Storage {
                      that uses the disk engine",
                     size::rounded(memory_max)
                 );
-                return Err(NotTaken::of(why, None));
+                return Err(ReceiveError::of(why, None));
             }
         }
         Ok(loading.finish(&reader)?)
@@ -111,13 +116,13 @@ impl Storage {
     /// into memory may use at most `memory_max` bytes.
     pub(super) fn finish(
         &self,
-        landing: Landing,
+        landing: SnapshotSink,
         index: Index,
         memory_max: u64,
-    ) -> Result<Box<Restored>, NotTaken> {
-        let announced = |restored: Restored| {
+    ) -> Result<Box<RestoredState>, ReceiveError> {
+        let announced = |restored: RestoredState| {
             let other = || {
-                NotTaken::of(
+                ReceiveError::of(
                     "the received snapshot differs from the one that the sender announced"
                         .to_owned(),
                     None,
@@ -126,14 +131,14 @@ impl Storage {
             (restored.mark.index == index).then(|| Box::new(restored)).ok_or_else(other)
         };
         match landing {
-            Landing::File(mut temporary) => {
+            SnapshotSink::File(mut temporary) => {
                 let restored = announced(self.load(&temporary.path, memory_max)?)?;
                 self.store.publish(&temporary.path, index)?;
                 temporary.is_published = true;
                 self.store.prune()?;
                 Ok(restored)
             }
-            Landing::State(state) => {
+            SnapshotSink::State(state) => {
                 let (pieces, loading) = *state;
                 let mut restored = announced(loading.finish(pieces.reader())?)?;
                 let note = note_of(&restored.mark);
@@ -146,20 +151,20 @@ impl Storage {
 
 /// Why this node could not accept a snapshot from the leader.
 #[derive(Debug)]
-pub(crate) struct NotTaken {
+pub(crate) struct ReceiveError {
     pub(super) why: String,
     /// The disk or the user's quota is full.
     pub(super) no_space: bool,
 }
 
-impl NotTaken {
+impl ReceiveError {
     pub(super) fn of(why: String, error: Option<&io::Error>) -> Self {
         let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
         Self { why, no_space: error.is_some_and(|error| full.contains(&error.kind())) }
     }
 }
 
-impl From<SnapshotError> for NotTaken {
+impl From<SnapshotError> for ReceiveError {
     fn from(error: SnapshotError) -> Self {
         let of_device = match &error {
             SnapshotError::Io { source, .. } => Some(source),
@@ -169,7 +174,7 @@ impl From<SnapshotError> for NotTaken {
     }
 }
 
-impl From<EngineError> for NotTaken {
+impl From<EngineError> for ReceiveError {
     fn from(error: EngineError) -> Self {
         let of_device = match &error {
             EngineError::Io(source) => Some(source),

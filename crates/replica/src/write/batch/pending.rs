@@ -13,14 +13,17 @@ use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-use super::{Batch, Forwarded, Lost, Proposed, SPARE_BYTES_MAX, Sent, Side, Taken, lay};
-use crate::apply::machine::Owner;
-use crate::entry::{self, Work};
-use crate::session::Waiter;
-use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
+use super::{
+    Batch, EntryBatches, InboundBatch, LostBatch, ProposedEntry, ReadPlacement, SPARE_BYTES_MAX,
+    SentBatch, lay,
+};
+use crate::apply::machine::ReplyOwner;
+use crate::entry::{self, WorkEstimate};
+use crate::session::ReplyHandle;
+use crate::tickets::queue::{ATTEMPTS_MAX, RetryBatch};
 use crate::write::group_commit::GroupCommit;
-use crate::write::origins::Origins;
-use crate::write::placed::{BatchReads, Placed};
+use crate::write::origins::WritesPerMember;
+use crate::write::placed::{BatchReads, InterleavedReads};
 
 /// The maximum size of the forwarded batches in one entry. The first batch may exceed it.
 const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
@@ -43,12 +46,12 @@ const _: () = assert!(
 
 /// All writes of this node that are not answered yet.
 #[derive(Default)]
-pub(crate) struct Writes {
+pub(crate) struct PendingWrites {
     /// The batches that are neither proposed nor forwarded. New writes join the last batch.
     open: VecDeque<Batch>,
-    pub(crate) inbound: Vec<Forwarded>,
-    pub(crate) proposed: VecDeque<Proposed>,
-    sent: BTreeMap<u64, Sent>,
+    pub(crate) inbound: Vec<InboundBatch>,
+    pub(crate) proposed: VecDeque<ProposedEntry>,
+    sent: BTreeMap<u64, SentBatch>,
     /// The number of the last batch accepted from each member. A late, older batch is rejected.
     taken: BTreeMap<NodeId, u64>,
     inbound_bytes: usize,
@@ -69,7 +72,7 @@ pub(crate) struct Writes {
     pub(crate) deposed_in: Option<Term>,
     /// How many writes this node has forwarded.
     pub(crate) forwarded: u64,
-    pub(crate) origins: Origins,
+    pub(crate) origins: WritesPerMember,
 }
 
 /// Returns the maximum size of the forwarded writes queued on a leader. Each member's admission
@@ -79,7 +82,7 @@ fn inbound_bytes_max(max_memory_bytes: u64) -> usize {
     share.clamp(2 * COMMAND_BYTES_MAX, PENDING_BYTES_MAX)
 }
 
-impl Writes {
+impl PendingWrites {
     pub(crate) fn has_open(&self) -> bool {
         !self.open.is_empty()
     }
@@ -95,13 +98,13 @@ impl Writes {
     }
 
     /// Iterates over the encoded parts and the estimated work of each batch of the next entry.
-    fn next_batches(&self) -> impl Iterator<Item = (&[u8], Work)> {
+    fn next_batches(&self) -> impl Iterator<Item = (&[u8], WorkEstimate)> {
         let (takes_own, count) = self.choose_next();
         let own = self.open.front().filter(|_| takes_own).map(|batch| (&*batch.parts, batch.work));
         own.into_iter().chain(self.inbound.iter().take(count).map(|one| (&*one.parts, one.work)))
     }
 
-    /// The parts of the next entry, batch by batch.
+    /// Iterates over the encoded requests of the next entry, batch by batch.
     pub(crate) fn next_parts(&self) -> impl Iterator<Item = &[u8]> {
         self.next_batches().map(|(parts, _)| parts)
     }
@@ -112,8 +115,8 @@ impl Writes {
     }
 
     /// Returns the estimated work of the next entry.
-    pub(crate) fn next_work(&self) -> Work {
-        let mut all = Work::default();
+    pub(crate) fn next_work(&self) -> WorkEstimate {
+        let mut all = WorkEstimate::default();
         self.next_batches().for_each(|(_, work)| all.add(work));
         all
     }
@@ -130,10 +133,10 @@ impl Writes {
             return (true, 0);
         }
         // Forwarded batches that do not fit are left for a later entry.
-        let mut work = Work::default();
-        let fits = |(nth, one): &(usize, &Forwarded)| {
+        let mut work = WorkEstimate::default();
+        let fits = |(nth, one): &(usize, &InboundBatch)| {
             let has_space = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
-            work.add(Work { bytes: one.parts.len(), ..one.work });
+            work.add(WorkEstimate { bytes: one.parts.len(), ..one.work });
             *nth == 0 || (has_space && !one.goes_first)
         };
         (takes_own, self.inbound.iter().enumerate().take_while(fits).count())
@@ -176,7 +179,7 @@ impl Writes {
         &mut self,
         now: impl FnOnce() -> Mono,
         commands: usize,
-        waiter: Waiter,
+        waiter: ReplyHandle,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         let fits =
@@ -204,8 +207,8 @@ impl Writes {
     /// disk.
     pub(crate) fn place(
         &mut self,
-        side: Side,
-        waiter: Waiter,
+        side: ReadPlacement,
+        waiter: ReplyHandle,
         part: &[u8],
         keyspace: Option<&Keyspace>,
     ) {
@@ -224,7 +227,7 @@ impl Writes {
     }
 
     /// The waiters and placed reads of the batch that was last proposed or sent.
-    fn left_last(&mut self) -> Option<(&mut Vec<Waiter>, &mut Option<Arc<Placed>>)> {
+    fn left_last(&mut self) -> Option<(&mut Vec<ReplyHandle>, &mut Option<Arc<InterleavedReads>>)> {
         if let Some(last) = self.proposed.back_mut() {
             return Some((&mut last.waiters, &mut last.placed));
         }
@@ -236,11 +239,11 @@ impl Writes {
     /// `index` and `term`.
     pub(crate) fn placed_in(&self, own: NodeId, index: Index, term: Term) -> Vec<BatchReads> {
         let ours = self.proposed.iter().find(|one| (one.index, one.term) == (index, term));
-        let ours = ours.and_then(|one| one.placed.clone()).map(|it| (Owner::Proposer, it));
+        let ours = ours.and_then(|one| one.placed.clone()).map(|it| (ReplyOwner::Proposer, it));
         // A forwarded batch can only appear in an entry of the term in which it was sent.
         let sent = self.sent.iter().filter(|(_, sent)| sent.term == term);
         let sent = sent.filter_map(|(number, sent)| {
-            let owner = Owner::Origin { node: own, forward: *number };
+            let owner = ReplyOwner::Origin { node: own, forward: *number };
             Some((owner, sent.batch.placed.clone()?))
         });
         ours.into_iter().chain(sent).collect()
@@ -262,7 +265,7 @@ impl Writes {
     }
 
     /// Removes the unsent writes that may grow the data, and returns their waiters.
-    pub(crate) fn take_growing(&mut self) -> Vec<Lost> {
+    pub(crate) fn take_growing(&mut self) -> Vec<LostBatch> {
         let mut lost = Vec::new();
         for batch in &mut self.open {
             lost.extend(batch.take_growing());
@@ -272,8 +275,8 @@ impl Writes {
     }
 
     /// Removes the forwarded batches that may grow the data, each as a whole.
-    pub(crate) fn take_growing_inbound(&mut self) -> Vec<Forwarded> {
-        let grows = |one: &mut Forwarded| {
+    pub(crate) fn take_growing_inbound(&mut self) -> Vec<InboundBatch> {
+        let grows = |one: &mut InboundBatch| {
             entry::requests(&one.parts).any(|(_, part)| part.needs_free_space())
         };
         let growing: Vec<_> = self.inbound.extract_if(.., grows).collect();
@@ -295,7 +298,7 @@ impl Writes {
     }
 
     /// Records a batch that has been forwarded to the leader.
-    pub(crate) fn insert_sent(&mut self, number: u64, sent: Sent) {
+    pub(crate) fn insert_sent(&mut self, number: u64, sent: SentBatch) {
         debug_assert!(sent.batch.writes() > 0, "no entry is made for reads alone");
         debug_assert!(
             !self.any_sent(|other| other.term != sent.term),
@@ -310,14 +313,14 @@ impl Writes {
         let Some((first, sent)) = self.sent.range_mut(..number).next_back() else { return };
         let kept = usize::try_from(number - first).unwrap_or(usize::MAX);
         if let Some(batch) = sent.batch.split_off(kept) {
-            let rest = Sent { batch, ..*sent };
+            let rest = SentBatch { batch, ..*sent };
             self.sent.insert(number, rest);
         }
     }
 
     /// Removes the `count` forwarded writes that start at `number`, because an applied entry
     /// contains them. The rest of their batch, including its pipelined reads, keeps waiting.
-    pub(crate) fn take_applied(&mut self, number: u64, count: u64, now: Mono) -> Option<Sent> {
+    pub(crate) fn take_applied(&mut self, number: u64, count: u64, now: Mono) -> Option<SentBatch> {
         let (rest, before) = (number.wrapping_add(count), self.sent.len());
         self.split_sent(rest);
         if self.sent.len() > before {
@@ -332,7 +335,7 @@ impl Writes {
     }
 
     /// Removes the forwarded batch, or the remainder of a batch, that begins with write `number`.
-    pub(crate) fn remove_sent(&mut self, number: u64) -> Option<Sent> {
+    pub(crate) fn remove_sent(&mut self, number: u64) -> Option<SentBatch> {
         self.split_sent(number);
         self.sent.remove(&number)
     }
@@ -340,8 +343,8 @@ impl Writes {
     /// Removes the forwarded batches for which `fits` is true, and returns them with their numbers.
     pub(crate) fn take_sent(
         &mut self,
-        mut fits: impl FnMut(&mut Sent) -> bool,
-    ) -> Vec<(u64, Sent)> {
+        mut fits: impl FnMut(&mut SentBatch) -> bool,
+    ) -> Vec<(u64, SentBatch)> {
         self.sent.extract_if(.., |_, sent| fits(sent)).collect()
     }
 
@@ -356,12 +359,12 @@ impl Writes {
         overtaken
     }
 
-    pub(crate) fn any_sent(&self, fits: impl Fn(&Sent) -> bool) -> bool {
+    pub(crate) fn any_sent(&self, fits: impl Fn(&SentBatch) -> bool) -> bool {
         self.sent.values().any(fits)
     }
 
     /// Accepts each forwarded batch once, in the order of its sender's numbers.
-    pub(crate) fn take_in(&mut self, forwarded: Forwarded) -> bool {
+    pub(crate) fn take_in(&mut self, forwarded: InboundBatch) -> bool {
         // A number less than this far behind the last one is a duplicate or late. The numbers of a
         // member that has restarted are further away.
         const NEAR: u64 = 1 << 31;
@@ -381,7 +384,7 @@ impl Writes {
     }
 
     /// Removes all batches that other members have forwarded and that are not proposed yet.
-    pub(crate) fn take_inbound(&mut self) -> Vec<Forwarded> {
+    pub(crate) fn take_inbound(&mut self) -> Vec<InboundBatch> {
         self.inbound_bytes = 0;
         std::mem::take(&mut self.inbound)
     }
@@ -426,7 +429,7 @@ impl Writes {
 
     /// Removes the local and forwarded batches for the next entry. Returns `None` if none is
     /// queued.
-    pub(crate) fn take_next(&mut self) -> Option<Taken> {
+    pub(crate) fn take_next(&mut self) -> Option<EntryBatches> {
         if !self.has_any() {
             return None;
         }
@@ -435,12 +438,12 @@ impl Writes {
         let batch = if takes_own { self.pop() } else { None }.unwrap_or_default();
         let inbound: Vec<_> = self.inbound.drain(..count).collect();
         self.inbound_bytes -= inbound.iter().map(|one| one.parts.len()).sum::<usize>();
-        Some(Taken { attempts: Attempts::default(), batch, inbound })
+        Some(EntryBatches { attempts: RetryBatch::default(), batch, inbound })
     }
 
     /// Puts back the batches that were certainly not proposed.
-    pub(crate) fn give_back(&mut self, taken: Taken) {
-        let Taken { batch, mut inbound, .. } = taken;
+    pub(crate) fn give_back(&mut self, taken: EntryBatches) {
+        let EntryBatches { batch, mut inbound, .. } = taken;
         if !batch.waiters.is_empty() {
             let number = batch.sent_as;
             self.put_back(batch, number);
@@ -452,7 +455,7 @@ impl Writes {
 
     /// Requeues the writes of `taken` after the first `kept`, because the entry was cut short
     /// there.
-    pub(crate) fn give_back_after(&mut self, taken: &mut Taken, kept: usize, now: Mono) {
+    pub(crate) fn give_back_after(&mut self, taken: &mut EntryBatches, kept: usize, now: Mono) {
         let own = taken.batch.writes();
         // New writes can join the remainder of the batch. With the old start time, they would time
         // out on arrival.
@@ -471,7 +474,7 @@ impl Writes {
         if let Some(first) = inbound.first_mut().filter(|_| kept >= own) {
             first.goes_first = true;
         }
-        self.give_back(Taken { batch, inbound, ..Taken::default() });
+        self.give_back(EntryBatches { batch, inbound, ..EntryBatches::default() });
         // A batch may need one entry per write. Move this member's batches to the back, so that
         // other members get their turn in between.
         let member = taken.inbound.last().map(|one| one.from);

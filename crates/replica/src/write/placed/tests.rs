@@ -2,13 +2,13 @@
 //! affect other members.
 
 use quorate_api::{Answer, OwnedCall, Reply, Transaction};
-use quorate_consensus::{Body, Committed, Index, NodeId, Term};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, NodeId, Term};
 use quorate_engine::MemoryEngine;
 
 use quorate_keyspace::{Budget, Read};
 
 use super::*;
-use crate::apply::machine::{Machine, Output};
+use crate::apply::machine::{ApplyOutput, StateMachine};
 use crate::entry;
 
 fn call(line: &str) -> OwnedCall {
@@ -29,18 +29,18 @@ fn part(lines: &[&str]) -> Vec<u8> {
     out
 }
 
-fn between(reads: &[(usize, &[&str])]) -> Arc<Placed> {
-    between_with(reads, Needs::Keys)
+fn between(reads: &[(usize, &[&str])]) -> Arc<InterleavedReads> {
+    between_with(reads, ReadRequirement::Keys)
 }
 
-fn between_with(reads: &[(usize, &[&str])], needs: Needs) -> Arc<Placed> {
-    let mut placed = Placed::default();
+fn between_with(reads: &[(usize, &[&str])], needs: ReadRequirement) -> Arc<InterleavedReads> {
+    let mut placed = InterleavedReads::default();
     reads.iter().for_each(|(writes, lines)| placed.push(&part(lines), *writes, needs));
     Arc::new(placed)
 }
 
 /// Entry 1: two writes of the proposer, then two of batch 7 of node 2, and housekeeping.
-fn entry() -> Committed {
+fn entry() -> CommittedEntry {
     let mut bytes = Vec::new();
     entry::put_header(&mut bytes);
     bytes.extend([part(&["SET k 1"]), part(&["INCR k"])].concat());
@@ -48,25 +48,25 @@ fn entry() -> Committed {
     bytes.extend([part(&["INCR k"]), part(&["APPEND k !"])].concat());
     entry::put_housekeep(
         &mut bytes,
-        entry::CleanupBatch {
+        entry::CleanupLimits {
             expire_max: 16,
             clear_max: 16,
             indexing: quorate_keyspace::Indexing::default(),
         },
     );
     entry::seal(&mut bytes, 1_000, 7);
-    Committed { index: Index(1), term: Term(1), body: Body::Normal(bytes.into()) }
+    CommittedEntry { index: Index(1), term: Term(1), body: EntryBody::Normal(bytes.into()) }
 }
 
-fn apply(placed: &[BatchReads]) -> (Machine, Vec<(Owner, Answer)>) {
-    let mut machine = Machine::open(Box::new(MemoryEngine::new())).unwrap();
+fn apply(placed: &[BatchReads]) -> (StateMachine, Vec<(ReplyOwner, Answer)>) {
+    let mut machine = StateMachine::open(Box::new(MemoryEngine::new())).unwrap();
     let mut answers = Vec::new();
     machine
         .apply(&entry(), placed, &mut |owner, told| {
-            if matches!(told, Output::Batch(_)) {
+            if matches!(told, ApplyOutput::Batch(_)) {
                 return;
             }
-            let Output::Answer(answer) = told else { panic!("nobody waits") };
+            let ApplyOutput::Answer(answer) = told else { panic!("nobody waits") };
             answers.push((owner, answer));
         })
         .unwrap();
@@ -76,18 +76,18 @@ fn apply(placed: &[BatchReads]) -> (Machine, Vec<(Owner, Answer)>) {
 #[test]
 fn each_read_is_answered_at_its_place_among_the_answers_of_its_batch() {
     let ours = between(&[(0, &["GET k"]), (1, &["GET k"]), (1, &["DBSIZE"]), (2, &["GET k"])]);
-    let origin = Owner::Origin { node: NodeId(2), forward: 7 };
+    let origin = ReplyOwner::Origin { node: NodeId(2), forward: 7 };
     let theirs = between(&[(0, &["STRLEN k"]), (1, &["GET k", "TTL k"]), (2, &["GET k"])]);
-    let other = (Owner::Origin { node: NodeId(2), forward: 8 }, between(&[(0, &["GET k"])]));
-    let (_, answers) = apply(&[(Owner::Proposer, ours), other, (origin, theirs)]);
-    let of = |owner: Owner| {
+    let other = (ReplyOwner::Origin { node: NodeId(2), forward: 8 }, between(&[(0, &["GET k"])]));
+    let (_, answers) = apply(&[(ReplyOwner::Proposer, ours), other, (origin, theirs)]);
+    let of = |owner: ReplyOwner| {
         let of = answers.iter().filter(|(of, _)| *of == owner);
         of.map(|(_, answer)| answer.clone().unwrap()).collect::<Vec<_>>()
     };
     let bulk = |text: &str| Reply::bulk(text.as_bytes());
     let int = Reply::Int;
     let expected = [Reply::Nil, Reply::Ok, bulk("1"), int(1), int(2), bulk("2")];
-    assert_eq!(of(Owner::Proposer), expected);
+    assert_eq!(of(ReplyOwner::Proposer), expected);
     let block = Reply::Array(vec![bulk("3"), int(-1)]);
     assert_eq!(of(origin), [int(1), int(3), block, int(2), bulk("3!")]);
     assert_eq!(answers.len(), 11, "batch 8 is in another entry");
@@ -105,17 +105,17 @@ fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
             ]
         })
         .collect();
-    let (_, in_place) = apply(&[(Owner::Proposer, between(&reads))]);
+    let (_, in_place) = apply(&[(ReplyOwner::Proposer, between(&reads))]);
     let (mut machine, mut all_told) =
-        (Machine::open(Box::new(MemoryEngine::new())).unwrap(), Vec::new());
-    let placed = [(Owner::Proposer, between_with(&reads, Needs::View))];
+        (StateMachine::open(Box::new(MemoryEngine::new())).unwrap(), Vec::new());
+    let placed = [(ReplyOwner::Proposer, between_with(&reads, ReadRequirement::View))];
     machine.apply(&entry(), &placed, &mut |owner, told| all_told.push((owner, told))).unwrap();
-    all_told.retain(|(_, told)| !matches!(told, Output::Batch(_)));
+    all_told.retain(|(_, told)| !matches!(told, ApplyOutput::Batch(_)));
     assert_eq!(machine.keyspace().engine().stats().views, 12);
     let answer = |told| {
         let placed = match told {
-            Output::Answer(answer) => return answer,
-            Output::View(placed) => placed,
+            ApplyOutput::Answer(answer) => return answer,
+            ApplyOutput::View(placed) => placed,
             other => panic!("{other:?}"),
         };
         let mut read = None;
@@ -134,7 +134,7 @@ fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
 fn placed_reads_leave_no_trace() {
     let reads: [(usize, &[&str]); 3] =
         [(0, &["GET k"]), (1, &["REVISIONS k"]), (2, &["GET k", "KV.GET k"])];
-    let (with, _) = apply(&[(Owner::Proposer, between(&reads))]);
+    let (with, _) = apply(&[(ReplyOwner::Proposer, between(&reads))]);
     let (without, _) = apply(&[]);
     assert_eq!(with.keyspace().digest(), without.keyspace().digest());
     assert_eq!((with.writes, with.entries), (without.writes, without.entries));
@@ -149,7 +149,7 @@ fn reads_come_back_from_a_batch_as_they_were() {
 
 #[test]
 fn keys_that_a_write_before_has_left_in_memory_are_known() {
-    let mut warmed = WarmedKeys::default();
+    let mut warmed = KeysLoadedByWrites::default();
     let mut parts = part(&["SET a 1"]);
     warmed.catch_up(&parts);
     parts.extend(

@@ -8,18 +8,18 @@ use std::time::Duration;
 use quorate_api::{Answer, Error, Reply};
 use quorate_keyspace::DropStep;
 
-use super::{ATTEMPTS_MAX, Request};
-use crate::local::Local;
+use super::{ATTEMPTS_MAX, StagedRequest};
+use crate::local::ReplicaContext;
 use crate::session::Pipeline;
-use crate::write::batch::Writes;
+use crate::write::batch::PendingWrites;
 use crate::write::own::write_in;
 
 /// Ends a command that cannot finish because clients add documents faster than it deletes them.
 const DURATION_MAX: Duration = Duration::from_secs(3600);
 
-/// A command with one step in progress.
+/// A running FT.DROPINDEX command, which has one step in progress.
 pub(super) struct IndexDrop {
-    pub(super) request: Request,
+    pub(super) request: StagedRequest,
     step: DropStep,
     /// Receives the replies to the steps.
     session: Pipeline,
@@ -28,15 +28,19 @@ pub(super) struct IndexDrop {
 }
 
 impl IndexDrop {
-    pub(super) fn start(on: &Local, writes: &mut Writes, request: Request) -> Self {
+    pub(super) fn start(
+        on: &ReplicaContext,
+        writes: &mut PendingWrites,
+        request: StagedRequest,
+    ) -> Self {
         let mut started =
             Self { request, step: DropStep::default(), session: Pipeline::default(), attempts: 0 };
         started.submit_step(on, writes);
         started
     }
 
-    fn submit_step(&mut self, on: &Local, writes: &mut Writes) {
-        let Request { db, spec, conditions, .. } = self.request;
+    fn submit_step(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
+        let StagedRequest { db, spec, conditions, .. } = self.request;
         let args = self.step.command(self.request.args.as_args());
         writes.push_command(on, write_in(&self.session), (conditions, db), spec.id, args.as_args());
         self.attempts += 1;
@@ -46,8 +50,8 @@ impl IndexDrop {
     /// the last step.
     pub(super) fn poll(
         &mut self,
-        on: &Local,
-        writes: &mut Writes,
+        on: &ReplicaContext,
+        writes: &mut PendingWrites,
         cx: &mut Context<'_>,
     ) -> Poll<Answer> {
         while let Poll::Ready(answer) = self.session.poll_answer(cx) {

@@ -4,16 +4,16 @@ use quorate_api::command::{self, Flags};
 use quorate_api::search::{Request, declared_prefixes, restrict};
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, Reply};
 
-use super::UserView;
-use crate::calls::Counted;
+use super::NamedAclUser;
+use crate::calls::StatsIndex;
 use crate::commands::subcommands;
-use crate::replies::{Awaited, Due};
+use crate::replies::{CommandKind, PendingResponse};
 use crate::session::Session;
-use crate::translated::Finish;
+use crate::translated::ReplyConversion;
 use crate::words::shown;
 
 /// The result of the checks that the front-end can perform.
-enum Verdict {
+enum DryRunResult {
     Final(Reply),
     /// The command uses an existing search index, whose prefixes only a replica knows. The command
     /// is denied if the replica denies `probe`.
@@ -24,10 +24,10 @@ enum Verdict {
 }
 
 impl Session {
-    pub(super) fn dry_run(&mut self, of: Counted, args: Args<'_>) {
+    pub(super) fn dry_run(&mut self, of: StatsIndex, args: Args<'_>) {
         match self.verdict(args) {
-            Ok(Verdict::Final(reply)) | Err(reply) => self.reply(reply),
-            Ok(Verdict::DependsOnIndex { probe, denial }) => {
+            Ok(DryRunResult::Final(reply)) | Err(reply) => self.reply(reply),
+            Ok(DryRunResult::DependsOnIndex { probe, denial }) => {
                 self.node.submit(Call {
                     spec: command::spec(CommandId::FtInfo),
                     // Permissions do not depend on the database, and only database 0 has indexes.
@@ -36,15 +36,20 @@ impl Session {
                     consistency: Consistency::Configured,
                     idempotency: None,
                 });
-                let (finish, muted) = (Finish::DryRun(denial), self.muted);
-                self.replies.await_other(Awaited::Translated { of, finish, due: Due::Read, muted });
+                let (finish, muted) = (ReplyConversion::DryRun(denial), self.muted);
+                self.replies.await_other(PendingResponse::Translated {
+                    of,
+                    finish,
+                    due: CommandKind::Read,
+                    muted,
+                });
             }
         }
     }
 
-    fn verdict(&self, args: Args<'_>) -> Result<Verdict, Reply> {
+    fn verdict(&self, args: Args<'_>) -> Result<DryRunResult, Reply> {
         let (name, command) = (args.at(2), args.at(3));
-        let UserView { name, user } = self
+        let NamedAclUser { name, user } = self
             .user(name)
             .ok_or_else(|| Reply::err(format!("User '{}' not found", shown(name))))?;
         let spec = command::lookup(command).filter(|spec| !spec.flags.has(Flags::INTERNAL));
@@ -54,12 +59,12 @@ impl Session {
         let words = words.as_args();
         subcommands::check(spec, words).1?;
         if let Err(denied) = user.check(spec, words) {
-            return Ok(Verdict::Final(Reply::Bulk(denied.text(&name, spec, words).into())));
+            return Ok(DryRunResult::Final(Reply::Bulk(denied.text(&name, spec, words).into())));
         }
         // `FT._LIST` names no index, and omits the indexes that the user may not read.
         let uses_index = spec.family == command::Family::Search && spec.id != CommandId::FtList;
         if !uses_index || user.is_unrestricted() {
-            return Ok(Verdict::Final(Reply::Ok));
+            return Ok(DryRunResult::Final(Reply::Ok));
         }
         let index = words.at(1);
         let missing = b" has no permissions to access all keys of the '";
@@ -67,10 +72,10 @@ impl Session {
         let info = OwnedArgs::new([command::spec(CommandId::FtInfo).name.as_bytes(), index]);
         let probe = restrict(info.as_args(), &user.searchable_prefixes(spec, words));
         if spec.id != CommandId::FtCreate {
-            return Ok(Verdict::DependsOnIndex { probe, denial });
+            return Ok(DryRunResult::DependsOnIndex { probe, denial });
         }
         let declared = Vec::from_iter(declared_prefixes(words).into_iter().map(Vec::from));
         let is_permitted = Request::parse(probe.as_args()).permits(&declared);
-        Ok(Verdict::Final(if is_permitted { Reply::Ok } else { denial }))
+        Ok(DryRunResult::Final(if is_permitted { Reply::Ok } else { denial }))
     }
 }

@@ -6,7 +6,7 @@ use quorate_api::audit::OpenRecord;
 
 /// An ACL SETUSER that is waiting for the node's response.
 #[derive(Debug)]
-pub(crate) struct SetUser {
+pub(crate) struct PendingSetUser {
     pub(super) args: OwnedArgs,
     /// The number of earlier attempts, which failed because another client changed the same user.
     pub(super) tries: usize,

@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 
 use quorate_api::Figures;
 
-use super::{InfoData, Lines};
-use crate::diagnostics::sight::{Kind, Sight};
+use super::{InfoData, InfoLines};
+use crate::diagnostics::sight::{SensitiveInfo, ViewPermissions};
 
 const POOL_METRICS: [&str; 3] =
     ["buffer_pool_used_bytes", "buffer_pool_limit_bytes", "buffer_pool_evictions_total"];
 
-pub(super) fn describe(facts: &InfoData<'_>, lines: &mut Lines) {
+pub(super) fn describe(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let access = &facts.session.access;
-    let (shows_users, own) = (Sight::of(access).has(Kind::Users), access.name());
+    let (shows_users, own) = (ViewPermissions::of(access).has(SensitiveInfo::Users), access.name());
     // A label with an escape sequence differs from the name that the label represents.
     let is_own = |user: &str| user.as_bytes() == own && !user.contains('\\');
     write(&facts.session.server.api().figures(), |user| shows_users || is_own(user), lines);
 }
 
-fn write(figures: &Figures, is_visible: impl Fn(&str) -> bool, lines: &mut Lines) {
+fn write(figures: &Figures, is_visible: impl Fn(&str) -> bool, lines: &mut InfoLines) {
     for name in POOL_METRICS {
         lines.put(name, figures.sum(name).unwrap_or_default());
     }
-    let mut users = BTreeMap::<&str, Usage>::new();
+    let mut users = BTreeMap::<&str, UserLoad>::new();
     for (user, cost) in figures.numbers("user_recent_write_cost") {
         users.entry(user).or_default().cost = cost;
     }
@@ -35,9 +35,9 @@ fn write(figures: &Figures, is_visible: impl Fn(&str) -> bool, lines: &mut Lines
     for (user, evictions) in figures.numbers("user_recent_evictions") {
         users.entry(user).or_default().evictions = evictions;
     }
-    users.retain(|_, usage| *usage != Usage::default());
+    users.retain(|_, usage| *usage != UserLoad::default());
     for (at, (user, usage)) in users.into_iter().enumerate() {
-        let Usage { cost, wait_seconds, buffer_bytes, evictions } = usage;
+        let UserLoad { cost, wait_seconds, buffer_bytes, evictions } = usage;
         let user = if is_visible(user) { user } else { "(redacted)" };
         lines.line(&format!(
             "user_load{at}:user={user},write_cost={cost},write_wait_seconds={wait_seconds:.6},\
@@ -47,7 +47,7 @@ fn write(figures: &Figures, is_visible: impl Fn(&str) -> bool, lines: &mut Lines
 }
 
 #[derive(Default, PartialEq)]
-struct Usage {
+struct UserLoad {
     cost: u64,
     wait_seconds: f64,
     buffer_bytes: u64,
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn idle_users_are_omitted_and_hidden_users_are_redacted() {
-        let (mut figures, mut lines) = (Figures::default(), Lines::default());
+        let (mut figures, mut lines) = (Figures::default(), InfoLines::default());
         figures.begin("user_recent_write_cost", Gauge, "");
         figures.labelled(&[("user", "idle")], 0);
         figures.labelled(&[("user", "loader")], 9);

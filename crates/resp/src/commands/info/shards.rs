@@ -4,9 +4,9 @@
 use quorate_api::Status;
 use quorate_api::shards::ShardStatus;
 
-use super::{InfoData, Lines, members, one_line};
+use super::{InfoData, InfoLines, members, one_line};
 
-pub(super) fn describe(facts: &InfoData<'_>, lines: &mut Lines) {
+pub(super) fn describe(facts: &InfoData<'_>, lines: &mut InfoLines) {
     lines.put("num_shards", facts.status.shards.len());
     facts.usage.iter().for_each(|usage| lines.put("cores", usage.cores));
     if let Some(load) = facts.session.server.env.tasks.cpu_load() {
@@ -37,9 +37,9 @@ pub(super) fn describe(facts: &InfoData<'_>, lines: &mut Lines) {
     }
 }
 
-fn of_shard(root: &Status, shard: &ShardStatus) -> Lines {
+fn of_shard(root: &Status, shard: &ShardStatus) -> InfoLines {
     let ShardStatus { slots, known, lacks_copy, recent_commands, .. } = shard;
-    let (mut lines, own) = (Lines::default(), shard.nearest());
+    let (mut lines, own) = (InfoLines::default(), shard.nearest());
     lines.put("slots", slots);
     if let Some(label) = root.namespace_label(shard) {
         lines.put("namespace", shard.namespace);

@@ -4,7 +4,7 @@ use quorate_env::Mono;
 
 /// An active CLIENT PAUSE: when it ends, and whether it suspends only writes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pause {
+pub(crate) struct ClientPause {
     pub(super) until: Mono,
     pub(super) writes_only: bool,
 }

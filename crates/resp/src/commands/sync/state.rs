@@ -17,7 +17,7 @@ pub(crate) struct SyncOptions {
 }
 
 /// The progress of the RDB transfer for SYNC.
-pub(crate) enum Sending {
+pub(crate) enum RdbTransferProgress {
     /// The export has been requested, but the node has not started to produce the file.
     Asked(Backing, Option<OpenRecord>),
     /// The file is being sent. `mark` is sent after the file to signal its end.

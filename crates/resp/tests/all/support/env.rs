@@ -16,16 +16,16 @@ use quorate_env::tasks::Task;
 use quorate_env::{Clock, CpuTime, Disk, DiskFile, Env, Lane, Listener, Mono, Net, OpenMode, Rng};
 use quorate_env::{Tasks, Usage};
 
-/// The time, and who waits for it.
+/// The fake clock's current time, and the wakers of the tasks that are sleeping.
 #[derive(Default)]
-struct Time {
+struct ClockState {
     now_ms: u64,
     sleepers: Vec<Waker>,
 }
 
 #[derive(Default)]
 pub struct FakeClock {
-    time: Arc<Mutex<Time>>,
+    time: Arc<Mutex<ClockState>>,
 }
 
 impl FakeClock {
@@ -36,12 +36,12 @@ impl FakeClock {
     }
 }
 
-struct Alarm {
-    time: Arc<Mutex<Time>>,
+struct FakeSleep {
+    time: Arc<Mutex<ClockState>>,
     at: Mono,
 }
 
-impl Future for Alarm {
+impl Future for FakeSleep {
     type Output = ();
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let mut time = self.time.lock().unwrap();
@@ -61,19 +61,19 @@ impl Clock for FakeClock {
         1_700_000_000_123 + self.time.lock().unwrap().now_ms
     }
     fn sleep_until(&self, at: Mono) -> Sleep {
-        Box::pin(Alarm { time: Arc::clone(&self.time), at })
+        Box::pin(FakeSleep { time: Arc::clone(&self.time), at })
     }
 }
 
-struct Walled;
+struct StubServices;
 
-impl Rng for Walled {
+impl Rng for StubServices {
     fn next_u64(&self) -> u64 {
         0x0123_4567_89ab_cdef
     }
 }
 
-impl Net for Walled {
+impl Net for StubServices {
     fn listen(&self, _: &str) -> io::Result<Box<dyn Listener>> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -82,14 +82,14 @@ impl Net for Walled {
     }
 }
 
-impl Tasks for Walled {
+impl Tasks for StubServices {
     /// The only task of the front-end cancels a closed connection's pop, which the fake member does
     /// without delay.
     fn spawn(&self, mut task: Task) {
         assert!(task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready());
     }
     fn lane(&self, _: &str) -> Box<dyn Lane> {
-        Box::new(Deferred)
+        Box::new(DeferredJobQueue)
     }
     fn usage(&self) -> Option<Usage> {
         let cpu = |user, system| CpuTime {
@@ -112,7 +112,7 @@ impl Tasks for Walled {
     }
 }
 
-impl Disk for Walled {
+impl Disk for StubServices {
     fn open(&self, _: &Path, _: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -142,9 +142,9 @@ impl Disk for Walled {
     }
 }
 
-/// An environment with that clock.
+/// Returns a fake environment that uses `clock`.
 pub fn fake(clock: Arc<FakeClock>) -> Env {
-    let walled = Arc::new(Walled);
+    let walled = Arc::new(StubServices);
     Env {
         clock,
         rng: Arc::clone(&walled) as Arc<dyn Rng>,
@@ -158,16 +158,16 @@ thread_local! {
     static JOBS: std::cell::RefCell<Vec<quorate_env::tasks::Job>> = std::cell::RefCell::default();
 }
 
-/// A lane whose jobs wait for [`run_jobs`].
-struct Deferred;
+/// A fake worker thread, which queues its jobs until the test calls [`run_jobs`].
+struct DeferredJobQueue;
 
-impl Lane for Deferred {
+impl Lane for DeferredJobQueue {
     fn submit(&self, job: quorate_env::tasks::Job) {
         JOBS.with_borrow_mut(|jobs| jobs.push(job));
     }
 }
 
-/// Runs the jobs that wait; returns their number.
+/// Runs the queued jobs of the fake worker thread, and returns how many jobs ran.
 pub fn run_jobs() -> usize {
     JOBS.take().into_iter().map(|job| job()).fold(0, |count, ()| count + 1)
 }

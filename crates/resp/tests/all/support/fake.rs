@@ -22,27 +22,27 @@ use quorate_api::{
 };
 
 /// A string and its revision.
-type Stored = (Bytes, u64);
+type ValueWithRevision = (Bytes, u64);
 
 #[derive(Default)]
-pub struct Fake {
-    store: RefCell<BTreeMap<(u8, Vec<u8>), Stored>>,
+pub struct FakeNode {
+    store: RefCell<BTreeMap<(u8, Vec<u8>), ValueWithRevision>>,
     revision: Cell<u64>,
-    /// When set, this many answers may still be given.
+    /// How many more responses the node may return, or `None` if there is no limit.
     allowance: Cell<Option<usize>>,
     wakers: RefCell<Vec<Waker>>,
-    /// What sessions were told.
+    /// The consistency levels that the front-end has set on its sessions, in order.
     pub consistencies: RefCell<Vec<Option<Consistency>>>,
-    /// Commands submitted.
+    /// The number of commands that the front-end has submitted.
     pub submitted: Cell<usize>,
     pub is_follower: Cell<bool>,
     pub is_always_primary: Cell<bool>,
     pub is_cut_off: Cell<bool>,
-    /// The member that can't be reached; 0: none.
+    /// The ID of the member that is reported as unreachable, or 0 for none.
     pub down: Cell<u64>,
-    /// The member that is catching up; 0: none.
+    /// The ID of the member that is reported as catching up, or 0 for none.
     pub behind: Cell<u64>,
-    /// Members beyond the first three.
+    /// The number of learners that the cluster has in addition to its first three members.
     pub learners: Cell<u64>,
     /// The leaders of two shards, or empty. With shards, the fake is node 2 instead of node 1.
     pub shard_leaders: RefCell<Vec<u64>>,
@@ -51,13 +51,13 @@ pub struct Fake {
     pub roster: Rc<Roster>,
 }
 
-impl Fake {
-    /// From now on answers wait for [`Fake::release`].
+impl FakeNode {
+    /// Withholds all further responses until the test calls [`FakeNode::release`].
     pub fn hold(&self) {
         self.allowance.set(Some(0));
     }
 
-    /// Gives `count` more answers; all, and those to come, for `usize::MAX`.
+    /// Allows `count` more responses. `usize::MAX` removes the limit.
     pub fn release(&self, count: usize) {
         let allowance = self.allowance.get().unwrap_or_default();
         self.allowance.set((count != usize::MAX).then(|| allowance + count));
@@ -80,7 +80,7 @@ impl Fake {
         }
     }
 
-    fn value(&self, db: u8, key: &[u8]) -> Option<Stored> {
+    fn value(&self, db: u8, key: &[u8]) -> Option<ValueWithRevision> {
         self.store.borrow().get(&(db, key.to_vec())).cloned()
     }
 
@@ -147,7 +147,7 @@ impl Fake {
                 self.channels.key_events.set(KeyEvents::parse(args.at(1)).unwrap());
                 Reply::Ok
             }
-            // There are no lists.
+            // The fake node stores no lists, so SORT always has an empty result.
             CommandId::Sort if args.len() > 2 => Reply::Int(0),
             CommandId::Sort => Reply::Array(Vec::new()),
             CommandId::Dbsize => {
@@ -176,16 +176,16 @@ impl Fake {
     }
 }
 
-/// One connection to the fake member.
+/// One connection's session with the fake node.
 struct FakeSession {
-    fake: Rc<Fake>,
+    fake: Rc<FakeNode>,
     answers: VecDeque<Answer>,
-    /// BLPOP waits for this key.
+    /// The database and key on which the session's BLPOP is blocked.
     waits_for: Option<(u8, Bytes)>,
 }
 
 impl FakeSession {
-    /// Answers BLPOP when there is something.
+    /// Completes the blocked BLPOP if its key now has a value.
     fn look_again(&mut self) {
         let Some((db, key)) = self.waits_for.clone() else { return };
         let found = self.fake.store.borrow_mut().remove(&(db, key.to_vec()));
@@ -247,19 +247,19 @@ impl quorate_api::Session for FakeSession {
     }
 }
 
-/// The channels of the fake member, and of all others: a list of who listens to what.
+/// A fake pub/sub service, which keeps the subscribers of the whole cluster in one list.
 #[derive(Default)]
 pub struct FakeChannels {
-    /// Answers come later.
+    /// Makes the pub/sub service defer its responses instead of returning them immediately.
     pub is_slow: Cell<bool>,
     /// The most messages that have ever been queued for one subscriber.
     pub longest_queue: Cell<usize>,
     key_events: Cell<KeyEvents>,
-    listeners: RefCell<Vec<Rc<Listener>>>,
+    listeners: RefCell<Vec<Rc<SubscriberState>>>,
 }
 
 #[derive(Default)]
-pub struct Listener {
+pub struct SubscriberState {
     topics: RefCell<BTreeSet<Topic>>,
     letters: RefCell<VecDeque<Delivery>>,
     waker: RefCell<Option<Waker>>,
@@ -267,7 +267,7 @@ pub struct Listener {
 }
 
 impl FakeChannels {
-    /// All who have subscribed were too slow.
+    /// Marks every subscriber as cut off for reading too slowly.
     pub fn cut(&self) {
         for listener in &*self.listeners.borrow() {
             listener.is_cut.set(true);
@@ -281,7 +281,7 @@ impl FakeChannels {
     }
 }
 
-impl Listener {
+impl SubscriberState {
     fn wake(&self) {
         if let Some(waker) = &*self.waker.borrow() {
             waker.wake_by_ref();
@@ -289,7 +289,8 @@ impl Listener {
     }
 }
 
-/// Knows one star, at the end.
+/// Returns whether the channel `name` matches `pattern`. The only supported wildcard is a trailing
+/// `*`.
 fn fits(pattern: &Topic, name: &[u8]) -> bool {
     pattern.kind == TopicKind::Pattern
         && pattern
@@ -298,7 +299,7 @@ fn fits(pattern: &Topic, name: &[u8]) -> bool {
             .map_or(&pattern.name[..] == name, |it| name.starts_with(it))
 }
 
-/// The same channels, whose answers come a turn later.
+/// Wraps the fake pub/sub service, and delays each of its responses by one poll.
 struct SlowChannels(Rc<FakeChannels>);
 
 fn later(told: Told) -> Told {
@@ -360,7 +361,7 @@ impl Channels for FakeChannels {
         count
     }
     fn enter(&self) -> Box<dyn Subscriber> {
-        let listener = Rc::<Listener>::default();
+        let listener = Rc::<SubscriberState>::default();
         self.listeners.borrow_mut().push(Rc::clone(&listener));
         Box::new(FakeSubscriber(listener))
     }
@@ -390,7 +391,7 @@ impl Channels for FakeChannels {
     }
 }
 
-struct FakeSubscriber(Rc<Listener>);
+struct FakeSubscriber(Rc<SubscriberState>);
 
 impl Subscriber for FakeSubscriber {
     fn subscribe(&mut self, topics: &[Topic]) -> Result<(), Error> {
@@ -420,11 +421,11 @@ impl Drop for FakeSubscriber {
     }
 }
 
-/// The API of the fake member.
-struct FakeApi(pub Rc<Fake>);
+/// Implements the node API for the fake node.
+struct FakeApi(pub Rc<FakeNode>);
 
-/// The member that front-ends see.
-pub fn api(fake: &Rc<Fake>) -> Stub {
+/// Returns the API stub through which the front-end accesses the fake node.
+pub fn api(fake: &Rc<FakeNode>) -> Stub {
     let [open, status, channels, administer] = [(); 4].map(|()| FakeApi(Rc::clone(fake)));
     Stub {
         open: Box::new(move || open.open()),

@@ -25,21 +25,22 @@ use quorate_resp::{Options, Server, serve};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 
 pub use env::FakeClock;
-pub use fake::Fake;
+pub use fake::FakeNode;
 
-/// Bytes that a pipe holds in either direction.
+/// The default capacity of a pipe in each direction, in bytes.
 pub const PIPE_BYTES: usize = 64 * 1024;
 
-/// One end of a pipe, as a server sees a socket.
+/// One end of an in-memory pipe, which the server uses in place of a socket.
 pub struct Pipe {
     inner: DuplexStream,
     peer: String,
-    /// Our half is closed, which is what the other side sees of an end.
+    /// Set once this end has shut down its write side, which the peer sees as the end of the
+    /// stream.
     shut: Arc<AtomicBool>,
 }
 
 impl Pipe {
-    /// Both ends of a pipe that holds this many bytes.
+    /// Creates a pipe with a capacity of `bytes`, and returns both of its ends.
     pub fn pair(bytes: usize) -> (Self, Self) {
         let (one, other) = tokio::io::duplex(bytes);
         let end = |inner| Self { inner, peer: "10.0.0.9:5001".to_owned(), shut: Arc::default() };
@@ -83,43 +84,43 @@ impl Stream for Pipe {
     }
 }
 
-/// Says that a turn is wanted.
+/// A waker that records that its connection must be polled again, and counts the wake-ups.
 #[derive(Default)]
-struct Flag {
+struct WakeFlag {
     is_set: AtomicBool,
     wakes: AtomicUsize,
 }
 
-impl Wake for Flag {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.is_set.store(true, Ordering::SeqCst);
         self.wakes.fetch_add(1, Ordering::SeqCst);
     }
 }
 
-/// A connection: the server's future and the client's end.
-struct Link {
+/// A test connection: the server's task for the connection, and the client's end of the pipe.
+struct TestConnection {
     task: Option<Pin<Box<dyn Future<Output = ()>>>>,
-    flag: Arc<Flag>,
+    flag: Arc<WakeFlag>,
     client: Option<DuplexStream>,
     shut: Arc<AtomicBool>,
 }
 
-/// A server with its connections.
-pub struct World {
-    pub fake: Rc<Fake>,
+/// A server on a fake node, and the connections that the test has opened to that server.
+pub struct TestHarness {
+    pub fake: Rc<FakeNode>,
     pub clock: Arc<FakeClock>,
     pub server: Rc<Server>,
-    links: Vec<Link>,
-    /// Turns given so far.
+    links: Vec<TestConnection>,
+    /// How many times the harness has polled a connection.
     pub turns: usize,
-    /// Jobs that the worker thread has done.
+    /// The number of jobs that the fake worker thread has run.
     pub jobs: usize,
 }
 
-impl World {
+impl TestHarness {
     pub fn new(options: Options) -> Self {
-        let fake = Rc::new(Fake::default());
+        let fake = Rc::new(FakeNode::default());
         let clock = Arc::new(FakeClock::default());
         let api: Rc<dyn quorate_api::Api> = Rc::new(fake::api(&fake));
         let server = Server::new(api, env::fake(Arc::clone(&clock)), options);
@@ -139,13 +140,13 @@ impl World {
         let shut = Arc::<AtomicBool>::default();
         let pipe = Pipe { inner, peer, shut: Arc::clone(&shut) };
         let task = Box::pin(serve(Rc::clone(&self.server), Box::new(pipe)));
-        let flag = Arc::new(Flag { is_set: AtomicBool::new(true), ..Flag::default() });
-        self.links.push(Link { task: Some(task), flag, client: Some(client), shut });
+        let flag = Arc::new(WakeFlag { is_set: AtomicBool::new(true), ..WakeFlag::default() });
+        self.links.push(TestConnection { task: Some(task), flag, client: Some(client), shut });
         self.settle();
         self.links.len() - 1
     }
 
-    /// Gives turns until nobody wants one.
+    /// Polls the connections and runs the worker thread's jobs until all of them are idle.
     pub fn settle(&mut self) {
         let mut gave = true;
         while gave {
@@ -173,12 +174,13 @@ impl World {
         self.is_gone(at) || self.links[at].shut.load(Ordering::SeqCst)
     }
 
-    /// True when the server has nothing to do with the connection any more.
+    /// Returns true once the server's task for the connection has finished.
     pub fn is_gone(&self, at: usize) -> bool {
         self.links[at].task.is_none()
     }
 
-    /// Sends as much of `bytes` as is taken, and returns how much that was. Replies are not read.
+    /// Sends as much of `bytes` as the server accepts, and returns the number of bytes sent. Does
+    /// not read replies.
     pub fn push(&mut self, at: usize, bytes: &[u8]) -> usize {
         let mut sent = 0;
         while sent < bytes.len() {
@@ -200,14 +202,14 @@ impl World {
         sent
     }
 
-    /// Sends a few bytes, which the server has not seen yet when this returns.
+    /// Writes `bytes`, which must fit into the pipe, without polling the server.
     pub fn push_unsettled(&mut self, at: usize, bytes: &[u8]) {
         let client = Pin::new(self.links[at].client.as_mut().unwrap());
         let written = client.poll_write(&mut Context::from_waker(Waker::noop()), bytes);
         assert!(matches!(written, Poll::Ready(Ok(count)) if count == bytes.len()));
     }
 
-    /// Sends all of `bytes` and returns what came back in the meantime.
+    /// Sends all of `bytes`, and returns the reply bytes that arrived in the meantime.
     pub fn send(&mut self, at: usize, bytes: &[u8]) -> Vec<u8> {
         let (mut sent, mut received) = (0, Vec::new());
         while sent < bytes.len() {
@@ -223,7 +225,7 @@ impl World {
         received
     }
 
-    /// What has come back.
+    /// Reads all reply bytes that are available on the connection.
     pub fn receive(&mut self, at: usize) -> Vec<u8> {
         let mut received = Vec::new();
         loop {
@@ -235,7 +237,7 @@ impl World {
         }
     }
 
-    /// At most `most` bytes of what has come back.
+    /// Reads at most `most` reply bytes from the connection.
     pub fn receive_some(&mut self, at: usize, most: usize) -> Vec<u8> {
         self.settle();
         let mut bytes = vec![0; most];
@@ -249,7 +251,7 @@ impl World {
         bytes
     }
 
-    /// The client stops sending, but goes on reading.
+    /// Shuts down the client's write side. The client can still read replies.
     pub fn half_close(&mut self, at: usize) {
         let mut cx = Context::from_waker(Waker::noop());
         if let Some(client) = &mut self.links[at].client {
@@ -258,18 +260,18 @@ impl World {
         self.settle();
     }
 
-    /// The client goes away.
+    /// Closes the client's end of the connection.
     pub fn hang_up(&mut self, at: usize) {
         self.links[at].client = None;
         self.settle();
     }
 
-    /// How much time has passed.
+    /// Returns the fake clock's time in milliseconds.
     pub fn clock_ms(&self) -> u64 {
         u64::try_from(quorate_env::Clock::now(&*self.clock).0.as_millis()).unwrap()
     }
 
-    /// Lets time pass.
+    /// Advances the fake clock by `ms`, and polls the connections until they are idle.
     pub fn advance_ms(&mut self, ms: u64) {
         self.clock.advance_ms(ms);
         self.settle();

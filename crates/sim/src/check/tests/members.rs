@@ -1,7 +1,7 @@
 //! Tests that the checks of Raft's invariants accept correct member behaviour and detect
 //! violations.
 
-use quorate_consensus::observer::Appended;
+use quorate_consensus::observer::AppendedEntry;
 use quorate_consensus::{Index, NodeId, Term};
 
 use crate::check::completeness::Committed;
@@ -25,7 +25,7 @@ fn second_vote_and_second_leader_in_a_term_are_found() {
 
 #[test]
 fn other_content_and_another_predecessor_are_found() {
-    let entry = |before, print| Appended { index: Index(7), term: Term(2), before, print };
+    let entry = |before, print| AppendedEntry { index: Index(7), term: Term(2), before, print };
     let mut logs = Logs::default();
     assert_eq!(logs.appended(entry(None, 5)), None);
     assert_eq!(logs.appended(entry(Some(Term(1)), 5)), None, "known only now");

@@ -9,7 +9,7 @@ use quorate_api::command::{self, Family, Flags};
 use quorate_api::versioned::{KeyRange, Op, Txn, parse};
 use quorate_api::{CommandId as Id, Spec, glob};
 use quorate_client::shown;
-use quorate_offline::archive::logged::{Logged, Within};
+use quorate_offline::archive::logged::{LoggedWrite, RequestKind};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -44,7 +44,7 @@ fn is_called(spec: &Spec, name: &str) -> bool {
 
 /// One write. A transaction of versioned keys has one for each put and deletion.
 pub(super) struct Written<'a> {
-    logged: Logged<'a>,
+    logged: LoggedWrite<'a>,
     spec: &'static Spec,
     /// Its versioned keys.
     range: Option<&'a KeyRange>,
@@ -118,9 +118,9 @@ impl Written<'_> {
         let mut words = Vec::from_iter(all.iter().copied().take(WORDS_MAX).map(cut));
         words.extend((all.len() > WORDS_MAX).then(|| format!("... ({} in total)", all.len())));
         let within = match self.logged.within {
-            Within::Script => Some("a script"),
-            Within::Transaction => Some("MULTI"),
-            Within::Nothing => (self.spec.id != self.logged.spec.id).then_some("VKV.TXN"),
+            RequestKind::Script => Some("a script"),
+            RequestKind::Transaction => Some("MULTI"),
+            RequestKind::Nothing => (self.spec.id != self.logged.spec.id).then_some("VKV.TXN"),
         };
         let db = (self.spec.family != Family::Versioned).then_some(self.logged.db);
         Shown { db, command: cut(&self.sent_as().to_ascii_uppercase()), words, within }
@@ -175,7 +175,7 @@ impl Filter {
     }
 
     /// Gives the writes of `logged` that match to `take`.
-    pub(super) fn each_match(&self, logged: Logged<'_>, take: &mut dyn FnMut(&Written<'_>)) {
+    pub(super) fn each_match(&self, logged: LoggedWrite<'_>, take: &mut dyn FnMut(&Written<'_>)) {
         if logged.is_continuation() {
             return;
         }
@@ -237,7 +237,8 @@ mod tests {
         let shown = |line: &str| {
             let args = OwnedArgs::new(line.split(' ').map(str::as_bytes));
             let (spec, args) = (command::spec(Id::FtDropindex), args.as_args());
-            let logged = Logged { db: 0, spec, args, within: Within::Nothing, scope: None };
+            let logged =
+                LoggedWrite { db: 0, spec, args, within: RequestKind::Nothing, scope: None };
             let mut shown = String::new();
             filter.each_match(logged, &mut |write| shown.push_str(&write.shown().to_string()));
             shown

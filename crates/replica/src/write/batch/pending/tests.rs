@@ -7,21 +7,25 @@ use bytes::Bytes;
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use super::*;
-use crate::entry::{EntryCost, Parts};
-use crate::session::{CommandKind, HeldCommand, Pipeline, ReadCost, Turn, Views};
+use crate::entry::{EntryCost, PartDecoder};
+use crate::session::{
+    CommandKind, HeldCommand, Pipeline, ReadCost, ReadViewCounter, StartDecision,
+};
 use crate::write::batch::SCRIPTS_MAX;
 
-fn push(writes: &mut Writes, bytes: &[u8]) {
-    let Turn::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else { panic!("held") };
+fn push(writes: &mut PendingWrites, bytes: &[u8]) {
+    let StartDecision::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else {
+        panic!("held")
+    };
     writes.push(Mono::default, 1, waiter, |out| out.extend_from_slice(bytes));
 }
 
-fn forwarded(number: u64) -> Forwarded {
-    Forwarded {
+fn forwarded(number: u64) -> InboundBatch {
+    InboundBatch {
         from: NodeId(2),
         number,
         answers: 1,
-        work: Work::default(),
+        work: WorkEstimate::default(),
         parts: Bytes::from_static(b"parts"),
         goes_first: false,
     }
@@ -29,7 +33,7 @@ fn forwarded(number: u64) -> Forwarded {
 
 #[test]
 fn batches_that_were_refused_go_out_again_in_their_old_order() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     push(&mut writes, b"first");
     let first = writes.pop().unwrap();
     push(&mut writes, b"second");
@@ -44,13 +48,13 @@ fn batches_that_were_refused_go_out_again_in_their_old_order() {
 
 #[test]
 fn what_was_lost_on_its_way_does_not_follow_what_was_applied() {
-    let mut writes = Writes::default();
-    let send = |writes: &mut Writes, number: u64| {
+    let mut writes = PendingWrites::default();
+    let send = |writes: &mut PendingWrites, number: u64| {
         push(writes, format!("{number}").as_bytes());
         let batch = writes.pop().unwrap();
         writes.insert_sent(
             number,
-            Sent {
+            SentBatch {
                 leader: NodeId(2),
                 term: Term(1),
                 batch,
@@ -72,7 +76,7 @@ fn what_was_lost_on_its_way_does_not_follow_what_was_applied() {
 
 #[test]
 fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     let epoch = 7 << 32;
     assert!(writes.take_in(forwarded(epoch + 2)));
     assert!(!writes.take_in(forwarded(epoch + 1)));
@@ -81,14 +85,16 @@ fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
     assert!(writes.take_in(forwarded((5 << 32) + 1)), "the member has restarted");
 }
 
-fn place(writes: &mut Writes, side: Side, part: &[u8]) {
-    let Turn::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else { panic!("held") };
+fn place(writes: &mut PendingWrites, side: ReadPlacement, part: &[u8]) {
+    let StartDecision::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else {
+        panic!("held")
+    };
     writes.place(side, waiter, part, None);
 }
 
 #[test]
 fn a_read_is_placed_only_where_the_batch_was_never_sent() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     assert!(!writes.takes_reads(), "an entry is never made for reads");
     push(&mut writes, b"first");
     assert!(writes.takes_reads());
@@ -102,9 +108,9 @@ fn a_read_is_placed_only_where_the_batch_was_never_sent() {
 
 #[test]
 fn reads_count_like_writes_of_their_size_when_a_batch_is_closed() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     push(&mut writes, b"first");
-    place(&mut writes, Side::Behind, &vec![0; ENTRY_BYTES_TARGET]);
+    place(&mut writes, ReadPlacement::Behind, &vec![0; ENTRY_BYTES_TARGET]);
     assert!(!writes.takes_reads());
     push(&mut writes, b"second");
     assert_eq!(writes.pop().unwrap().parts, b"first");
@@ -112,16 +118,16 @@ fn reads_count_like_writes_of_their_size_when_a_batch_is_closed() {
 
 #[test]
 fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     push(&mut writes, b"first");
-    place(&mut writes, Side::Behind, b"behind the first");
+    place(&mut writes, ReadPlacement::Behind, b"behind the first");
     push(&mut writes, b"second");
-    place(&mut writes, Side::Before, b"before the second");
+    place(&mut writes, ReadPlacement::Before, b"before the second");
     let batch = writes.pop().unwrap();
     assert_eq!(batch.waiters.len(), 4);
     writes.insert_sent(
         3,
-        Sent {
+        SentBatch {
             leader: NodeId(2),
             term: Term(2),
             batch,
@@ -132,13 +138,13 @@ fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
     assert!(writes.placed_in(NodeId(1), Index(9), Term(3)).is_empty(), "sent in another term");
     let placed = writes.placed_in(NodeId(1), Index(9), Term(2));
     let [(owner, placed)] = &*placed else { panic!("{placed:?}") };
-    assert_eq!(*owner, Owner::Origin { node: NodeId(1), forward: 3 });
+    assert_eq!(*owner, ReplyOwner::Origin { node: NodeId(1), forward: 3 });
     assert_eq!(placed.bytes(), b"behind the firstbefore the second".len());
 }
 
 #[test]
 fn a_batch_takes_no_more_scripts_than_the_loop_has_time_for() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     let [low, high] = (quorate_api::CommandId::Evalsha as u16).to_le_bytes();
     for _ in 0..SCRIPTS_MAX {
         push(&mut writes, &[1, 0, low, high, 0]);
@@ -164,15 +170,15 @@ fn smallest(commands: usize, blocks: usize) -> Vec<u8> {
 
 #[test]
 fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     push(&mut writes, &smallest(100_000, 0));
     push(&mut writes, &smallest(0, 1));
     let parts = Bytes::from(smallest(0, 2));
     for number in 1..=8 {
-        assert!(writes.take_in(Forwarded { parts: parts.clone(), ..forwarded(number) }));
+        assert!(writes.take_in(InboundBatch { parts: parts.clone(), ..forwarded(number) }));
     }
     let entry = writes.take_next().unwrap().encode(EntryCost::Short);
-    let (_, _, mut all) = Parts::of_entry(&entry, Vec::new()).unwrap();
+    let (_, _, mut all) = PartDecoder::of_entry(&entry, Vec::new()).unwrap();
     let mut commands = 0;
     while let Some(part) = all.next().unwrap() {
         commands += part.commands().len();
@@ -183,9 +189,9 @@ fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
 #[test]
 fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
     for (own, entries) in [(1, 1), (30 << 20, 2)] {
-        let mut writes = Writes::default();
+        let mut writes = PendingWrites::default();
         let parts = Bytes::from(vec![0; 20 << 20]);
-        assert!(writes.take_in(Forwarded { parts, ..forwarded(1) }));
+        assert!(writes.take_in(InboundBatch { parts, ..forwarded(1) }));
         for entry in 1.. {
             push(&mut writes, &vec![0; own]);
             let bytes = writes.next_bytes();
@@ -202,29 +208,30 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
     }
 }
 
-/// Puts in a write with a read after it, both of one session.
-fn push_pair(writes: &mut Writes, write: &[&str], read: &str) {
+/// Queues a write followed by a read, both from the same session.
+fn push_pair(writes: &mut PendingWrites, write: &[&str], read: &str) {
     let pipeline = Pipeline::default();
-    let Turn::Go(waiter) = pipeline.enter(CommandKind::Write) else { panic!("held") };
+    let StartDecision::Go(waiter) = pipeline.enter(CommandKind::Write) else { panic!("held") };
     let call = OwnedCall::new(write).unwrap();
     writes.push(Mono::default, 1, waiter, |out| entry::put_command(out, &call.as_call()));
     let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
-    let Turn::Hold(number) = pipeline.enter(kind) else { panic!("it has to wait") };
+    let StartDecision::Hold(number) = pipeline.enter(kind) else { panic!("it has to wait") };
     let mut part = Vec::new();
     entry::put_command(&mut part, &OwnedCall::new(["GET", read]).unwrap().as_call());
     pipeline.hold(HeldCommand {
         kind,
         number,
         part,
-        demand: crate::admission::demand::Demand::default(),
+        demand: crate::admission::demand::WriteDemand::default(),
     });
-    let (waiter, part) = pipeline.release(writes.takes_reads(), &Views::default()).unwrap();
-    writes.place(Side::Behind, waiter, &part, None);
+    let (waiter, part) =
+        pipeline.release(writes.takes_reads(), &ReadViewCounter::default()).unwrap();
+    writes.place(ReadPlacement::Behind, waiter, &part, None);
 }
 
 #[test]
 fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     for n in 0..100 {
         push_pair(&mut writes, &["EVAL", "return 1", "0", &n.to_string()], &n.to_string());
     }
@@ -235,7 +242,7 @@ fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order
     assert!(batches.is_sorted_by(|one, next| one.place < next.place));
     let mut reads = Vec::new();
     for batch in &batches {
-        let is_placed: Vec<_> = batch.waiters.iter().map(Waiter::is_placed).collect();
+        let is_placed: Vec<_> = batch.waiters.iter().map(ReplyHandle::is_placed).collect();
         assert!(is_placed.chunks(2).all(|pair| matches!(pair, [false, true] | [false])));
         reads.extend(batch.placed.as_ref().unwrap().cut().concat());
     }
@@ -248,17 +255,24 @@ fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order
 }
 
 /// A batch of `count` writes from the member `from`.
-fn of_member(from: u64, number: u64, count: usize) -> Forwarded {
+fn of_member(from: u64, number: u64, count: usize) -> InboundBatch {
     let mut parts = Vec::new();
     let call = OwnedCall::new(["DEL", "k"]).unwrap();
     (0..count).for_each(|_| entry::put_command(&mut parts, &call.as_call()));
     let (answers, work) = entry::check_forwarded(&parts).unwrap();
-    Forwarded { from: NodeId(from), number, answers, work, parts: parts.into(), goes_first: false }
+    InboundBatch {
+        from: NodeId(from),
+        number,
+        answers,
+        work,
+        parts: parts.into(),
+        goes_first: false,
+    }
 }
 
 #[test]
 fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     (0..2).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
     for (from, number, count) in [(2, 10, 3), (2, 13, 1), (3, 50, 1)] {
         assert!(writes.take_in(of_member(from, number, count)));
@@ -279,8 +293,8 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
 
 #[test]
 fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() {
-    let mut writes = Writes::default();
-    assert!(writes.take_in(Forwarded { goes_first: true, ..of_member(2, 10, 1) }));
+    let mut writes = PendingWrites::default();
+    assert!(writes.take_in(InboundBatch { goes_first: true, ..of_member(2, 10, 1) }));
     let numbers = [(); 2].map(|()| {
         push_pair(&mut writes, &["EVAL", "return 1", "0"], "k");
         let mut taken = writes.take_next().unwrap();
@@ -292,7 +306,7 @@ fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() 
 
 #[test]
 fn a_batch_that_gets_on_is_not_overdue_although_it_never_becomes_empty() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     (0..2).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
     let (mut taken, now) = (writes.take_next().unwrap(), Mono::default() + Duration::from_secs(9));
     writes.give_back_after(&mut taken, 1, now);
@@ -301,13 +315,13 @@ fn a_batch_that_gets_on_is_not_overdue_although_it_never_becomes_empty() {
 
 #[test]
 fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first() {
-    let mut writes = Writes::default();
+    let mut writes = PendingWrites::default();
     (0..5).for_each(|n| push_pair(&mut writes, &["DEL", "k"], &n.to_string()));
     let batch = writes.pop().unwrap();
     let first = writes.number_forward(7 << 32, &batch);
     writes.insert_sent(
         first,
-        Sent {
+        SentBatch {
             leader: NodeId(2),
             term: Term(1),
             batch,
@@ -315,12 +329,13 @@ fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first(
             has_timed_out: false,
         },
     );
-    let counts = |sent: Option<Sent>| sent.map(|it| (it.batch.writes(), it.batch.waiters.len()));
+    let counts =
+        |sent: Option<SentBatch>| sent.map(|it| (it.batch.writes(), it.batch.waiters.len()));
     // The refusal of the last two overtakes the entries with the first three.
     assert_eq!(counts(writes.remove_sent(first + 3)), Some((2, 4)));
     assert_eq!(counts(writes.take_applied(first, 1, Mono::default())), Some((1, 2)));
     let placed = writes.placed_in(NodeId(1), Index(9), Term(1));
-    assert_eq!(placed[0].0, Owner::Origin { node: NodeId(1), forward: first + 1 });
+    assert_eq!(placed[0].0, ReplyOwner::Origin { node: NodeId(1), forward: first + 1 });
     assert_eq!(counts(writes.take_applied(first + 1, 2, Mono::default())), Some((2, 4)));
     assert_eq!(writes.sent.len(), 0);
 }
@@ -330,7 +345,8 @@ fn a_large_batch_becomes_its_entry_without_a_copy() {
     let mut parts = Vec::with_capacity(2 * SPARE_BYTES_MAX);
     parts.extend(b"abc".repeat(SPARE_BYTES_MAX / 2));
     let address = parts.as_ptr();
-    let mut taken = Taken { batch: Batch { parts, ..Batch::default() }, ..Taken::default() };
+    let mut taken =
+        EntryBatches { batch: Batch { parts, ..Batch::default() }, ..EntryBatches::default() };
     let copied = taken.encode(EntryCost::ByState);
     let moved = taken.encode_for_good(EntryCost::ByState);
     assert!(moved == copied && moved.as_ptr() == address);
