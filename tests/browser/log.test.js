@@ -1,9 +1,9 @@
-// Tests that lease ticks do not crowd other entries out of the Raft log view.
+// Tests how the Raft log view shows lease ticks and empty entries.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkLooks, open, until } from "./browser.js";
-import { Node } from "./nodes.js";
+import { Node, startCluster } from "./nodes.js";
 import { sees } from "./page.js";
 
 test("lease ticks are hidden until the user asks for them", async (t) => {
@@ -27,4 +27,21 @@ test("lease ticks are hidden until the user asks for them", async (t) => {
   await checkLooks(page, "log-without-ticks");
   await page.getByLabel("Show lease ticks").check();
   await sees(page, "VKV.TICK");
+});
+
+test("only the first empty entry of a term is said to start it", async (t) => {
+  const [leader, follower, other] = await startCluster(t);
+  await leader.ask(`v1/cluster/members/${follower.id}`, { method: "DELETE" });
+  const page = await open(t, `${leader.url}#/log`);
+  await page.getByLabel("Follow").check();
+  await sees(page, "confirms a member's removal");
+  await leader.ask("v1/cluster/transfer", {
+    method: "POST",
+    body: JSON.stringify({ to: other.id }),
+  });
+  await sees(page, "starts a new leader's term");
+  const starts = page.getByRole("row", { name: "starts a new leader's term" });
+  const terms = await starts.locator('[data-title="Term"]').allInnerTexts();
+  assert.deepEqual(terms, [...new Set(terms)]);
+  await checkLooks(page, "log-empty");
 });

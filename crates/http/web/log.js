@@ -30,6 +30,19 @@ const isTick = ({ commands, more }) =>
   more === 0 && commands.length > 0 && commands.every((it) => it.args[0] === "VKV.TICK");
 
 /**
+ * A leader appends an empty entry at the start of its term, and after it has removed a voter.
+ *
+ * @param {Entry} entry
+ * @param {Entry | undefined} previous
+ */
+function describeEmpty({ term }, previous) {
+  if (!previous) return "No-op entry";
+  return previous.term < term
+    ? "No-op entry that starts a new leader's term"
+    : "No-op entry that confirms a member's removal";
+}
+
+/**
  * @typedef {{shard: number, before: number | null, isFollowing: boolean, showsTicks: boolean}} State
  * @typedef {Excerpt & {oldest: number, hidden: number}} Page
  *
@@ -43,8 +56,9 @@ async function loadPage({ shard, before, isFollowing, showsTicks }) {
     /** @type {Excerpt} */
     const excerpt = await get("v1/log", { shard: shard || null, before: oldest, limit: 100 });
     oldest = excerpt.first;
-    for (const entry of excerpt.entries) {
+    for (const [at, entry] of excerpt.entries.entries()) {
       if (entries.length === ENTRIES_SHOWN) break;
+      if (entry.kind === "empty") entry.text ??= describeEmpty(entry, excerpt.entries[at + 1]);
       if (showsTicks || !isTick(entry)) entries.push(entry);
       else hidden++;
       oldest = entry.index;
@@ -61,9 +75,8 @@ async function loadPage({ shard, before, isFollowing, showsTicks }) {
  *
  * @param {Entry} entry
  */
-function content({ kind, commands, more, text }) {
-  const sentence = text ?? (kind === "empty" && "No-op entry that starts a new leader's term");
-  if (commands.length === 0) return html`<div class="sentence">${sentence}</div>`;
+function content({ commands, more, text }) {
+  if (commands.length === 0) return html`<div class="sentence">${text}</div>`;
   const [first, ...rest] = commands.map(
     ({ db, args }) => (db > 0 ? `[${db}] ` : "") + commandLine(args),
   );
