@@ -15,6 +15,18 @@ import { Component, html } from "./view.js";
 const SHOWN_MAX = 100;
 const RULES_CHARACTERS_MAX = 1000;
 
+// The command rules of the presets, as in `crates/app/src/commands/user/preset.rs`.
+const APPLICATION =
+  "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves +client|list " +
+  "+module|list +@versioned -vkv.import";
+const WITHIN_PREFIX =
+  `${APPLICATION} -flushdb -function|load -function|delete -function|flush -function|restore ` +
+  "-function|kill -script|flush -script|kill";
+const READER =
+  "-@all +@read +@connection +@transaction +cluster -@admin +info +time +role +cluster|replicas " +
+  "+cluster|slaves +module|list +acl|whoami +eval_ro +evalsha_ro +fcall_ro +subscribe " +
+  "+psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range +vkv.changes";
+
 /** @param {string} search */
 async function loadUsers(search) {
   /** @type {Bytes[][]} */
@@ -53,6 +65,29 @@ function rules(user) {
   ].join("\n");
 }
 
+/**
+ * The cluster stores only rules, so a user has a preset if the rules match it exactly.
+ *
+ * @param {Row} user
+ */
+function presetOf({ keys, channels, commands, selectors }) {
+  if (typeof keys !== "string" || channels !== "&*" || selectors.length > 0) return null;
+  const allHave = (/** @type {string} */ access) =>
+    keys.split(" ").every((it) => it.startsWith(access));
+  if (keys === "~*" && commands === "+@all") return "admin";
+  if (allHave("~") && commands === (keys === "~*" ? APPLICATION : WITHIN_PREFIX))
+    return "application";
+  return allHave("%R~") && commands === READER ? "reader" : null;
+}
+
+/** @param {Row} user */
+function permissions(user) {
+  const preset = presetOf(user);
+  if (!preset) return rules(user);
+  const patterns = shown(user.keys.replace(/(^| )(?:%R)?~/g, "$1"), RULES_CHARACTERS_MAX);
+  return html`<details><summary><b>${preset}</b>, keys ${patterns}</summary>${rules(user)}</details>`;
+}
+
 /** @param {{users: Row[], total: number}} found */
 const userTable = ({ users, total }) =>
   total === 0
@@ -63,7 +98,7 @@ const userTable = ({ users, total }) =>
         [
           { title: "User", kind: "data", cell: (it) => shown(it.name) },
           { title: "Login", cell: login },
-          { title: "Rules", kind: "data wide", cell: rules },
+          { title: "Permissions", kind: "data wide", cell: permissions },
         ],
         (it) => JSON.stringify(it.name),
       )}
@@ -100,7 +135,7 @@ export class Users extends Component {
     const tools = html`<input type="search" aria-label="Search" placeholder="Name"
       onChange=${(/** @type {Event} */ it) => this.setState({ search: typed(it) })} />`;
     return html`
-      <${Heading} title="Users" about=${html`Users are replicated to all members. To create or change a user, run <code>ACL SETUSER</code> in the console.`} />
+      <${Heading} title="Users" about=${html`Users are replicated to all members. To create or change a user, run <code>quorate user add</code> or <code>quorate user change</code>.`} />
       <${Card} title="Users and ACL rules" tools=${tools}>
         <${Poll} key=${search} load=${() => loadUsers(search)} every=${5000}>${users}<//>
       <//>
