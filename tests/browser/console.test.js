@@ -116,3 +116,27 @@ test("a slow command is in the slow log, and a write in the Raft log", async (t)
   await sees(page, /INCRBY visits 7/i);
   await checkLooks(page, "log");
 });
+
+test("search results are listed by key, with JSON that is not escaped", async (t) => {
+  await node.run(
+    "FT.CREATE orders ON JSON PREFIX 1 order: SCHEMA $.n AS n NUMERIC".split(" "),
+    "FT.CREATE notes ON HASH PREFIX 1 note: SCHEMA text TEXT".split(" "),
+    ["JSON.SET", "order:1", "$", '{"n":1,"name":"<b>tea</b>"}'],
+    ["JSON.SET", "order:2", "$", '{"n":2}'],
+    ["HSET", "note:1", "text", "two\nlines"],
+  );
+  const page = await open(t, `${node.url}#/console`);
+  const note = '1 result\n1) "note:1"\n   text: "two\\nlines"';
+  for (const [line, expected] of Object.entries({
+    "ft.search orders * limit 0 1":
+      '2 results, 1 returned\n1) "order:1"\n   $: {"n":1,"name":"<b>tea</b>"}',
+    "ft.search orders * nocontent": '2 results\n1) "order:1"\n2) "order:2"',
+    "ft.search notes nothing": "0 results",
+    "ft.search notes *": note,
+  })) {
+    assert.equal(await enter(page, line), expected);
+  }
+  for (const line of ["multi", "ft.search notes *"]) await enter(page, line);
+  assert.equal(await enter(page, "exec"), `1) ${note.replaceAll("\n", "\n   ")}`);
+  await checkLooks(page, "console-search");
+});

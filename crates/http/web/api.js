@@ -263,4 +263,7 @@ function checked(replies) {
  * @param {Reply} reply
  * @returns {Record<string, Reply>}
  */
-export const fields = (reply) => Object.fromEntries(reply.map);
+export const fields = (reply) =>
+  Object.fromEntries(
+    reply.map.map((/** @type {Reply[]} */ [name, value]) => [name?.status ?? name, value]),
+  );

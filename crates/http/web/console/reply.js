@@ -1,6 +1,7 @@
 // Formats a Redis reply in the style of redis-cli.
 
-import { quoted } from "../bytes.js";
+import { fields } from "../api.js";
+import { quoted, shown } from "../bytes.js";
 import { counted } from "../format.js";
 
 /** @import {Reply} from "../api.js" */
@@ -30,6 +31,28 @@ function numbered(elements, mark, show, budget) {
 }
 
 /**
+ * Shows the reply to FT.SEARCH as a list of keys with their fields. JSON is not escaped.
+ *
+ * @param {Record<string, Reply>} reply
+ * @param {{left: number}} budget
+ */
+function searchResults({ total_results: total, results }, budget) {
+  const field = (/** @type {Reply[]} */ [name, value]) =>
+    `${shown(name)}: ${value === null ? "(nil)" : shown(value, 1000)}`;
+  const result = (/** @type {Reply} */ it) => {
+    const { id, extra_attributes: found } = fields(it);
+    const pairs = found?.map ?? [];
+    const lines = pairs.slice(0, Math.max(0, budget.left)).map(field);
+    budget.left -= lines.length;
+    return [quoted(id), ...lines, ...(lines.length < pairs.length ? ["…"] : [])].join("\n");
+  };
+  const heading = counted(total, "result");
+  if (results.length === 0) return heading;
+  const part = results.length < total ? `, ${results.length} returned` : "";
+  return `${heading}${part}\n${numbered(results, ")", result, budget)}`;
+}
+
+/**
  * @param {Reply} reply
  * @param {{left: number}} budget
  * @returns {string}
@@ -42,6 +65,8 @@ function shownWithin(reply, budget) {
   if (Array.isArray(reply)) return numbered(reply, ")", show, budget);
   if (typeof reply === "string" || "base64" in reply)
     return quoted(reply, budget.left === ELEMENTS_MAX ? CHARACTERS_MAX : 1000);
+  if (reply.map?.some((/** @type {Reply[]} */ [name]) => name?.status === "total_results"))
+    return searchResults(fields(reply), budget);
   if ("map" in reply)
     return numbered(reply.map, "#", (pair) => pair.map(show).join(" => "), budget);
   const [[kind, value]] = Object.entries(reply);
