@@ -38,6 +38,7 @@ test("a user without rights is told so in every view, and sees no data", async (
     "Plots",
     "Keys",
     "Memory",
+    "Indexes",
     "Versioned keys",
     "Leases",
     "Queues",

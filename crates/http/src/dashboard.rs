@@ -56,6 +56,7 @@ const FILES: &[(&str, &str)] = files![
     "history.js",
     "icon.svg",
     "icons.js",
+    "indexes.js",
     "keys.css",
     "keys.js",
     "keys/browser.js",

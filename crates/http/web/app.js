@@ -9,6 +9,7 @@ import { Cluster } from "./cluster.js";
 import { Console } from "./console.js";
 import { time } from "./format.js";
 import { Icon, IconButton } from "./icons.js";
+import { Indexes } from "./indexes.js";
 import { Keys } from "./keys.js";
 import { Leases } from "./leases.js";
 import { Log } from "./log.js";
@@ -33,6 +34,7 @@ const VIEWS = /** @type {const} */ ([
   ["plots", "Plots", Plots],
   ["keys", "Keys", Keys],
   ["memory", "Memory", Memory],
+  ["indexes", "Indexes", Indexes],
   ["versioned", "Versioned keys", Versioned],
   ["leases", "Leases", Leases],
   ["queues", "Queues", Queues],

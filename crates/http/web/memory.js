@@ -1,6 +1,6 @@
-// The Memory view shows memory usage by key prefix, the largest keys and the hottest keys.
+// The Memory view shows memory usage by key prefix, the largest and hottest keys, and the cache list.
 
-import { fields, isProblem, query } from "./api.js";
+import { fields, get, isProblem, query } from "./api.js";
 import { escaped, percentEncoded, shown, unescaped } from "./bytes.js";
 import { count, counted, NONE, size } from "./format.js";
 import { folderOf } from "./keys/folder.js";
@@ -24,6 +24,7 @@ import { Component, html } from "./view.js";
 /** @import {Finding, Scope} from "./memory/survey.js" */
 /** @import {View} from "./view.js" */
 /** @typedef {{db: number, key: Bytes, commands: number}} Hot */
+/** @typedef {{prefixes: {database: number, prefix: Bytes}[], policy: string}} CacheList */
 
 const HOTTEST = 20;
 const TRAIL_MAX = 8;
@@ -185,6 +186,35 @@ const hottest = (keys) =>
         (it) => JSON.stringify([it.db, it.key]),
       );
 
+/** @param {CacheList} list */
+function cacheList({ prefixes, policy }) {
+  const scope =
+    prefixes.length > 0
+      ? "only to the keys on this list"
+      : "to any Redis key, including queues and locks, because the list is empty";
+  const isEvicting = policy !== "noeviction";
+  const named = (/** @type {CacheList["prefixes"][number]} */ { database: db, prefix: key }) =>
+    key === ""
+      ? html`<span class="badge">All keys</span>`
+      : html`<a href=${link({ view: "memory", db, key })}>${shown(key)}</a>`;
+  return html`
+    <p class="notice ${isEvicting && prefixes.length === 0 ? "warn" : ""}">
+      ${isEvicting ? `The policy ${policy} applies ${scope}.` : "Eviction is disabled (noeviction)."}
+    </p>
+    ${
+      prefixes.length > 0 &&
+      table(
+        prefixes,
+        [
+          { title: "Prefix", kind: "data wide", cell: named },
+          { title: "Database", kind: "number", cell: (it) => it.database },
+        ],
+        (it) => JSON.stringify(it),
+      )
+    }
+    <footer><p class="muted">To change the list, run <code>quorate cache add</code> or <code>quorate cache remove</code>.</p></footer>`;
+}
+
 /** @extends {Component<import("./app.js").ViewProps, {separator: Bytes}>} */
 export class Memory extends Component {
   /** @type {{separator: Bytes}} */
@@ -196,6 +226,8 @@ export class Memory extends Component {
     const separate = (/** @type {Event} */ it) =>
       this.setState({ separator: unescaped(typed(it)) });
     const show = (/** @type {import("./poll.js").Polled<Hot[]>} */ it) => loaded(it, hottest);
+    const caches = (/** @type {import("./poll.js").Polled<CacheList>} */ it) =>
+      loaded(it, cacheList);
     const about = "Key counts and memory usage by folder (key prefix), measured with MEMORY USAGE.";
     const span = html`<span class="muted">On ${node?.id ?? "this node"}, in the last 30 to 60 seconds</span>`;
     return html`
@@ -209,6 +241,9 @@ export class Memory extends Component {
           <p class="notice">Counts are estimated from a sample of commands, including the dashboard's own. An estimate below 300 may come from a single command.</p>
           <${Poll} load=${loadHottest} every=${2000}>${show}<//>
         <//>
+      <//>
+      <${Card} title="Cache list">
+        <${Poll} load=${() => get("v1/cluster/caches")} every=${5000}>${caches}<//>
       <//>`;
   }
 }

@@ -1,0 +1,30 @@
+// Tests the list of search indexes.
+
+import { test } from "node:test";
+import { checkLooks, open } from "./browser.js";
+import { Node } from "./nodes.js";
+import { card, sees } from "./page.js";
+
+test("an index is listed with its definition, documents and failures", async (t) => {
+  const node = await new Node(t, "n1", ["--bootstrap"]).start().answers("readyz");
+  const page = await open(t, `${node.url}#/indexes`);
+  await sees(page, "No search indexes found.");
+  await node.run(
+    "FT.CREATE <b>orders ON JSON PREFIX 2 <i>: order: SCHEMA $.n AS n NUMERIC $.s AS s TAG".split(
+      " ",
+    ),
+    "FT.CREATE notes SCHEMA text TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2".split(
+      " ",
+    ),
+    ["JSON.SET", "order:1", "$", '{"n":1}'],
+    ["JSON.SET", "order:2", "$", '{"n":2}'],
+    ["JSON.SET", "order:3", "$", '{"n":"three"}'],
+  );
+  for (const name of [
+    "<b>orders JSON <i>: order: $.n AS n NUMERIC $.s AS s TAG 2 1",
+    "notes HASH All keys text TEXT v VECTOR 0 0",
+  ]) {
+    await card(page, "Search indexes").getByRole("row", { name }).waitFor();
+  }
+  await checkLooks(page, "indexes");
+});
