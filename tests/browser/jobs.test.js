@@ -131,3 +131,93 @@ test("arguments are extracted exactly, and decompression is limited", async () =
   const base64 = deflateSync("x".repeat(2 ** 23)).toString("base64");
   assert.match((await rqJob({ data: { base64 } })).payload ?? "", /Only the first 512 KiB/);
 });
+
+test("delayed jobs of each library show when they are due", async (t) => {
+  const eta = "2027-01-01T16:00:00+01:00";
+  await node.run(
+    ["ZADD", "rq:scheduled:reports", 1798815600, "monthly"],
+    ["RPUSH", "shop", JSON.stringify({ headers: { id: "later", eta }, properties: {} })],
+  );
+  const httpCredentials = { username: "reader", password: "reads" };
+  const page = await open(t, `${node.url}#/queues`, { httpCredentials, timezoneId: "UTC" });
+  for (const [path, due] of Object.entries({
+    "Celery:waiting:shop": "15:00:00",
+    "RQ:scheduled:reports": "15:00:00",
+    "BullMQ:delayed:video": "15:05:09",
+    "Sidekiq:scheduled": "15:05:10",
+    "Sidekiq:retries": "14:05:34",
+  })) {
+    await list(page, path);
+    assert.match(await page.locator('[data-title="Due"]').first().innerText(), RegExp(`${due}$`));
+  }
+  await checkLooks(page, "jobs-due");
+  await list(page, "RQ:failed:reports");
+  assert.equal(await page.locator('[data-title="Due"]').count(), 0);
+});
+
+test("running Sidekiq jobs and rate-limited RQ jobs are counted and listed", async (t) => {
+  const job = (/** @type {string} */ jid) => ({ class: "<b>Mail", jid, args: [7] });
+  await node.run(
+    ["SADD", "processes", "new:1:a", "old:2:b", "dead:3:c"],
+    ["HSET", "new:1:a:work", "t1", JSON.stringify({ payload: JSON.stringify(job("one")) })],
+    ["HSET", "old:2:b:workers", "t1", JSON.stringify({ payload: job("two") }), "t2", "{"],
+    ["SADD", "rq:rl-keys", "a", "b:c"],
+    ["ZADD", "rq:rl:a:rate_limited", 1, "monthly"],
+    ["ZADD", "rq:rl:b:c:rate_limited", 1, "export"],
+  );
+  const page = await openQueues(t);
+  await sees(card(page, "Sidekiq").locator('[data-title="Busy"]'), /^3$/);
+  const limited = card(page, "RQ").locator('[data-title="Rate limited"]');
+  await sees(limited, /^2$/);
+  await checkLooks(page, "jobs-indexed");
+  assert.match(
+    (await list(page, "Sidekiq:busy")).join("\n"),
+    /^<b>Mail one \[7\].*\n<b>Mail two .*\n.*unknown format/,
+  );
+  assert.match(
+    (await list(page, "RQ:rate-limited")).join("\n"),
+    /^reports.build monthly .*\nexports.run export /,
+  );
+
+  const limits = Array.from({ length: 600 }, (_, at) => `user${at}`);
+  await node.run(
+    ["SADD", "rq:rl-keys", ...limits],
+    ...limits.map((it) => ["ZADD", `rq:rl:${it}:rate_limited`, 1, "monthly"]),
+    ["SET", "processes", "another application's"],
+  );
+  await page.getByRole("link", { name: "All queues" }).click();
+  await sees(card(page, "Sidekiq"), "wrong type");
+  await limited.getByText("≥ 500").click();
+  await sees(page, "A random sample");
+});
+
+test("the error of a Python exception group is the group's message", async (t) => {
+  const trace = `Traceback (most recent call last):
+  File "app.py", line 3, in run
+KeyError: 'cause'
+
+During handling of the above exception, another exception occurred:
+
+  + Exception Group Traceback (most recent call last):
+  |   File "app.py", line 4, in run
+  |     raise ExceptionGroup("uploads failed", errors)
+  | ExceptionGroup: uploads failed (1 sub-exception)
+  +-+---------------- 1 ----------------
+    | Traceback (most recent call last):
+    |   File "app.py", line 9, in upload
+    | OSError: disk full
+    +------------------------------------
+`;
+  const page = await openQueues(t);
+  for (const text of [trace, trace.slice(trace.indexOf("  + "))]) {
+    await node.run([
+      "HSET",
+      "rq:job:ratio",
+      "exc_info",
+      { base64: deflateSync(text).toString("base64") },
+    ]);
+    await list(page, "RQ:failed:reports");
+    const error = await page.locator('[data-title="Error"]').innerText();
+    assert.equal(error, "ExceptionGroup: uploads failed (1 sub-exception)");
+  }
+});

@@ -25,6 +25,7 @@ import { decompressed, FORMS } from "../value/forms.js";
  * @property {string} [trace]
  * @property {string} [result]
  * @property {number} [createdMs]
+ * @property {number} [dueMs] When a delayed job becomes ready to run.
  * @property {number} [endedMs] The end of the last attempt.
  * @property {string} [note] Why the job is incomplete.
  *
@@ -129,6 +130,10 @@ export async function sidekiqJob(json) {
   };
 }
 
+/** Older versions omit the time zone, which is UTC. */
+const celeryMs = (/** @type {unknown} */ time) =>
+  Date.parse(printed(time).replace(/T[\d:.]+$/, "$&Z"));
+
 /**
  * @param {unknown} positional
  * @param {unknown} named
@@ -152,6 +157,7 @@ export async function celeryJob(json) {
     data: celeryArguments(headers.argsrepr, headers.kwargsrepr),
     payload: isCompressed ? await inflated(bytes) : FORMS.Text(toArray(bytes)).text,
     attempts: printed(headers.retries),
+    dueMs: celeryMs(headers.eta),
   };
 }
 
@@ -173,9 +179,22 @@ export function celeryResult(json) {
     error: hasFailed ? joined([result.exc_type, message], ": ") : "",
     result: hasFailed ? "" : sourceOf(json, "result"),
     trace: printed(traceback),
-    // Older versions omit the time zone, which is UTC.
-    endedMs: Date.parse(printed(date_done).replace(/T[\d:.]+$/, "$&Z")),
+    endedMs: celeryMs(date_done),
   };
+}
+
+/**
+ * Returns the exception that follows the last stack frame. It may have several lines.
+ *
+ * @param {string} trace
+ */
+function pythonError(trace) {
+  // An exception group has a margin of `|`, and is followed by its sub-exceptions in boxes.
+  const isGroup = /\n +\+-{36}$/.test(trace);
+  const own = isGroup
+    ? trace.replace(/\n(?: {2}\+| {4,}[|+]).*/g, "").replace(/^ {2}\| /gm, "")
+    : trace;
+  return own.split(/^ {2}File .*\n(?: .*\n)*/m).at(-1);
 }
 
 /**
@@ -190,10 +209,10 @@ export async function rqJob(fields) {
   return {
     name,
     data,
+    queue: textOf(fields.origin),
     payload: await inflated(fields.data),
     attempts: left && `${counted(Number(left), "retry", "retries")} left`,
-    // The exception follows the last stack frame, and may have several lines.
-    error: trace.split(/^ {2}File .*\n(?: .*\n)*/m).at(-1),
+    error: pythonError(trace),
     trace,
     createdMs: Date.parse(textOf(fields.created_at)),
     endedMs: Date.parse(textOf(fields.ended_at)),

@@ -7,6 +7,7 @@ import { Card, table } from "../parts.js";
 import { html } from "../view.js";
 import { QUEUES_MAX, stateTitle } from "./libraries.js";
 import { jobsLink } from "./list.js";
+import { readIndex } from "./readers.js";
 
 /** @import {Command, KeyPage, Reply} from "../api.js" */
 /** @import {Counter, Layout, Library} from "./libraries.js" */
@@ -24,6 +25,8 @@ export class Jobs {
   replies = new Map();
   /** @type {import("../bytes.js").Bytes | null} */
   after = null;
+  /** @type {Awaited<ReturnType<typeof readIndex>>} The keys of the library's `indexed` state. */
+  index = { counters: [], isCut: false };
   isDone = false;
   isCut = false;
   hasResults = false;
@@ -65,7 +68,12 @@ export class Jobs {
 
   /** @returns {(Omit<Layout, "name"> & {name: string | null})[]} The last has the shared states. */
   rows() {
-    const { shared } = this.library;
+    const { indexed } = this.library;
+    const { counters } = this.index;
+    const shared =
+      indexed && counters.length > 0
+        ? { [indexed.state]: counters, ...this.library.shared }
+        : this.library.shared;
     const queues = [...this.queues.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
     return shared && queues.length > 0 ? [...queues, { name: null, states: shared }] : queues;
   }
@@ -74,12 +82,20 @@ export class Jobs {
   isRefused = (command) => this.replies.get(idOf(command))?.error?.startsWith("NOPERM");
 
   async measure() {
-    const commands = this.rows()
-      .flatMap((it) => [...Object.values(it.states).flat(), ...(it.isPaused ? [it.isPaused] : [])])
-      // Each refusal is an audit record, so one is enough.
-      .filter((it) => !this.isRefused(it));
+    const { indexed } = this.library;
+    if (indexed && this.queues.size > 0 && !this.index.counters.some(this.isRefused)) {
+      this.index = await readIndex(this.db, indexed);
+    }
+    const all = this.rows().flatMap((it) => [
+      ...Object.values(it.states).flat(),
+      ...(it.isPaused ? [it.isPaused] : []),
+    ]);
+    // Each refusal is an audit record, so one is enough.
+    const commands = all.filter((it) => !this.isRefused(it));
     if (commands.length === 0) return;
     const replies = await query(commands, { db: this.db }, EXPECTED);
+    // Workers and rate limits come and go, so only the replies to current commands are kept.
+    this.replies = new Map(all.map(idOf).map((id) => [id, this.replies.get(id)]));
     for (const [at, command] of commands.entries()) this.replies.set(idOf(command), replies[at]);
   }
 
@@ -100,7 +116,8 @@ export class Jobs {
     if (numbers.includes(undefined)) return "…";
     if (numbers.some((it) => it.error)) return html`<span class="muted">wrong type</span>`;
     const sum = numbers.reduce((a, b) => a + b);
-    return sum > 0 ? html`<a href=${href}>${count(sum)}</a>` : html`<span class="muted">0</span>`;
+    const text = `${counters === this.index.counters && this.index.isCut ? "≥ " : ""}${count(sum)}`;
+    return sum > 0 ? html`<a href=${href}>${text}</a>` : html`<span class="muted">${text}</span>`;
   }
 
   card() {

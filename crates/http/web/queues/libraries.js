@@ -5,7 +5,12 @@ import * as readers from "./readers.js";
 /** @import {Command} from "../api.js" */
 
 /**
- * @typedef {[command: "LLEN" | "ZCARD", key: string]} Counter
+ * @typedef {[command: "LLEN" | "ZCARD" | "HLEN" | "SCARD", key: string]} Counter
+ *
+ * @typedef {object} Indexed A state of all queues whose keys are named by the members of a set.
+ * @property {string} state
+ * @property {string} key The set.
+ * @property {(member: string) => Counter[]} counters
  *
  * @typedef {object} Layout Of one queue.
  * @property {string} name
@@ -22,6 +27,7 @@ import * as readers from "./readers.js";
  * @property {readers.Reader} reader
  * @property {string} [resultPrefix] The prefix of results that are stored apart from any queue.
  * @property {Layout["states"]} [shared] The states that the library keeps for all queues together.
+ * @property {Indexed} [indexed]
  */
 
 /** For each library. */
@@ -76,6 +82,12 @@ const sidekiq = {
     retries: [["ZCARD", "retry"]],
     dead: [["ZCARD", "dead"]],
   },
+  indexed: {
+    state: "busy",
+    key: "processes",
+    // Later versions renamed `workers` to `work`.
+    counters: (process) => ["work", "workers"].map((hash) => ["HLEN", `${process}:${hash}`]),
+  },
 };
 
 /** Between the parts of a binding, and between a queue's name and a priority. */
@@ -117,6 +129,11 @@ const rq = {
       ...sortedSets(others, (state) => `rq:${state}:${name}`),
     };
     return { name, states };
+  },
+  indexed: {
+    state: "rate-limited",
+    key: "rq:rl-keys",
+    counters: (limit) => [["ZCARD", `rq:rl:${limit}:rate_limited`]],
   },
 };
 

@@ -9,7 +9,7 @@ import { Poll } from "../poll.js";
 import { indented } from "../value/forms.js";
 import { Component, html } from "../view.js";
 import { LIBRARIES, stateTitle } from "./libraries.js";
-import { readJobs, readResults } from "./readers.js";
+import { readIndex, readJobs, readResults } from "./readers.js";
 
 /** @import {Job} from "./decode.js" */
 /** @import {Cursor, Page} from "./readers.js" */
@@ -47,6 +47,12 @@ async function load(db, { library: name, state, queue }, cursor) {
       cursor,
     );
   }
+  if (queue === null && library?.indexed?.state === state) {
+    const { counters, isCut } = await readIndex(db, library.indexed);
+    const page = await readJobs({ db, reader: library.reader, state, counters }, Number(cursor));
+    // Each request samples a large set anew, so there is no total and no stable next page.
+    return isCut ? { jobs: page.jobs, next: null, isSample: true } : page;
+  }
   const counters = (queue === null ? library?.shared : library?.layout(queue).states)?.[state];
   if (!library || !Array.isArray(counters)) {
     throw new Error("This link does not name a job state. Select a state under All queues.");
@@ -68,6 +74,7 @@ function showDetails(job) {
     Status: job.status,
     Attempts: job.attempts,
     Created: job.createdMs ? time(job.createdMs) : "",
+    Due: job.dueMs ? time(job.dueMs) : "",
     "Last attempt": job.endedMs ? time(job.endedMs) : "",
   });
   const sections = present({
@@ -124,6 +131,7 @@ function jobTable(db, jobs) {
       needs: "endedMs",
       cell: (it) => (it.endedMs ? time(it.endedMs) : NONE),
     },
+    { title: "Due", needs: "dueMs", cell: (it) => (it.dueMs ? time(it.dueMs) : NONE) },
     {
       title: "Details",
       kind: "actions",
@@ -142,7 +150,7 @@ export class JobList extends Component {
   /** @param {import("../poll.js").Polled<Page>} polled */
   show = (polled) => {
     const { cursors } = this.state;
-    const { next = null, total } = polled.value ?? {};
+    const { next = null, total, isSample } = polled.value ?? {};
     const turn = (/** @type {Cursor[]} */ cursors) => () => this.setState({ cursors });
     const tools = html`<button type="button" onClick=${polled.refresh}>Refresh</button>`;
     const none =
@@ -151,7 +159,7 @@ export class JobList extends Component {
       <${Card} title="Jobs" tools=${tools}>
         ${loaded(polled, ({ jobs }) => (jobs.length > 0 ? jobTable(this.props.db, jobs) : html`<${Empty}>${none}<//>`))}
         <footer>
-          <span class="muted">Page ${cursors.length}${total !== undefined && `, ${counted(total, "job")} in total`}</span>
+          <span class="muted">${isSample ? "A random sample" : `Page ${cursors.length}`}${total !== undefined && `, ${counted(total, "job")} in total`}</span>
           <button type="button" disabled=${cursors.length === 1} onClick=${turn(cursors.slice(0, -1))}>Previous</button>
           <button type="button" disabled=${next === null} onClick=${turn([...cursors, next])}>Next</button>
         </footer>

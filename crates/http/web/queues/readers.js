@@ -4,20 +4,29 @@
 import { get, Problem, query } from "../api.js";
 import { toArray } from "../bytes.js";
 import { size } from "../format.js";
-import { bullmqJob, celeryJob, celeryResult, rqJob, sidekiqJob, textOf } from "./decode.js";
+import {
+  bullmqJob,
+  celeryJob,
+  celeryResult,
+  rqJob,
+  sidekiqJob,
+  sourceOf,
+  textOf,
+} from "./decode.js";
 
 /** @import {Bytes} from "../bytes.js" */
 /** @import {Fields, Job} from "./decode.js" */
-/** @import {Counter} from "./libraries.js" */
+/** @import {Counter, Indexed} from "./libraries.js" */
 
 /**
  * @typedef {object} Reader
  * @property {boolean} isInline True if a queue contains whole jobs instead of their IDs.
  * @property {boolean} popsRight True if workers take jobs from the end of a list.
- * @property {(db: number, key: string, element: Bytes) => Promise<Job>} read
+ * @property {Record<string, number>} [scorePerMs] For each state whose scores are due times.
+ * @property {(db: number, key: string, element: Bytes, isField: boolean) => Promise<Job>} read
  *
  * @typedef {Bytes | number | null} Cursor An offset or a key; `null` for the first page.
- * @typedef {{jobs: Job[], next: Cursor, total?: number}} Page
+ * @typedef {{jobs: Job[], next: Cursor, total?: number, isSample?: boolean}} Page
  */
 
 const PAGE_JOBS_MAX = 20;
@@ -26,6 +35,8 @@ const PAGE_BYTES_MAX = 2 * 2 ** 20;
 const VALUE_BYTES_MAX = 256 * 1024;
 /** How many Celery results one page searches for failures. */
 const RESULTS_SEARCHED_MAX = 1000;
+/** How many worker processes or rate limits are searched for jobs. */
+const INDEXED_MAX = 500;
 const NEWEST_FIRST = ["completed", "finished", "failed", "dead", "canceled"];
 const GONE = "This job no longer exists.";
 
@@ -93,6 +104,8 @@ const BULLMQ_FIELDS = [
 export const bullmq = {
   isInline: false,
   popsRight: true,
+  // The lowest 12 bits order the jobs that are due in the same millisecond.
+  scorePerMs: { delayed: 4096 },
   read(db, key, element) {
     const id = textOf(element);
     const prefix = key.slice(0, key.lastIndexOf(":") + 1);
@@ -104,7 +117,16 @@ export const bullmq = {
 export const sidekiq = {
   isInline: true,
   popsRight: true,
-  read: (_, key, element) => fromJson(key, element, sidekiqJob),
+  scorePerMs: { scheduled: 0.001, retries: 0.001 },
+  read(db, key, element, isField) {
+    if (!isField) return fromJson(key, element, sidekiqJob);
+    // A process has one field for each busy thread. Old versions store the payload as an object.
+    const id = textOf(element);
+    return fromHash({ db, key, id }, [id], (it) => {
+      const payload = sourceOf(textOf(it[id]), "payload");
+      return sidekiqJob(payload.startsWith('"') ? JSON.parse(payload) : payload);
+    });
+  },
 };
 
 /** @type {Reader} */
@@ -121,6 +143,7 @@ export const celery = {
 const RQ_FIELDS = [
   "description",
   "data",
+  "origin",
   "status",
   "retries_left",
   "exc_info",
@@ -132,6 +155,7 @@ const RQ_FIELDS = [
 export const rq = {
   isInline: false,
   popsRight: false,
+  scorePerMs: { scheduled: 0.001 },
   read(db, key, element) {
     // The entry of a started job ends with the ID of its execution.
     const entry = textOf(element);
@@ -155,19 +179,49 @@ export const rq = {
 };
 
 /**
+ * Returns the counters of a state whose keys are named by the members of a set.
+ *
+ * @param {number} db
+ * @param {Indexed} indexed
+ * @returns {Promise<{counters: Counter[], isCut: boolean}>}
+ */
+export async function readIndex(db, { key, counters }) {
+  const [members] = await query(
+    [["SRANDMEMBER", key, INDEXED_MAX + 1]],
+    { db },
+    /^(WRONGTYPE|NOPERM)/,
+  );
+  // This counter fails in the same way, so the error is reported like that of any other state.
+  if (members.error) return { counters: [["SCARD", key]], isCut: false };
+  const names = members.filter((/** @type {Bytes} */ it) => typeof it === "string").sort();
+  return {
+    counters: names.slice(0, INDEXED_MAX).flatMap(counters),
+    isCut: members.length > INDEXED_MAX,
+  };
+}
+
+/**
  * @typedef {{db: number, reader: Reader, state: string, counters: Counter[]}} Source
  *
  * @param {Source} source
  * @param {Counter} counter
  * @param {{first: number, last: number}} range
- * @returns {Promise<Bytes[]>}
+ * @returns {Promise<{element: Bytes, dueMs?: number}[]>}
  */
 async function readRange({ db, reader, state }, [command, key], { first, last }) {
-  if (command === "LLEN" && reader.popsRight) {
-    return (await query([["LRANGE", key, -1 - last, -1 - first]], { db }))[0].reverse();
+  /** @type {(...command: import("../api.js").Command) => Promise<any[]>} */
+  const ask = async (...command) => (await query([command], { db }))[0];
+  if (command === "ZCARD") {
+    const sorted = NEWEST_FIRST.includes(state) ? "ZREVRANGE" : "ZRANGE";
+    const perMs = reader.scorePerMs?.[state];
+    const pairs = await ask(sorted, key, first, last, "WITHSCORES");
+    return pairs.map(([element, score]) => ({ element, dueMs: perMs && score.double / perMs }));
   }
-  const sorted = NEWEST_FIRST.includes(state) ? "ZREVRANGE" : "ZRANGE";
-  return (await query([[command === "LLEN" ? "LRANGE" : sorted, key, first, last]], { db }))[0];
+  let elements;
+  if (command === "HLEN") elements = (await ask("HKEYS", key)).sort().slice(first, last + 1);
+  else if (reader.popsRight) elements = (await ask("LRANGE", key, -1 - last, -1 - first)).reverse();
+  else elements = await ask("LRANGE", key, first, last);
+  return elements.map((element) => ({ element }));
 }
 
 /**
@@ -179,7 +233,8 @@ async function readRange({ db, reader, state }, [command, key], { first, last })
  */
 export async function readJobs(source, offset) {
   const { db, reader, counters } = source;
-  const lengths = await query(counters, { db });
+  const lengths = counters.length > 0 ? await query(counters, { db }) : [];
+  /** @type {(() => Promise<Job>)[]} */
   const found = [];
   let [position, total, bytes] = [offset, 0, 0];
   for (const [at, counter] of counters.entries()) {
@@ -190,8 +245,13 @@ export async function readJobs(source, offset) {
       // No command reports the size of an element, so whole jobs are fetched one at a time.
       const step = reader.isInline ? 1 : end - position;
       const first = position - start;
-      for (const element of await readRange(source, counter, { first, last: first + step - 1 })) {
-        found.push({ key: counter[1], element });
+      const range = await readRange(source, counter, { first, last: first + step - 1 });
+      for (const { element, dueMs } of range) {
+        const [command, key] = counter;
+        found.push(async () => ({
+          dueMs,
+          ...(await reader.read(db, key, element, command === "HLEN")),
+        }));
         bytes += toArray(element).length;
       }
       position += step;
@@ -200,7 +260,7 @@ export async function readJobs(source, offset) {
   const jobs = [];
   // Each denied command is an audit record, so the first job alone tests the user's permissions.
   for (const batch of [found.slice(0, 1), found.slice(1)]) {
-    jobs.push(...(await Promise.all(batch.map((it) => reader.read(db, it.key, it.element)))));
+    jobs.push(...(await Promise.all(batch.map((read) => read()))));
   }
   return { jobs, total, next: position < total ? position : null };
 }
