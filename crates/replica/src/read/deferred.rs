@@ -23,7 +23,7 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, Error};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::{Deferral, EngineError};
-use quorate_env::Clock;
+use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
 
 use super::ExecutableRead;
@@ -80,7 +80,7 @@ pub(crate) struct ReadJobResult {
 struct RunningReadJob {
     batch: ReadBatch,
     now_ms: u64,
-    patience: Duration,
+    is_from_disk: bool,
     /// Setting this flag stops the job's scripts. `None` if the job has no scripts.
     killed: Option<Arc<AtomicBool>>,
     /// Setting this flag stops the job's reads at their next record.
@@ -120,6 +120,8 @@ pub(crate) struct DeferredReads {
     pub(crate) cold: u64,
     /// How many reads with scripts have been sent to the `script-reads` thread.
     pub(crate) with_scripts: u64,
+    /// When a job that reads from disk last completed.
+    disk_progress_at: Mono,
 }
 
 impl DeferredReads {
@@ -222,16 +224,14 @@ impl DeferredReads {
                 (&*on.lanes.script_reads, Budget::of_memory(bytes))
             }
         };
-        // Only a disk can stall, so only reads from disk get the short timeout. Other reads make
-        // progress, however long they take.
-        let is_cold = matches!(route, WorkerChoice::Short(Deferral::NotInMemory));
-        let patience = if is_cold { on.settings.patience } else { on.wait_max() };
+        let is_from_disk = matches!(route, WorkerChoice::Short(Deferral::NotInMemory));
         self.last_number += 1;
         let (number, bytes) = (self.last_number, batch.parts.clone());
         let accounts = Vec::from_iter(batch.waiters.iter().map(ReplyHandle::account));
         let cancelled = Arc::new(AtomicBool::new(batch.is_abandoned()));
         let budget = budget.cancelled_by(Arc::clone(&cancelled));
-        self.running.insert(number, RunningReadJob { batch, now_ms, patience, killed, cancelled });
+        let job = RunningReadJob { batch, now_ms, is_from_disk, killed, cancelled };
+        self.running.insert(number, job);
         let clock = Arc::clone(&on.env.clock);
         on.jobs.run(lane, move || {
             JobResult::Read(
@@ -244,8 +244,14 @@ impl DeferredReads {
     /// On each tick: fails overdue reads, cancels abandoned jobs, and starts the next long read.
     pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
         let now = on.now();
-        let is_late = |_: &u64, job: &mut RunningReadJob| now.since(job.batch.since) > job.patience;
-        for (_, job) in self.running.extract_if(.., is_late) {
+        // The short timeout sends the clients of a stalled disk to another node. While any read
+        // from disk completes, the other reads are only waiting for their turn.
+        let is_stalled = now.since(self.disk_progress_at) > on.settings.patience;
+        let disk_timeout = if is_stalled { on.settings.patience } else { on.wait_max() };
+        let is_late = |_: &u64, job: &mut RunningReadJob| {
+            now.since(job.batch.since) > if job.is_from_disk { disk_timeout } else { on.wait_max() }
+        };
+        for (_, job) in Vec::from_iter(self.running.extract_if(.., is_late)) {
             job.cancel();
             on.answer_all(job.batch.waiters, &takes_too_long());
         }
@@ -290,11 +296,14 @@ impl ReadQueues {
         on.machine.keyspace_mut().admit(fetched);
         self.deferred.long.take_if(|long| *long == number);
         // If the job has timed out, its clients have already received an error.
-        let Some(RunningReadJob { batch, now_ms, .. }) = self.deferred.running.remove(&number)
-        else {
+        let Some(job) = self.deferred.running.remove(&number) else {
             on.free(Box::new((reads, view)));
             return self.deferred.start_long(on);
         };
+        let RunningReadJob { batch, now_ms, is_from_disk, .. } = job;
+        if is_from_disk {
+            self.deferred.disk_progress_at = on.now();
+        }
         let mut start = 0;
         for (waiter, done) in batch.waiters.into_iter().zip(reads) {
             let ReadResult { outcome, weight, charge, end, took } = done;
