@@ -109,7 +109,8 @@ fn a_job_sees_no_error_and_no_reordering_in_an_outage_of_up_to_25_seconds() {
 fn a_pipeline_of_megabytes_waits_out_an_outage() {
     const ROUNDS: i64 = 1000;
     for is_on_leader in [true, false] {
-        let mut sim = Sim::new(4, 3);
+        // With the simulator's tiny default segments, the pipeline alone would take over 30 s.
+        let mut sim = Sim::with(4, 3, |_| (), |_, config| config.segment_bytes = 16 << 20, |_| ());
         let leader = sim.leader().unwrap();
         let node = if is_on_leader { leader } else { leader % 3 + 1 };
         sim.ask(node, &["RPUSH", "q", "job"]);
