@@ -28,19 +28,26 @@ enum MemoryPressure {
     AboveShare,
 }
 
+/// Consecutive submitted commands that await responses.
+struct CommandGroup {
+    /// The sequence number of the last command.
+    last: u64,
+    bytes: usize,
+    /// How many copies of these commands the node holds.
+    copies: usize,
+}
+
 pub(crate) struct BufferAccounting {
     charge: Charge,
     /// The memory reserved for commands that are not submitted yet, and for watched keys.
     unsubmitted: usize,
     /// The total size of `groups`.
     submitted: usize,
-    /// Groups of submitted commands that await responses: the sequence number of each group's last
-    /// command, and the group's size in bytes.
-    groups: VecDeque<(u64, usize)>,
+    /// The memory that the node holds for `groups`, including all copies.
+    submitted_memory: usize,
+    groups: VecDeque<CommandGroup>,
     /// The size of the submitted commands that are not in `groups` yet.
     open_group: usize,
-    /// How many copies of a submitted command the node holds.
-    copies: usize,
     unsent: usize,
     /// The memory reserved for the replies of a client that reads only after its whole pipeline.
     output_reserved: usize,
@@ -59,9 +66,9 @@ impl BufferAccounting {
             charge: pool.account().charge(0),
             unsubmitted: 0,
             submitted: 0,
+            submitted_memory: 0,
             groups: VecDeque::new(),
             open_group: 0,
-            copies: 1,
             unsent: 0,
             output_reserved: 0,
             pressure: MemoryPressure::None,
@@ -133,9 +140,10 @@ impl BufferAccounting {
     pub(crate) fn on_submit(&mut self, number: u64, bytes: usize, copies: impl FnOnce() -> usize) {
         self.open_group += bytes + COMMAND_OVERHEAD_BYTES;
         if self.open_group >= GROUP_BYTES {
-            self.copies = copies();
-            self.submitted += self.open_group;
-            self.groups.push_back((number, std::mem::take(&mut self.open_group)));
+            let (bytes, copies) = (std::mem::take(&mut self.open_group), copies());
+            self.submitted += bytes;
+            self.submitted_memory += copies * bytes;
+            self.groups.push_back(CommandGroup { last: number, bytes, copies });
             self.update();
         }
     }
@@ -144,8 +152,9 @@ impl BufferAccounting {
     #[inline]
     pub(crate) fn on_answered(&mut self, number: u64) {
         if self.submitted > 0 {
-            while let Some((_, bytes)) = self.groups.pop_front_if(|(last, _)| *last <= number) {
-                self.submitted -= bytes;
+            while let Some(group) = self.groups.pop_front_if(|group| group.last <= number) {
+                self.submitted -= group.bytes;
+                self.submitted_memory -= group.copies * group.bytes;
                 self.was_queued = false;
             }
             self.update();
@@ -217,7 +226,7 @@ impl BufferAccounting {
     }
 
     fn total(&self) -> usize {
-        self.unsubmitted + self.copies * self.submitted + self.output_bytes()
+        self.unsubmitted + self.submitted_memory + self.output_bytes()
     }
 
     fn output_bytes(&self) -> usize {
@@ -247,4 +256,22 @@ impl BufferAccounting {
 /// Rounds a reservation up, so that a growing command rarely has to ask the pool.
 fn rounded(bytes: usize) -> usize {
     if bytes <= UNREAD_BYTES_FREE { 0 } else { bytes.next_multiple_of(GROUP_BYTES) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_group_of_commands_is_charged_for_its_own_copies() {
+        let mut buffers = BufferAccounting::new(&Pool::default());
+        let bytes = GROUP_BYTES - COMMAND_OVERHEAD_BYTES;
+        buffers.on_submit(1, bytes, || 3);
+        buffers.on_submit(2, bytes, || 1);
+        assert_eq!(buffers.total(), 4 * GROUP_BYTES);
+        buffers.on_answered(1);
+        assert_eq!(buffers.total(), GROUP_BYTES);
+        buffers.on_answered(2);
+        assert_eq!(buffers.total(), 0);
+    }
 }

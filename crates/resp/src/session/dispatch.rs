@@ -266,8 +266,10 @@ impl Session {
     #[inline]
     pub(crate) fn charge_request(&mut self, bytes: usize) {
         // The shard router keeps a copy for retries, and so does the session of a queue worker.
+        // Only a shard knows whether its session is a worker's, so with shards both copies count.
         let copies = || {
-            1 + usize::from(self.server.is_sharded.get()) + usize::from(self.node.is_for_worker())
+            let is_sharded = self.server.is_sharded.get();
+            1 + usize::from(is_sharded) + usize::from(is_sharded || self.node.is_for_worker())
         };
         self.replies.buffers.on_submit(self.replies.asked + 1, bytes, copies);
     }
