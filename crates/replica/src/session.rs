@@ -407,10 +407,7 @@ impl Pipeline {
         let mut state = self.0.borrow_mut();
         state.worker.give_up();
         for held in std::mem::take(&mut state.held) {
-            let at = usize::try_from(held.number - state.base).unwrap_or(usize::MAX);
-            if let Some(slot) = state.answers.get_mut(at) {
-                *slot = Some((Err(error.clone()), None));
-            }
+            state.fail_held(&held, error.clone());
         }
         if let Some(waker) = state.waker.take() {
             waker.wake();
@@ -463,6 +460,14 @@ impl Pipeline {
 }
 
 impl SessionState {
+    /// Stores `error` as the answer to a command that the caller has removed from `self.held`.
+    fn fail_held(&mut self, held: &HeldCommand, error: Error) {
+        let at = usize::try_from(held.number - self.base).unwrap_or(usize::MAX);
+        if let Some(slot) = self.answers.get_mut(at) {
+            *slot = Some((Err(error), None));
+        }
+    }
+
     /// Returns the number that the session's next command will get.
     fn next_number(&self) -> u64 {
         self.base + self.answers.len() as u64

@@ -69,19 +69,19 @@ impl Pipeline {
         if !std::mem::take(&mut state.kept.has_moved_write) {
             return false;
         }
+        let mut rejected = Vec::new();
         for held in std::mem::take(&mut state.held) {
             if !has_moved(&held.part) {
                 state.held.push_back(held);
                 continue;
             }
-            let at = usize::try_from(held.number - state.base).unwrap_or(usize::MAX);
-            let slot = state.answers.get_mut(at).expect("a held command awaits its answer");
-            *slot = Some((Err(Error::moved()), None));
-            state.worker.forget(held.number);
+            state.fail_held(&held, Error::moved());
+            rejected.push(held.number);
             if !has_scope(&held.part) {
                 state.keep(held.number, held.kind, held.part);
             }
         }
+        state.worker.forget(&rejected);
         if let Some(waker) = state.waker.take() {
             waker.wake();
         }

@@ -17,8 +17,8 @@
 //!
 //! A paused session holds the failed commands and all later commands in their original order.
 //!
-//! The copies need no limit of their own: each belongs to an unanswered command, which the buffer
-//! pool counts. Without shards, the connection also charges the copy itself.
+//! A copy exists only while its command is unanswered, and the connection charges the copy to the
+//! buffer pool. The copies therefore need no limit of their own.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -193,11 +193,9 @@ impl OutageRetryState {
         self.saved.clear();
     }
 
-    /// Drops the copy of a command that has a final answer.
-    pub(super) fn forget(&mut self, number: u64) {
-        if let Some(at) = self.position(number) {
-            self.saved.remove(at);
-        }
+    /// Drops the copies of commands that have a final answer. `numbers` must be sorted.
+    pub(super) fn forget(&mut self, numbers: &[u64]) {
+        self.saved.retain(|saved| numbers.binary_search(&saved.number).is_err());
     }
 
     fn resume(&mut self, now: Mono) {
