@@ -124,7 +124,8 @@ fn concurrent_reads_of_a_large_value_all_succeed_within_the_headroom_of_the_char
         get.push(&["GET", "k"], &format!("${VALUE_BYTES}\r\n{value}\r\n"));
         let before = peak_memory(&mut cluster);
         let over_http = || {
-            let answer = http::get(&addr, "/v1/kv/k").unwrap();
+            // The last request waits until the pool has passed a gigabyte to the other clients.
+            let answer = http::request_within(LONG, &addr, "GET /v1/kv/k", &[], b"").unwrap();
             assert_eq!((answer.status, answer.body.len()), (200, VALUE_BYTES));
         };
         thread::scope(|scope| (0..40).for_each(|_| drop(scope.spawn(over_http))));

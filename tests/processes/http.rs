@@ -64,9 +64,23 @@ pub(crate) fn request(
     headers: &[(&str, &str)],
     body: &[u8],
 ) -> io::Result<Answer> {
+    request_within(LIMIT, addr, line, headers, body)
+}
+
+/// Like [`request`], but waits up to `timeout` for each part of the response.
+///
+/// # Errors
+/// As [`request`].
+pub(crate) fn request_within(
+    timeout: Duration,
+    addr: &str,
+    line: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> io::Result<Answer> {
     let to = addr.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
     let mut stream = TcpStream::connect_timeout(&to, LIMIT)?;
-    stream.set_read_timeout(Some(LIMIT))?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(LIMIT))?;
     let mut text = format!("{line} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n");
     for (name, value) in headers {

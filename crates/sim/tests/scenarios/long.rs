@@ -147,9 +147,83 @@ fn long_write(engine: EngineKind) {
     assert_eq!(sim.status(follower).databases[0].1, 5000);
 }
 
+const READERS: &[&str] = &["engine-read-1", "engine-read-2", "engine-read-3", "engine-read-4"];
+
+/// Makes each read from disk occupy its reader thread for this long.
+struct SlowDisk(Env, Duration);
+
+impl Tasks for SlowDisk {
+    fn spawn(&self, task: Task) {
+        self.0.tasks.spawn(task);
+    }
+    fn lane(&self, name: &str) -> Box<dyn Lane> {
+        let lane = self.0.tasks.lane(name);
+        if !READERS.contains(&name) {
+            return lane;
+        }
+        Box::new(SlowReader {
+            lane: Arc::new(Mutex::new(lane)),
+            env: self.0.clone(),
+            latency: self.1,
+            busy_until: Mutex::default(),
+        })
+    }
+}
+
+struct SlowReader {
+    lane: Arc<Mutex<Box<dyn Lane>>>,
+    env: Env,
+    latency: Duration,
+    busy_until: Mutex<quorate_env::Mono>,
+}
+
+impl Lane for SlowReader {
+    fn submit(&self, job: Job) {
+        let now = self.env.clock.now();
+        let mut busy_until = self.busy_until.lock().unwrap();
+        *busy_until = now.max(*busy_until) + self.latency;
+        SlowLane(Arc::clone(&self.lane), self.env.clone(), busy_until.since(now)).submit(job);
+    }
+}
+
+/// Reads 24 uncached keys concurrently from a disk on which each read takes `latency`.
+fn read_from_a_slow_disk(latency: Duration) -> Vec<(Frame, Duration)> {
+    let look = move |spec: &mut NodeSpec| {
+        spec.engine = EngineKind::Disk;
+        spec.env.tasks = Arc::new(SlowDisk(spec.env.clone(), latency));
+    };
+    let mut sim = Sim::with(1, 3, look, |_, _| (), |_| ());
+    let leader = sim.leader().unwrap();
+    let follower = leader % 3 + 1;
+    let keys = Vec::from_iter((0..24).map(|n| format!("far{n}")));
+    for key in &keys {
+        assert_eq!(sim.ask(leader, &["SET", key, "cold"]).0, ok());
+    }
+    let flushes = sim.status(follower).engine_flushes;
+    while sim.status(follower).engine_flushes < flushes + 2 {
+        assert_eq!(sim.ask(leader, &["SET", "k1", "old"]).0, ok());
+    }
+    let reads = Vec::from_iter(keys.iter().map(|key| {
+        sim.run_for(Duration::from_millis(30));
+        sim.begin(follower, &[&["GET", key]])
+    }));
+    reads.into_iter().flat_map(|read| sim.answers(read)).collect()
+}
+
+#[test]
+fn reads_wait_for_their_turn_on_a_slow_disk_but_fail_quickly_on_a_stalled_disk() {
+    let slow = read_from_a_slow_disk(Duration::from_secs(1));
+    assert!(slow.iter().all(|(reply, _)| *reply == bulk("cold")), "{slow:?}");
+    assert!(slow.iter().any(|(_, took)| *took > Duration::from_secs(4)), "{slow:?}");
+
+    for (reply, took) in read_from_a_slow_disk(Duration::from_secs(20)) {
+        let is_quick = took < Duration::from_secs(4);
+        assert!(matches!(reply, Frame::Error(_)) && is_quick, "{reply:?} after {took:?}");
+    }
+}
+
 #[test]
 fn a_cold_read_that_has_waited_for_a_long_write_still_gets_its_time_for_the_disk() {
-    const READERS: &[&str] = &["engine-read-1", "engine-read-2", "engine-read-3", "engine-read-4"];
     let look = |spec: &mut NodeSpec| {
         spec.engine = EngineKind::Disk;
         spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), &["long-entries"]));
