@@ -37,6 +37,10 @@ def measure(kind: type[Store], scene: Scene, options: Options, tools: Path, logs
     with tempfile.TemporaryDirectory(prefix="quorate-bad-day-", dir="/dev/shm") as data:
         store = kind(scene.settings, options, tools=tools, data=Path(data), logs=logs)
         asyncio.run(play(scene, store))
+        if store.results.misses_a_limit and not store.is_control:
+            # The data must leave /dev/shm, because it would occupy memory that later scenes need.
+            for node in store.nodes:
+                shutil.move(node.directory, logs)
     return store.results
 
 
@@ -57,7 +61,7 @@ def run(scene: Scene, options: Options, tools: Path) -> bool:
             print(report.details(results), end="")
     if ours.misses_a_limit or options.verbose:
         (logs / "report.txt").write_text("\n".join([table, *map(report.details, columns)]))
-        print(f"  The logs are in {logs}")
+        print(f"  The logs, and the data of a failed scene, are in {logs}")
     else:
         shutil.rmtree(logs)
     return not ours.misses_a_limit

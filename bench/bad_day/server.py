@@ -2,11 +2,12 @@
 
 import asyncio
 import itertools
-import os
 import re
 import signal
 import subprocess
 from pathlib import Path
+
+from kit.node import Node
 
 from .clients import fetch
 from .disk import Disk
@@ -15,31 +16,19 @@ from .disk import Disk
 PORTS = itertools.count(18100)
 
 
-class Server:
-    def __init__(self, name: str, *, tools: Path, data: Path, log: Path) -> None:
-        self.name = name
-        self.log = log
+class Server(Node):
+    def __init__(self, program: str, name: str, *, is_control: bool, tools: Path, data: Path, log: Path) -> None:
         self.directory = data / name
         self.directory.mkdir(0o700)
         self.disk = Disk(tools, data / f"{name}.disk")
-        self.port = next(PORTS)
+        super().__init__(program, name, self.directory, port_=next(PORTS), is_control=is_control, prefix=["setpriv", "--pdeathsig", "KILL"],
+                         env=self.disk.variables, inherits_env=False)
+        self.log = log
         # Quorate's proxy port, Valkey's TLS port, or etcd's peer port.
         self.second_port = next(PORTS)
-        self.process: subprocess.Popen[bytes] | None = None
-
-    def start(self, command: list[object]) -> None:
-        words = ["setpriv", "--pdeathsig", "KILL", *map(str, command)]
-        variables = self.disk.variables | {"PATH": os.environ["PATH"]}
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(words, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def kill(self) -> None:
-        if self.process:
-            self.process.kill()
-            self.process.wait()
 
     def running_process(self) -> subprocess.Popen[bytes]:
-        if self.process is None or self.process.poll() is not None:
+        if self.process.poll() is not None:
             raise ProcessLookupError(f"{self.name} is not running: see {self.log}")
         return self.process
 

@@ -6,6 +6,8 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
+from kit.node import founding_flags
+
 from . import HOST, PASSWORD, network, tls
 from .clients import Redis, etcd_call, until
 from .options import Options
@@ -18,6 +20,7 @@ class Store(ABC):
     """The servers of one scene. After `find_leader`, the first of `nodes` is the leader."""
 
     program: str
+    is_control = True
     size = 3
     speaks_redis = True
     speaks_etcd = True
@@ -30,11 +33,13 @@ class Store(ABC):
         self.results = Results(system)
         self.cleanup = ExitStack()
         names = [f"n{number + 1}" for number in range(self.size)]
-        self.nodes = [Server(name, tools=tools, data=data, log=logs / f"{system.lower()}-{name}.log") for name in names]
+        program = self.program if self.is_control else options.binary
+        self.nodes = [Server(program, name, is_control=self.is_control, tools=tools, data=data, log=logs / f"{system.lower()}-{name}.log")
+                      for name in names]
 
     @abstractmethod
-    def command(self, node: Server) -> list[object]:
-        """The command line of a server."""
+    def flags(self, node: Server) -> list[object]:
+        """The flags of a server."""
 
     @abstractmethod
     async def term(self) -> float:
@@ -50,7 +55,8 @@ class Store(ABC):
 
     async def start(self) -> None:
         for node in self.nodes:
-            node.start(self.command(node))
+            node.flags = list(map(str, self.flags(node)))
+            node.start()
             self.cleanup.callback(node.kill)
         await until(self.find_leader)
         if self.speaks_redis:
@@ -74,6 +80,8 @@ class Store(ABC):
 
 
 class Quorate(Store):
+    is_control = False
+
     async def start(self) -> None:
         if self.settings.link:
             proxy = network.start_proxy(self.settings.link, {node.second_port: node.port for node in self.nodes})
@@ -83,10 +91,9 @@ class Quorate(Store):
     def peer_address(self, node: Server) -> str:
         return f"{HOST}:{node.second_port if self.settings.link else node.port}"
 
-    def command(self, node: Server) -> list[object]:
-        words = [self.options.binary, "serve", "--id", node.name, "--listen", f"{HOST}:{node.port}", "--data-dir", node.directory,
-                 "--bootstrap-expect", self.size, "--peers", ",".join(map(self.peer_address, self.nodes)),
-                 "--engine", self.options.engine, "--max-memory", self.settings.max_memory]
+    def flags(self, node: Server) -> list[object]:
+        words: list[object] = [*founding_flags([self.peer_address(member) for member in self.nodes])]
+        words += ["--engine", self.options.engine, "--max-memory", self.settings.max_memory]
         if self.settings.link:
             words += ["--peer-advertise", self.peer_address(node)]
         if self.settings.tls:
@@ -106,8 +113,8 @@ class Valkey(Store):
     def tls_port(self) -> int:
         return self.leader.second_port
 
-    def command(self, node: Server) -> list[object]:
-        words = [self.program, "--bind", HOST, "--port", node.port, "--dir", node.directory, "--save", "",
+    def flags(self, node: Server) -> list[object]:
+        words = ["--bind", HOST, "--port", node.port, "--dir", node.directory, "--save", "",
                  "--appendonly", "yes", "--appendfsync", "always", "--maxmemory", self.settings.max_memory]
         if self.settings.tls:
             words += ["--tls-port", node.second_port, "--tls-auth-clients", "no",
@@ -127,11 +134,11 @@ class Etcd(Store):
     program = os.environ.get("QUORATE_TEST_ETCD", "etcd")
     speaks_redis = False
 
-    def command(self, node: Server) -> list[object]:
+    def flags(self, node: Server) -> list[object]:
         client = f"http://{HOST}:{node.port}"
         peer = f"http://{HOST}:{node.second_port}"
         members = ",".join(f"{member.name}=http://{HOST}:{member.second_port}" for member in self.nodes)
-        return [self.program, "--name", node.name, "--data-dir", node.directory, "--initial-cluster", members,
+        return ["--name", node.name, "--data-dir", node.directory, "--initial-cluster", members,
                 "--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
 
     async def term(self) -> float:

@@ -6,10 +6,10 @@ import resource
 import shutil
 import signal
 import sys
-import tempfile
 from collections.abc import Callable, Iterable
 from functools import partial
-from pathlib import Path
+
+from kit.folders import Folder
 
 from . import Row, callgrind, cluster, disk, instructions, lone, queues, search, threads, vectors
 
@@ -61,11 +61,12 @@ def main() -> int:
             count = partial(count, size=options.size)
         if missing := [tool for tool in tools if not shutil.which(tool)]:
             sys.exit(f"{name} needs {', '.join(missing)}")
-        with tempfile.TemporaryDirectory(prefix="quorate-counts-") as work:
-            for what, found, limit in count(os.path.abspath(options.binary), Path(work)):
+        with Folder("quorate-counts-") as work:
+            for what, found, limit in count(os.path.abspath(options.binary), work.path):
                 is_beyond = limit is not None and found > limit
                 print(f"{what:76}{found:9.2f}" + (f"  limit {limit}" if limit else "") + ("  TOO MANY" if is_beyond else ""))
                 beyond += is_beyond
+                work.keep |= is_beyond
     return int(beyond > 0)
 
 

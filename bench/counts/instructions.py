@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import kit
+from kit.resp import Resp
 
 from . import Row, callgrind, loads
 from .nodes import DEADLINE_SECONDS, pipeline
@@ -17,9 +17,9 @@ SLOWDOWN = 400
 class Counted:
     """A node with the collections of `loads.step` at their full size."""
 
-    def __init__(self, node: callgrind.Node) -> None:
+    def __init__(self, node: callgrind.ProfiledNode) -> None:
         self.node, self.numbers = node, itertools.count(1)
-        self.link: Any = kit.Resp(node.port, DEADLINE_SECONDS)
+        self.link: Any = Resp(node.port, DEADLINE_SECONDS)
         self.link.must("XGROUP", "CREATE", "events", "g", 0, "MKSTREAM")
         for _ in range(30):
             self.steps()

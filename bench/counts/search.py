@@ -6,7 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import kit
+from kit.node import Node
+from kit.polling import until
+from kit.resp import Resp
 
 from . import Row, callgrind
 from .instructions import SLOWDOWN
@@ -40,7 +42,7 @@ def await_index(link: Any, name: str) -> None:
     def is_complete() -> bool:
         info = link.must("FT.INFO", name)
         return info[info.index("indexing") + 1] == 0
-    kit.until("the index is complete", is_complete, PREPARATION_SECONDS)
+    until("the index is complete", is_complete, PREPARATION_SECONDS)
 
 
 def force_snapshot(node: Any, link: Any) -> None:
@@ -50,12 +52,12 @@ def force_snapshot(node: Any, link: Any) -> None:
     def is_in_snapshot() -> bool:
         link.must("DEL", *[bytes(60_000)] * 64)
         return metric(node, "snapshot_index") >= applied
-    kit.until("a snapshot contains the index", is_in_snapshot, PREPARATION_SECONDS)
+    until("a snapshot contains the index", is_in_snapshot, PREPARATION_SECONDS)
 
 
 def prepare(binary: str, data: Path, documents: int) -> None:
     """Fills a data directory without valgrind."""
-    node = kit.Node(binary, "n1", str(data), *FLAGS, "--snapshot-log-size=16mb").start("--bootstrap=true")
+    node = Node(binary, "n1", str(data), *FLAGS, "--snapshot-log-size=16mb").start("--bootstrap=true")
     try:
         link = node.ready().resp()
         for first in range(0, documents, BATCH):
@@ -72,7 +74,7 @@ def instructions(binary: str, work: Path, documents: int) -> float:
     data = Path(tempfile.mkdtemp(dir=work), "data")
     prepare(binary, data, documents)
     with callgrind.running(binary, work, "--tick-ms=5", *FLAGS, slowdown=SLOWDOWN, data=data, ready_seconds=PREPARATION_SECONDS) as node:
-        link = kit.Resp(node.port, DEADLINE_SECONDS)
+        link = Resp(node.port, DEADLINE_SECONDS)
 
         def search_threads() -> None:
             for number in range(SEARCHES_PER_RUN):

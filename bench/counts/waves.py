@@ -8,7 +8,7 @@ import subprocess
 from contextlib import closing
 from typing import Any
 
-import kit
+from kit.resp import Resp
 
 from .nodes import DEADLINE_SECONDS, pipeline
 
@@ -25,11 +25,11 @@ def key(number: int) -> str:
 
 class Waves:
     def __init__(self, port: int) -> None:
-        with closing(kit.Resp(port, DEADLINE_SECONDS)) as link:
+        with closing(Resp(port, DEADLINE_SECONDS)) as link:
             # DBSIZE waits until every shard has a leader.
             link.must("DBSIZE")
             pipeline(link, [("SET", key(number), VALUE) for number in range(KEYS)], 500)
-        self.links: list[Any] = [kit.Resp(port, DEADLINE_SECONDS) for _ in range(CONNECTIONS)]
+        self.links: list[Any] = [Resp(port, DEADLINE_SECONDS) for _ in range(CONNECTIONS)]
         self.random = random.Random(1)
 
     def command(self, name: str) -> tuple[object, ...]:

@@ -9,13 +9,19 @@ import re
 import socket
 import subprocess
 import sys
-import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from xml.etree import ElementTree
 
-from cluster import Missing, Process, program, until
-from main import ISOLATED, SKIPPED
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+from kit.commands import program
+from kit.errors import SKIPPED, Missing
+from kit.folders import home, run_suite
+from kit.network import can_isolate, run_isolated
+from kit.node import Node
+from kit.polling import eventually
+from kit.process import ETCD_VARIABLES
 
 PORT = 2379
 SUITE_SECONDS = 900
@@ -26,22 +32,22 @@ LEFT: dict[str, dict[str, str]] = {
 }
 
 
-def serve(work: Path, binary: str | None, tls: tuple[Path, Path] | None = None) -> Process:
+def serve(work: Path, binary: str | None, tls: tuple[Path, Path] | None = None) -> Node:
     url = f"{'https' if tls else 'http'}://127.0.0.1:{PORT}"
     if binary:
-        command = [binary, "serve", f"--listen=127.0.0.1:{PORT}", f"--data-dir={work}/data", "--bootstrap"]
-        command += [f"--tls-cert={tls[0]}", f"--tls-key={tls[1]}"] if tls else []
+        flags = ["--bootstrap"]
+        flags += [f"--tls-cert={tls[0]}", f"--tls-key={tls[1]}"] if tls else []
     else:
-        command = [program("etcd", "Debian's etcd-server"), f"--data-dir={work}/data"]
-        command += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
-        command += [f"--cert-file={tls[0]}", f"--key-file={tls[1]}"] if tls else []
-    server = Process(work, "server", command)
+        flags = [f"--data-dir={work}/data", f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
+        flags += [f"--cert-file={tls[0]}", f"--key-file={tls[1]}"] if tls else []
+    server = Node(binary or program("etcd", "Debian's etcd-server"), "", work / "data", *flags, port_=PORT, is_control=not binary,
+                  env=ETCD_VARIABLES, inherits_env=False).start()
 
     def listens() -> bool:
         server.check()
         socket.create_connection(("127.0.0.1", PORT)).close()
         return True
-    until("the server listens", listens)
+    eventually("the server listens", listens)
     return server
 
 
@@ -64,21 +70,21 @@ SUITES: dict[str, Callable[[Path, Path, str | None], None]] = {"etcd3": etcd3, "
 
 def results(folder: Path, name: str, server: str) -> dict[str, str | None]:
     """Each test that has run, with its error."""
-    with tempfile.TemporaryDirectory(prefix="quorate-suites-") as work:
-        again = [sys.executable, "-B", __file__, str(folder), "--inside", name, server, work]
-        done = subprocess.run([*ISOLATED, "sh", "-c", 'ip link set lo up && "$@"; exit $?', "-", *again], capture_output=True, text=True)
-        if not (report := Path(work, "report.xml")).exists():
-            raise Missing(f"{name} has not run on {server}:\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
-        found = dict[str, str | None]()
-        for case in ElementTree.parse(report).iter("testcase"):
-            title = f"{case.get('classname')} {case.get('name')}".removeprefix("tests.integration.")
-            # A name may stand twice, and a test whose cleanup fails is listed again.
-            while title in found:
-                title += " (again)"
-            if case.find("skipped") is None:
-                errors = [it.get("message") or it.text or "failed" for it in case if it.tag in ("failure", "error")]
-                found[title] = errors[0].strip().splitlines()[0][:200] if errors else None
-        return found
+    work = home()
+    again = [sys.executable, "-B", __file__, str(folder), "--inside", name, server, work]
+    done = run_isolated(again, capture_output=True, text=True)
+    if not (report := Path(work, "report.xml")).exists():
+        raise Missing(f"{name} has not run on {server}:\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
+    found = dict[str, str | None]()
+    for case in ElementTree.parse(report).iter("testcase"):
+        title = f"{case.get('classname')} {case.get('name')}".removeprefix("tests.integration.")
+        # A name may stand twice, and a test whose cleanup fails is listed again.
+        while title in found:
+            title += " (again)"
+        if case.find("skipped") is None:
+            errors = [it.get("message") or it.text or "failed" for it in case if it.tag in ("failure", "error")]
+            found[title] = errors[0].strip().splitlines()[0][:200] if errors else None
+    return found
 
 
 def score(folder: Path, name: str) -> bool:
@@ -110,7 +116,7 @@ def main() -> int:
         return 0
     if absent := [name for name in names if not (folder / name).is_dir()]:
         parser.error(f"{folder} has no {' and no '.join(absent)}: see docs/internals/testing.md")
-    if subprocess.run([*ISOLATED, "ip", "link", "set", "lo", "up"], capture_output=True).returncode:
+    if not can_isolate():
         print("skipped: this user can't make a network namespace")
         return SKIPPED
     try:
@@ -121,4 +127,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_suite(main)

@@ -5,14 +5,18 @@ import json
 import signal
 import subprocess
 
-from cluster import Cluster, Process, b64, program, until
+from kit.commands import program
+from kit.etcd import EtcdCluster
+from kit.http import b64
+from kit.polling import eventually
+from kit.process import Process, spawn
 
 # Longer than any outage here: etcdctl gives a lease up if it can't renew it within its TTL.
 LOCK_TTL = "--ttl=60"
 
 
 class Etcdctl:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: EtcdCluster) -> None:
         self.work = cluster.work
         self.command = [program("etcdctl", "Debian's etcd-client"), f"--endpoints={','.join(cluster.urls)}", "--command-timeout=30s",
                         "--dial-timeout=30s"]
@@ -31,7 +35,7 @@ class Etcdctl:
         return done.stderr
 
     def spawn(self, name: str, *words: str) -> Process:
-        return Process(self.work, name, [*self.command, *words])
+        return spawn(self.work, name, [*self.command, *words])
 
 
 def commands(etcdctl: Etcdctl) -> None:
@@ -65,17 +69,17 @@ def leases(etcdctl: Etcdctl) -> None:
     assert "requested lease not found" in etcdctl.refusal("put", "leased", "value", f"--lease={lease}")
 
 
-def queue_up(cluster: Cluster, etcdctl: Etcdctl, name: str, first: list[str], second: list[str]) -> tuple[Process, Process]:
+def queue_up(cluster: EtcdCluster, etcdctl: Etcdctl, name: str, first: list[str], second: list[str]) -> tuple[Process, Process]:
     """Returns the process that has got what both want, and the one that waits."""
     holder = etcdctl.spawn(f"{name}-1", *first)
-    until(f"the first has {name}", lambda: f"{name}/" in holder.said())
+    eventually(f"the first has {name}", lambda: f"{name}/" in holder.said())
     waiter = etcdctl.spawn(f"{name}-2", *second)
     both = {"key": b64(f"{name}/"), "range_end": b64(f"{name}0"), "count_only": True}
-    until("the second waits", lambda: cluster.post("kv/range", both).get("count") == "2")
+    eventually("the second waits", lambda: cluster.post("kv/range", both).get("count") == "2")
     return holder, waiter
 
 
-def run(cluster: Cluster) -> str:
+def run(cluster: EtcdCluster) -> str:
     etcdctl = Etcdctl(cluster)
     commands(etcdctl)
     leases(etcdctl)
@@ -89,23 +93,23 @@ def run(cluster: Cluster) -> str:
         for number in itertools.islice(numbers, 3):
             # With the condition, a repetition after an unknown outcome writes nothing.
             once = f'version("w/{number:03}") = "0"\n\nput w/{number:03} {number}\n\n\n'
-            until("a write succeeds", lambda: etcdctl.attempt("txn", typed=once).returncode == 0)
+            eventually("a write succeeds", lambda: etcdctl.attempt("txn", typed=once).returncode == 0)
 
     write()
     cluster.disturb(write)
     expected = [word for number in range(next(numbers)) for word in ("PUT", f"w/{number:03}", str(number))]
-    until("the watch has the last write", lambda: expected[-2] in watch.said())
+    eventually("the watch has the last write", lambda: expected[-2] in watch.said())
     assert watch.said().split() == expected, watch.said()
     for name, (holder, waiter) in [("mutex", lock), ("office", election)]:
         holder.check()
         assert f"{name}/" not in waiter.said(), f"{name} has two holders"
-        holder.child.send_signal(signal.SIGINT)
-        until(f"the second has {name}", lambda: f"{name}/" in waiter.said())
+        holder.process.send_signal(signal.SIGINT)
+        eventually(f"the second has {name}", lambda: f"{name}/" in waiter.said())
 
     # A holder that dies keeps the lock until its lease ends.
     holder, waiter = queue_up(cluster, etcdctl, "brief", ["lock", "--ttl=5", "brief"], ["lock", LOCK_TTL, "brief", "echo", "inside"])
     holder.kill()
-    cluster.kill_leader(lambda: until("the command runs", lambda: "inside" in waiter.said()))
+    cluster.kill_leader(lambda: eventually("the command runs", lambda: "inside" in waiter.said()))
     # It writes 10,000 keys, and reads the memory of the process from /metrics.
     assert "PASS:" in etcdctl("check", "datascale", "--auto-compact", "--auto-defrag")
     return f"the watch saw {len(expected) // 3} writes once and in order; lock and election had one holder"

@@ -10,7 +10,12 @@ from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
 
-from cluster import METRICS_OFFSET, Cluster, Process, Refused, certify, lines, program, send, until
+from kit.certificates import certify
+from kit.commands import program
+from kit.etcd import METRICS_OFFSET, EtcdCluster
+from kit.http import Refused, lines, send
+from kit.polling import eventually
+from kit.process import spawn
 
 HAS_TLS = True
 PORT = 6443
@@ -20,7 +25,7 @@ PAGE = 7
 
 
 class Kubernetes:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: EtcdCluster) -> None:
         work, apiserver = cluster.work, program("kube-apiserver", "conda-forge's kubernetes-server")
         self.token = secrets.token_hex()
         certify(work, "api")
@@ -31,15 +36,15 @@ class Kubernetes:
             "clusters": [{"name": "it", "cluster": {"server": f"https://127.0.0.1:{PORT}", "certificate-authority": f"{work}/ca.pem"}}],
             "contexts": [{"name": "it", "context": {"cluster": "it", "user": "it"}}]}))
         subprocess.run(["openssl", "genrsa", "-out", work / "accounts.key"], check=True, capture_output=True)
-        self.apiserver = Process(work, "kube-apiserver", [
+        self.apiserver = spawn(work, "kube-apiserver", [
             apiserver, f"--etcd-servers={','.join(cluster.urls)}", f"--etcd-cafile={work}/ca.pem", f"--etcd-certfile={work}/client.pem",
             f"--etcd-keyfile={work}/client.key", "--etcd-compaction-interval=20s", "--event-ttl=5s", "--lease-reuse-duration-seconds=1",
             "--bind-address=127.0.0.1", "--advertise-address=10.244.0.1", "--service-cluster-ip-range=10.96.0.0/24",
             f"--tls-cert-file={work}/api.pem", f"--tls-private-key-file={work}/api.key", f"--token-auth-file={work}/tokens",
             f"--service-account-key-file={work}/accounts.key", f"--service-account-signing-key-file={work}/accounts.key",
             "--service-account-issuer=test"])
-        until("the API server is ready", lambda: self.open("GET", "/readyz"))
-        self.controllers = Process(work, "kube-controller-manager", [
+        eventually("the API server is ready", lambda: self.open("GET", "/readyz"))
+        self.controllers = spawn(work, "kube-controller-manager", [
             Path(apiserver).with_name("kube-controller-manager"), f"--kubeconfig={work}/kubeconfig", "--secure-port=0", "--leader-elect=false",
             "--controllers=deployment,replicaset,serviceaccount,garbagecollector,namespace"])
 
@@ -60,7 +65,7 @@ class Kubernetes:
                 if refusal.status == 409:
                     return True
                 raise
-        until(f"an object is created in {path}", attempt)
+        eventually(f"an object is created in {path}", attempt)
 
     def names(self, path: str) -> list[str]:
         return [it["metadata"]["name"] for it in self("GET", path)["items"]]
@@ -99,16 +104,16 @@ def check_pages(kube: Kubernetes, expected: list[str]) -> None:
 
 def check_expiry(kube: Kubernetes) -> None:
     kube.create(f"{CORE}/events", {"metadata": {"name": "brief"}, "involvedObject": {"kind": "Pod", "name": "web", "namespace": "default"}})
-    until("the event has expired", lambda: "brief" not in kube.names(f"{CORE}/events"))
+    eventually("the event has expired", lambda: "brief" not in kube.names(f"{CORE}/events"))
 
 
-def run(cluster: Cluster) -> str:
+def run(cluster: EtcdCluster) -> str:
     kube = Kubernetes(cluster)
     define(kube)
     for port in cluster.ports:
         assert json.load(send(port + METRICS_OFFSET, "GET", "/health?exclude=NOSPACE&serializable=true"))["health"] == "true"
         assert b"\netcd_server_has_leader 1\n" in send(port + METRICS_OFFSET, "GET", "/metrics").read()
-    version = until("widgets are served", lambda: kube("GET", WIDGETS))["metadata"]["resourceVersion"]
+    version = eventually("widgets are served", lambda: kube("GET", WIDGETS))["metadata"]["resourceVersion"]
     # One request for the whole run. The API server would end it if its own watch of the store had a gap.
     watch, added = kube.open("GET", f"{WIDGETS}?watch=1&resourceVersion={version}&timeoutSeconds=3600"), list[str]()
 
@@ -126,23 +131,23 @@ def run(cluster: Cluster) -> str:
             made.append(f"w{len(made):03}")
             kube.create(WIDGETS, widget(made[-1]))
         count = next(replicas)
-        until("the deployment is scaled", lambda: kube("PATCH", f"{APPS}/deployments/web", {"spec": {"replicas": count}}))
-        until(f"there are {count} pods", lambda: len(kube.names(f"{CORE}/pods")) == count)
+        eventually("the deployment is scaled", lambda: kube("PATCH", f"{APPS}/deployments/web", {"spec": {"replicas": count}}))
+        eventually(f"there are {count} pods", lambda: len(kube.names(f"{CORE}/pods")) == count)
 
     progress()
     cluster.disturb(progress)
-    until("the watch has the last widget", lambda: made[-1] in added or not watcher.is_alive())
+    eventually("the watch has the last widget", lambda: made[-1] in added or not watcher.is_alive())
     assert added == made, f"the watch saw {added}"
     check_pages(kube, made)
     check_expiry(kube)
-    until("the API server has compacted", lambda: is_compacted(cluster))
+    eventually("the API server has compacted", lambda: is_compacted(cluster))
     kube("DELETE", f"{APPS}/deployments/web")
-    until("the garbage collector has removed the pods", lambda: not kube.names(f"{CORE}/pods"))
+    eventually("the garbage collector has removed the pods", lambda: not kube.names(f"{CORE}/pods"))
     kube.controllers.check()
     return f"one watch saw all {len(made)} custom resources; pods followed the deployment; pages, expiry and compaction work"
 
 
-def is_compacted(cluster: Cluster) -> bool:
+def is_compacted(cluster: EtcdCluster) -> bool:
     try:
         cluster.post("kv/range", {"key": "AA==", "revision": 2})
     except Refused as refusal:

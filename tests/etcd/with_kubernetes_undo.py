@@ -4,7 +4,9 @@ import shutil
 import subprocess
 from typing import Any
 
-from cluster import Cluster, Missing, until
+from kit.errors import Missing
+from kit.etcd import EtcdCluster
+from kit.polling import eventually
 from with_kubernetes import Kubernetes
 
 HAS_TLS = True
@@ -26,12 +28,13 @@ def furnish(kube: Kubernetes) -> None:
         "replicas": 3, "selector": {"matchLabels": labels},
         "template": {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": "web"}]}}}})
     kube.create(f"{CORE}/secrets", {"metadata": {"name": "token"}, "stringData": {"token": "s3cret"}})
-    until("there are 3 pods", lambda: len(kube.names(f"{CORE}/pods")) == 3)
+    eventually("there are 3 pods", lambda: len(kube.names(f"{CORE}/pods")) == 3)
 
 
-def run(cluster: Cluster) -> str:
-    if not (binary := cluster.binary):
+def run(cluster: EtcdCluster) -> str:
+    if cluster.is_control:
         raise Missing("etcd has no archive")
+    binary = cluster.binary
     place = f"{cluster.work}/backups"
 
     def writes_to_the_namespace() -> list[str]:
@@ -44,12 +47,12 @@ def run(cluster: Cluster) -> str:
         kube.create(f"{CORE}/configmaps", {"metadata": {"name": f"c{number}"}, "data": {"number": str(number)}})
     before = objects(kube)
     kube("DELETE", CORE)
-    until("the namespace is gone", lambda: "shop" not in kube.names(NAMESPACES))
+    eventually("the namespace is gone", lambda: "shop" not in kube.names(NAMESPACES))
     assert not objects(kube)
     last_version = int(kube("POST", f"{NAMESPACES}/default/configmaps", {"metadata": {"name": "late"}})["metadata"]["resourceVersion"])
 
     # The mistake is the write that marks the namespace, right after the one that made it. Its key goes last, when it is empty.
-    until("the archive has its end", lambda: any("VKV.DEL" in line for line in writes_to_the_namespace()))
+    eventually("the archive has its end", lambda: any("VKV.DEL" in line for line in writes_to_the_namespace()))
     mistake = writes_to_the_namespace()[1].split()[0]
     for process in (kube.controllers, kube.apiserver, *cluster.members):
         process.kill()
@@ -60,9 +63,9 @@ def run(cluster: Cluster) -> str:
                     f"--engine={cluster.engine}"], check=True, stdout=subprocess.DEVNULL)
     for member in cluster.members:
         member.start()
-    cluster.leader()
+    cluster.leader_index()
     kube.apiserver.start()
-    until("the API server is ready", lambda: kube.open("GET", "/readyz"))
+    eventually("the API server is ready", lambda: kube.open("GET", "/readyz"))
     kube.controllers.start()
 
     assert kube("GET", CORE)["status"]["phase"] == "Active"
@@ -70,6 +73,6 @@ def run(cluster: Cluster) -> str:
     assert "late" not in kube.names(f"{NAMESPACES}/default/configmaps")
     scaled = kube("PATCH", f"{APPS}/deployments/web", {"spec": {"replicas": 4}})
     assert int(scaled["metadata"]["resourceVersion"]) > last_version
-    until("there are 4 pods", lambda: len(kube.names(f"{CORE}/pods")) == 4)
+    eventually("there are 4 pods", lambda: len(kube.names(f"{CORE}/pods")) == 4)
     assert before.keys() <= objects(kube).keys()
     return f"the namespace is back with all its {len(before)} objects; versions go on above the old ones, and controllers work"

@@ -9,7 +9,12 @@ import subprocess
 import threading
 from pathlib import Path
 
-from cluster import TRANSIENT, Cluster, Missing, Process, program, send, until
+from kit.commands import program
+from kit.errors import Missing
+from kit.etcd import EtcdCluster
+from kit.http import send
+from kit.polling import TRANSIENT, eventually
+from kit.process import Process, spawn
 
 DATABASES = {"pg1": 5441, "pg2": 5442}
 REST_OFFSET = 2600
@@ -17,7 +22,7 @@ REST_OFFSET = 2600
 AS_NOBODY = ["unshare", "--user", "--map-user=65534", "--map-group=65534"]
 
 
-def start(cluster: Cluster, name: str, programs: Path) -> Process:
+def start(cluster: EtcdCluster, name: str, programs: Path) -> Process:
     port, work = DATABASES[name], cluster.work
     timing = {"ttl": 20, "loop_wait": 2, "retry_timeout": 8, "synchronous_mode": True}
     settings = {
@@ -31,10 +36,10 @@ def start(cluster: Cluster, name: str, programs: Path) -> Process:
             "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "copy", "password": "copy"}}},
     }
     (work / f"{name}.yml").write_text(json.dumps(settings))
-    return Process(work, name, [*AS_NOBODY, program("patroni", "Debian's or PyPI's patroni"), work / f"{name}.yml"])
+    return spawn(work, name, [*AS_NOBODY, program("patroni", "Debian's or PyPI's patroni"), work / f"{name}.yml"])
 
 
-def run(cluster: Cluster) -> str:
+def run(cluster: EtcdCluster) -> str:
     if not (found := sorted(glob.glob("/usr/lib/postgresql/*/bin/initdb"))):
         raise Missing("Debian's postgresql is not installed")
     programs = Path(found[-1]).parent
@@ -79,15 +84,15 @@ def run(cluster: Cluster) -> str:
                 and sql(found["sync_standby"], "SELECT max(number) FROM rows") == str(written[-1]))
 
     def progress() -> None:
-        until("a row is written", insert)
-        until("the standby has it, and may take over", is_replicated)
+        eventually("a row is written", insert)
+        eventually("the standby has it, and may take over", is_replicated)
 
     observer = threading.Thread(target=observe, daemon=True)
     observer.start()
     progress()
     cluster.disturb(progress)
     # Without the store, the primary must give up before its lease could end.
-    cluster.kill_all(lambda: until("there is no primary", lambda: not primaries()))
+    cluster.kill_all(lambda: eventually("there is no primary", lambda: not primaries()))
     progress()
 
     # The machine of the primary dies, and the store's leader with it.
@@ -95,8 +100,8 @@ def run(cluster: Cluster) -> str:
     patronis[primary].kill()
     os.kill(int((cluster.work / primary / "postmaster.pid").read_text().split()[0]), signal.SIGQUIT)
     (successor,) = DATABASES.keys() - {primary}
-    cluster.kill_leader(lambda: until("the standby is promoted", lambda: primaries() == [successor]))
-    until("a row is written", insert)
+    cluster.kill_leader(lambda: eventually("the standby is promoted", lambda: primaries() == [successor]))
+    eventually("a row is written", insert)
     is_over.set()
     observer.join()
     assert max(samples) == 1, "there were two primaries"

@@ -3,7 +3,11 @@
 import subprocess
 import sys
 
-from cluster import Cluster, Missing, Process, until
+from kit import TESTS
+from kit.errors import Missing
+from kit.etcd import EtcdCluster
+from kit.polling import eventually
+from kit.process import Process, spawn
 
 PYTHON = "/usr/bin/python3"
 
@@ -46,18 +50,19 @@ def over_json(port: int, key: str) -> None:
     assert len(client.members()) == 3
 
 
-def run(cluster: Cluster) -> str:
+def run(cluster: EtcdCluster) -> str:
     if subprocess.run([PYTHON, "-c", "import etcd3, etcd3gw"], capture_output=True).returncode:
         raise Missing("Debian's python3-etcd3 and python3-etcd3gw are not installed")
     runs: list[Process] = []
 
     def use() -> None:
         # These clients know one address and repeat nothing, so they get a member that has a leader.
-        member = next(at for at, it in enumerate(cluster.members) if it.child.poll() is None)
-        until("a write succeeds", lambda: cluster.post("kv/put", {"key": "AA=="}, member))
-        runs.append(Process(cluster.work, "python", [PYTHON, "-B", __file__, str(cluster.ports[member]), str(len(runs))]))
-        until("the clients are done", lambda: runs[-1].child.poll() is not None)
-        assert runs[-1].child.returncode == 0
+        member = next(at for at, it in enumerate(cluster.members) if it.process.poll() is None)
+        eventually("a write succeeds", lambda: cluster.post("kv/put", {"key": "AA=="}, member))
+        command = ["env", f"PYTHONPATH={TESTS}", PYTHON, "-B", __file__, str(cluster.ports[member]), str(len(runs))]
+        runs.append(spawn(cluster.work, "python", command))
+        eventually("the clients are done", lambda: runs[-1].process.poll() is not None)
+        assert runs[-1].process.returncode == 0
 
     use()
     cluster.disturb(use)

@@ -8,7 +8,10 @@ import random
 from collections.abc import Iterator
 from typing import Any
 
-from cluster import ETCD_PORTS, Cluster, Missing, Refused, b64, lines, send
+from kit.errors import Missing
+from kit.etcd import EtcdCluster
+from kit.http import Refused, b64, lines, send
+from kit.ports import ETCD_PORTS
 
 Json = dict[str, Any]
 
@@ -107,7 +110,7 @@ def comparable(value: Any) -> Any:
     return {name: sorted(it, key=str) if name in ("keys", "leases") else comparable(it) for name, it in value.items() if name not in left_out}
 
 
-def ask(cluster: Cluster, member: int, path: str, body: Json) -> Any:
+def ask(cluster: EtcdCluster, member: int, path: str, body: Json) -> Any:
     try:
         return comparable(cluster.post(path, body, member))
     except Refused as refusal:
@@ -128,10 +131,10 @@ def events(port: int, request: Json, last: str) -> list[Json]:
     raise AssertionError(f"the watch has ended after {found}")
 
 
-def run(ours: Cluster) -> str:
+def run(ours: EtcdCluster) -> str:
     if ours.ports == ETCD_PORTS:
         raise Missing("there is nothing to compare etcd with")
-    theirs = Cluster(ours.work, None, count=1)
+    theirs = EtcdCluster(ours.work, None, count=1)
     seed = int(os.environ.get("QUORATE_TEST_SEED", random.randrange(1 << 32)))
     print(f"  QUORATE_TEST_SEED={seed} tests/etcd/run --only random_requests")
     requests, compacted, refused, seen = Requests(seed), 0, 0, 0

@@ -3,20 +3,24 @@
 import itertools
 import json
 
-from cluster import Cluster, Process, b64, program, send, until
+from kit.commands import program
+from kit.etcd import EtcdCluster
+from kit.http import b64, send
+from kit.polling import eventually
+from kit.process import spawn
 
 PORT = 8080
 
 
-def run(cluster: Cluster) -> str:
+def run(cluster: EtcdCluster) -> str:
     endpoints = ",".join(f"127.0.0.1:{port}" for port in cluster.ports)
     numbers = itertools.count()
 
     def commit(operations: list[object]) -> None:
         def attempt() -> bool:
-            member = next(at for at, it in enumerate(cluster.members) if it.child.poll() is None)
+            member = next(at for at, it in enumerate(cluster.members) if it.process.poll() is None)
             return bool(cluster.post("kv/txn", {"success": operations}, member))
-        until("the routes are written", attempt)
+        eventually("the routes are written", attempt)
 
     def write_route() -> int:
         """Replaces the last route with a new one, in one revision."""
@@ -28,11 +32,11 @@ def run(cluster: Cluster) -> str:
         return number
 
     def await_route(number: int) -> None:
-        routers = until(f"route {number} is active", lambda: json.load(send(PORT, "GET", "/api/http/routers", headers={"Route": str(number)})))
+        routers = eventually(f"route {number} is active", lambda: json.load(send(PORT, "GET", "/api/http/routers", headers={"Route": str(number)})))
         assert [it["name"] for it in routers if it["provider"] == "etcd"] == [f"r{number}@etcd"], routers
 
     first = write_route()
-    traefik = Process(cluster.work, "traefik", [
+    traefik = spawn(cluster.work, "traefik", [
         program("traefik", "conda-forge's traefik"), "--global.checkNewVersion=false", "--api=true", f"--entryPoints.web.address=127.0.0.1:{PORT}",
         f"--providers.etcd.endpoints={endpoints}", "--providers.providersThrottleDuration=100ms", "--log.level=INFO"])
     await_route(first)

@@ -3,9 +3,9 @@
 import argparse
 import os
 import random
-import sys
 
-from kit import Dead, Failed
+from kit.errors import Dead, Failed
+from kit.folders import run_suite
 
 from . import applications, documents, journey, search, waits
 
@@ -44,10 +44,8 @@ def main() -> int:
             faults = journey.travel(binary, options.engine, random.Random(options.seed), options.kills)
     except (Dead, Failed) as failure:
         faults = [str(failure)]
-    if faults:
-        os.environ["RELEASED_KEEP"] = "1"
     print(*faults, f"FAILED: {line}" if faults else "passed", sep="\n")
     return 1 if faults else 0
 
 
-sys.exit(main())
+run_suite(main)

@@ -6,11 +6,16 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from kit import Failed, http_, output_of, until
+from kit.application import JOB_SECONDS_MAX, KEYS, Application, install_packages
+from kit.cluster import Cluster
+from kit.commands import output_of
+from kit.errors import Failed
+from kit.http import http_
+from kit.missing_jobs import Verdict, drain
+from kit.polling import until
+from kit.process import clock
 
-from .application import JOB_SECONDS_MAX, KEYS, PROGRAMS, Application, install_packages
-from .machines import Machines, clock
-from .missing_jobs import Verdict, drain
+from . import FLAGS, PROGRAMS
 from .split_steps import STEPS, kill_in_step
 
 RAILS_DATABASE = 3
@@ -22,7 +27,7 @@ ERROR_DESPITE_KILLS = re.compile("CROSSSLOT|CrossSlot|OOM|OutOfMemory|AssertionE
 
 
 class Trial:
-    def __init__(self, machines: Machines, with_kills: bool) -> None:
+    def __init__(self, machines: Cluster, with_kills: bool) -> None:
         self.machines = machines
         self.with_kills = with_kills
         self.node = machines.members[0]
@@ -154,7 +159,7 @@ class Trial:
 def separate(binary: str, engine: str, with_kills: bool) -> list[str]:
     """Runs the test, and returns its faults."""
     install_packages()
-    trial = Trial(Machines(binary, "--engine", engine, "--max-memory", MAX_MEMORY), with_kills)
+    trial = Trial(Cluster(binary, *FLAGS, "--engine", engine, "--max-memory", MAX_MEMORY).form_for_growth(), with_kills)
     faults = []
     try:
         trial.run()

@@ -2,14 +2,16 @@
 
 import os
 import subprocess
-import sys
 from pathlib import Path
 
-from kit import LIVING, Dead, Failed, until
-from packages.jobs.trial import INSTALLED, Balancer, run_once
+from kit.balancer import Balancer
+from kit.cluster import Cluster
+from kit.errors import Dead, Failed
+from kit.packages import install_python_packages
+from kit.polling import until
+from kit.process import LIVING, clock
 
-from .application import PROGRAMS
-from .machines import Machines, clock
+from . import FLAGS, PROGRAMS
 
 KILLS = 3
 TURNS_PER_LEADER = 10
@@ -19,11 +21,7 @@ PRINTED_LINES_MAX = 400
 
 def install() -> Path:
     """Returns a Python interpreter that can import the pinned packages."""
-    python = INSTALLED / "documents" / "bin" / "python"
-    if not python.exists():
-        run_once(sys.executable, "-m", "venv", INSTALLED / "documents")
-    run_once(python, "-m", "pip", "install", "-q", "--no-compile", "-r", PROGRAMS / "requirements-documents.txt")
-    return python
+    return install_python_packages("documents", PROGRAMS / "requirements-documents.txt", "--no-compile")
 
 
 class Program:
@@ -59,7 +57,7 @@ class Program:
         print(*[line for line in self.log.read_text().splitlines() if not line.startswith("done ")][-PRINTED_LINES_MAX:], sep="\n")
 
 
-def kill_leaders(machines: Machines, agent: Program) -> None:
+def kill_leaders(machines: Cluster, agent: Program) -> None:
     agent.await_progress()
     for _ in range(KILLS):
         leader = machines.leader()
@@ -72,7 +70,7 @@ def kill_leaders(machines: Machines, agent: Program) -> None:
 
 def check(binary: str, engine: str, with_kills: bool) -> list[str]:
     """Runs the test, and returns its faults."""
-    machines = Machines(binary, "--engine", engine)
+    machines = Cluster(binary, *FLAGS, "--engine", engine).form_for_growth()
     program = Program("langgraph_agent" if with_kills else "document_programs", Balancer(machines.members).addr, machines.folder)
     try:
         if with_kills:

@@ -6,9 +6,13 @@ import random
 import time
 from collections.abc import Iterator
 
-from kit import PATIENCE, Failed, Node, until
+from kit.cluster import Cluster
+from kit.errors import Failed
+from kit.node import Node
+from kit.polling import PATIENCE, until
+from kit.process import clock
 
-from .machines import Machines, clock
+from . import FLAGS
 from .queues import HOT, Queues
 from .users import KINDS, Book, User
 
@@ -36,7 +40,7 @@ def bulk(name: str, size: int) -> list[list[str]]:
 
 
 class Journey:
-    def __init__(self, machines: Machines, chance: random.Random, book: Book) -> None:
+    def __init__(self, machines: Cluster, chance: random.Random, book: Book) -> None:
         self.machines, self.chance, self.book = machines, chance, book
         self.users: list[User] = []
         # BullMQ's plain clients have its address, so it is never removed.
@@ -189,7 +193,7 @@ class Journey:
 
 def travel(binary: str, engine: str, chance: random.Random, kills: bool) -> list[str]:
     flags = ["--engine", engine, "--max-memory", f"{MAX_MEMORY // MIB}mb", "--cluster-mode=true", "--cluster-direct-routing=true"]
-    journey = Journey(Machines(binary, *flags), chance, Book(kills))
+    journey = Journey(Cluster(binary, *FLAGS, *flags).form_for_growth(), chance, Book(kills))
     try:
         journey.travel()
     finally:

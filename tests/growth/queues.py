@@ -7,8 +7,9 @@ import subprocess
 import threading
 from pathlib import Path
 
-from kit import Node, until
-from packages.jobs.trial import INSTALLED, install
+from kit.node import Node
+from kit.packages import INSTALLED, install_node_packages
+from kit.polling import until
 
 from .users import Book
 
@@ -23,7 +24,7 @@ class Queues:
         self.book = book
         self.sent: set[str] = set()
         self.done: collections.Counter[str] = collections.Counter()
-        install("bullmq_queues")
+        install_node_packages()
         line = ["node", str(Path(__file__).with_suffix(".js")), str(node.port), *NAMES]
         variables = {**os.environ, "NODE_PATH": str(INSTALLED / "node" / "node_modules")}
         self.process = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=variables)

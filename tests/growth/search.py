@@ -4,9 +4,13 @@ import base64
 import json
 from typing import Any
 
-from kit import Dead, Failed, Node, ReplyError, http_
+from kit.cluster import COMMAND_SECONDS_MAX, Cluster
+from kit.errors import Dead, Failed
+from kit.http import http_
+from kit.node import Node
+from kit.resp import ReplyError
 
-from .machines import COMMAND_SECONDS_MAX, Machines
+from . import FLAGS
 
 SEARCH = "FT.SEARCH books @g:{x} NOCONTENT"
 FOUND = [1, b"book:1"]
@@ -91,7 +95,7 @@ def scripts_and_writing_transactions_cannot_search(link: Any) -> None:
     expect(link, SEARCH, FOUND)
 
 
-def a_split_cannot_divide_an_index(machines: Machines, *commands: str) -> None:
+def a_split_cannot_divide_an_index(machines: Cluster, *commands: str) -> None:
     for words in commands:
         command = machines.begin(f"{words} --yes --force")
         _, error = command.communicate(timeout=COMMAND_SECONDS_MAX)
@@ -99,7 +103,7 @@ def a_split_cannot_divide_an_index(machines: Machines, *commands: str) -> None:
             raise Failed(f"quorate {words} was not refused because of the index: {error}")
 
 
-def an_index_follows_its_prefix_to_a_new_shard(machines: Machines, link: Any) -> None:
+def an_index_follows_its_prefix_to_a_new_shard(machines: Cluster, link: Any) -> None:
     machines.order("shard split --prefix book: --yes --watch 1s")
     expect(link, "HSET book:2 g x", 1)
     for node in machines.members:
@@ -116,7 +120,7 @@ def an_index_has_one_namespace_and_a_unique_name(link: Any) -> None:
     expect(link, SEARCH, [1, b"film:1"])
 
 
-def run(machines: Machines) -> None:
+def run(machines: Cluster) -> None:
     node = machines.members[-1]
     link = node.resp()
     expect(link, "ACL SETUSER reader on >secret +@all %R~book:*", "OK")
@@ -142,7 +146,7 @@ def run(machines: Machines) -> None:
 
 def check(binary: str, engine: str) -> list[str]:
     """Runs the test, and returns its faults."""
-    machines = Machines(binary, "--engine", engine)
+    machines = Cluster(binary, *FLAGS, "--engine", engine).form_for_growth()
     try:
         run(machines)
     except (Dead, Failed) as failure:

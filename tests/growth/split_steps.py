@@ -6,9 +6,9 @@ import re
 import time
 from collections.abc import Callable
 
-from kit import Node
-
-from .machines import Machines, clock
+from kit.cluster import Cluster
+from kit.node import Node
+from kit.process import clock
 
 BEGINS = r"the split of .* begins"
 # What the parent's leader logs in each step, and a later line that shows that a kill came too late.
@@ -21,7 +21,7 @@ STEPS = {
 POLL_SECONDS = 0.0005
 
 
-def kill_in_step(machines: Machines, steps: list[str], is_done: Callable[[], bool], deaths: list[float]) -> str | None:
+def kill_in_step(machines: Cluster, steps: list[str], is_done: Callable[[], bool], deaths: list[float]) -> str | None:
     """Kills and restarts the next node that reaches one of `steps`, and adds the time to `deaths`. Returns the step if the kill came in time."""
     with contextlib.ExitStack() as stack:
         logs = {node: stack.enter_context(open(node.log, errors="replace")) for node in machines.members}

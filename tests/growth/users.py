@@ -11,13 +11,18 @@ from collections.abc import Callable
 from typing import Any
 
 import redis
-from kit import NOT_APPLIED, PATIENCE, Failed, Node, http_
+from kit.cluster import Cluster
+from kit.errors import Failed
+from kit.http import http_
+from kit.node import Node
+from kit.polling import PATIENCE
+from kit.process import clock
+from kit.resp import NOT_APPLIED
 from redis.backoff import NoBackoff
 from redis.cache import CacheConfig
 from redis.exceptions import BusyLoadingError, ClusterDownError, TryAgainError
 from redis.retry import Retry
 
-from .machines import Machines, clock
 
 # The pause of each user is this for each machine, so the load stays the same while the cluster grows.
 PAUSE_SECONDS = 0.1
@@ -80,7 +85,7 @@ def is_soon(is_true: Callable[[], object]) -> bool:
 class User(threading.Thread):
     """Keeps its connections to `home` until something fails. What it expects to hear is caused through any machine."""
 
-    def __init__(self, machines: Machines, home: Node, book: Book, seed: int) -> None:
+    def __init__(self, machines: Cluster, home: Node, book: Book, seed: int) -> None:
         super().__init__(daemon=True, name=f"{type(self).__name__.lower()}:{home.name}")
         self.machines, self.home, self.book, self.chance = machines, home, book, random.Random(seed)
         self.number, self.is_over = 0, threading.Event()
@@ -243,7 +248,7 @@ class Cache(User):
 class Repeater(User):
     """Creates keys over HTTP, and sends old requests again. Without its idempotency key, a repetition would get 412."""
 
-    def __init__(self, machines: Machines, home: Node, book: Book, seed: int) -> None:
+    def __init__(self, machines: Cluster, home: Node, book: Book, seed: int) -> None:
         super().__init__(machines, home, book, seed)
         self.etags: dict[str, str | None] = {}
 

@@ -6,10 +6,13 @@ import threading
 import time
 from collections.abc import Callable
 
-from kit import Node, Resp
+from kit.cluster import Cluster
+from kit.node import Node
+from kit.process import clock
+from kit.resp import Resp
 from redis.crc import key_slot
 
-from .machines import Machines, clock
+from . import FLAGS
 
 KEYS, VALUE_BYTES, BATCH = 100_000, 100, 100
 PROBE_PAUSE_SECONDS = 0.01
@@ -54,7 +57,7 @@ class Sender(threading.Thread):
 
 
 class Trial:
-    def __init__(self, machines: Machines, rate: int) -> None:
+    def __init__(self, machines: Cluster, rate: int) -> None:
         self.machines = machines
         self.probes: list[tuple[int, Sender]] = []
         value = random.randbytes(VALUE_BYTES)
@@ -106,7 +109,7 @@ def row(*cells: str) -> None:
 
 
 def measure(binary: str, engine: str, rate: int) -> list[str]:
-    machines = Machines(binary, "--engine", engine, "--max-memory", "1gb")
+    machines = Cluster(binary, *FLAGS, "--engine", engine, "--max-memory", "1gb").form_for_growth()
     trial = Trial(machines, rate)
     time.sleep(AFTERMATH_SECONDS)
     row("change", "took", "its slots", "the others", "writes/s", "without a change", "writes/s")

@@ -5,10 +5,11 @@ import os
 import shutil
 import subprocess
 import sys
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+from kit.folders import Folder
 
 from .hosts import Cluster, Skipped
 from .pages import GUIDES, Page, sections
@@ -52,7 +53,8 @@ def check_coverage(name: str) -> int:
 
 def check_scenario(binary: Path, scenario: Scenario) -> int:
     started = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="quorate-guides-") as root:
+    with Folder("quorate-guides-") as folder:
+        root = str(folder.path)
         result = subprocess.run([*UNSHARE, sys.executable, "-Bum", "guides", str(binary), scenario.name, "--inside", root],
                                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         verdict = {0: "ok", SKIPPED: "skipped"}.get(result.returncode, "FAILED")
@@ -60,6 +62,7 @@ def check_scenario(binary: Path, scenario: Scenario) -> int:
         if verdict == "skipped":
             report += result.stdout.splitlines()[-1:]
         if verdict == "FAILED":
+            folder.keep = True
             for log in sorted(Path(root).glob("*/output.log")):
                 report += [f"{log.parent.name}: {line}" for line in log.read_text().splitlines()[-5:]]
             report += result.stdout.splitlines()[-60:]

@@ -7,17 +7,17 @@ import random
 import shutil
 import subprocess
 import sys
-import tempfile
 import textwrap
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from growth.application import install_packages
+from kit.application import install_packages
+from kit.folders import Folder
+from kit.network import ISOLATED
 
 from . import applications, counts
 
-ISOLATED = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 CASE_SECONDS_MAX = 1200
 
 
@@ -30,9 +30,15 @@ class Outcome:
 
 def run_case(case: str, binary: str, options: argparse.Namespace) -> Outcome:
     """Prints the output of a case when the case ends. A failed case keeps its directory."""
-    folder = Path(tempfile.mkdtemp(prefix=f"jobs-{case.replace('/', '-')}-", dir=os.environ.get("RELEASED_TMP")))
+    with Folder(f"jobs-{case.replace('/', '-')}-") as folder:
+        outcome = run_case_in(folder.path, case, binary, options)
+        folder.keep = not outcome.has_passed
+    return outcome
+
+
+def run_case_in(folder: Path, case: str, binary: str, options: argparse.Namespace) -> Outcome:
     command = [*ISOLATED, sys.executable, "-B", "-u", "-m", "jobs.case", case, binary, options.engine, str(options.seed)]
-    variables = {**os.environ, "RELEASED_TMP": str(folder), "RELEASED_KEEP": "1"}
+    variables = {**os.environ, "RELEASED_TMP": str(folder)}
     began = time.monotonic()
     with open(folder / "case.log", "a") as log:
         try:
@@ -43,10 +49,7 @@ def run_case(case: str, binary: str, options: argparse.Namespace) -> Outcome:
     output = textwrap.indent((folder / "case.log").read_text(), "    ")
     print(f"{'ok' if has_passed else 'FAILED'}: {case} ({time.monotonic() - began:.0f} s)\n{output}", end="")
     rows = folder / applications.ROWS_FILE
-    outcome = Outcome(case, has_passed, rows.read_text() if rows.exists() else "")
-    if has_passed and not os.environ.get("RELEASED_KEEP"):
-        shutil.rmtree(folder)
-    return outcome
+    return Outcome(case, has_passed, rows.read_text() if rows.exists() else "")
 
 
 def matches(pattern: str, case: str) -> bool:

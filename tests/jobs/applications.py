@@ -7,10 +7,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from growth.application import Application
-from growth.machines import clock
-from growth.missing_jobs import REORDERING_SECONDS_MAX, MissingJob, Verdict, drain
-from kit import Dead, Failed
+from kit.application import Application
+from kit.errors import Dead, Failed
+from kit.missing_jobs import REORDERING_SECONDS_MAX, MissingJob, Verdict, drain
+from kit.process import clock
 
 from .faults import frozen
 from .targets import Quorate, SingleValkey, Target, ValkeyWithSentinel

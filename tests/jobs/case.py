@@ -3,7 +3,8 @@
 import random
 import sys
 
-from kit import Dead, Failed, output_of
+from kit.commands import output_of
+from kit.errors import Dead, Failed
 
 from . import applications, counts
 

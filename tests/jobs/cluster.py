@@ -2,27 +2,25 @@
 
 from typing import Any
 
-from growth.machines import Machines
-from kit import Node, http_, output_of, until
+from kit.cluster import Cluster
+from kit.commands import output_of
+from kit.http import http_
+from kit.node import Node
+from kit.polling import until
 
-from .faults import mark_connections, with_own_group
+from .faults import mark_connections, own_group
 
 # This hash tag has slot 3300, which the first of two shards owns.
 TAG = "{b}"
 SHARD = 1
 
 
-class Member(Node):
-    def command(self) -> list[str]:
-        return with_own_group(self, super().command())
-
-
-class Cluster(Machines):
+class QueueCluster(Cluster):
     is_sharded = False
 
-    def make(self) -> Node:
-        self.made += 1
-        node = Member(self.binary, f"n{self.made}", f"{self.folder}/n{self.made}", *self.flags)
+    def make(self, *flags: str, **options: Any) -> Node:
+        node = super().make(*flags, **options)
+        node.prefix = own_group(node)
         mark_connections(node)
         return node
 
@@ -34,7 +32,7 @@ class Cluster(Machines):
 
     def group_status(self, node: Node) -> Any:
         if not self.is_sharded:
-            return http_("GET", node.port, "/v1/node").json()
+            return node.status()
         return {it["shard"]: it for it in http_("GET", node.port, "/v1/cluster/shards").json()["shards"]}[SHARD]
 
     def role_of(self, node: Node) -> str:

@@ -4,11 +4,13 @@ import contextlib
 import functools
 import random
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
-from kit import Failed, Node, ReplyError, Resp
+from kit.errors import Failed
+from kit.node import Node
+from kit.resp import ReplyError, Resp
 
-from .cluster import Cluster
+from .cluster import QueueCluster
 from .faults import frozen, partitioned
 from .queues import Queue, Worker
 from .tries import RoleChanged, Tries, execute, push
@@ -119,7 +121,7 @@ def popping_during_stall(tries: Tries, workers: list[Worker]) -> Iterator[None]:
 def pushing_during_stall(tries: Tries, queues: list[Queue]) -> Iterator[None]:
     """The pushes can time out and still commit, so their transaction sets a key that replaces the acknowledgement."""
     marker = f"{tries.prefix}:committed"
-    transaction = [["MULTI"], *(queue.next_push() for queue in queues), ["SET", marker, 1], ["EXEC"]]
+    transaction: list[Sequence[object]] = [["MULTI"], *(queue.next_push() for queue in queues), ["SET", marker, 1], ["EXEC"]]
     with stalled_majority(tries) as voter:
         producer = voter.resp()
         producer.socket.sendall(b"".join(map(Resp.pack, transaction)))
@@ -211,7 +213,7 @@ CASES = [
 
 def run(case: str, binary: str, engine: str, chance: random.Random) -> bool:
     _, setup, role, fault = case.split("/", 3)
-    cluster = Cluster(binary, "--engine", engine, *SETUPS[setup])
+    cluster = QueueCluster(binary, "--engine", engine, *SETUPS[setup]).form_for_growth()
     if setup in SHARDED_SETUPS:
         cluster.add_shards()
     if role == "router":

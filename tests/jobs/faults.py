@@ -6,12 +6,12 @@ import signal
 import subprocess
 from collections.abc import Iterator, Sequence
 
-from kit import Node
+from kit.node import Node
 
 
-def with_own_group(node: Node, command: list[str]) -> list[str]:
-    """Runs a server with its port as its group ID. All servers share an address, so the firewall identifies their connections by group."""
-    return ["setpriv", "--regid", str(node.port), "--clear-groups", *command]
+def own_group(node: Node) -> list[str]:
+    """A prefix that makes a server's port its group ID. All servers share an address, so the firewall identifies their connections by group."""
+    return ["setpriv", "--regid", str(node.port), "--clear-groups"]
 
 
 def change_firewall(rules: list[str]) -> None:

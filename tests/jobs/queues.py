@@ -6,7 +6,9 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from kit import NOT_APPLIED, Failed, Node, ReplyError, Resp
+from kit.errors import Failed
+from kit.node import Node
+from kit.resp import NOT_APPLIED, ReplyError, Resp
 
 RECONNECT_SECONDS = 1
 TRANSIENT_ERRORS = (*NOT_APPLIED, "UNKNOWN")

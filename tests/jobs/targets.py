@@ -7,10 +7,14 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from kit import Failed, Node, home, http_, until
+from kit.errors import Failed
+from kit.folders import home
+from kit.http import http_
+from kit.node import Node
+from kit.polling import until
 
-from .cluster import Cluster
-from .faults import dropping, mark_connections, partitioned, with_own_group
+from .cluster import QueueCluster
+from .faults import dropping, mark_connections, own_group, partitioned
 
 MASTER_NAME = "jobs"
 # With Sentinel's default of 30 seconds, none of the faults would cause a failover.
@@ -52,7 +56,7 @@ class Quorate(Target):
     """Three nodes. The producers' node is never killed, so jobs continue to arrive while the workers' node is dead."""
 
     def __init__(self, binary: str, engine: str) -> None:
-        self.cluster = Cluster(binary, "--engine", engine)
+        self.cluster = QueueCluster(binary, "--engine", engine).form_for_growth()
         self.folder = self.cluster.folder
         self.hosts = [[node] for node in self.cluster.members]
 
@@ -79,15 +83,14 @@ class ValkeyServer(Node):
         binary = shutil.which(os.environ.get("QUORATE_TEST_VALKEY_SERVER", "valkey-server"))
         if not binary:
             raise Failed("valkey-server is missing: set QUORATE_TEST_VALKEY_SERVER to its path")
-        super().__init__(binary, name, f"{folder}/{name}", *flags)
+        super().__init__(binary, name, f"{folder}/{name}", is_control=True)
         os.mkdir(self.dir)
         # Sentinel records each failover in this file, so that a restarted server keeps its role.
         self.configuration = Path(self.dir, "valkey.conf")
         self.configuration.write_text("\n".join(["bind 127.0.0.1", f"port {self.port}", f'dir "{self.dir}"', *settings, ""]))
+        self.flags = [str(self.configuration), *flags]
+        self.prefix = own_group(self)
         mark_connections(self)
-
-    def command(self) -> list[str]:
-        return with_own_group(self, [self.binary, str(self.configuration), *self.flags])
 
 
 def start_valkey(name: str, folder: str, *settings: str) -> Node:

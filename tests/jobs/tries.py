@@ -8,10 +8,14 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from growth.machines import clock
-from kit import Failed, Node, ReplyError, Resp, http_, until
+from kit.errors import Failed
+from kit.http import http_
+from kit.node import Node
+from kit.polling import until
+from kit.process import clock
+from kit.resp import ReplyError, Resp
 
-from .cluster import TAG, Cluster
+from .cluster import TAG, QueueCluster
 from .queues import POPS, Queue, Worker
 
 TRIES_PER_COMMAND = 24
@@ -64,7 +68,7 @@ def front_connections(node: Node) -> int:
 
 
 class Tries:
-    def __init__(self, cluster: Cluster, role: str, has_front_threads: bool, chance: random.Random) -> None:
+    def __init__(self, cluster: QueueCluster, role: str, has_front_threads: bool, chance: random.Random) -> None:
         self.cluster = cluster
         self.role = role
         self.has_front_threads = has_front_threads

@@ -6,12 +6,14 @@ import os
 import re
 import resource
 import sys
-import tempfile
 import time
 import traceback
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
+
+from kit.errors import SKIPPED
+from kit.folders import Folder
 
 from . import pages
 from .limit import DIVIDED, FLOOR_SECONDS, MIB, NEVER, Case, Limit, Missing, Refusal
@@ -20,7 +22,6 @@ from .stated import LIMITS
 from .trial import Trial, clear
 
 HERE = Path(__file__).resolve().parent
-SKIPPED = 77
 # Twice the size may cost so many times as much. Work that grows with the square costs four times as much.
 RATIO_MAX = 2.5
 # A snapshot or a merge may fall into one measurement. It does not fall into all of them.
@@ -107,8 +108,8 @@ class Clusters(ExitStack):
         kind = (case.flags, engine) if self.options.short and not case.is_single else object()
         if self.shared is None or self.shared[0] != kind:
             self.close()
-            work = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="quorate-limits-")))
-            nodes = Nodes(self.options.binary, work, ENGINES[engine], self.options.tick_ms, case.flags, self.options.shards)
+            self.folder = self.enter_context(Folder("quorate-limits-"))
+            nodes = Nodes(self.options.binary, self.folder.path, ENGINES[engine], self.options.tick_ms, case.flags, self.options.shards)
             self.shared = kind, self.enter_context(closing(nodes))
         return self.shared[1]
 
@@ -137,6 +138,7 @@ def run(limit: Limit, case: Case, engine: str, clusters: Clusters) -> int:
         print(f"  FAILED {name}, {way}: {type(error).__name__}: {error} ({Path(place.filename).name}:{place.lineno})")
         for node in nodes.all[:3]:
             print(f"    {node.name} ({node.process.poll() or 'runs'}): {node.tail()[-400:]}")
+        clusters.folder.keep = True
         clusters.shared = None
         return 1
     print(f"  passed in {time.monotonic() - started:.0f} s; the longest pause {nodes.longest_pause.value * 1000:.0f} ms, "

@@ -9,8 +9,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import cluster
-import kit
+from kit.certificates import certify
+from kit.cluster import Cluster
+from kit.http import http_
+from kit.polling import until
+from kit.resp import ReplyError
 
 from .limit import MIB
 from .wire import DEADLINE_SECONDS, Resp
@@ -44,16 +47,18 @@ def probe(link: Resp, pid: int, longest: Any) -> None:
 
 class Nodes:
     def __init__(self, binary: str, work: Path, engines: Sequence[str], tick_ms: int, flags: Sequence[str], shards: int) -> None:
-        self.binary, self.work, self.all, self.probes = binary, work, list[Any](), list[Any]()
+        self.binary, self.work, self.probes = binary, work, list[Any]()
         # The database of the trials.
         self.shards, self.database = shards, 0
         self.has_password = WITH_PASSWORD[0] in flags
         (work / "password").write_text(PASSWORD)
         if WITH_TLS[0] in flags:
-            cluster.certify(work, "node")
+            certify(work, "node")
         given = [f"--tick-ms={tick_ms}", "--max-memory=768mb", *([f"--shards={shards}"] if shards else []),
                  *(flag.format(work=work) for flag in flags)]
         self.flags = dict(flag.split("=", 1) for flag in given)
+        self.cluster = Cluster(binary, *map("=".join, self.flags.items()), folder=work)
+        self.all = self.cluster.members
         self.election_seconds = ELECTION_TICKS * int(self.flags["--tick-ms"]) / 1000
         self.engines, self.longest_pause = engines, multiprocessing.Value("d", 0)
 
@@ -63,11 +68,11 @@ class Nodes:
         self.leader = self.add("n1", f"--engine={self.engines[0]}", "--bootstrap=true").ready(DEADLINE_SECONDS)
         for name, engine in zip(("n2", "n3"), self.engines[1:], strict=True):
             self.add(name, f"--engine={engine}", f"--join={self.leader.addr}")
-        kit.until("three voters", lambda: sum(member["voter"] for member in self.members()) == 3, DEADLINE_SECONDS)
+        until("three voters", lambda: sum(member["voter"] for member in self.members()) == 3, DEADLINE_SECONDS)
         self.follower, self.links = self.all[1], [self.resp(node.ready(DEADLINE_SECONDS)) for node in self.all]
         self.is_steady = is_steady and self.shards > 0
         if self.is_steady:
-            kit.until("the leads are spread", self.are_leads_spread, DEADLINE_SECONDS)
+            until("the leads are spread", self.are_leads_spread, DEADLINE_SECONDS)
         self.settle()
         self.first_terms = self.terms()
         for node in self.all:
@@ -77,8 +82,7 @@ class Nodes:
             self.probes[-1].start()
 
     def add(self, name: str, *flags: str) -> Any:
-        node = kit.Node(self.binary, name, str(self.work / name), *map("=".join, self.flags.items()), *flags).start()
-        self.all.append(node)
+        node = self.cluster.add(*flags, name=name).start()
         resource.prlimit(node.process.pid, resource.RLIMIT_DATA, (DATA_BYTES_MAX, DATA_BYTES_MAX))
         return node
 
@@ -86,8 +90,7 @@ class Nodes:
         for process in self.probes:
             process.kill()
             process.join()
-        for node in self.all:
-            node.kill()
+        self.cluster.kill()
 
     def resp(self, node: Any, is_slow: bool = False) -> Resp:
         link = Resp(node.port, is_slow)
@@ -96,7 +99,7 @@ class Nodes:
         return link
 
     def get(self, node: Any, path: str) -> Any:
-        return json.loads(kit.http_("GET", node.port, path, headers={"Authorization": f"Bearer {PASSWORD}"} if self.has_password else {}).body)
+        return json.loads(http_("GET", node.port, path, headers={"Authorization": f"Bearer {PASSWORD}"} if self.has_password else {}).body)
 
     def members(self) -> Any:
         return self.get(self.leader, "/v1/cluster")["members"]
@@ -118,10 +121,10 @@ class Nodes:
     def settle(self) -> None:
         """A node answers a write when it has applied it, and so all that came before."""
         for link in self.links:
-            kit.until("a write is answered", lambda: link("DEL", "settle") == 0, DEADLINE_SECONDS)
+            until("a write is answered", lambda: link("DEL", "settle") == 0, DEADLINE_SECONDS)
             if self.shards:
-                kit.until("all shards and the root answer", lambda: not any(
-                    isinstance(link(*read), kit.ReplyError) for read in (["DBSIZE"], ["VKV.RANGE", "settle"])), DEADLINE_SECONDS)
+                until("all shards and the root answer", lambda: not any(
+                    isinstance(link(*read), ReplyError) for read in (["DBSIZE"], ["VKV.RANGE", "settle"])), DEADLINE_SECONDS)
 
     def seconds(self) -> float:
         """The processor time of all threads of all nodes. The number is that of the process' clock, as clock_getcpuclockid makes it."""
@@ -138,7 +141,7 @@ class Nodes:
     def check(self) -> None:
         self.check_alive()
         # Sustained writes through one node move the shards' leadership. Then only the root group's terms must be unchanged.
-        has_moved = self.is_steady and any(b"moving leadership to the clients' node" in Path(node.log).read_bytes() for node in self.all)
+        has_moved = self.is_steady and any(b"moving leadership to the clients' node" in node.log.read_bytes() for node in self.all)
         steady = slice(3 if has_moved else None)
         assert self.terms()[steady] == self.first_terms[steady], f"the terms have changed from {self.first_terms} to {self.terms()}"
         pause, peak = self.longest_pause.value, self.peak_bytes()

@@ -6,7 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from typing import Any
 
-import kit
+from kit import polling
+from kit.http import http_
+from kit.resp import ReplyError
 
 from .fronts import Front, GrpcFront, HttpFront, JsonFront, RespFront, to_json
 from .limit import GRPC, HTTP, RESP, Refusal
@@ -36,7 +38,7 @@ def concurrently(work: Callable[[Any], Any], items: Sequence[Any]) -> list[Any]:
 
 
 def until(what: str, question: Callable[[], object]) -> None:
-    kit.until(what, question, DEADLINE_SECONDS)
+    polling.until(what, question, DEADLINE_SECONDS)
 
 
 def as_resp(reply: Any) -> Any:
@@ -49,7 +51,7 @@ def as_resp(reply: Any) -> Any:
         case {"status": status}:
             return status
         case {"error": error}:
-            return kit.ReplyError(error)
+            return ReplyError(error)
         case {"map": pairs}:
             return [as_resp(item) for pair in pairs for item in pair]
     return reply
@@ -108,7 +110,7 @@ class Trial(ExitStack):
         return self.nodes.info(self.node, name)
 
     def watchers(self) -> int:
-        lines = kit.http_("GET", self.node.port, "/metrics").body.decode().splitlines()
+        lines = http_("GET", self.node.port, "/metrics").body.decode().splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith("quorate_versioned_watchers "))
 
     def prepare(self, commands: Sequence[Command]) -> None:

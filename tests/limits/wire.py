@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-import kit
+from kit import resp
 
 from .limit import Missing, Refusal
 
@@ -41,12 +41,12 @@ def readable(links: Iterable[socket.socket], seconds: float = 0) -> int:
 
 def checked(reply: Any) -> Any:
     for one in reply if isinstance(reply, list) else [reply]:
-        if isinstance(one, kit.ReplyError):
+        if isinstance(one, resp.ReplyError):
             raise Refusal(one)
     return reply
 
 
-class Resp(kit.Resp):
+class Resp(resp.Resp):
     def __init__(self, port: int, is_slow: bool = False) -> None:
         self.socket = connect(port, is_slow)
         self.file = self.socket.makefile("rb")

@@ -3,8 +3,11 @@
 import subprocess
 from pathlib import Path
 
-from cluster import Missing, Process, program, until
-from nodes import PASSWORD, Node, Nodes
+from kit.commands import program
+from kit.errors import Missing
+from kit.polling import eventually
+from kit.process import Process, spawn
+from nodes import PASSWORD, Member, Nodes
 
 # Debian's python3-etcd3 is for Debian's interpreter.
 PYTHON = "/usr/bin/python3"
@@ -21,7 +24,7 @@ def require_programs() -> None:
 class Writer:
     """python-etcd3, which logs in once and never again. It knows one node."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Member) -> None:
         command = [PYTHON, "-B", str(Path(__file__).with_name("etcd3_writer.py")), str(node.port), PASSWORD]
         self.child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
@@ -32,7 +35,7 @@ class Writer:
             answer = self.child.stdout.readline()
             assert answer, "python-etcd3 has failed for good"
             return answer == "done\n"
-        until(f"{key} is written", attempt)
+        eventually(f"{key} is written", attempt)
 
 
 class EtcdUsers:
@@ -44,14 +47,14 @@ class EtcdUsers:
         self.busy = [self.etcdctl(f"busy-{node.name}", [node], "watch", "--prefix", "busy/", "--rev=1") for node in nodes.all]
         self.quiet = [self.etcdctl(f"quiet-{node.name}", [node], "watch", "--prefix", "quiet/", "--rev=1") for node in nodes.all]
         self.holder = self.etcdctl("holder", nodes.restarted, "lock", LOCK_TTL, "office")
-        until("the lock is taken", lambda: "office/" in self.holder.said())
+        eventually("the lock is taken", lambda: "office/" in self.holder.said())
         self.waiter = self.etcdctl("waiter", nodes.restarted, "lock", LOCK_TTL, "office")
         self.writers[0].create("quiet/first")
         self.hear(self.quiet, ["quiet/first"])
 
-    def etcdctl(self, name: str, nodes: list[Node], *words: str) -> Process:
+    def etcdctl(self, name: str, nodes: list[Member], *words: str) -> Process:
         endpoints = ",".join(f"127.0.0.1:{node.port}" for node in nodes)
-        return Process(self.work_dir, name, [program("etcdctl", "Debian's etcd-client"), f"--endpoints={endpoints}", f"--user=root:{PASSWORD}",
+        return spawn(self.work_dir, name, [program("etcdctl", "Debian's etcd-client"), f"--endpoints={endpoints}", f"--user=root:{PASSWORD}",
                                              "--dial-timeout=60s", "--command-timeout=60s", *words])
 
     def work(self) -> None:
@@ -69,14 +72,14 @@ class EtcdUsers:
             watcher.check()
             return [line for line in watcher.said().splitlines() if line.startswith(("busy/", "quiet/"))]
         for watcher in watchers:
-            until(f"{watcher.name} has seen {keys[-1]}", lambda: keys[-1] in seen(watcher))
+            eventually(f"{watcher.name} has seen {keys[-1]}", lambda: keys[-1] in seen(watcher))
             assert seen(watcher) == keys, f"{watcher.name} has seen {seen(watcher)}"
 
     def finish(self) -> None:
         self.writers[0].create("quiet/last")
         self.hear(self.quiet, ["quiet/first", "quiet/last"])
-        self.holder.child.terminate()
-        until("the waiter has the lock", lambda: "office/" in self.waiter.said())
+        self.holder.process.terminate()
+        eventually("the waiter has the lock", lambda: "office/" in self.waiter.said())
 
     def summary(self) -> str:
         return f"watchers saw {len(self.keys) + 2} changes, and the lock had one holder"

@@ -5,15 +5,14 @@ import importlib.util
 import os
 import random
 import signal
-import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 
 import etcd_users
-from cluster import Missing
-from main import ISOLATED, LOG_LINES, SKIPPED
+from kit.errors import SKIPPED, Missing
+from kit.folders import Folder, print_logs
+from kit.network import can_isolate, run_isolated
 from nodes import DAY, MIB, Nodes
 
 # In each season, the cache is written so many times over.
@@ -69,14 +68,13 @@ def inside(work: Path, binary: str, options: argparse.Namespace) -> None:
     try:
         live(work, binary, options)
     except BaseException:
-        for log in sorted(work.glob("*.log")):
-            print(f"--- {log.name}", *(line[:400] for line in log.read_text(errors="replace").splitlines()[-LOG_LINES:]), sep="\n")
+        print_logs(work)
         raise
 
 
 def outside(options: argparse.Namespace) -> int:
     """Runs this program again in namespaces of its own: it reaches only loopback, and no process outlives it."""
-    if subprocess.run([*ISOLATED, "ip", "link", "set", "lo", "up"], capture_output=True).returncode:
+    if not can_isolate():
         raise Missing("this user can't make a network namespace")
     if not importlib.util.find_spec("rq"):
         raise Missing("Python's rq is not installed")
@@ -84,11 +82,9 @@ def outside(options: argparse.Namespace) -> int:
     words = [f"--days={options.days}", f"--jumps={options.jumps}", f"--max-memory={options.max_memory}", f"--shards={options.shards}",
              f"--seed={options.seed}"]
     print("tests/month/run", *words, flush=True)
-    with tempfile.TemporaryDirectory(prefix="quorate-month-") as temporary:
-        work = tempfile.mkdtemp(prefix="month-", dir=options.keep) if options.keep else temporary
-        again = [sys.executable, "-B", "-u", __file__, *words, "--inside", work]
-        # The shell stays, as the first process of the namespace, to reap what is killed.
-        code = subprocess.run([*ISOLATED, "sh", "-c", 'ip link set lo up && "$@"; exit $?', "-", *again]).returncode
+    with Folder("quorate-month-", options.keep) as folder:
+        code = run_isolated([sys.executable, "-B", "-u", __file__, *words, "--inside", str(folder.path)]).returncode
+        folder.keep = bool(options.keep) or code != 0
     print("FAILED: tests/month/run " + " ".join(words) if code else "passed")
     return code
 
@@ -100,7 +96,7 @@ def main() -> int:
     parser.add_argument("--max-memory", type=int, default=128, metavar="MIB")
     parser.add_argument("--shards", type=int, default=0, help="gives the nodes so many shards")
     parser.add_argument("--seed", type=int, default=int(os.environ.get("QUORATE_TEST_SEED", random.getrandbits(32))))
-    parser.add_argument("--keep", metavar="DIR", help="keeps data and logs there")
+    parser.add_argument("--keep", metavar="DIR", help="keeps data and logs there, even after a success")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     options, binary = parser.parse_args(), os.path.abspath(os.environ["QUORATE_TEST_BINARY"])
     if options.jumps < JUMPS_MIN:

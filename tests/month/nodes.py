@@ -7,7 +7,10 @@ import subprocess
 import time
 from pathlib import Path
 
-from cluster import DEADLINE_SECONDS, QUORATE_PORTS, Process, b64, send, until
+from kit.http import b64, send
+from kit.node import Node, founding_flags
+from kit.polling import DEADLINE_SECONDS, eventually
+from kit.ports import QUORATE_PORTS
 
 PASSWORD = "for-a-month"
 MIB, HOUR, DAY = 1 << 20, 3600, 24 * 3600
@@ -25,7 +28,7 @@ class Clock:
         file.write_bytes(bytes(8))
         with open(file, "r+b") as opened:
             self.ahead = ctypes.c_int64.from_buffer(mmap.mmap(opened.fileno(), 8))
-        self.prefix = ["env", f"LD_PRELOAD={library}", f"MONTH_CLOCK={file}"]
+        self.variables = {"LD_PRELOAD": str(library), "MONTH_CLOCK": str(file)}
 
     def jump(self, seconds: int) -> None:
         self.ahead.value += seconds
@@ -34,20 +37,20 @@ class Clock:
         return time.time() + self.ahead.value
 
 
-class Node(Process):
+class Member(Node):
     def __init__(self, nodes: "Nodes", at: int) -> None:
         work, name = nodes.work, f"n{at + 1}"
-        self.port, self.engine, self.data = QUORATE_PORTS[at], ENGINES[at], work / name
-        peers = ",".join(f"127.0.0.1:{port}" for port in QUORATE_PORTS)
+        self.engine, self.data = ENGINES[at], work / name
         # All that is timed keeps its default. The sizes are small, so that each is reached early in the month.
-        super().__init__(work, name, [
-            *nodes.clock.prefix, nodes.binary, "serve", f"--id={name}", f"--listen=127.0.0.1:{self.port}", f"--data-dir={self.data}",
-            "--bootstrap-expect=3", f"--peers={peers}", f"--password-file={work}/password", f"--cluster-secret-file={work}/secret",
+        flags = [
+            *founding_flags([f"127.0.0.1:{port}" for port in QUORATE_PORTS]),
+            f"--password-file={work}/password", f"--cluster-secret-file={work}/secret",
             f"--engine={self.engine}", *(["--cache-size=16mb"] if self.engine == "disk" else []), f"--max-memory={nodes.max_memory // MIB}mb",
             *([f"--shards={nodes.shards}"] if nodes.shards else []),
             "--max-memory-policy=volatile-lru", "--snapshot-log-size=64mb", f"--backup-to={nodes.backups}", f"--backup-keep={BACKUPS_KEPT}",
             # A season of large values evicts most keys, which retention would treat as a loss.
-            "--backup-keep-before-loss=0s"])
+            "--backup-keep-before-loss=0s"]
+        super().__init__(nodes.binary, name, self.data, *flags, port_=QUORATE_PORTS[at], env=nodes.clock.variables, inherits_env=False)
 
     def metrics(self) -> dict[str, float]:
         text = send(self.port, "GET", "/metrics", headers={"Authorization": "Basic " + b64(f"default:{PASSWORD}")}).read().decode()
@@ -58,19 +61,19 @@ class Node(Process):
         self.check()
         return send(self.port, "GET", "/readyz").status == 200
 
-    def status(self, field: str) -> int:
-        return int(Path(f"/proc/{self.child.pid}/status").read_text().split(f"\n{field}:")[1].split()[0])
+    def process_status(self, field: str) -> int:
+        return int(Path(f"/proc/{self.process.pid}/status").read_text().split(f"\n{field}:")[1].split()[0])
 
     def resident(self) -> int:
         """In bytes, without the pages of the program's file, of which a debug build has very many."""
-        return self.status("RssAnon") * 1024
+        return self.process_status("RssAnon") * 1024
 
     def open_files(self) -> int:
-        return len(list(Path(f"/proc/{self.child.pid}/fd").iterdir()))
+        return len(list(Path(f"/proc/{self.process.pid}/fd").iterdir()))
 
     def restart(self, how: signal.Signals) -> None:
-        self.child.send_signal(how)
-        code = self.child.wait(DEADLINE_SECONDS)
+        self.process.send_signal(how)
+        code = self.process.wait(DEADLINE_SECONDS)
         assert code == (0 if how == signal.SIGTERM else -how), f"{self.name} has ended with {code}"
         self.start()
 
@@ -83,16 +86,16 @@ class Nodes:
         for name, text in [("password", PASSWORD), ("secret", "what all members know")]:
             (work / name).touch(0o600)
             (work / name).write_text(text)
-        self.all = [Node(self, at) for at in range(len(ENGINES))]
+        self.all = [Member(self, at).start() for at in range(len(ENGINES))]
         self.oldest, self.restarted = self.all[0], self.all[1:]
         self.wait()
 
     def wait(self) -> None:
-        until("all nodes are ready", lambda: all(node.is_ready() for node in self.all))
+        eventually("all nodes are ready", lambda: all(node.is_ready() for node in self.all))
 
     def tool(self, *words: str | Path) -> subprocess.CompletedProcess[str]:
         return subprocess.run([self.binary, *words], text=True, capture_output=True, timeout=DEADLINE_SECONDS)
 
-    def transfer(self, to: Node) -> None:
+    def transfer(self, to: Member) -> None:
         words = ["member", "transfer", to.name, f"--addr=127.0.0.1:{to.port}", f"--password-file={self.work}/password"]
-        until(f"{to.name} leads", lambda: self.tool(*words).returncode == 0)
+        eventually(f"{to.name} leads", lambda: self.tool(*words).returncode == 0)

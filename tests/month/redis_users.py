@@ -7,7 +7,8 @@ from typing import Any, TypeVar
 
 import redis
 import rq
-from cluster import DEADLINE_SECONDS, Process, until
+from kit.polling import DEADLINE_SECONDS, eventually
+from kit.process import spawn
 from nodes import DAY, MIB, PASSWORD, Nodes
 
 T = TypeVar("T")
@@ -36,7 +37,7 @@ def persist(what: str, action: Callable[[], T]) -> T:
             return [action()]
         except redis.RedisError as error:
             raise OSError(repr(error)) from error
-    return until(what, attempt)[0]
+    return eventually(what, attempt)[0]
 
 
 def do_job(record: str, number: int) -> None:
@@ -53,7 +54,7 @@ class Jobs:
         # RQ mixes slots.
         database = 1 if nodes.shards else 0
         self.queues = [rq.Queue(connection=connect(node.port, database)) for node in nodes.all]
-        self.workers = [Process(nodes.work, f"worker-{node.name}", ["env", f"PYTHONPATH={':'.join(sys.path)}", sys.executable, "-B", __file__,
+        self.workers = [spawn(nodes.work, f"worker-{node.name}", ["env", f"PYTHONPATH={':'.join(sys.path)}", sys.executable, "-B", __file__,
                                                                     str(node.port), str(database)]) for node in nodes.all]
 
     def work(self) -> None:
@@ -62,8 +63,8 @@ class Jobs:
             queue = self.chance.choice(self.queues)
             persist("a job is queued", lambda: queue.enqueue("redis_users.do_job", str(self.record), self.sent))
             self.sent += 1
-        until("every job is done", lambda: self.done() == set(range(self.sent)))
-        until("every worker waits", self.are_idle)
+        eventually("every job is done", lambda: self.done() == set(range(self.sent)))
+        eventually("every worker waits", self.are_idle)
 
     def done(self) -> set[int]:
         for worker in self.workers:
@@ -104,11 +105,11 @@ class Subscribers:
             return have_heard(greeting)
 
         # Nothing is kept for a subscriber whose node restarts. Once it is back, it must get all.
-        until("every subscriber listens", greet)
+        eventually("every subscriber listens", greet)
         news = [f"news {self.rounds}.{number}" for number in range(5)]
         for text in news:
             publisher.publish("news", text)
-        until("every subscriber has the news", lambda: have_heard(news[-1]))
+        eventually("every subscriber has the news", lambda: have_heard(news[-1]))
         assert all([text for text in texts if text.startswith("news")] == news for texts in heard), heard
 
     def summary(self) -> str:

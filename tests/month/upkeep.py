@@ -4,8 +4,8 @@ import os
 from collections import defaultdict
 from pathlib import Path
 
-from cluster import until
-from nodes import BACKUPS_KEPT, DAY, HOUR, MIB, Node, Nodes
+from kit.polling import eventually
+from nodes import BACKUPS_KEPT, DAY, HOUR, MIB, Member, Nodes
 from redis_users import connect, persist
 
 # A full cache returns to so many times --max-memory above an empty node.
@@ -32,15 +32,15 @@ class Timers:
 
     def after_jump(self) -> None:
         now, metrics = self.nodes.clock.now(), self.nodes.oldest.metrics
-        until("a key has expired", lambda: not persist("it is read", lambda: self.client.exists("ends")))
+        eventually("a key has expired", lambda: not persist("it is read", lambda: self.client.exists("ends")))
         assert persist("a key is read", lambda: self.client.exists("stays")), "a key has expired early"
         old = max((revision for at, revision in self.revisions if at < now - 1.1 * HOUR), default=0)
-        until("old history is compacted", lambda: metrics()["versioned_compacted_revision"] >= old)
-        until("this hour has its backup", lambda: metrics().get("backup_last_success_timestamp_seconds", 0) >= now // HOUR * HOUR)
-        until("old backups are removed", lambda: len(os.listdir(self.nodes.backups)) <= BACKUPS_KEPT)
+        eventually("old history is compacted", lambda: metrics()["versioned_compacted_revision"] >= old)
+        eventually("this hour has its backup", lambda: metrics().get("backup_last_success_timestamp_seconds", 0) >= now // HOUR * HOUR)
+        eventually("old backups are removed", lambda: len(os.listdir(self.nodes.backups)) <= BACKUPS_KEPT)
         self.backups.update(path.name for path in self.nodes.backups.glob("*.qbk"))
         if now >= self.scrubbed_at + DAY:
-            until("this day has its scrub", lambda: metrics()["scrubs_total"] > self.scrubs)
+            eventually("this day has its scrub", lambda: metrics()["scrubs_total"] > self.scrubs)
         if (scrubs := metrics()["scrubs_total"]) > self.scrubs:
             self.scrubs, self.scrubbed_at = scrubs, now
 
@@ -69,23 +69,23 @@ class Levels:
     def note(self) -> None:
         for node in self.nodes.all:
             # A file may be removed while they are counted.
-            disk = until("the files are counted", lambda: disk_bytes(node.data))
-            for name, value in zip(SLACK, [node.status("Threads"), node.open_files(), disk // MIB, node.resident() // MIB], strict=True):
+            disk = eventually("the files are counted", lambda: disk_bytes(node.data))
+            for name, value in zip(SLACK, [node.process_status("Threads"), node.open_files(), disk // MIB, node.resident() // MIB], strict=True):
                 self.series[node.name, name].append(value)
 
     def check_cache(self) -> str:
         """The cache is full, and the memory of each node that holds it returns below the bound."""
-        def share(node: Node) -> float:
+        def share(node: Member) -> float:
             return (node.resident() - self.empty[node.name] - self.nodes.shards * SHARD_BYTES) / self.nodes.max_memory
 
-        def has_returned(node: Node) -> bool:
+        def has_returned(node: Member) -> bool:
             if (found := share(node)) > RESIDENT_MAX:
                 raise OSError(f"it takes {found:.2f} times --max-memory")
             return True
 
         in_memory = [node for node in self.nodes.all if node.engine == "memory"]
         for node in in_memory:
-            until(f"the memory of {node.name} has returned", lambda: has_returned(node))
+            eventually(f"the memory of {node.name} has returned", lambda: has_returned(node))
             assert persist("INFO answers", connect(node.port).info)["used_memory"] > 0.8 * self.nodes.max_memory, "the cache is not full"
         return ", ".join(f"{node.name} {share(node):.2f}" for node in in_memory)
 

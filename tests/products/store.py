@@ -7,8 +7,12 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster, Missing, Process, program, until
-from kit import ReplyError, Resp
+from kit.cluster import Cluster
+from kit.commands import program
+from kit.errors import Missing
+from kit.etcd import EtcdCluster
+from kit.polling import eventually
+from kit.resp import ReplyError, Resp
 
 ROOT = Path(os.environ.get("QUORATE_TEST_DEBIAN_ROOT", "/")).resolve()
 LIBRARIES = f"usr/lib/{sysconfig.get_config_var('MULTIARCH')}"
@@ -21,14 +25,14 @@ def debian(package: str, path: str) -> list[str]:
     return ["env", f"LD_LIBRARY_PATH={ROOT / LIBRARIES}:{ROOT}/usr/lib/{package}", str(ROOT / path)]
 
 
-class Store(Cluster):
+class Store(EtcdCluster):
     """A cluster of which the product knows only `port`, which belongs to a follower at first."""
 
     restarts = 0
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self.follower = (self.leader() + 1) % len(self.ports)
+        self.follower = (self.leader_index() + 1) % len(self.ports)
         self.port = self.ports[self.follower]
 
     def kill_all(self, meanwhile: Callable[[], object] = lambda: None) -> None:
@@ -50,19 +54,22 @@ class RedisStore(Store):
         if binary:
             super().__init__(work, binary, *arguments, **options)
             return
-        self.work, self.binary, self.port = work, None, 6379
+        Cluster.__init__(self, program("redis-server", "Debian's redis-server"), folder=work)
+        self.is_control = True
+        self.work = work
+        self.port = 6379
         flags = ["--bind", "127.0.0.1", "--port", str(self.port), "--dir", str(work), "--appendonly", "yes", "--appendfsync", "always"]
-        self.members = [Process(work, "redis", [program("redis-server", "Debian's redis-server"), *flags])]
-        self.leader()
+        self.add(*flags, name="redis", port_=self.port, is_control=True, inherits_env=False).start()
+        self.leader_index()
 
-    def leader(self) -> int:
-        if self.binary:
-            return super().leader()
-        until("Redis has loaded its data", lambda: self.command("PING"))
+    def leader_index(self) -> int:
+        if not self.is_control:
+            return super().leader_index()
+        eventually("Redis has loaded its data", lambda: self.command("PING"))
         return 0
 
     def kill_leader(self, meanwhile: Callable[[], object]) -> None:
-        if self.binary:
+        if not self.is_control:
             super().kill_leader(meanwhile)
         else:
             self.kill_all()

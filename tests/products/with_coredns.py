@@ -4,7 +4,10 @@ import json
 import socket
 import struct
 
-from cluster import Process, b64, program, until
+from kit.commands import program
+from kit.http import b64
+from kit.polling import eventually
+from kit.process import spawn
 from store import Store
 
 STORE = Store
@@ -29,18 +32,18 @@ def resolve(name: str) -> set[str]:
 def run(store: Store) -> str:
     config = store.work / "Corefile"
     config.write_text(f"shop.test:{PORT} {{\n bind 127.0.0.1\n errors\n etcd {{\n endpoint http://127.0.0.1:{store.port}\n }}\n}}\n")
-    coredns = Process(store.work, "coredns", [program("coredns", "conda-forge's coredns"), "-conf", config])
+    coredns = spawn(store.work, "coredns", [program("coredns", "conda-forge's coredns"), "-conf", config])
     addresses: set[str] = set()
 
     def register(name: str, address: str, lease: str = "0") -> None:
         record = {"key": b64(f"/skydns/test/shop/web/{name}"), "value": b64(json.dumps({"host": address})), "lease": lease}
-        until(f"{name} is stored", lambda: store.post("kv/put", record, store.follower))
+        eventually(f"{name} is stored", lambda: store.post("kv/put", record, store.follower))
 
     def progress() -> None:
         name, address = f"host{len(addresses)}", f"127.0.1.{len(addresses) + 1}"
         register(name, address)
         addresses.add(address)
-        assert until(f"{name} resolves", lambda: resolve(f"{name}.web.shop.test")) == {address}
+        assert eventually(f"{name} resolves", lambda: resolve(f"{name}.web.shop.test")) == {address}
         lease = store.post("lease/grant", {"TTL": 600}, store.follower)["ID"]
         register("leased", "127.0.2.1", lease)
         assert resolve("web.shop.test") == addresses | {"127.0.2.1"}

@@ -2,7 +2,8 @@
 
 import json
 
-from cluster import Process, until
+from kit.polling import eventually
+from kit.process import spawn
 from store import LIBRARIES, RedisStore, debian
 
 STORE = RedisStore
@@ -23,9 +24,9 @@ def run(store: RedisStore) -> str:
     # Without this file, Icinga derives the id of its environment from a CA certificate.
     (store.work / "icingadb.env").write_text(json.dumps("1" * 40))
     directories = [f"-D{name}Dir={store.work}" for name in ("Config", "Data", "Log", "Cache", "Spool", "InitRun", "Zones")]
-    icinga = Process(store.work, "icinga", [*debian("icinga2-bin", f"{LIBRARIES}/icinga2/sbin/icinga2"), "daemon", "-c", config,
+    icinga = spawn(store.work, "icinga", [*debian("icinga2-bin", f"{LIBRARIES}/icinga2/sbin/icinga2"), "daemon", "-c", config,
                                             "-DRunAsUser=root", "-DRunAsGroup=root", *directories])
-    until("Icinga has published its configuration", lambda: "Initial config/status dump finished" in icinga.said())
+    eventually("Icinga has published its configuration", lambda: "Initial config/status dump finished" in icinga.said())
     outages: set[str] = set()
 
     def values(key: str, field: str) -> set[str]:
@@ -37,13 +38,13 @@ def run(store: RedisStore) -> str:
 
     def progress() -> None:
         # Icinga drops the state updates that it sends on a broken connection, also with Redis.
-        until("Icinga has connected", lambda: icinga.said().count("Connected to Redis server") > store.restarts)
+        eventually("Icinga has connected", lambda: icinga.said().count("Connected to Redis server") > store.restarts)
         numbers = range(len(outages), len(outages) + 10)
         commands.write_text("".join(f"[1] PROCESS_HOST_CHECK_RESULT;host{it};1;outage {it}\n" for it in numbers))
         outages.update(f"outage {it}" for it in numbers)
-        until("the history has every outage", lambda: history() == outages)
-        until("the states show every outage", lambda: values("icinga:host:state", "output") >= outages)
-        until("every host is published", lambda: values("icinga:host", "name") == {f"host{it}" for it in range(HOSTS)})
+        eventually("the history has every outage", lambda: history() == outages)
+        eventually("the states show every outage", lambda: values("icinga:host:state", "output") >= outages)
+        eventually("every host is published", lambda: values("icinga:host", "name") == {f"host{it}" for it in range(HOSTS)})
 
     store.disturb(progress)
     icinga.check()

@@ -4,7 +4,9 @@ import hashlib
 import json
 from urllib.parse import urlsplit
 
-from cluster import Process, send, until
+from kit.http import send
+from kit.polling import eventually
+from kit.process import spawn
 from store import RedisStore, debian
 
 STORE = RedisStore
@@ -31,13 +33,13 @@ def run(store: RedisStore) -> str:
         "redis": {"addr": f"127.0.0.1:{store.port}", "pool": {"maxidle": 4}},
         "http": {"addr": f"127.0.0.1:{PORT}", "debug": {"addr": f"127.0.0.1:{DEBUG_PORT}", "prometheus": {"enabled": True}}},
     }))
-    registry = Process(store.work, "registry", [*debian("docker-registry", "usr/bin/docker-registry"), "serve", config])
+    registry = spawn(store.work, "registry", [*debian("docker-registry", "usr/bin/docker-registry"), "serve", config])
     layers: dict[str, str] = {}
 
     def progress() -> None:
         for _ in range(10):
             layer = "layer" * (len(layers) + 1)
-            layers[until("a layer is pushed", lambda: push(layer))] = layer
+            layers[eventually("a layer is pushed", lambda: push(layer))] = layer
         # The registry falls back to its files, so a successful pull alone proves nothing.
         assert {it.decode() for it in store.command("SMEMBERS", "repository::shop::blobs")} == set(layers)
         for digest, layer in layers.items():

@@ -6,7 +6,9 @@ import json
 import socket
 from typing import Any
 
-from cluster import Process, Refused, send, until
+from kit.http import Refused, send
+from kit.polling import eventually
+from kit.process import Process, spawn
 from store import ROOT, RedisStore, debian
 
 STORE = RedisStore
@@ -57,8 +59,8 @@ def start(store: RedisStore) -> Process:
     directories = {"SHARE": SHARE, "PLUGINS": SHARE / "plugins", "LUALIB": SHARE / "lualib", "RULES": SHARE / "rules",
                    **dict.fromkeys(["CONF", "LOCAL_CONF", "DB", "RUN", "LOG", "WWW"], store.work)}
     variables = [f"--var={name}DIR={path}" for name, path in directories.items()]
-    rspamd = Process(store.work, "rspamd", [*debian("rspamd", "usr/bin/rspamd"), "--no-fork", "--insecure", "-c", config, *variables])
-    until("Rspamd answers", lambda: send(PORT, "GET", "/ping"))
+    rspamd = spawn(store.work, "rspamd", [*debian("rspamd", "usr/bin/rspamd"), "--no-fork", "--insecure", "-c", config, *variables])
+    eventually("Rspamd answers", lambda: send(PORT, "GET", "/ping"))
     return rspamd
 
 
@@ -72,16 +74,16 @@ def run(store: RedisStore) -> str:
     def progress() -> None:
         number = next(numbers)
         for kind, signature in itertools.product(["spam", "ham"], ["alice", "bruno", "carol", "david", "erika"]):
-            until(f"{kind} is learned", lambda: submit(f"/learn{kind}", f"{kind}{number}", signature=signature))
+            eventually(f"{kind} is learned", lambda: submit(f"/learn{kind}", f"{kind}{number}", signature=signature))
             learned[f"{kind}{number}"] = f"BAYES_{kind.upper()}"
         for topic, symbol in learned.items():
             verdict = submit("/checkv2", topic)
             assert symbol in verdict["symbols"], verdict
         assert submit("/checkv2", f"bulk{number}", f"user{number}")["action"] == "no action"
-        until("the sender is limited", lambda: submit("/checkv2", f"bulk{number}", f"user{number}")["action"] == "soft reject")
+        eventually("the sender is limited", lambda: submit("/checkv2", f"bulk{number}", f"user{number}")["action"] == "soft reject")
         for earlier in range(number):
             assert submit("/checkv2", "again", f"user{earlier}")["action"] == "soft reject"
-        until("the history has every round", lambda: history() >= {f"bulk{it}" for it in range(number + 1)})
+        eventually("the history has every round", lambda: history() >= {f"bulk{it}" for it in range(number + 1)})
 
     # Rspamd requires a name server, although these modules send no queries.
     with socket.socket(type=socket.SOCK_DGRAM) as name_server:

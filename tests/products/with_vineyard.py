@@ -3,7 +3,9 @@
 import itertools
 import subprocess
 
-from cluster import DEADLINE_SECONDS, Process, program, until
+from kit.commands import program
+from kit.polling import DEADLINE_SECONDS, eventually
+from kit.process import spawn
 from store import Store
 
 STORE = Store
@@ -37,8 +39,8 @@ def run(store: Store) -> str:
     for path in sockets:
         # Without `etcd_cmd`, Vineyard starts its own etcd if it rejects the store.
         flags = [f"--socket={path}", "--rpc=false", "--size=16M", "--etcd_cmd=/bin/false", f"--etcd_endpoint=http://127.0.0.1:{store.port}"]
-        servers.append(Process(store.work, path.stem, [vineyardd, *flags]))
-        until(f"the {path.stem} server listens", lambda: "will listen on" in servers[-1].said())
+        servers.append(spawn(store.work, path.stem, [vineyardd, *flags]))
+        eventually(f"the {path.stem} server listens", lambda: "will listen on" in servers[-1].said())
     numbers = itertools.count()
 
     def progress() -> None:

@@ -5,7 +5,9 @@ import socket
 from pathlib import Path
 from typing import Any
 
-from kit import ALONE, PATIENCE, Node, http_, until
+from kit.http import http_
+from kit.node import ALONE, Node
+from kit.polling import PATIENCE, until
 from operations import Transcript
 
 

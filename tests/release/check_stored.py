@@ -21,9 +21,19 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-import exchanges
-from kit import ALONE, HERE, Dead, Failed, Node, ReplyError, Resp, concurrently, home, http_, output_of, until
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
+import exchanges
+from kit.commands import output_of
+from kit.errors import Dead, Failed
+from kit.folders import home, run_suite
+from kit.http import http_
+from kit.node import ALONE, Node
+from kit.polling import until
+from kit.resp import ReplyError, Resp
+from parallel import concurrently
+
+HERE = os.path.dirname(os.path.abspath(__file__))
 ENGINES = ("memory", "disk")
 FAR_MS = 4_000_000_000_000
 SCRIPT = "return redis.call('HGET', KEYS[1], ARGV[1])"
@@ -290,7 +300,7 @@ def send_other_entries(binary: str, node: Node) -> None:
         ("POST", "/v3/maintenance/alarm", b'{"action": "DEACTIVATE", "alarm": "NOSPACE"}', None),
     ):
         if (answer := http_(method, node.port, path, body, headers)).status >= 300:
-            raise Failed(f"{method} {path}: {answer.body}")
+            raise Failed(f"{method} {path}: {answer.body!r}")
     other = Node(binary, "n2", os.path.join(home(), "n2"), "--join", node.addr).start().ready()
     other.resp().must("SET", "forwarded", "v")
     output_of(binary, "member", "remove", "n2", "--addr", node.addr)
@@ -321,7 +331,7 @@ def request_json(node: Node, path: str, body: dict[str, Any] | None = None) -> A
     """Sends a GET, or a POST if there is a body. Returns the JSON response without etcd's header."""
     response = http_("GET", node.port, path) if body is None else http_("POST", node.port, path, json.dumps(body))
     if response.status != 200:
-        raise Failed(f"{path}: {response.body}")
+        raise Failed(f"{path}: {response.body!r}")
     return {name: value for name, value in response.json().items() if name != "header"}
 
 
@@ -528,4 +538,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_suite(main)

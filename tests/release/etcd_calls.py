@@ -9,7 +9,8 @@ import json
 import os
 from typing import Any, NamedTuple
 
-from kit import ALONE, Node, first_bytes, run
+from kit.commands import first_bytes, run
+from kit.node import ALONE, Node
 from recording import without_figures, without_numbers
 
 Message = dict[str, Any]

@@ -12,8 +12,17 @@ import sys
 import threading
 import time
 
-from kit import (Failed, Node, ReplyError, hash_of, home, http_, is_free, name_of, port, read_all, run,
-                 until)
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+
+from kit.commands import run
+from kit.errors import Failed
+from kit.folders import home, run_suite
+from kit.http import http_
+from kit.node import Node
+from kit.polling import until
+from kit.ports import is_free, port
+from kit.resp import ReplyError
+from manifest import hash_of, name_of, read_all
 
 SMALL = {"memory": ["--snapshot-log-size", "1kb"],
          "disk": ["--engine", "disk", "--cache-size", "1mb", "--snapshot-log-size", "32kb"]}
@@ -396,4 +405,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    run_suite(main)

@@ -9,7 +9,11 @@ import re
 import shlex
 from typing import Any
 
-from kit import ALONE, Node, http_, output_of, port, run, until
+from kit.commands import output_of, run
+from kit.http import http_
+from kit.node import ALONE, Node
+from kit.polling import until
+from kit.ports import port
 from recording import shape
 
 

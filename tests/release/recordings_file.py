@@ -8,9 +8,7 @@ import os
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from kit import HERE
-
-FILE = os.path.join(HERE, "recordings.jsonl")
+FILE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "recordings.jsonl")
 # The responses of each release, by version and then by part.
 Recordings = dict[str, dict[str, Any]]
 

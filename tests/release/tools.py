@@ -5,7 +5,9 @@ import os
 import shlex
 from typing import Any
 
-from kit import ALONE, Node, run, until
+from kit.commands import run
+from kit.node import ALONE, Node
+from kit.polling import until
 from recording import shape
 
 

@@ -44,7 +44,7 @@ async def restart_under_load(store: Store, follower: Server) -> None:
 
     async def restart() -> None:
         began = monotonic()
-        follower.start(store.command(follower))
+        follower.start()
         await until(lambda: follower.metric("quorate_applied_index"))
         while await lag() > 20 and monotonic() < began + 18:
             await sleep(0.25)

@@ -19,10 +19,16 @@ import pathlib
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
+
+from kit.cluster import Cluster
+from kit.folders import Folder
+from kit.polling import holds_within
 
 HERE = pathlib.Path(__file__).resolve().parent
 HOSTS = ["10.99.0.1", "10.99.0.2", "10.99.0.3"]
@@ -120,15 +126,6 @@ listen quorate
 """
 
 
-def until(condition: Callable[[], object], seconds: float) -> bool:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.1)
-    return True
-
-
 class Site:
     """Three nodes and a host for clients. Leaving `stack` ends all that was started."""
 
@@ -139,7 +136,7 @@ class Site:
         ready, *self.holders = self.wire.stdout.readline().split() or [""]
         if ready != "ready":
             sys.exit(f"no network namespaces: {(folder / 'wire.log').read_text()}")
-        self.nodes: list[subprocess.Popen[str]] = []
+        self.nodes: list[subprocess.Popen[bytes]] = []
         self.variables = {"NODES": ",".join(HOSTS), "PORT": str(PORT), "PYTHONDONTWRITEBYTECODE": "1"}
         if security != "plain":
             self.variables["PASSWORD"] = PASSWORD
@@ -191,13 +188,15 @@ class Site:
         if self.security == "tls":
             self.make_certificate()
             flags = [*flags, "--tls-cert", "node.pem", "--tls-key", "node.key"]
+        cluster = Cluster(binary, "--insecure", "--stop-on-eof", *flags, folder=self.folder)
         for node, host in enumerate(HOSTS):
             entrance = ["--join", f"{HOSTS[0]}:{PORT}"] if node else ["--bootstrap"]
-            name = f"n{node + 1}"
-            serve = [binary, "serve", "--id", name, "--data-dir", name, "--listen", f"{host}:{PORT}", "--insecure", "--stop-on-eof"]
-            self.nodes.append(self.start(self.on(node, *serve, *entrance, *flags), name))
+            member = cluster.add(*entrance, host=host, port_=PORT, prefix=self.on(node), cwd=self.folder, stdin=subprocess.PIPE,
+                                 start_new_session=True)
+            self.nodes.append(member.start().process)
+            self.stack.callback(end, member.process)
         for node in range(len(HOSTS)):
-            assert until(lambda: self.ask(node, "INFO", "raft").count("voter=1") == len(HOSTS), START_PATIENCE), "no cluster"
+            assert holds_within(lambda: self.ask(node, "INFO", "raft").count("voter=1") == len(HOSTS), START_PATIENCE), "no cluster"
 
     def leader(self) -> int:
         found: list[int] = []
@@ -206,7 +205,7 @@ class Site:
             found[:] = [node for node in range(len(HOSTS)) if "raft_role:leader" in self.ask(node, "INFO", "raft")]
             return found
 
-        assert until(look, START_PATIENCE), "no leader"
+        assert holds_within(look, START_PATIENCE), "no leader"
         return found[0]
 
     def start_client(self, client: Client) -> "Record":
@@ -227,10 +226,10 @@ class Site:
         tls = "check-ssl ca-file ca.pem" if self.security == "tls" else ""
         (self.folder / "haproxy.cfg").write_text(HAPROXY.format(*HOSTS, port=PORT, tls=tls))
         self.start(self.on(CLIENT_HOST, "haproxy", "-db", "-f", "haproxy.cfg"), "haproxy")
-        assert until(lambda: self.cli("-h", "127.0.0.1", "-p", str(PORT), "PING") == "PONG\n", START_PATIENCE), "no HAProxy"
+        assert holds_within(lambda: self.cli("-h", "127.0.0.1", "-p", str(PORT), "PING") == "PONG\n", START_PATIENCE), "no HAProxy"
 
 
-def end(process: subprocess.Popen[str]) -> None:
+def end(process: subprocess.Popen[Any]) -> None:
     """Kills a process that we have started, with its children."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
@@ -303,7 +302,7 @@ class Record:
         """The acknowledged writes that `node` does not have; for a queue, the jobs that were not done."""
         numbers = list(self.times["ok"])
         if self.client.is_queue:
-            until(lambda: all(number in self.times["done"] for number in numbers), FAULT_PATIENCE)
+            holds_within(lambda: all(number in self.times["done"] for number in numbers), FAULT_PATIENCE)
             return [number for number in numbers if number not in self.times["done"]]
         # Django puts a version in front of each key.
         prefix = ":1:" if self.client.package == "django-redis" else ""
@@ -322,7 +321,7 @@ def try_out(site: Site, binary: str, clients: list[Client], fault: str, within: 
     if way == "haproxy":
         site.start_haproxy()
     records = [site.start_client(client) for client in clients]
-    until(lambda: all(record.is_settled(0) for record in records), START_PATIENCE)
+    holds_within(lambda: all(record.is_settled(0) for record in records), START_PATIENCE)
     # A busy machine may have caused an election. Clients that came through a name or a balancer are still at the first node.
     victim = site.leader() if way in ("sentinel", "cluster") else 0
     started = [record for record in records if record.has_worked_since(0)]
@@ -331,7 +330,7 @@ def try_out(site: Site, binary: str, clients: list[Client], fault: str, within: 
     # A node that is shut down serves for a moment longer.
     assert fault != "shutdown" or site.nodes[victim].wait(FAULT_PATIENCE) == 0, "the shutdown has failed"
     gone = time.monotonic()
-    until(lambda: all(record.is_settled(gone) for record in started), FAULT_PATIENCE)
+    holds_within(lambda: all(record.is_settled(gone) for record in started), FAULT_PATIENCE)
     for record in records:
         errors = f"{len(record.errors)} errors" + (f", the last: {record.errors[-1][:100]}" if record.errors else "")
         ended = "" if record.process.poll() is None else "has ended; "
@@ -362,13 +361,15 @@ def main() -> int:
     for security, fault in itertools.product(options.security, options.faults):
         for way, clients in itertools.groupby((it for it in chosen if fault not in it.stays), lambda it: it.way):
             with contextlib.ExitStack() as stack:
-                folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
+                case = stack.enter_context(Folder("quorate-failover-"))
+                folder = case.path
                 if options.logs:
                     options.logs.mkdir(exist_ok=True)
                     stack.callback(keep_logs, folder, options.logs / f"{security}-{fault}-{way}")
                 for has_passed, name, seen in try_out(Site(stack, folder, security), options.binary, list(clients), fault, options.within):
                     print(f"{'ok  ' if has_passed else 'FAIL'} {security:8} {fault:8} {name:22} {seen}", flush=True)
                     failures += not has_passed
+                    case.keep |= not has_passed
     return 1 if failures else 0
 
 

@@ -2,7 +2,7 @@
 """any_node.py BINARY [--only ray|glide]: programs that inspect the role of their server run through any node, and survive the loss of the leader.
 
 A program gets one address. For each name on its standard input, it stores the name, and prints `stored:` with all names stored so far.
-RELEASED_KEEP=1 keeps the logs."""
+RELEASED_KEEP=1 keeps the logs even after a success."""
 
 import argparse
 import contextlib
@@ -11,16 +11,23 @@ import pathlib
 import subprocess
 import sys
 
-from trial import HERE, PATIENCE, Balancer, install_python, leader_of, start_cluster
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
-sys.path.insert(0, str(HERE.parents[2] / "release"))
+from kit.balancer import Balancer
+from kit.cluster import Cluster
+from kit.folders import home, run_suite
+from kit.packages import install_python_packages
+from kit.polling import until
 
-from kit import home, until  # noqa: E402
+HERE = pathlib.Path(__file__).resolve().parent
+# The longest wait for a third-party program, in seconds.
+PATIENCE = 120
 
 
 class Trial:
     def __init__(self, package):
-        self.command = [install_python(package), "-B", HERE / f"{package}_client.py"]
+        python = install_python_packages(package, HERE / f"requirements-{package}.txt")
+        self.command = [python, "-B", HERE / f"{package}_client.py"]
         self.folder, self.names = pathlib.Path(home()), []
 
     @contextlib.contextmanager
@@ -52,33 +59,33 @@ class Trial:
             process.wait()
 
 
-def leader_first(nodes):
-    leader = until("all nodes are up to date", lambda: leader_of(nodes))
-    return sorted(nodes, key=lambda node: node is not leader)
+def leader_first(cluster):
+    leader = until("all nodes are up to date", cluster.expendable_leader)
+    return sorted(cluster.members, key=lambda node: node is not leader)
 
 
 def ray(binary):
     trial = Trial("ray")
-    nodes = start_cluster(binary, trial.folder, [])
-    own = leader_first(nodes)[1]
+    cluster = Cluster(binary, folder=trial.folder).form()
+    own = leader_first(cluster)[1]
     with trial.program(own.addr) as store:
         store("through-a-follower")
-        leader = leader_first(nodes)[0]
+        leader = leader_first(cluster)[0]
         assert leader is not own, "an unexpected election has made Ray's node the leader; run the trial again"
         leader.kill()
         store("after-the-leader-was-killed")
     leader.start()
-    with trial.program(leader_first(nodes)[0].addr) as store:
+    with trial.program(leader_first(cluster)[0].addr) as store:
         store("new-head-through-the-leader")
 
 
 def glide(binary):
     trial = Trial("glide")
-    nodes = start_cluster(binary, trial.folder, ["--always-primary"])
-    for node in nodes:
+    cluster = Cluster(binary, "--always-primary", folder=trial.folder).form()
+    for node in cluster.members:
         with trial.program(node.addr) as store:
             store(f"through-{node.name}")
-    nodes = leader_first(nodes)
+    nodes = leader_first(cluster)
     with trial.program(Balancer(nodes).addr) as store:
         store("through-a-balancer")
         nodes[0].kill()
@@ -98,4 +105,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    run_suite(main)

@@ -11,12 +11,18 @@ import pathlib
 import subprocess
 import sys
 
-from trial import HERE, INSTALLED, PATIENCE, install
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
-sys.path.insert(0, str(HERE.parents[2] / "release"))
+from kit.cluster import Cluster
+from kit.folders import home, run_suite
+from kit.node import Node
+from kit.packages import INSTALLED, install_node_packages
+from kit.polling import until
+from kit.process import LIVING
 
-from kit import LIVING, Node, home, http_, until  # noqa: E402
-
+HERE = pathlib.Path(__file__).resolve().parent
+# The longest wait for a third-party program, in seconds.
+PATIENCE = 120
 QUEUES = ["calm", "busy"]
 
 
@@ -26,10 +32,9 @@ class Trial:
         self.quorate("backup", "keygen", "key")
         self.archive = [f"{self.folder}/backups", "--backup-key-file", f"{self.folder}/key"]
         flags = ["--engine", engine, "--archive-every", "1s", "--backup-every", "999d", "--backup-to", *self.archive]
-        first = Node(binary, "n1", f"{self.folder}/n1", *flags).start("--bootstrap").ready()
-        self.nodes = [first] + [Node(binary, name, f"{self.folder}/{name}", *flags).start("--join", first.addr) for name in ("n2", "n3")]
-        until("three voters", lambda: sum(it["voter"] for it in http_("GET", first.port, "/v1/node").json()["members"]) == 3)
-        until("a backup", lambda: http_("GET", first.port, "/v1/node").json()["backup"]["last"])
+        cluster = Cluster(binary, *flags, folder=self.folder).form()
+        self.nodes = cluster.members
+        until("a backup", lambda: cluster.status()["backup"]["last"])
 
     def quorate(self, *words):
         ended = subprocess.run([self.binary, *words], cwd=self.folder, capture_output=True, text=True)
@@ -121,7 +126,7 @@ def main():
     parser.add_argument("--engine", choices=["memory", "disk"], help="default: both")
     parser.add_argument("--jobs", type=int, default=3200, help="in each queue at the flush; by default, its list is too large to be written at once")
     options = parser.parse_args()
-    install("bullmq")
+    install_node_packages()
     for engine in [options.engine] if options.engine else ["memory", "disk"]:
         print(engine, flush=True)
         Trial(options.binary, engine, options.jobs).run()
@@ -129,4 +134,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    run_suite(main)

@@ -5,34 +5,26 @@ Each package has a program here, which runs as a producer and as workers. All of
 front of the nodes. They record what they send and do, and `verdict.py` compares that with what the package promises.
 
 The packages are installed from their registries into `target/packages`, which needs Python 3.11, Node.js 20 and Cargo.
-RELEASED_KEEP=1 keeps the records and the logs."""
+RELEASED_KEEP=1 keeps the records and the logs even after a success."""
 
 import argparse
-import functools
-import itertools
 import os
 import pathlib
-import socket
 import subprocess
 import sys
-import threading
 import time
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
+
+from kit.balancer import Balancer
+from kit.cluster import Cluster
+from kit.folders import home, run_suite
+from kit.http import http_
+from kit.packages import INSTALLED, install_node_packages, install_python_packages, run_once
+from kit.polling import until
+from verdict import PROMISES, Record
+
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parents[2] / "release"))
-
-from kit import Node, home, http_, until  # noqa: E402
-from verdict import PROMISES, Record  # noqa: E402
-
-INSTALLED = HERE.parents[3] / "target" / "packages"
-NODE_PACKAGES = [
-    "@socket.io/redis-streams-adapter@0.3.1",
-    "bee-queue@2.0.0",
-    "bullmq@6.7.12",
-    "ioredis@6.2.0",
-    "socket.io@4.8.4",
-    "socket.io-client@4.8.4",
-]
 NAMES = sorted(path.stem.removeprefix("with_") for path in HERE.glob("with_*"))
 
 # In seconds: between two kills, and until the killed node is started again.
@@ -43,79 +35,17 @@ PATIENCE = 120
 
 
 def install(name):
-    """Returns the command of a package's program. Versions are pinned, so that only Quorate changes from run to run."""
+    """Returns the command of a package's program."""
     program = HERE / f"with_{name}"
     if program.is_dir():
         run_once("cargo", "build", "-q", "--locked", "--manifest-path", program / "Cargo.toml", "--target-dir", INSTALLED / "rust")
         return [INSTALLED / "rust" / "debug" / program.name]
     if program.with_suffix(".js").exists():
-        run_once("npm", "install", "--silent", "--ignore-scripts", "--prefix", (INSTALLED / "node").resolve(), *NODE_PACKAGES)
+        install_node_packages()
         return ["node", program.with_suffix(".js")]
-    return [install_python(name), program.with_suffix(".py")]
-
-
-def install_python(name):
-    """Returns a Python interpreter that can import the package."""
     own = HERE / f"requirements-{name}.txt"
-    environment, requirements = (name, own) if own.exists() else ("python", HERE / "requirements.txt")
-    python = INSTALLED / environment / "bin" / "python"
-    if not python.exists():
-        run_once(sys.executable, "-m", "venv", INSTALLED / environment)
-    run_once(python, "-m", "pip", "install", "-q", "-r", requirements)
-    return python
-
-
-@functools.cache
-def run_once(*command):
-    subprocess.run(command, check=True)
-
-
-class Balancer:
-    """One address for all nodes: each connection goes to the next node that takes it."""
-
-    def __init__(self, nodes):
-        self.order = itertools.cycle(nodes)
-        self.tries = len(nodes)
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.addr = "127.0.0.1:%d" % self.listener.getsockname()[1]
-        threading.Thread(target=self.run, daemon=True).start()
-
-    def run(self):
-        while True:
-            client, _ = self.listener.accept()
-            threading.Thread(target=self.join, args=[client, self.next_node()], daemon=True).start()
-
-    def next_node(self):
-        for node in itertools.islice(self.order, self.tries):
-            try:
-                return socket.create_connection(("127.0.0.1", node.port))
-            except OSError:
-                continue
-        return None
-
-    def join(self, client, node):
-        if node is None:
-            return client.close()
-        back = threading.Thread(target=self.pass_on, args=[node, client], daemon=True)
-        back.start()
-        self.pass_on(client, node)
-        back.join()
-        client.close()
-        node.close()
-
-    @staticmethod
-    def pass_on(source, target):
-        try:
-            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(1 << 16):
-                target.sendall(data)
-        except OSError:
-            pass  # One that breaks ends as one that is closed.
-        for end in (source, target):
-            try:
-                end.shutdown(socket.SHUT_RDWR)
-            except OSError:
-                pass  # It is closed.
+    python = install_python_packages(name, own) if own.exists() else install_python_packages()
+    return [python, program.with_suffix(".py")]
 
 
 class Program:
@@ -149,28 +79,12 @@ def now_ms():
     return time.time_ns() // 1_000_000
 
 
-def start_cluster(binary, folder, flags):
-    first = Node(binary, "n1", f"{folder}/n1", *flags).start("--bootstrap").ready()
-    nodes = [first] + [Node(binary, name, f"{folder}/{name}", *flags).start("--join", first.addr).ready() for name in ("n2", "n3")]
-    until("three voters", lambda: sum(it["voter"] for it in http_("GET", first.port, "/v1/node").json()["members"]) == 3)
-    return nodes
-
-
-def leader_of(nodes):
-    """The leader, when all nodes are there and have what it has: else its death would leave no majority."""
-    for node in nodes:
-        status = http_("GET", node.port, "/v1/node").json()
-        if status["role"] == "leader":
-            members = status["members"]
-            return node if all(it["alive"] and it["lag"] < 100 for it in members) else None
-    return None
-
-
-def kill_leaders(nodes, programs, seconds):
+def kill_leaders(cluster, programs, seconds):
     """Returns the times of the kills, in milliseconds."""
+    nodes = cluster.members
     kills, end = [], time.time() + seconds
     while not kills or time.time() < end:
-        leader = until("all nodes are there", lambda: tend(programs) or leader_of(nodes))
+        leader = until("all nodes are there", lambda: tend(programs) or cluster.expendable_leader())
         if "SHARDS" in os.environ:
             until("all shards are there", lambda: tend(programs) or all(http_("GET", it.port, "/readyz").status == 200 for it in nodes))
             leader = nodes[len(kills) % len(nodes)]
@@ -180,7 +94,7 @@ def kill_leaders(nodes, programs, seconds):
         wait(programs, DOWNTIME)
         leader.start()
         wait(programs, KILL_INTERVAL - DOWNTIME)
-    until("all nodes are there", lambda: leader_of(nodes))
+    until("all nodes are there", lambda: cluster.expendable_leader())
     return kills
 
 
@@ -215,24 +129,24 @@ def main():
     flags = []
     if options.shards:
         os.environ["SHARDS"], flags = options.shards, ["--shards", options.shards, "--cluster-mode=true"]
-    nodes = start_cluster(options.binary, folder, flags)
-    balancer = Balancer(nodes)
+    cluster = Cluster(options.binary, *flags, folder=folder).form()
+    balancer = Balancer(cluster.members)
     programs = [Program(commands[name], name, role, balancer.addr, folder)
                 for name in names for role in ["work"] * PROMISES[name].workers + ["produce"]]
     try:
-        return run(nodes, programs, names, folder, 60 * options.minutes)
+        return run(cluster, programs, names, folder, 60 * options.minutes)
     finally:
         for program in programs:
             program.end()
 
 
-def run(nodes, programs, names, folder, seconds):
+def run(cluster, programs, names, folder, seconds):
     def records(end):
         return {name: Record(folder / name, end) for name in names}
 
     # A kill tests a package only when its programs are at work.
     wait(programs, PATIENCE, lambda: all(it.has_caught_up for it in records(0).values()))
-    kills = kill_leaders(nodes, programs, seconds)
+    kills = kill_leaders(cluster, programs, seconds)
     end = now_ms()
     # Dramatiq leaves a job to its worker for as long as that lives, even if the job never arrived.
     for program in programs:
@@ -256,4 +170,4 @@ def report(records, programs, kills):
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_suite(main)

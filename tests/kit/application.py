@@ -9,10 +9,9 @@ import threading
 import time
 from pathlib import Path
 
-from kit import until
-from packages.jobs.trial import INSTALLED, install
-
-from .machines import clock
+from .packages import INSTALLED, install_node_packages, install_python_packages
+from .polling import until
+from .process import clock
 
 PROGRAMS = Path(__file__).resolve().with_name("programs")
 # The database of each application, and one of its keys.
@@ -24,8 +23,8 @@ RESTART_SECONDS = 1
 
 
 def install_packages() -> None:
-    install("bullmq")
-    install("celery")
+    install_node_packages()
+    install_python_packages()
 
 
 class Application:

@@ -6,10 +6,11 @@ import enum
 import time
 from typing import Any
 
-from kit import Node, Resp, until
-
 from .application import JOB_SECONDS_MAX, Application
-from .machines import clock
+from .node import Node
+from .polling import until
+from .process import clock
+from .resp import Resp
 
 # A worker that keeps running eventually executes the jobs in these keys. BullMQ retries its active jobs when their locks expire.
 BACKLOG_KEYS = {"queue:default", "retry", "celery", "rq:queue:default", "bull:mail:wait", "bull:mail:active"}
