@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
-from kit.node import founding_flags
+from kit.node import bootstrap_flags
 
 from . import HOST, PASSWORD, network, tls
 from .clients import Redis, etcd_call, until
@@ -92,7 +92,7 @@ class Quorate(Store):
         return f"{HOST}:{node.second_port if self.settings.link else node.port}"
 
     def flags(self, node: Server) -> list[object]:
-        words: list[object] = [*founding_flags([self.peer_address(member) for member in self.nodes])]
+        words: list[object] = [*bootstrap_flags([self.peer_address(member) for member in self.nodes])]
         words += ["--engine", self.options.engine, "--max-memory", self.settings.max_memory]
         if self.settings.link:
             words += ["--peer-advertise", self.peer_address(node)]

@@ -7,7 +7,7 @@ from typing import Any, Self
 
 from .errors import Failed
 from .folders import home
-from .node import Node, founding_flags
+from .node import Node, bootstrap_flags
 from .polling import until
 from .process import clock
 
@@ -61,7 +61,7 @@ class Cluster:
     def expect_members(self) -> None:
         """Configures the members to create the cluster together when all have started."""
         for node in self.members:
-            node.flags += founding_flags([member.addr for member in self.members])
+            node.flags += bootstrap_flags([member.addr for member in self.members])
 
     def start_joining(self) -> Node:
         return self.make("--join", ",".join(it.addr for it in self.staying())).start()

@@ -13,7 +13,7 @@ from .certificates import PUBLIC, certify
 from .cluster import Cluster
 from .commands import program
 from .http import b64, send
-from .node import founding_flags
+from .node import bootstrap_flags
 from .polling import eventually
 from .ports import ETCD_PORTS, QUORATE_PORTS
 from .process import ETCD_VARIABLES
@@ -56,8 +56,8 @@ class EtcdCluster(Cluster):
         # With so small a cache and log, reads do go to the disk, and restarts load a snapshot.
         small = ["--cache-size=1mb"] if self.engine == "disk" else []
         shards = [f"--shards={count}"] if (count := os.environ.get("QUORATE_TEST_SHARDS")) else []
-        founding = founding_flags([url.split("/")[-1] for url in self.urls])
-        return [*shards, f"--engine={self.engine}", *small, "--snapshot-log-size=256kb", *founding, *(tls if self.tls else [])]
+        bootstrap = bootstrap_flags([url.split("/")[-1] for url in self.urls])
+        return [*shards, f"--engine={self.engine}", *small, "--snapshot-log-size=256kb", *bootstrap, *(tls if self.tls else [])]
 
     def etcd_flags(self, port: int) -> list[str]:
         work, url, peer = self.work, self.urls[self.ports.index(port)], f"http://127.0.0.1:{port + 1}"

@@ -62,6 +62,6 @@ class Node(Process):
         return link
 
 
-def founding_flags(peers: Sequence[str]) -> list[str]:
+def bootstrap_flags(peers: Sequence[str]) -> list[str]:
     """The flags with which the nodes at the addresses `peers` create a cluster together."""
     return ["--bootstrap-expect", str(len(peers)), "--peers", ",".join(peers)]

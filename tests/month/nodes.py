@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 from kit.http import b64, send
-from kit.node import Node, founding_flags
+from kit.node import Node, bootstrap_flags
 from kit.polling import DEADLINE_SECONDS, eventually
 from kit.ports import QUORATE_PORTS
 
@@ -43,7 +43,7 @@ class Member(Node):
         self.engine, self.data = ENGINES[at], work / name
         # All that is timed keeps its default. The sizes are small, so that each is reached early in the month.
         flags = [
-            *founding_flags([f"127.0.0.1:{port}" for port in QUORATE_PORTS]),
+            *bootstrap_flags([f"127.0.0.1:{port}" for port in QUORATE_PORTS]),
             f"--password-file={work}/password", f"--cluster-secret-file={work}/secret",
             f"--engine={self.engine}", *(["--cache-size=16mb"] if self.engine == "disk" else []), f"--max-memory={nodes.max_memory // MIB}mb",
             *([f"--shards={nodes.shards}"] if nodes.shards else []),
