@@ -24,5 +24,5 @@ jobs:
           init-shell: none
       # The tests of power loss, the package, the container and the chart require root.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run --full
-      # Fails if a step was skipped.
+      # Fails if a step of the gate or of the full run was skipped.
       - run: sudo --preserve-env env "PATH=$PATH" cargo xtask ci --full --status

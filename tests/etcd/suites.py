@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """Runs the test suites of two of etcd's clients on one node of Quorate and on one of etcd, where there is only loopback.
 
 The suites are not ours. docs/internals/testing.md says what FOLDER must hold.
@@ -104,7 +105,7 @@ def score(folder: Path, name: str) -> bool:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="cargo xtask etcd-suites")
+    parser = argparse.ArgumentParser(prog="tests/etcd/suites.py")
     parser.add_argument("folder", type=Path, help=f"has the suites, ready to run: {', '.join(SUITES)}")
     parser.add_argument("--only", choices=list(SUITES))
     parser.add_argument("--inside", nargs=3, help=argparse.SUPPRESS)

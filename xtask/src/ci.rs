@@ -2,13 +2,17 @@
 //!
 //! The *gate* is the default set of steps. It uses fixed seeds and asserts no wall-clock times, so
 //! that only a code change can break it. The *full run* adds the slow steps, uses a new random
-//! seed, and records the commit on which each step last passed.
+//! seed, and records the commit on which each step last passed. The *release run* adds the
+//! remaining suites. The module `suites` lists the suites of all three levels.
 
 mod execute;
 mod history;
 mod options;
 mod report;
+mod requirements;
 mod steps;
+mod suite;
+mod suites;
 mod test_list;
 
 use std::collections::VecDeque;
@@ -19,64 +23,67 @@ use history::History;
 pub(crate) use options::Options;
 use options::Scope;
 use report::Report;
-use steps::{BUILD, FIRST_IDLE, QUICK, Step, TEST, Work};
+use steps::{Step, Work};
+use suite::Suite;
+pub(crate) use suites::has_row_for;
+use suites::{BUILD, FIRST_IDLE, QUICK, SUITES, TEST, UNIT};
 
 pub(crate) fn run(options: &Options) -> Outcome {
     let mut history = None;
-    if options.scope == Scope::Full {
+    if options.is_recorded() {
         history = Some(History::load()?);
     }
-    let all = steps::all(options.seed)?;
-    let names: Vec<&str> = all.iter().map(|step| step.name).collect();
+    let level = options.scope.level();
     if let Some(history) = &history
         && options.status
     {
-        print!("{}", history.table(&names));
-        return Ok(Verdict::passed_if(names.iter().all(|name| history.is_current(name))));
+        print!("{}", history.table(SUITES, level));
+        let (current, all) = history.progress(SUITES, level);
+        return Ok(Verdict::passed_if(current == all));
     }
 
     let is_done = |name: &str| {
         options.resume && history.as_ref().is_some_and(|history| history.is_current(name))
     };
-    let selected = select(all, options, is_done)?;
+    let selected = select(SUITES.to_vec(), options, is_done)?;
+    let steps = selected.iter().map(|suite| suite.step(options.seed)).collect::<Result<_, _>>()?;
     if let Some(seed) = options.seed {
-        println!("full run with --seed {seed}");
+        println!("{level} run with --seed {seed}");
     }
-    let reports = run_steps(selected.into(), options, history.as_mut())?;
+    let reports = run_steps(steps, options, history.as_mut())?;
 
     if let Some(history) = &history {
-        print!("\n{}", history.table(&names));
+        print!("\n{}", history.table(SUITES, level));
     }
     print!("{}", report::table(&reports, &options.repeat_command()));
     Ok(Verdict::passed_if(reports.iter().all(|report| report.verdict != Verdict::Failed)))
 }
 
-/// Returns the steps that `options` select and that are not done yet. The optimized build is added
-/// whenever a step uses it, so that no step tests a stale binary.
+/// Returns the suites that `options` select and that are not done yet. The optimized build is added
+/// whenever a suite uses it, so that no suite tests a stale binary.
 fn select(
-    mut steps: Vec<Step>,
+    mut suites: Vec<Suite>,
     options: &Options,
     is_done: impl Fn(&str) -> bool,
-) -> Result<Vec<Step>, String> {
+) -> Result<Vec<Suite>, String> {
     if options.scope == Scope::Quick {
-        steps.push(steps::unit_tests());
+        suites.push(UNIT);
     }
-    let names: Vec<&str> = steps.iter().map(|step| step.name).collect();
+    let names: Vec<&str> = suites.iter().map(|suite| suite.name).collect();
     if let Some(unknown) = options.only.iter().find(|name| !names.contains(&name.as_str())) {
         return Err(format!("there is no step `{unknown}`; the steps are {}", names.join(", ")));
     }
-    let is_wanted = |step: &Step| {
+    let is_wanted = |suite: &Suite| {
         let is_selected = match options.scope {
-            _ if !options.only.is_empty() => options.only.iter().any(|name| name == step.name),
-            Scope::Quick => QUICK.contains(&step.name),
-            Scope::Gate => step.is_in_gate,
-            Scope::Full => true,
+            _ if !options.only.is_empty() => options.only.iter().any(|name| name == suite.name),
+            Scope::Quick => QUICK.contains(&suite.name),
+            scope => suite.level <= scope.level(),
         };
-        is_selected && !is_done(step.name)
+        is_selected && !is_done(suite.name)
     };
-    let needs_build = steps.iter().any(|step| is_wanted(step) && step.needs_build);
-    steps.retain(|step| is_wanted(step) || (needs_build && step.name == BUILD));
-    Ok(steps)
+    let needs_build = suites.iter().any(|suite| is_wanted(suite) && suite.needs_build);
+    suites.retain(|suite| is_wanted(suite) || (needs_build && suite.name == BUILD));
+    Ok(suites)
 }
 
 fn run_steps(
@@ -115,21 +122,28 @@ fn run_steps(
 
 #[cfg(test)]
 mod tests {
+    use super::suite::{Level, Run, check, test};
     use super::*;
 
     fn selected(arguments: &[&str], done: &[&str]) -> Result<Vec<&'static str>, String> {
-        let step = |name| Step::new(name, Work::Skip(""));
-        let slow = Step { is_in_gate: false, ..step("slow").after_build() };
-        let steps = vec![step("fmt"), step(BUILD), step("sim").after_build(), slow];
+        let run = Run::Lines(&[]);
+        let suites = vec![
+            check("fmt", Level::Gate, run),
+            check(BUILD, Level::Gate, run),
+            test("sim", Level::Gate, run),
+            test("slow", Level::Full, run),
+            check("rare", Level::Release, run),
+        ];
         let options = Options::parse(arguments).unwrap();
-        let steps = select(steps, &options, |name| done.contains(&name))?;
-        Ok(steps.iter().map(|step| step.name).collect())
+        let suites = select(suites, &options, |name| done.contains(&name))?;
+        Ok(suites.iter().map(|suite| suite.name).collect())
     }
 
     #[test]
-    fn full_run_includes_the_gate() {
+    fn each_level_includes_the_lower_levels() {
         assert_eq!(selected(&[], &[]).unwrap(), ["fmt", BUILD, "sim"]);
         assert_eq!(selected(&["--full"], &[]).unwrap(), ["fmt", BUILD, "sim", "slow"]);
+        assert_eq!(selected(&["--release"], &[]).unwrap(), ["fmt", BUILD, "sim", "slow", "rare"]);
         assert_eq!(selected(&["--quick"], &[]).unwrap(), ["fmt", "unit"]);
     }
 
@@ -150,7 +164,7 @@ mod tests {
     fn no_step_tests_an_old_binary_after_a_failed_build() {
         let steps = [
             Step::new(BUILD, Work::Own(|| Ok(Verdict::Failed))),
-            Step::new("sim", Work::Own(|| Ok(Verdict::Passed))).after_build(),
+            Step { needs_build: true, ..Step::new("sim", Work::Own(|| Ok(Verdict::Passed))) },
             Step::new("doc", Work::Own(|| Ok(Verdict::Passed))),
         ];
         let reports = run_steps(steps.into(), &Options::default(), None).unwrap();

@@ -21,7 +21,7 @@ mod instructions;
 mod metadata;
 mod optimized;
 mod outcome;
-mod packages;
+mod placeholders;
 mod release;
 mod scripts;
 mod shared_build;
@@ -43,10 +43,13 @@ cargo xtask <command>
   ci [--only STEP,...] [--fail-fast]   the gate that every change must pass, with fixed seeds
   ci --full [--resume] [--seed N]      the gate and all slow steps, with a new seed; --resume skips the steps
                                        that have passed on this commit
-  ci --full --status                   lists all steps, and the commit on which each last passed
+  ci --release [--resume] [--seed N]   the full run, and the suites that must also pass before a release
+  ci [--full] --status                 lists all suites, their levels, and the commit on which each last passed
   ci --quick                           format, arrows, tidy, lints and unit tests: before each commit
   ci --tested CODE SECONDS OUTPUT      for .ci/run: counts a `cargo test` that is over as the step `test`
   test --test TARGET [NAME]            `cargo test` in the optimized build; TARGET is processes or scenarios
+  run SCRIPT [ARGUMENT...]             a suite's script with your own arguments, on the optimized build; the words
+                                       BINARY and RELEASED stand for that binary and for the last release
   fix                                  what a program can correct: clippy --fix, fmt, generated docs
   arrows                               prints who may import whom, and checks it
   tidy                                 rules about files, words and links
@@ -55,19 +58,7 @@ cargo xtask <command>
   torture [--minutes M] [--seed S]     real processes under a storm of faults, checked as in `sim`; also
           [--nodes 3|5] [--engine E]     `--nodes N` voters (else the seed chooses), `--engine E` for all nodes
                                        (memory, disk), or for every other one (mixed)
-  upgrade [--old BINARY]               a rolling upgrade under writes, from the last release to this checkout;
-          [--new BINARY]                 builds the binaries that are not given
-  release [--old ...] [--new ...]      `upgrade`, and a build of every published crate: before a release
-  packages [--minutes M] [--only A,B]  job queues such as Celery and BullMQ, while leaders are killed; needs Node.js
-  any-node [--only ray|glide]          Ray and Valkey Glide through followers and a killed leader
-  flushed-jobs [--engine E] [--jobs N] BullMQ under load and a FLUSHALL, which is undone in both ways; needs Node.js
-  etcd [--only A,B] [--engine E]       etcdctl, Kubernetes, Patroni, Traefik and Python's clients, while nodes are killed
-  products [--only A,B] [--control]    servers such as Rspamd and CoreDNS, while nodes are killed
-  etcd-suites FOLDER                   the test suites of etcd3 (npm) and aetcd, from FOLDER, on Quorate and on etcd
-  limits [--only A,B] [--shards N]     every stated limit, on three nodes, through each protocol; see `limits --help`
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
-  month [--jumps N] [--shards N]       clients that log in once, while the clocks jump through a month; needs rq, etcdctl
-  growth [--kills | --waits]           clients, while three machines grow to nine and back; needs redis-py, Node.js
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
   instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
   deny                                 licences, advisories, sources and bans of the dependencies";
@@ -90,6 +81,7 @@ fn run(arguments: &[&str]) -> Outcome {
     match arguments {
         ["ci", options @ ..] => ci::run(&ci::Options::parse(options)?),
         ["test", options @ ..] => optimized::run_with_binary(optimized::test(&options.join(" "))),
+        ["run", words @ ..] if !words.is_empty() => run_script(words),
         ["fix"] => fix::run(),
         ["arrows"] => arrows::run(),
         ["tidy"] => tidy::run(),
@@ -99,18 +91,7 @@ fn run(arguments: &[&str]) -> Outcome {
         ["instructions", "--record"] => instructions::record(),
         ["planted"] => sim::planted(),
         ["fuzz", options @ ..] => fuzz::run(options),
-        ["upgrade", options @ ..] => release::upgrade(options),
-        ["release", options @ ..] => release::run(options),
         ["torture", options @ ..] => soak::TORTURE.run(options),
-        ["packages", options @ ..] => packages::run(options),
-        ["any-node", options @ ..] => packages::any_node(options),
-        ["flushed-jobs", options @ ..] => packages::flushed_jobs(options),
-        ["etcd", options @ ..] => packages::etcd(options),
-        ["products", options @ ..] => packages::products(options),
-        ["etcd-suites", options @ ..] => packages::etcd_suites(options),
-        ["limits", options @ ..] => packages::limits(options),
-        ["month", options @ ..] => packages::month(options),
-        ["growth", options @ ..] => packages::growth(options),
         ["life", options @ ..] => soak::LIFE.run(options),
         [] | ["help" | "--help" | "-h"] => {
             println!("{USAGE}");
@@ -118,6 +99,17 @@ fn run(arguments: &[&str]) -> Outcome {
         }
         _ => Err(format!("unknown command `{}`\n\n{USAGE}", arguments.join(" ")).into()),
     }
+}
+
+fn run_script(words: &[&str]) -> Outcome {
+    let mut verdict = Verdict::Passed;
+    for line in placeholders::commands(words)? {
+        verdict = optimized::run_with_binary(line)?;
+        if verdict != Verdict::Passed {
+            break;
+        }
+    }
+    Ok(verdict)
 }
 
 /// `cargo run` keeps the caller's directory, but all paths here are relative to the workspace root.

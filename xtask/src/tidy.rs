@@ -18,6 +18,7 @@ mod outside;
 mod pointers;
 mod ratchet;
 mod roles;
+mod suites;
 mod titles;
 mod tree;
 mod unrun;
@@ -38,6 +39,7 @@ const RULES: &[Rule] = &[
     layers::check,
     upward::check,
     unrun::check,
+    suites::check,
     headers::check,
     links::check,
     locks::check,

@@ -31,6 +31,11 @@ pub(crate) fn of_run(seed: Option<u32>) -> Result<Vec<(String, String)>, Box<dyn
     Ok(variables)
 }
 
+/// The program that lints the workflows.
+pub(crate) fn actionlint() -> Result<String, Box<dyn Error>> {
+    Ok(get("QUORATE_TEST_ACTIONLINT")?.unwrap_or("actionlint".to_owned()))
+}
+
 /// Returns a variable from the environment, or else the path that `.ci/run` has recorded for it.
 pub(crate) fn get(name: &str) -> Result<Option<String>, Box<dyn Error>> {
     let recorded = of_run(None)?.into_iter().find(|(other, _)| other == name);

@@ -6,7 +6,8 @@ use std::thread;
 use std::time::Instant;
 
 use super::report::Report;
-use super::steps::{BACKGROUND, Finished, Step, Work};
+use super::steps::{Finished, Step, Work};
+use super::suites::BACKGROUND;
 use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
 

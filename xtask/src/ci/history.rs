@@ -1,10 +1,11 @@
-//! Records the commit on which each step of the full CI run last passed, so that an interrupted run
-//! can resume.
+//! Records the commit on which each suite last passed in a full or release run, so that an
+//! interrupted run can resume.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs;
 
+use super::suite::{Level, Suite};
 use crate::command::CommandLine;
 use crate::outcome::Verdict;
 
@@ -69,20 +70,29 @@ impl History {
         *commit == self.commit && !commit.ends_with(MODIFIED) && !has_failed
     }
 
-    pub(super) fn table(&self, steps: &[&str]) -> String {
-        let mut text = String::from("step             last passed on\n");
-        for step in steps {
-            text += &match self.steps.get(*step) {
-                Some((commit, false)) => format!("{step:<16} {commit}\n"),
-                Some((commit, true)) => format!("{step:<16} {commit}, and failed since\n"),
-                None => format!("{step:<16} never\n"),
+    /// Lists all `suites`. The last line counts only the suites up to `level`.
+    pub(super) fn table(&self, suites: &[Suite], level: Level) -> String {
+        let mut text = String::from("step             level    last passed on\n");
+        for suite in suites {
+            let result = match self.steps.get(suite.name) {
+                Some((commit, false)) => commit.clone(),
+                Some((commit, true)) => format!("{commit}, and failed since"),
+                None => "never".to_owned(),
             };
+            text += &format!("{:<16} {:<8} {result}\n", suite.name, suite.level);
         }
         if self.commit.ends_with(MODIFIED) {
             return text + "The checkout has changed; only results of an unchanged commit count.\n";
         }
-        let current = steps.iter().filter(|step| self.is_current(step)).count();
-        text + &format!("{current} of {} steps have passed on {}.\n", steps.len(), self.commit)
+        let (current, all) = self.progress(suites, level);
+        let commit = &self.commit;
+        text + &format!("{current} of {all} steps up to level {level} have passed on {commit}.\n")
+    }
+
+    /// Of the suites up to `level`, returns how many are current, and how many there are.
+    pub(super) fn progress(&self, suites: &[Suite], level: Level) -> (usize, usize) {
+        let counted = suites.iter().filter(|suite| suite.level <= level);
+        (counted.clone().filter(|suite| self.is_current(suite.name)).count(), counted.count())
     }
 }
 
@@ -96,6 +106,10 @@ fn checked_out() -> Result<String, Box<dyn Error>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ci::suite::{Run, check};
+
+    const SUITES: [Suite; 2] =
+        [check("sim", Level::Gate, Run::Lines(&[])), check("deb", Level::Release, Run::Lines(&[]))];
 
     fn history(commit: &str) -> History {
         History { commit: commit.to_owned(), steps: BTreeMap::new() }
@@ -110,10 +124,21 @@ mod tests {
         assert!(!history.is_current("deb"));
         history.commit = "bbbb".to_owned();
         assert_eq!(
-            history.table(&["sim", "deb"]),
-            "step             last passed on\nsim              aaaa\ndeb              never\n\
-             0 of 2 steps have passed on bbbb.\n"
+            history.table(&SUITES, Level::Release),
+            "step             level    last passed on\n\
+             sim              gate     aaaa\n\
+             deb              release  never\n\
+             0 of 2 steps up to level release have passed on bbbb.\n"
         );
+    }
+
+    #[test]
+    fn suites_of_a_higher_level_are_listed_but_not_counted() {
+        let mut history = history("aaaa");
+        history.update("sim", Verdict::Passed, "aaaa");
+        assert_eq!(history.progress(&SUITES, Level::Full), (1, 1));
+        assert_eq!(history.progress(&SUITES, Level::Release), (1, 2));
+        assert!(history.table(&SUITES, Level::Full).contains("deb              release  never"));
     }
 
     #[test]
@@ -122,7 +147,7 @@ mod tests {
         history.update("sim", Verdict::Passed, "aaaa");
         history.update("sim", Verdict::Failed, "aaaa");
         assert!(!history.is_current("sim"));
-        assert!(history.table(&["sim"]).contains("aaaa, and failed since"));
+        assert!(history.table(&SUITES, Level::Full).contains("aaaa, and failed since"));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use super::steps::Finished;
+use super::suite::Level;
 use crate::outcome::Verdict;
 
 /// The set of steps to run, unless `--only` names steps.
@@ -15,6 +16,18 @@ pub(super) enum Scope {
     #[default]
     Gate,
     Full,
+    Release,
+}
+
+impl Scope {
+    /// The highest level of the suites in this scope.
+    pub(super) fn level(self) -> Level {
+        match self {
+            Self::Quick | Self::Gate => Level::Gate,
+            Self::Full => Level::Full,
+            Self::Release => Level::Release,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -26,7 +39,7 @@ pub(crate) struct Options {
     pub(super) resume: bool,
     /// Print where each step last passed, and run nothing.
     pub(super) status: bool,
-    /// The seed of a full run. Other runs have none, so each test uses its fixed seed.
+    /// The seed of a full or release run. The gate has none, so each test uses its fixed seed.
     pub(super) seed: Option<u32>,
     /// The result of `cargo test`, which `.ci/run` starts as a user would.
     pub(super) tested: Option<Finished>,
@@ -38,11 +51,12 @@ impl Options {
         let mut rest = arguments.iter().copied();
         while let Some(argument) = rest.next() {
             match argument {
-                "--quick" | "--full" if options.scope != Scope::Gate => {
-                    return Err("pass either --quick or --full, and only once".into());
+                "--quick" | "--full" | "--release" if options.scope != Scope::Gate => {
+                    return Err("pass only one of --quick, --full and --release".into());
                 }
                 "--quick" => options.scope = Scope::Quick,
                 "--full" => options.scope = Scope::Full,
+                "--release" => options.scope = Scope::Release,
                 "--fail-fast" => options.fail_fast = true,
                 "--resume" => options.resume = true,
                 "--status" => options.status = true,
@@ -62,21 +76,32 @@ impl Options {
                 }
             }
         }
-        if options.scope == Scope::Full {
+        if options.status && options.scope == Scope::Gate {
+            options.scope = Scope::Release;
+        }
+        if options.is_recorded() {
             if options.tested.is_some() {
-                return Err("--full runs `cargo test` with its own seed; remove --tested".into());
+                return Err(
+                    "this run starts `cargo test` with its own seed; remove --tested".into()
+                );
             }
             let random = u32::try_from(RandomState::new().hash_one(()) >> 32)?;
             options.seed.get_or_insert(random);
         } else if options.resume || options.status || options.seed.is_some() {
-            return Err("--resume, --status and --seed apply to the full run; add --full".into());
+            return Err("--resume, --status and --seed require --full or --release".into());
         }
         Ok(options)
+    }
+
+    /// Whether the run draws a seed, and records its results in the history.
+    pub(super) fn is_recorded(&self) -> bool {
+        self.scope.level() > Level::Gate
     }
 
     /// The command that repeats this run with the same seeds.
     pub(super) fn repeat_command(&self) -> String {
         match (self.scope, self.seed) {
+            (Scope::Release, Some(seed)) => format!("cargo xtask ci --release --seed {seed}"),
             (_, Some(seed)) => format!("cargo xtask ci --full --seed {seed}"),
             (Scope::Quick, None) => "cargo xtask ci --quick".to_owned(),
             (_, None) => "cargo xtask ci".to_owned(),
@@ -115,10 +140,11 @@ mod tests {
             "--wat",
             "--only",
             "--resume",
-            "--status",
+            "--quick --status",
             "--seed 7",
             "--full --seed x",
             "--full --quick",
+            "--full --release",
             "--full --tested 0 9 Cargo.toml",
             "--tested 0",
             "--tested 0 9 no-such-file",
@@ -134,6 +160,12 @@ mod tests {
         assert_ne!([draw(), draw()], [draw(), draw()]);
         let options = Options::parse(&["--full", "--resume", "--seed", "7"]).unwrap();
         assert_eq!(options.repeat_command(), "cargo xtask ci --full --seed 7");
+    }
+
+    #[test]
+    fn status_judges_all_levels_unless_one_is_named() {
+        assert_eq!(Options::parse(&["--status"]).unwrap().scope, Scope::Release);
+        assert_eq!(Options::parse(&["--status", "--full"]).unwrap().scope, Scope::Full);
     }
 
     #[test]

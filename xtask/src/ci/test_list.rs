@@ -35,6 +35,10 @@ impl TestList {
         })
     }
 
+    pub(super) fn all(&self) -> CommandLine {
+        optimized::test(&format!("--no-fail-fast {}", self.targets))
+    }
+
     pub(super) fn listed(&self) -> CommandLine {
         self.command(&self.names().join(" "))
     }
