@@ -17,3 +17,4 @@ pub mod shown;
 
 pub use login::Login;
 pub use nodes::{Nodes, Visit};
+pub use quorate_cluster::content;

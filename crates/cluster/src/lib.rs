@@ -3,6 +3,7 @@
 //! The crate performs no I/O. The HTTP front-end and the tools fetch the inputs, and call the same
 //! functions, so they can't disagree about a cluster.
 
+pub mod content;
 pub mod doctor;
 pub mod documents;
 pub mod plan;
