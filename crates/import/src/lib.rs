@@ -38,6 +38,7 @@ mod link;
 mod manifest;
 mod mapping;
 mod obstacles;
+mod omitted;
 mod options;
 mod pause;
 mod probes;
@@ -72,6 +73,7 @@ pub use self::etcd::{EtcdReport, run as from_etcd};
 #[doc(hidden)]
 pub use self::fuzzing::check_append_only;
 pub use self::mapping::{Mapping, Selection};
+pub use self::omitted::coverage;
 pub use self::options::{Options, Place, UserOptions};
 pub use self::report::Report;
 

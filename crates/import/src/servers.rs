@@ -9,8 +9,8 @@ use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::connection::{Connection, Endpoint, items, text};
 use quorate_resp::Value;
 
+use super::omitted;
 use super::options::Options;
-use super::{search_indexes, settings};
 
 /// How long a chain of replicas may be.
 const CHAIN_MAX: usize = 8;
@@ -88,13 +88,7 @@ impl Servers {
     /// What the source has or does that is not copied.
     pub(crate) fn notes(&self, options: &Options) -> Outcome<Vec<String>> {
         let mut connection = self.given.connect()?;
-        let mut notes = Vec::new();
-        let users = connection.call(&["ACL", "USERS"])?;
-        let users = items(&users).iter().filter_map(text).filter(|name| name != "default").count();
-        if users > 0 && options.users.is_none() {
-            let advice = "run the same command with --only-users to copy them";
-            notes.push(format!("the source's {users} users are not copied: {advice}"));
-        }
+        let mut notes = omitted::notes(&mut connection, options)?;
         let missing = missing_commands(&mut connection)?;
         if !missing.is_empty() {
             let names = missing.join(", ");
@@ -102,8 +96,6 @@ impl Servers {
                 "the source's clients have used commands that Quorate does not support: {names}"
             ));
         }
-        notes.extend(search_indexes::note(&connection.call(&["FT._LIST"])?));
-        notes.extend(settings::notes(&mut connection)?);
         Ok(notes)
     }
 }
