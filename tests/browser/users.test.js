@@ -40,3 +40,13 @@ test("a preset is shown by name, unless its rules were changed", async (t) => {
   ]);
   await checkLooks(page, "presets");
 });
+
+test("a preset of an earlier release is shown as outdated", async (t) => {
+  const node = await new Node(t, "n1", ["--bootstrap"]).start().answers("readyz");
+  const rules =
+    "on nopass ~* &* +@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves " +
+    "+client|list +@versioned -vkv.import";
+  await node.run(["ACL", "SETUSER", "shop", ...rules.split(" ")]);
+  const page = await open(t, `${node.url}#/users`);
+  await sees(card(page, "Users and ACL rules"), "application (outdated), keys *");
+});

@@ -1,6 +1,7 @@
 // The Console view runs Redis commands that the user types in redis-cli syntax.
 
 import { parseLine } from "./console/line.js";
+import { Omitted } from "./console/omitted.js";
 import { shownReply } from "./console/reply.js";
 import { Session } from "./console/session.js";
 import { commandOf, completions, help, loadTable } from "./console/table.js";
@@ -146,7 +147,7 @@ export class Console extends Component {
       <${Heading} title="Console" about="Run Redis commands with your user's permissions. Blocking commands return immediately." />
       <section class="card console" aria-label="Console">
         <div class="transcript" role="log" tabindex="0" ref=${this.transcript}>
-          ${exchanges.length > 0 ? exchanges.map(exchange) : html`<p class="muted">Try <code>SET greeting hello</code>, <code>INFO server</code> or <code>help set</code>.</p>`}
+          ${exchanges.length > 0 ? exchanges.map(exchange) : html`<p class="muted">Try <code>SET greeting hello</code>, <code>INFO server</code> or <code>help set</code>.</p><${Omitted} />`}
         </div>
         <div class="entry">
           <ul id="completions" role="listbox" aria-label="Completions" hidden=${offered.length === 0}>

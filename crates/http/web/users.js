@@ -5,6 +5,7 @@ import { shown } from "./bytes.js";
 import { count, counted, time } from "./format.js";
 import { Card, Empty, Heading, loaded, table, typed } from "./parts.js";
 import { Poll } from "./poll.js";
+import { presetOf } from "./presets.js";
 import { Component, html } from "./view.js";
 
 /** @import {Reply} from "./api.js" */
@@ -14,18 +15,6 @@ import { Component, html } from "./view.js";
 
 const SHOWN_MAX = 100;
 const RULES_CHARACTERS_MAX = 1000;
-
-// The command rules of the presets, as in `crates/app/src/commands/user/preset.rs`.
-const APPLICATION =
-  "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves +client|list " +
-  "+module|list +@versioned -vkv.import";
-const WITHIN_PREFIX =
-  `${APPLICATION} -flushdb -function|load -function|delete -function|flush -function|restore ` +
-  "-function|kill -script|flush -script|kill";
-const READER =
-  "-@all +@read +@connection +@transaction +cluster -@admin +info +time +role +cluster|replicas " +
-  "+cluster|slaves +module|list +acl|whoami +eval_ro +evalsha_ro +fcall_ro +subscribe " +
-  "+psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range +vkv.changes";
 
 /** @param {string} search */
 async function loadUsers(search) {
@@ -63,21 +52,6 @@ function rules(user) {
     line(user),
     ...user.selectors.map((/** @type {Reply} */ it) => `(${line(fields(it))})`),
   ].join("\n");
-}
-
-/**
- * The cluster stores only rules, so a user has a preset if the rules match it exactly.
- *
- * @param {Row} user
- */
-function presetOf({ keys, channels, commands, selectors }) {
-  if (typeof keys !== "string" || channels !== "&*" || selectors.length > 0) return null;
-  const allHave = (/** @type {string} */ access) =>
-    keys.split(" ").every((it) => it.startsWith(access));
-  if (keys === "~*" && commands === "+@all") return "admin";
-  if (allHave("~") && commands === (keys === "~*" ? APPLICATION : WITHIN_PREFIX))
-    return "application";
-  return allHave("%R~") && commands === READER ? "reader" : null;
 }
 
 /** @param {Row} user */

@@ -3,6 +3,9 @@
 
 use std::path::Path;
 
+use quorate_api::Kind;
+use quorate_cluster::content::Content;
+
 use super::world::World;
 
 const CHROMIUM: &str = "Accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
@@ -49,6 +52,52 @@ fn every_file_of_the_page_is_served() {
         } else if name != "index.html" && !name.contains(".d.") {
             let answer = world.get(&format!("GET /dashboard/{name}"));
             assert!(answer.body == std::fs::read(&path).unwrap(), "{name} is not in FILES");
+        }
+    }
+}
+
+/// Returns the script that shows `content` and a text from the code that does so, or `None` if the
+/// dashboard must report the content as omitted.
+fn script_that_shows(content: Content) -> Option<(&'static str, &'static str)> {
+    Some(match content {
+        Content::Keys(Kind::String) => ("keys/key.js", "readString("),
+        Content::Keys(Kind::Hash) => ("keys/types.js", "const hash = {"),
+        Content::Keys(Kind::List) => ("keys/types.js", "const list = {"),
+        Content::Keys(Kind::Set) => ("keys/types.js", "const set = {"),
+        Content::Keys(Kind::Zset) => ("keys/types.js", "const zset = {"),
+        Content::Keys(Kind::Stream) => ("keys/types.js", "const stream = {"),
+        Content::Keys(Kind::Json) => ("keys/key.js", "readDocument("),
+        Content::VersionedKeys => ("app.js", "Versioned],"),
+        Content::Leases => ("app.js", "Leases],"),
+        Content::SearchIndexes => ("app.js", "Indexes],"),
+        Content::Users => ("app.js", "Users],"),
+        Content::Caches => ("memory.js", "v1/cluster/caches"),
+        Content::NodeSettings => ("app.js", "Settings],"),
+        Content::Members => ("cluster/members.js", "cluster.members"),
+        Content::MemberPolicy => ("cluster/members.js", "cluster.policy"),
+        Content::ShardLayout => ("cluster/growth.js", "<${Shards}"),
+        Content::Functions
+        | Content::Scripts
+        | Content::Roles
+        | Content::Quotas
+        | Content::ReplicatedSettings => return None,
+    })
+}
+
+#[test]
+fn the_dashboard_shows_each_kind_of_content_or_reports_it_as_omitted() {
+    let mut world = World::new();
+    let mut script_contains = |script: &str, text: &str| {
+        String::from_utf8_lossy(&world.get(&format!("GET /dashboard/{script}")).body).contains(text)
+    };
+    for content in Content::all() {
+        let is_reported = script_contains("console/omitted.js", &format!("[{:?},", content.name()));
+        match script_that_shows(content) {
+            Some((script, text)) => {
+                assert!(script_contains(script, text), "{script} does not show {content:?}");
+                assert!(!is_reported, "remove {content:?} from console/omitted.js");
+            }
+            None => assert!(is_reported, "add {content:?} to console/omitted.js"),
         }
     }
 }

@@ -196,6 +196,25 @@ mod tests {
     }
 
     #[test]
+    fn the_dashboard_has_the_same_definitions() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../http/web/presets.js");
+        let script = std::fs::read_to_string(path).unwrap();
+        let (_, rest) = script.split_once("const DEFINITIONS = [").unwrap();
+        let (list, _) = rest.split_once("];").unwrap();
+        // Join the lines, and then the string literals that are concatenated.
+        let list = String::from_iter(list.lines().map(str::trim));
+        let list = list.replace("\" +\"", "").replace(": \"", ":\"");
+        let mut expected = String::new();
+        for definition in [&CURRENT].into_iter().chain(&EARLIER) {
+            let Definition { application, within_prefix, reader } = definition;
+            expected.push_str(&format!(
+                "{{application:{application:?},withinPrefix:{within_prefix:?},reader:{reader:?},}},"
+            ));
+        }
+        assert_eq!(list, expected, "update {path}");
+    }
+
+    #[test]
     fn a_reader_changes_nothing() {
         let denied = "SET k v,GETDEL k,EVAL a 0,PUBLISH a b,FLUSHDB,SCRIPT FLUSH,VKV.PUT k v";
         check(Preset::Reader, "*", "GET k,SCAN 0,EVAL_RO a 1 k,VKV.RANGE k", denied);
