@@ -10,6 +10,7 @@ mod traffic;
 use std::io::Write;
 
 use quorate_api::size;
+use quorate_api::slot::SLOTS;
 use quorate_client::http::{Server, operations};
 use quorate_cluster::documents::shards::{Machine, Shard, ShardList};
 use quorate_env::mux::Protocol;
@@ -95,6 +96,13 @@ fn name(id: &str, is_alive: bool) -> String {
     if is_alive { id.to_owned() } else { format!("{id} (silent)") }
 }
 
+/// Formats the slots of a shard for a table. Each namespace has its own slots, so the full range
+/// would look like an overlap with the shards of other namespaces.
+pub(super) fn slots_cell(slots: &str, namespace_label: Option<&str>) -> String {
+    let has_whole_namespace = namespace_label.is_some() && slots == format!("0-{}", SLOTS - 1);
+    if has_whole_namespace { "all".to_owned() } else { slots.to_owned() }
+}
+
 fn row(shard: &Shard) -> Vec<String> {
     let listed = |all: Vec<String>| if all.is_empty() { "-".to_owned() } else { all.join(",") };
     let names = |votes: bool| {
@@ -103,9 +111,10 @@ fn row(shard: &Shard) -> Vec<String> {
         names.sort();
         listed(names)
     };
+    let slots = listed(shard.slots.iter().map(|[first, last]| format!("{first}-{last}")).collect());
     vec![
         shard.shard.to_string(),
-        listed(shard.slots.iter().map(|[first, last]| format!("{first}-{last}")).collect()),
+        slots_cell(&slots, shard.namespace_label.as_deref()),
         shard.leader.as_deref().unwrap_or("none").to_owned(),
         names(true),
         names(false),

@@ -143,7 +143,7 @@ impl Answers {
 
     pub(super) fn lines(&self, change: Option<Scope>) -> Vec<String> {
         let mut lines =
-            table::lines(&["SETTING", "CHANGED BY", "ON", "VALUE", "FROM"], &self.rows());
+            table::lines(&["SETTING", "TO CHANGE", "ON", "VALUE", "FROM"], &self.rows());
         let mut notes = once_each(self.misses().map(|(id, miss)| (id, miss.why())));
         let answered = self.0.iter().filter_map(|(id, answer)| Some((id, answer.as_ref().ok()?)));
         notes.extend(once_each(answered.filter_map(|(id, it)| Some((id, it.warning.as_deref()?)))));
@@ -209,7 +209,7 @@ mod tests {
         assert_eq!(
             lines(vec![usual.clone(), raised, usual, Err(silent)]),
             [
-                "SETTING     CHANGED BY  ON     VALUE  FROM",
+                "SETTING     TO CHANGE   ON     VALUE  FROM",
                 "max-memory  config set  n1,n3  2gb    q.toml",
                 "                        n2     4gb    CONFIG SET; after a restart: 2gb",
                 "",

@@ -7,10 +7,15 @@ use quorate_client::report::{Member, Report};
 use quorate_cluster::doctor::Shard;
 use serde_json::{Value, json};
 
+use crate::commands::shard::slots_cell;
 use crate::output::table;
 
 const HEADINGS: [&str; 9] =
     ["SHARD", "SLOTS", "LEADER", "TERM", "ENTRY", "KEYS", "MEMORY", "DISK", "BEHIND"];
+
+/// The terms of a shard that a split has created start at a multiple of this value, so that they
+/// can't be confused with the terms of the parent group.
+const FIRST_TERM_AFTER_SPLIT: u64 = 1_000_000_000;
 
 /// With more leaders, `--watch` only counts them.
 const LEADERS_NAMED_MAX: usize = 6;
@@ -39,6 +44,12 @@ pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
     let mut headings = HEADINGS.to_vec();
     headings.extend(shards.iter().any(|it| it.namespace_label.is_some()).then_some("NAMESPACE"));
     lines.extend(table::lines(&headings, &Vec::from_iter(shards.iter().map(|it| row(it)))));
+    if shards.iter().any(|it| it.own.term >= FIRST_TERM_AFTER_SPLIT) {
+        lines.push(format!(
+            "A split starts the new shard's TERM at a multiple of {FIRST_TERM_AFTER_SPLIT}, so \
+             only the last digits count elections."
+        ));
+    }
     for trouble in reports.iter().flat_map(|report| report.shard_troubles()) {
         if !lines.contains(&trouble) {
             lines.push(trouble);
@@ -76,7 +87,7 @@ fn row(shard: &Shard) -> Vec<String> {
     let late = Vec::from_iter(late).join(", ");
     vec![
         shard.shard.to_string(),
-        shard.slots.clone(),
+        slots_cell(&shard.slots, shard.namespace_label.as_deref()),
         shard.leader().map_or("none", |leader| &leader.id).to_owned(),
         shard.own.term.to_string(),
         shard.own.commit.to_string(),
@@ -143,4 +154,35 @@ pub(super) fn trouble(asked: &Report) -> Option<String> {
             )
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::shards::ShardId;
+
+    use super::*;
+
+    fn table_of(shards: &[(&str, Option<&str>, u64)]) -> String {
+        let mut report = Report::default();
+        for (&(slots, label, term), number) in shards.iter().zip(1..) {
+            report.shards.push(Shard {
+                shard: ShardId(number),
+                slots: slots.to_owned(),
+                namespace_label: label.map(str::to_owned),
+                own: Report { term, ..Report::default() },
+                ..Shard::default()
+            });
+        }
+        Vec::from_iter(lines(&[&report]).join(" ").split_whitespace()).join(" ")
+    }
+
+    #[test]
+    fn the_table_explains_whole_namespaces_and_the_terms_after_a_split() {
+        let plain = table_of(&[("0-16383", None, 3)]);
+        assert!(plain.contains("1 0-16383 none 3 ") && !plain.contains("split"), "{plain}");
+        let split =
+            table_of(&[("0-16383", Some("default"), 3), ("0-8191", Some("a"), 2_000_000_001)]);
+        assert!(split.contains("1 all none 3 ") && split.contains("2 0-8191 none"), "{split}");
+        assert!(split.contains("only the last digits count elections"), "{split}");
+    }
 }
