@@ -46,7 +46,7 @@ impl Operator {
         self.home.path().join(".config/quorate/connection.toml")
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = quorate();
         command.env_remove("QUORATE_CONNECTION").env_remove("XDG_CONFIG_HOME");
         command.env("HOME", self.home.path()).current_dir(self.home.path()).args(line.split(' '));

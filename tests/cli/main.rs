@@ -11,6 +11,7 @@
 mod cluster;
 mod config;
 mod connection;
+mod data;
 mod demo;
 mod development_build;
 mod directory;

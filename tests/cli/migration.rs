@@ -23,15 +23,52 @@ fn an_import_of_a_backup_reports_what_it_omits_and_how_to_create_the_indexes() {
     operator.succeeds(&format!("shell {create}"));
     operator.succeeds("user add shop --preset application");
     operator.succeeds("cache add --prefix cache:");
+    operator.succeeds("set --versioned leader n1 --ttl 1h");
     operator.succeeds("backup create saved");
     operator.succeeds("shell FLUSHALL");
 
     let report = operator.succeeds("import saved --missing").out;
-    for note in
-        ["1 users were", "1 entries of the cache list were", "1 search indexes were", create]
-    {
+    for note in [
+        "1 versioned keys were",
+        "1 leases were",
+        "1 users were",
+        "1 cache list entries were",
+        "1 search indexes were",
+        create,
+        "never restores cached scripts, quotas, replicated settings",
+    ] {
         assert!(report.contains(note), "{note}: {report}");
     }
+    assert!(!report.contains("function libraries"), "the backup has none: {report}");
+}
+
+#[test]
+fn an_import_uses_the_backup_location_in_the_configuration_file() {
+    let operator = Operator::new();
+    operator.succeeds("backup create .");
+    operator.succeeds("del greeting");
+    let node = format!("listen = '{}'\npassword-file = 'password'\n", operator.addr());
+    operator.write("plain.toml", &node);
+    operator.write("node.toml", &format!("{node}backup-to = '.'"));
+
+    operator.fails("import --missing", "SOURCE is missing");
+    operator.fails("import --missing --config plain.toml", "SOURCE is missing");
+    operator.fails("import --merge --yes --config node.toml", "--before or --until");
+    operator.fails("import other.rdb --check --config node.toml", "other.rdb");
+    operator.fails("get greeting", "there is no key");
+    operator.succeeds("import --missing --config node.toml");
+    assert_eq!(operator.succeeds("get greeting").out, "hello");
+}
+
+#[test]
+fn an_export_reports_what_it_omits_in_every_form_of_output() {
+    let operator = Operator::new();
+    let note = "an export does not contain versioned keys, leases, search indexes";
+    assert!(operator.succeeds("export table.rdb").out.contains(note));
+    assert!(operator.succeeds("export -").err.contains(note));
+    let json = operator.succeeds("export json.rdb --json").out;
+    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert!(json["notes"][0].as_str().unwrap().starts_with(note), "{json}");
 }
 
 #[test]
@@ -47,7 +84,7 @@ fn an_export_with_a_json_document_says_that_the_server_needs_a_module() {
 }
 
 #[test]
-fn an_import_reports_that_the_source_publishes_keyspace_notifications() {
+fn an_import_reports_the_omitted_content_of_a_running_source() {
     let (source, operator) = (Operator::new(), Operator::new());
     let check = format!(
         "import redis://{} --source-password-file password --scan --db 0:5 --check",
@@ -56,7 +93,13 @@ fn an_import_reports_that_the_source_publishes_keyspace_notifications() {
     let setting = "CONFIG SET notify-keyspace-events xE";
     let before = operator.succeeds(&check).out;
     assert!(!before.contains("notify-keyspace-events"), "{before}");
+    assert!(!before.contains("cached scripts"), "{before}");
+    assert!(before.contains("does not copy versioned keys, leases, etcd roles"), "{before}");
     source.succeeds(&format!("shell {setting}"));
+    source.succeeds("shell SCRIPT LOAD return");
+    source.succeeds("user add shop --preset application");
     let after = operator.succeeds(&check).out;
-    assert!(after.contains(setting), "{after}");
+    for note in [setting, "1 cached scripts are not copied", "1 users are not copied"] {
+        assert!(after.contains(note), "{note}: {after}");
+    }
 }

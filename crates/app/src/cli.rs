@@ -9,6 +9,7 @@ use clap::builder::PossibleValuesParser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
+use crate::commands::content;
 use crate::flags::table::{CommandTable, Flag, Offer, REST_SEPARATOR, ValueKind};
 use crate::flags::{COMMANDS, GROUPS, foreign};
 use crate::settings::layers::{Layer, Source, truth};
@@ -79,7 +80,11 @@ fn group(name: &'static str) -> Command {
 }
 
 fn subcommand(name: &'static str, table: &'static CommandTable, purpose: Use) -> Command {
-    let command = Command::new(name).about(table.about).after_long_help(table.after);
+    let after = match content::help(table) {
+        Some(omitted) => format!("{}\n\n{omitted}", table.after),
+        None => table.after.to_owned(),
+    };
+    let command = Command::new(name).about(table.about).after_long_help(after);
     let command = table.families.iter().fold(command, |command, family| {
         let arg = |flag: &'static Flag| {
             // clap has headings of its own for words and for `--help`, and would show them twice.
@@ -188,6 +193,10 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
 /// What can be made of a command line with an argument that clap does not know.
 fn second_reading(args: &[OsString], error: clap::Error) -> Result<ArgMatches, clap::Error> {
     let words: Vec<_> = args.iter().skip(1).take(2).filter_map(|word| word.to_str()).collect();
+    if let Some(instead) = foreign::command_instead_of(&words) {
+        let text = format!("there is no such command; use `quorate {}`", instead.name);
+        return Err(wrong_usage(instead, &text));
+    }
     let table = find(&words.join(" ")).or_else(|| find(words.first()?));
     let (Some(table), ErrorKind::UnknownArgument, Some(ContextValue::String(unknown))) =
         (table, error.kind(), error.get(ContextKind::InvalidArg))
@@ -197,6 +206,11 @@ fn second_reading(args: &[OsString], error: clap::Error) -> Result<ArgMatches, c
     let name = unknown.strip_prefix("--").unwrap_or_default();
     if let Some(instead) = foreign::instead_of(table, name) {
         return Err(wrong_usage(table, &format!("there is no flag --{name}; use --{instead}")));
+    }
+    if unknown.ends_with(".toml") && table.flag("config").is_some() {
+        let text =
+            format!("unexpected argument {unknown:?}; pass a configuration file with --config");
+        return Err(wrong_usage(table, &text));
     }
     // Only now, because the word after a switch may be a member's name or a file.
     let joined = with_values_of_switches(table, args);
@@ -339,6 +353,22 @@ mod tests {
             (&["member", "list", "--port", "1"], "use --addr"),
         ] {
             let error = parsed(&[&["quorate"], args].concat()).unwrap_err();
+            assert!(error.exit_code() == 2 && error.to_string().contains(advice), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_guessed_command_or_a_bare_configuration_file_gets_a_hint() {
+        for (line, advice) in [
+            ("start", "use `quorate serve`"),
+            ("start --id n1", "use `quorate serve`"),
+            ("user delete shop", "use `quorate user remove`"),
+            ("member rm n2", "use `quorate member remove`"),
+            ("shard delete 2", "unrecognized subcommand"),
+            ("serve quorate.toml", "pass a configuration file with --config"),
+        ] {
+            let error = parsed(&Vec::from_iter(["quorate"].into_iter().chain(line.split(' '))));
+            let error = error.unwrap_err();
             assert!(error.exit_code() == 2 && error.to_string().contains(advice), "{error}");
         }
     }

@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod cache;
 pub(crate) mod config;
 pub(crate) mod connection;
+pub(crate) mod content;
 pub(crate) mod data;
 pub(crate) mod destination;
 pub(crate) mod doctor;

@@ -19,7 +19,7 @@ mod import;
 mod inspect;
 mod member;
 #[cfg(test)]
-mod page;
+pub(crate) mod page;
 mod quota;
 mod recover;
 pub(crate) mod s3;

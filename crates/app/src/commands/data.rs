@@ -11,16 +11,20 @@ mod versioned;
 use std::io::{self, IsTerminal as _, Read as _, Write};
 use std::time::Duration;
 
+use quorate_api::Kind;
 use quorate_api::duration::{self, MILLISECOND, SECOND};
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::versioned::Put;
 use quorate_client::progress::say;
+use quorate_client::redis::connection::text;
 use quorate_client::redis::{Cluster, unexpected};
 use quorate_client::shown;
+use quorate_cluster::content::Content;
 use quorate_env::mux::Protocol;
 use quorate_resp::Value;
 
 use self::selection::{Selection, hint, is_versioned, words};
+use crate::commands::content::command_that_shows;
 use crate::failure::Failure;
 use crate::flags::{DEL, GET, SET};
 use crate::settings::layers::Layer;
@@ -37,7 +41,7 @@ fn print(value: &[u8], out: &mut dyn Write) -> io::Result<()> {
 /// `quorate get`.
 ///
 /// # Errors
-/// There is no such string.
+/// There is no such string or JSON document.
 pub(crate) fn get(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(GET, flags, Protocol::Resp)?;
     let (key, is_prefix) = (words(&layers, "key")?.concat(), layers.is_on("prefix")?);
@@ -45,7 +49,7 @@ pub(crate) fn get(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let is_found = if is_versioned(&layers)? {
         versioned::get(&layers, &mut nodes, keys.range.clone(), out)?
     } else {
-        get_string(&mut nodes, &key, out)?
+        get_value(&mut nodes, &key, out)?
     };
     if is_found {
         return Ok(());
@@ -56,16 +60,34 @@ pub(crate) fn get(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     Err(Failure::other(format!("there is no key {which}{name}{hint}")))
 }
 
-fn get_string(nodes: &mut Cluster, key: &[u8], out: &mut dyn Write) -> Result<bool, Failure> {
-    match nodes.read(&[b"GET", key])? {
+fn get_value(nodes: &mut Cluster, key: &[u8], out: &mut dyn Write) -> Result<bool, Failure> {
+    let mut reply = nodes.read(&[b"GET", key])?;
+    if matches!(&reply, Value::Error(why) if why.starts_with("WRONGTYPE")) {
+        reply = read_other_type(nodes, key)?;
+    }
+    match reply {
         Value::Bulk(value) => Ok(print(&value, out).map(|()| true)?),
         Value::Nil => Ok(false),
-        Value::Error(why) if why.starts_with("WRONGTYPE") => Err(Failure::other(format!(
-            "the key {} does not hold a string; use `quorate shell` to read other data types",
-            shown::plain(key)
-        ))),
         other => Err(unexpected(&other).into()),
     }
+}
+
+/// Reads a key that GET has rejected, or names the command that reads the key's data type.
+fn read_other_type(nodes: &mut Cluster, key: &[u8]) -> Result<Value, Failure> {
+    let name = text(&nodes.read(&[b"TYPE", key])?).unwrap_or_default();
+    let command = match Kind::from_name(name.as_bytes()) {
+        Some(Kind::Json) => return Ok(nodes.read(&[b"JSON.GET", key])?),
+        // Another client has replaced or deleted the key since the first read.
+        Some(Kind::String) => return Ok(nodes.read(&[b"GET", key])?),
+        None if name == "none" => return Ok(Value::Nil),
+        Some(kind @ (Kind::List | Kind::Set | Kind::Zset | Kind::Hash | Kind::Stream)) => {
+            command_that_shows(Content::Keys(kind))
+        }
+        // The user may not run TYPE, or the node has a newer data type.
+        None => "`quorate shell`",
+    };
+    let key = shown::plain(key);
+    Err(Failure::other(format!("the key {key} does not hold a string; read it with {command}")))
 }
 
 /// `quorate set`.
@@ -75,7 +97,8 @@ fn get_string(nodes: &mut Cluster, key: &[u8], out: &mut dyn Write) -> Result<bo
 pub(crate) fn set(flags: Layer) -> Result<(), Failure> {
     let layers = tool::layers(SET, flags, Protocol::Resp)?;
     let (key, mut nodes) = (words(&layers, "key")?.concat(), tool::redis(&layers)?);
-    let value = || words(&layers, "value")?.pop().map_or_else(standard_input, Ok);
+    let input = || standard_input("specify a VALUE, or provide the value on standard input");
+    let value = || words(&layers, "value")?.pop().map_or_else(input, Ok);
     if is_versioned(&layers)? {
         let lease = versioned::Lease::of(&layers)?;
         return versioned::set(&mut nodes, Put::new(key, value()?), &lease);
@@ -93,9 +116,10 @@ pub(crate) fn set(flags: Layer) -> Result<(), Failure> {
     }
 }
 
-fn standard_input() -> Result<Vec<u8>, Failure> {
+/// Reads a value from standard input. Fails with `advice` if standard input is a terminal.
+fn standard_input(advice: &str) -> Result<Vec<u8>, Failure> {
     if io::stdin().is_terminal() {
-        return Err(Failure::usage("specify a VALUE, or provide the value on standard input"));
+        return Err(Failure::usage(advice));
     }
     let mut value = Vec::new();
     let read = io::stdin().lock().take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut value);

@@ -4,17 +4,20 @@ mod servers;
 
 use std::io::{self, BufReader, Read, Write};
 
+use quorate_api::Kind;
 use quorate_api::backup::{Export, Target};
 use quorate_client::Nodes;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::{Progress, Unit, say};
 use quorate_client::redis::connection::{Connection, Endpoint, encoded};
 use quorate_client::redis::transfer::Transfer;
+use quorate_cluster::content::{Content, Coverage};
 use quorate_env::mux::Protocol;
 use quorate_rdb::{Cause, Item, Piece, Reader};
 use quorate_resp::Value;
 
 use self::servers::Servers;
+use crate::commands::content::omitted_by;
 use crate::commands::destination;
 use crate::failure::Failure;
 use crate::flags::EXPORT;
@@ -34,6 +37,35 @@ struct Contents {
     left_out: Option<u64>,
 }
 
+/// Returns whether an RDB file contains `content`. [`Servers`] checks which servers load each type.
+pub(crate) fn coverage(content: Content) -> Coverage {
+    match content {
+        Content::Keys(
+            Kind::String
+            | Kind::List
+            | Kind::Set
+            | Kind::Zset
+            | Kind::Hash
+            | Kind::Stream
+            | Kind::Json,
+        )
+        | Content::Functions => Coverage::Included,
+        Content::VersionedKeys
+        | Content::Leases
+        | Content::SearchIndexes
+        | Content::Scripts
+        | Content::Users
+        | Content::Roles
+        | Content::Caches
+        | Content::Quotas
+        | Content::ReplicatedSettings
+        | Content::NodeSettings
+        | Content::Members
+        | Content::MemberPolicy
+        | Content::ShardLayout => Coverage::Omitted,
+    }
+}
+
 /// `quorate export`.
 ///
 /// # Errors
@@ -51,7 +83,9 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         });
         Ok(receive(&mut asked.map_err(Failure::Other)?, target, sink)?)
     })?;
+    let note = format!("an export does not contain {}", omitted_by(coverage));
     let Some(Contents { version, servers, keys, libraries, bytes, left_out }) = written else {
+        say(&format!("note: {note}"));
         return Ok(());
     };
     let mut facts = vec![
@@ -63,7 +97,12 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         ("loads_in", servers.loading().into()),
     ];
     facts.extend(left_out.map(|keys| ("left_out", format!("{keys} versioned keys").into())));
-    output::show(&facts, output == Output::Json, out)
+    if output == Output::Json {
+        facts.push(("notes", vec![note].into()));
+        return output::show(&facts, true, out);
+    }
+    output::show(&facts, false, out)?;
+    Ok(writeln!(out, "note: {note}")?)
 }
 
 /// A connection on which the file is about to arrive.

@@ -16,6 +16,7 @@ use quorate_client::redis::connection::Endpoint;
 use quorate_env::mux::Protocol;
 use quorate_import::{Mapping, Options, Place, Selection, UserOptions};
 
+pub(crate) use self::backup::coverage as backup_coverage;
 use self::url::{FORMS, Url};
 use crate::confirmation::Confirmation;
 use crate::failure::Failure;

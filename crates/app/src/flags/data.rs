@@ -53,8 +53,9 @@ const VERSIONED_CLUSTER: Family = Family {
 pub(super) const GET: CommandTable = CommandTable {
     name: "get",
     about: "Prints the value of a key",
-    after: "When the output is a file or a pipe, the command writes the exact bytes of the value. \
-        With --prefix, it prints one key and its value per line.\n\n\
+    after: "The key must hold a string or a JSON document. When the output is a file or a pipe, \
+        the command writes the exact bytes of the value. With --prefix, it prints one key and its \
+        value per line.\n\n\
         The exit code is 1 if the key does not exist or the requested revision has been \
         compacted.",
     env_prefix: "QUORATE_",
@@ -187,13 +188,26 @@ pub(super) const SHELL: CommandTable = CommandTable {
     families: &[
         Family {
             heading: "Options",
-            flags: &[Flag::many(
-                "command",
-                "COMMAND",
-                "Execute this command and exit. The exit code is 1 if the command fails. Put -- \
-                 before the command if an argument starts with a dash, such as -inf.",
-            )
-            .optional()],
+            flags: &[
+                Flag::many(
+                    "command",
+                    "COMMAND",
+                    "Execute this command and exit. The exit code is 1 if the command fails. Put \
+                     -- before the command if an argument starts with a dash, such as -inf.",
+                )
+                .optional(),
+                Flag::switch(
+                    "stdin",
+                    "Read the last argument of COMMAND from standard input, as redis-cli -x does.",
+                )
+                .on_command_line_only(),
+                Flag::switch(
+                    "raw",
+                    "Print each string and number of a reply on its own line, without quotes. Use \
+                     this flag to read JSON.",
+                )
+                .on_command_line_only(),
+            ],
         },
         CLUSTER,
     ],

@@ -11,7 +11,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
     after: "You can connect to any node, and the cluster continues to serve clients during the \
         export. The file is a point-in-time snapshot that contains every write acknowledged \
         before the command started, unless you pass --stale. In a sharded cluster, each shard is \
-        captured at a slightly different moment. The file does not contain users or settings.\n\n\
+        captured at a slightly different moment.\n\n\
         The data is verified during the download, and FILE appears only when it is complete.",
     env_prefix: "QUORATE_",
     families: &[Family {

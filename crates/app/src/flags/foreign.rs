@@ -1,6 +1,7 @@
-//! Maps Redis and etcd setting names to their Quorate equivalents, so that the error for an unknown
-//! setting can suggest the right name.
+//! Maps the setting and command names of Redis, etcd and similar programs to their Quorate
+//! equivalents, so that the error for an unknown name can suggest the right name.
 
+use super::COMMANDS;
 use super::table::CommandTable;
 
 /// The names of others; the setting that does the same; and what else one must know.
@@ -47,10 +48,19 @@ pub(crate) fn instead_of(table: &CommandTable, name: &str) -> Option<String> {
     Some(format!("{ours}{more}"))
 }
 
+/// Returns the command that the user probably means by the first `words` of a command line.
+pub(crate) fn command_instead_of(words: &[&str]) -> Option<&'static CommandTable> {
+    let name = match words {
+        ["start" | "run" | "server", ..] => "serve".to_owned(),
+        [group, "delete" | "del" | "rm", ..] => format!("{group} remove"),
+        _ => return None,
+    };
+    COMMANDS.iter().copied().find(|table| table.name == name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::COMMANDS;
 
     #[test]
     fn every_setting_that_is_recommended_exists() {

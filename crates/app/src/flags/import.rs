@@ -18,9 +18,11 @@ const OPTIONS: &[Flag] = &[
          the source can also be an ACL file or a redis.conf. For etcd, specify the etcd:// or \
          etcds:// URL of a member. For a Quorate backup, specify the backup file, or a directory \
          or s3://BUCKET/PREFIX to use the newest backup at that location. With --before or \
-         --until, the log archive at that location is used.",
+         --until, the log archive at that location is used. Default: backup-to in the --config \
+         file.",
     )
-    .offer(Offer::File),
+    .offer(Offer::File)
+    .optional(),
     Flag::switch(
         "check",
         "Report data that is unsupported or would not fit, without importing anything. For a \
@@ -169,8 +171,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
         preserving their revision numbers and leases. It then copies roles and users, but not \
         passwords. An interrupted etcd import restarts from the beginning.\n\n\
         Importing from a backup requires --check, --missing or --merge. Each key appears \
-        atomically while the cluster continues to serve clients. To recover versioned keys, users \
-        or functions, use `quorate backup restore` instead.\n\n\
+        atomically while the cluster continues to serve clients. To recover a whole cluster, use \
+        `quorate backup restore` instead.\n\n\
         Exit codes: 0 if all data was imported, 1 otherwise.",
     env_prefix: "QUORATE_",
     families: &[

@@ -1,12 +1,10 @@
 //! Generates the tables in `docs/reference/settings.md` from the flags of `quorate serve`, and
-//! tests that the page is up to date.
+//! tests that generated sections of the reference are up to date.
 
 use std::path::Path;
 
 use super::SERVE;
 use super::table::Flag;
-
-const MARKS: [&str; 2] = ["<!-- settings -->", "<!-- /settings -->"];
 
 /// The settings, a table for each family.
 fn settings() -> String {
@@ -33,20 +31,24 @@ fn row(flag: &Flag) -> String {
     format!("| `--{} {}` | {default} | {help} |\n", flag.name, flag.value)
 }
 
-#[test]
-fn the_page_on_configuration_has_every_setting() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/settings.md");
+/// Checks that `docs/reference/NAME.md` has `text` between its two marks. With `QUORATE_BLESS`,
+/// rewrites the page instead.
+pub(crate) fn check_section(name: &str, text: &str) {
+    let file = format!("docs/reference/{name}.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(&file);
     let page = std::fs::read_to_string(&path).unwrap();
-    let (before, rest) = page.split_once(MARKS[0]).unwrap();
-    let (_, after) = rest.split_once(MARKS[1]).unwrap();
-    let fresh = format!("{before}{}\n{}\n{}{after}", MARKS[0], settings(), MARKS[1]);
+    let (start, end) = (format!("<!-- {name} -->"), format!("<!-- /{name} -->"));
+    let (before, rest) = page.split_once(&start).unwrap();
+    let (_, after) = rest.split_once(&end).unwrap();
+    let fresh = format!("{before}{start}\n{text}\n{end}{after}");
     if std::env::var_os("QUORATE_BLESS").is_some() {
         std::fs::write(path, fresh).unwrap();
         return;
     }
-    assert!(
-        page == fresh,
-        "docs/reference/settings.md is out of date: QUORATE_BLESS=1 cargo test -p quorate-app \
-         configuration"
-    );
+    assert!(page == fresh, "{file} is out of date: QUORATE_BLESS=1 cargo test -p quorate-app page");
+}
+
+#[test]
+fn the_page_on_configuration_has_every_setting() {
+    check_section("settings", &settings());
 }

@@ -16,7 +16,9 @@ use self::saved::Fallback;
 use crate::failure::Failure;
 use crate::flags::s3::S3;
 use crate::flags::table::CommandTable;
-use crate::flags::{BACKUP_LIST, BACKUP_LOG, BACKUP_RESTORE, BACKUP_VERIFY, FOR_TOOLS, SERVE};
+use crate::flags::{
+    BACKUP_LIST, BACKUP_LOG, BACKUP_RESTORE, BACKUP_VERIFY, FOR_TOOLS, IMPORT, SERVE,
+};
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{self, file, secret, tls};
 
@@ -46,6 +48,8 @@ pub(crate) fn layers(
             layer.put("place", location);
             if [BACKUP_RESTORE.name, BACKUP_VERIFY.name].contains(&table.name) {
                 layer.put("file", location);
+            } else if table.name == IMPORT.name {
+                layer.put("source", location);
             }
         }
         if selects_local_node(&file, table) {
@@ -177,7 +181,7 @@ fn on_this_machine(listen: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::{BACKUP_CREATE, IMPORT, STATUS};
+    use crate::flags::{BACKUP_CREATE, STATUS};
 
     fn taken(text: &str, addr: Option<&str>, protocol: Protocol) -> Vec<String> {
         let mut flags = Layer::new(Source::Flag);

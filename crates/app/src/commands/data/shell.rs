@@ -18,6 +18,7 @@ use rustyline::{CompletionType, Config, Editor};
 
 use super::prompt::{self, Prompt};
 use super::selection::words;
+use super::{print, standard_input};
 use crate::failure::Failure;
 use crate::flags::SHELL;
 use crate::settings::layers::Layer;
@@ -38,6 +39,7 @@ struct Shell {
     nodes: Cluster,
     /// The connection has said HELLO.
     is_greeted: bool,
+    is_raw: bool,
     transaction: Transaction,
 }
 
@@ -55,10 +57,16 @@ enum Transaction {
 /// No node answers; or, without a terminal, a line has failed.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(SHELL, flags, Protocol::Resp)?;
-    let mut shell =
-        Shell { nodes: tool::redis(&layers)?, is_greeted: false, transaction: Transaction::None };
+    let mut command = words(&layers, "command")?;
+    if layers.is_on("stdin")? {
+        if command.is_empty() {
+            return Err(Failure::usage("--stdin requires a COMMAND, such as JSON.SET order '$'"));
+        }
+        command.push(standard_input("--stdin requires a file or a pipe as standard input")?);
+    }
+    let (nodes, is_raw) = (tool::redis(&layers)?, layers.is_on("raw")?);
+    let mut shell = Shell { nodes, is_greeted: false, is_raw, transaction: Transaction::None };
     shell.connection()?;
-    let command = words(&layers, "command")?;
     if !command.is_empty() {
         return match shell.run_words(&command, out)? {
             Ran::Failed => Err(Failure::Told),
@@ -96,6 +104,33 @@ fn next_reply(connection: &mut Connection) -> Outcome<Value> {
             return Ok(value);
         }
         connection.fill(SILENCE_MAX)?;
+    }
+}
+
+/// Prints each string and number of `reply` on its own line, without quotes or type labels.
+fn print_raw(reply: &Value, out: &mut dyn Write) -> io::Result<()> {
+    match reply {
+        Value::Array(items) | Value::Set(items) | Value::Push(items) => {
+            items.iter().try_for_each(|item| print_raw(item, out))
+        }
+        Value::Map(pairs) => pairs.iter().try_for_each(|(name, value)| {
+            print_raw(name, out)?;
+            print_raw(value, out)
+        }),
+        Value::Bulk(bytes) | Value::Verbatim(_, bytes) if io::stdout().is_terminal() => {
+            print(bytes, out)
+        }
+        Value::Bulk(bytes) | Value::Verbatim(_, bytes) => {
+            out.write_all(bytes)?;
+            writeln!(out)
+        }
+        Value::Int(number) => writeln!(out, "{number}"),
+        Value::Double(number) => writeln!(out, "{number}"),
+        Value::Bool(truth) => writeln!(out, "{truth}"),
+        Value::Nil => writeln!(out),
+        Value::Simple(_) | Value::BigNumber(_) | Value::Error(_) => {
+            writeln!(out, "{}", shown::reply(reply, 0))
+        }
     }
 }
 
@@ -220,7 +255,11 @@ impl Shell {
             let sent = unsent.take().map_or(Ok(()), |bytes| connection.send(&bytes));
             let reply =
                 sent.and_then(|()| next_reply(connection)).map_err(|halt| self.broken(&halt))?;
-            writeln!(out, "{}", shown::reply(&reply, 0))?;
+            if self.is_raw {
+                print_raw(&reply, out)?;
+            } else {
+                writeln!(out, "{}", shown::reply(&reply, 0))?;
+            }
             out.flush()?;
             let is_push = matches!(reply, Value::Push(_));
             let is_answer = !is_push

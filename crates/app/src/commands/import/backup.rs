@@ -17,13 +17,14 @@ use quorate_offline::backup::{self, BackupError, Header};
 use serde_json::Value;
 
 use self::omitted::Omitted;
+pub(crate) use self::omitted::coverage;
 use crate::commands::backup::input::{Input, Newest};
 use crate::commands::backup::state::{self, Scratch};
 use crate::commands::backup::{show_warnings, spans};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
 use crate::output;
-use crate::settings::layers::{Layers, Source};
+use crate::settings::layers::{Given, Layers, Source};
 use crate::settings::{path, tool};
 use crate::stop::Stop;
 
@@ -43,9 +44,26 @@ const FOREIGN: [&str; 9] = [
 ];
 
 /// True if SOURCE is a backup, or a place with backups.
+///
+/// # Errors
+/// SOURCE is missing, and the location in `--config` can't replace it.
 pub(super) fn is_source(layers: &Layers) -> Result<bool, Failure> {
-    let text = layers.get("source").map_or("", |given| given.text);
-    if state::target(layers)?.is_some() || text == STANDARD || text.starts_with(Location::SCHEME) {
+    let Some(Given { text, source, .. }) = layers.get("source") else {
+        return Err(Failure::usage(
+            "SOURCE is missing: specify a file, a server or a backup, or pass --config with a file \
+             that sets backup-to",
+        ));
+    };
+    let has_target = state::target(layers)?.is_some();
+    let is_from_config = *source != Source::Flag;
+    // A script with an unset variable for its Redis source must not overwrite keys from a backup.
+    if is_from_config && !has_target && layers.is_on("merge")? {
+        return Err(Failure::usage(
+            "SOURCE is missing: with --merge, backup-to in the --config file is the source only if \
+             you also pass --before or --until",
+        ));
+    }
+    if is_from_config || has_target || text == STANDARD || text.starts_with(Location::SCHEME) {
         return Ok(true);
     }
     // What is wrong with it is reported as for any other source.
@@ -139,8 +157,9 @@ fn write_replayed(
     Ok((place.to_string(), built.root.header))
 }
 
-fn notes(omitted: &Omitted, tally: &Tally) -> Vec<String> {
-    let left_out = omitted.notes(tally.libraries);
+fn notes(mut omitted: Omitted, tally: &Tally) -> Vec<String> {
+    omitted.libraries = tally.libraries;
+    let left_out = omitted.notes();
     let none = "the backup contains no matching keys; `quorate backup list` shows the number of \
                 keys in each backup";
     (tally.keys == 0).then(|| none.to_owned()).into_iter().chain(left_out).collect()
@@ -173,7 +192,7 @@ pub(super) fn run(layers: &Layers, as_json: bool, out: &mut dyn Write) -> Result
     let Written { mut file, omitted, last_write_ms } = written;
     file.rewind().map_err(|error| within(scratch.parent, &error))?;
     let tally = cluster.take(&mut Stoppable(file, super::on_signals()?), &selection, mode)?;
-    let notes = notes(&omitted, &tally);
+    let notes = notes(omitted, &tally);
     let mut facts = vec![
         ("source", Value::from(source)),
         ("cluster", header.cluster.to_string().into()),

@@ -1,28 +1,57 @@
-//! Reports the contents of a backup that an import does not restore, because they are not keys.
+//! Decides which content an import restores from a backup, and reports the content that the import
+//! omits.
 
 use std::io;
 
+use quorate_api::Kind;
 use quorate_api::shards::ShardId;
 use quorate_client::shown;
+use quorate_cluster::content::{self, Content, Coverage};
 use quorate_offline::archive::Replay;
 
-/// The contents of all Raft groups that their RDB files do not include.
+use crate::commands::content::command_that_shows;
+
+/// The content of all Raft groups that the import omits.
 #[derive(Debug, Default)]
 pub(super) struct Omitted {
     versioned_keys: u64,
+    leases: u64,
+    /// The RDB files include the function libraries, so the import counts them while it reads.
+    pub(super) libraries: u64,
     users: u64,
+    roles: u64,
     caches: u64,
     /// The FT.CREATE command of each search index.
     indexes: Vec<String>,
+}
+
+enum Handling<'a> {
+    Restored,
+    /// A note reports the number of omitted items, unless the backup has none.
+    Counted(u64),
+    /// A note lists the commands that create the omitted items.
+    Listed(&'a [String]),
+    /// One note names all such content, whether or not the backup has any.
+    Named,
+}
+
+/// Returns whether an import from a backup restores `content`.
+pub(crate) fn coverage(content: Content) -> Coverage {
+    match Omitted::default().handling(content) {
+        Handling::Restored => Coverage::Included,
+        Handling::Counted(_) | Handling::Listed(_) | Handling::Named => Coverage::Omitted,
+    }
 }
 
 impl Omitted {
     pub(super) fn add(&mut self, group: &Replay, versioned_keys: u64) -> io::Result<()> {
         let keyspace = group.keyspace();
         self.versioned_keys += versioned_keys;
-        // Shards hold copies of the root group's users and cache list.
+        self.leases += keyspace.versioned().leases;
+        // Shards hold copies of the root group's users, roles and cache list.
         if group.shard() == ShardId::ROOT {
             self.users = keyspace.users().len() as u64;
+            self.roles = keyspace.users().roles().names().count() as u64;
             self.caches = keyspace.caches().iter().count() as u64;
         }
         for definition in keyspace.index_definitions().map_err(io::Error::other)? {
@@ -32,32 +61,57 @@ impl Omitted {
         Ok(())
     }
 
-    /// Returns one note for each kind of content. The RDB files include function `libraries`, but
-    /// the import skips them.
-    pub(super) fn notes(&self, libraries: u64) -> Vec<String> {
-        let Self { versioned_keys, users, caches, indexes } = self;
+    fn handling(&self, content: Content) -> Handling<'_> {
+        match content {
+            Content::Keys(
+                Kind::String
+                | Kind::List
+                | Kind::Set
+                | Kind::Zset
+                | Kind::Hash
+                | Kind::Stream
+                | Kind::Json,
+            ) => Handling::Restored,
+            Content::VersionedKeys => Handling::Counted(self.versioned_keys),
+            Content::Leases => Handling::Counted(self.leases),
+            Content::SearchIndexes => Handling::Listed(&self.indexes),
+            Content::Functions => Handling::Counted(self.libraries),
+            Content::Users => Handling::Counted(self.users),
+            Content::Roles => Handling::Counted(self.roles),
+            Content::Caches => Handling::Counted(self.caches),
+            Content::Scripts
+            | Content::Quotas
+            | Content::ReplicatedSettings
+            | Content::NodeSettings
+            | Content::Members
+            | Content::MemberPolicy
+            | Content::ShardLayout => Handling::Named,
+        }
+    }
+
+    /// Returns the notes, which together cover all omitted content.
+    pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        for (count, what) in [
-            (*versioned_keys, "versioned keys"),
-            (libraries, "function libraries"),
-            (*users, "users"),
-            (*caches, "entries of the cache list"),
-        ] {
-            if count > 0 {
-                notes.push(format!(
-                    "{count} {what} were skipped; only a full `quorate backup restore` restores \
-                     them"
-                ));
+        for content in Content::all() {
+            let (name, command) = (content.name(), command_that_shows(content));
+            match self.handling(content) {
+                Handling::Restored
+                | Handling::Named
+                | Handling::Counted(0)
+                | Handling::Listed([]) => {}
+                Handling::Counted(count) => notes.push(format!(
+                    "{count} {name} were skipped; check the cluster with {command}. Only a full \
+                     `quorate backup restore` restores them"
+                )),
+                Handling::Listed(commands) => notes.push(format!(
+                    "{} {name} were skipped; create each one that {command} does not show:\n  {}",
+                    commands.len(),
+                    commands.join("\n  ")
+                )),
             }
         }
-        if !indexes.is_empty() {
-            notes.push(format!(
-                "{} search indexes were skipped; create each index that FT._LIST does not \
-                 show:\n  {}",
-                indexes.len(),
-                indexes.join("\n  ")
-            ));
-        }
+        let names = content::alternatives(|it| matches!(self.handling(it), Handling::Named));
+        notes.push(format!("an import never restores {names}"));
         notes
     }
 }

@@ -1,0 +1,33 @@
+//! Generates the table in `docs/reference/content.md`, and tests that the page is up to date.
+
+use quorate_cluster::content::{Content, Coverage};
+
+use super::{backup_coverage, command_that_shows, export, import};
+use crate::flags::page::check_section;
+
+fn cell(coverage: Coverage) -> String {
+    match coverage {
+        Coverage::Included => "yes".to_owned(),
+        Coverage::WithFlag(flag) => format!("with `{flag}`"),
+        Coverage::Omitted => "no".to_owned(),
+    }
+}
+
+#[test]
+fn the_page_on_stored_content_has_every_kind_of_content() {
+    let mut table = "\n| content | shown by | backup and restore | import from a backup | import \
+                     from Redis | export |\n| --- | --- | --- | --- | --- | --- |\n"
+        .to_owned();
+    for content in Content::all() {
+        let cells = [
+            content.name().to_owned(),
+            command_that_shows(content).to_owned(),
+            cell(backup_coverage(content)),
+            cell(import::backup_coverage(content)),
+            cell(quorate_import::coverage(content)),
+            cell(export::coverage(content)),
+        ];
+        table.push_str(&format!("| {} |\n", cells.join(" | ")));
+    }
+    check_section("content", &table);
+}
