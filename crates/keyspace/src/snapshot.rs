@@ -13,6 +13,7 @@
 
 mod counts;
 mod export;
+mod merge;
 mod restore;
 mod sieve;
 mod stream;
@@ -21,6 +22,7 @@ use quorate_engine::EngineError;
 
 pub use counts::{Census, CensusReader, DatabaseCensus, KeyCounts};
 pub use export::{Export, Exported, export};
+pub use merge::{Merge, Omitted};
 pub use restore::{Restore, work_off};
 pub use sieve::{Sieve, Sifted, TakeSifted};
 pub use stream::{StreamReader, StreamRecord, StreamWriter, TakeRecord};

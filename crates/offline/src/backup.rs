@@ -6,7 +6,9 @@
 //!
 //! In a sharded cluster, all Raft groups continue from the same log index. The new root group is
 //! therefore newer than any root state from which a shard has copied users and functions, so every
-//! shard accepts updates from the new root group.
+//! shard accepts updates from the new root group. A restore can also [merge](unsharded) the shards.
+
+mod unsharded;
 
 use std::io::Read;
 use std::ops::ControlFlow;
@@ -29,6 +31,7 @@ pub use quorate_node::shards::cluster_of_shard;
 use quorate_node::shards::{delete, directory_of, shards_in};
 use quorate_node::{Config, IdentityError};
 
+pub use self::unsharded::Omissions;
 pub use crate::census::{Census, ShardCensus, census, key_counts};
 use crate::new_state::{NewState, PIECE_BYTES};
 use crate::{fresh_log, owners};
@@ -96,6 +99,17 @@ pub struct Restored {
     pub cluster: ClusterId,
     /// The index from which it goes on.
     pub index: Index,
+    /// The contents of the backup that the new cluster cannot have, because its shards were merged.
+    pub omissions: Omissions,
+}
+
+/// What a restore does with the shards of a backup. Has no effect on an unsharded backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shards {
+    /// The new cluster has the same shards.
+    Keep,
+    /// The new cluster is unsharded, and has the data of all shards.
+    Merge,
 }
 
 /// Why nothing was made of a backup.
@@ -307,6 +321,21 @@ pub async fn restore_beyond(
     end: Point,
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
+    restore_with(env, input, config, (end, Shards::Keep), progress).await
+}
+
+/// As [`restore_beyond`], but can merge the `shards`. With the memory engine, a merge needs enough
+/// memory for all data.
+///
+/// # Errors
+/// [`RestoreError`].
+pub async fn restore_with(
+    env: &Env,
+    input: &mut dyn Read,
+    config: &Config,
+    (end, shards): (Point, Shards),
+    progress: Progress<'_>,
+) -> Result<Restored, RestoreError> {
     let dir = &config.data_dir;
     check_place(env, dir)?;
     let mut unpacker = Unpacker::new(input)?;
@@ -324,7 +353,8 @@ pub async fn restore_beyond(
     if identity.node.0 != 0 || identity.cluster.0 != 0 {
         return Err(RestoreError::Occupied(dir.display().to_string()));
     }
-    let restored = restore_as(env, &mut unpacker, config, (identity, first), progress).await;
+    let restored =
+        restore_as(env, &mut unpacker, config, (identity, first, shards), progress).await;
     drop(lock);
     restored
 }
@@ -334,7 +364,7 @@ async fn restore_as(
     env: &Env,
     unpacker: &mut Unpacker<'_>,
     config: &Config,
-    (identity, first): (Identity, Point),
+    (identity, first, shards): (Identity, Point, Shards),
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
     let (dir, map) = (&config.data_dir, unpacker.contents().map.clone());
@@ -345,6 +375,14 @@ async fn restore_as(
         delete(&*env.disk, dir, shard).map_err(failed)?;
     }
     let groups = NewGroups { env, identity: &identity, first, map: &map };
+    if shards == Shards::Merge && map.count() > 0 {
+        let unsharded::Merged { verified, index, omissions } =
+            unsharded::write(&groups, unpacker, config, progress).await?;
+        let cluster = ClusterId(env.rng.next_u64() | 1);
+        let identity = Identity { cluster, node: NODE, shards: 0, ..identity };
+        identity.save(&*env.disk, dir).map_err(failed)?;
+        return Ok(Restored { verified, cluster, index, omissions });
+    }
     let mut verified = groups.write(unpacker, config, progress).await?;
     let cluster = ClusterId(env.rng.next_u64() | 1);
     while unpacker.next_shard()? {
@@ -359,7 +397,7 @@ async fn restore_as(
     // looks at a shard.
     let shards = owners::in_identity(&map);
     Identity { cluster, node: NODE, shards, ..identity }.save(&*env.disk, dir).map_err(failed)?;
-    Ok(Restored { verified, cluster, index: Index(first.index) })
+    Ok(Restored { verified, cluster, index: Index(first.index), omissions: Omissions::default() })
 }
 
 /// Makes the directory of `shard`, below that of `root`. Returns its settings.
@@ -385,6 +423,16 @@ struct NewGroups<'a> {
 }
 
 impl NewGroups<'_> {
+    /// Returns the record of the only member, which adds its addresses as soon as it leads.
+    fn member(&self, config: &Config) -> Member {
+        Member { name: config.id.clone(), instance: self.identity.instance, ..Member::default() }
+    }
+
+    /// Returns the first term of the group whose part `unpacker` is at.
+    fn term_after(unpacker: &Unpacker<'_>) -> Term {
+        Term(unpacker.header().term.0 + 1)
+    }
+
     /// Writes the state and the log of the part that `unpacker` is at, where `config` has them.
     async fn write(
         &self,
@@ -394,10 +442,8 @@ impl NewGroups<'_> {
     ) -> Result<Verified, RestoreError> {
         let (env, dir) = (self.env, &config.data_dir);
         let shards = self.map.count();
-        let (index, term) = (Index(self.first.index), Term(unpacker.header().term.0 + 1));
-        // Its addresses are what it is started with: it says so as soon as it leads.
-        let (name, instance) = (config.id.clone(), self.identity.instance);
-        let member = Member { name, instance, ..Member::default() };
+        let (index, term) = (Index(self.first.index), Self::term_after(unpacker));
+        let member = self.member(config);
         let mark = SnapshotMark { index, term, configuration: Configuration::of_one(NODE) };
         let mut passage = Passage {
             shard: unpacker.shard(),

@@ -8,6 +8,7 @@ use quorate_consensus::SnapshotMark;
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore, SnapshotWriter};
 use quorate_engine::{EngineError, EngineFactory, EngineKind, View};
 use quorate_env::Env;
+use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::{Export, Restore, RestoreError};
 use quorate_node::directory::{ENGINE_DIR, GROUP, note_of};
 
@@ -71,15 +72,7 @@ impl NewState {
             Target::File(store, writer) => {
                 writer.finish().and_then(|_| store.prune()).map_err(failed)
             }
-            Target::Engine(restore) => {
-                let mut keyspace = restore.finish()?;
-                assert_eq!(
-                    keyspace.applied(),
-                    self.mark.index.0,
-                    "the state is of its mark's entry"
-                );
-                Ok(keyspace.engine_mut().seal(&note_of(&self.mark))?)
-            }
+            Target::Engine(restore) => seal(restore.finish()?, &self.mark),
         }
     }
 
@@ -90,6 +83,29 @@ impl NewState {
             // What was not sealed goes with its engine.
             Target::Engine(restore) => drop(restore),
         }
+    }
+}
+
+fn seal(mut keyspace: Keyspace, mark: &SnapshotMark) -> Result<(), RestoreError> {
+    assert_eq!(keyspace.applied(), mark.index.0, "the state is of its mark's entry");
+    Ok(keyspace.engine_mut().seal(&note_of(mark))?)
+}
+
+/// Stores `keyspace` as the state `mark` in `dir`. Its engine must be a fresh engine of `factory`
+/// in that directory, so that a disk engine needs no copy.
+///
+/// # Errors
+/// The device failed.
+pub(crate) fn store(
+    env: &Env,
+    dir: &Path,
+    factory: &dyn EngineFactory,
+    mark: &SnapshotMark,
+    keyspace: Keyspace,
+) -> Result<(), RestoreError> {
+    match factory.kind() {
+        EngineKind::Disk => seal(keyspace, mark),
+        EngineKind::Memory => write(env, dir, factory, mark.clone(), keyspace.view(), &mut |_| ()),
     }
 }
 

@@ -194,6 +194,20 @@ pub(crate) fn user_key_of_meta(record: &[u8]) -> Result<&[u8], EngineError> {
     decoded.ok_or_else(|| damaged("meta key"))
 }
 
+/// Physical database and user key in a meta record's key.
+pub(crate) fn parts_of_meta(record: &[u8]) -> Result<(u32, &[u8]), EngineError> {
+    let mut decoder = Decoder::new(record);
+    let physical = decoder.u8().and_then(|_| decoder.u32());
+    physical.map(|physical| (physical, decoder.rest())).ok_or_else(|| damaged("meta key"))
+}
+
+/// Object ID and element in the key of an element's record.
+pub(crate) fn parts_of_sub(record: &[u8]) -> Result<(u64, &[u8]), EngineError> {
+    let mut decoder = Decoder::new(record);
+    let object = decoder.u8().and_then(|_| decoder.u64());
+    object.map(|object| (object, decoder.rest())).ok_or_else(|| damaged("element key"))
+}
+
 /// Position and user key in a slot index entry's key.
 pub(crate) fn parts_of_slot(record: &[u8]) -> Result<(u64, &[u8]), EngineError> {
     let mut decoder = Decoder::new(record);

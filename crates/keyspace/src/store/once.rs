@@ -143,6 +143,32 @@ pub(crate) fn after(
     fit(store)
 }
 
+/// Returns the numbers of all remembered requests, the oldest first.
+pub(crate) fn numbers(store: &Store) -> std::ops::Range<u64> {
+    let OnceTable { records, next, .. } = *store.system.once.get();
+    next.saturating_sub(records)..next
+}
+
+/// Appends the request `number` of `from` to the table of `to`, unless that table already has its
+/// idempotency key. Returns the size of the request's record.
+pub(crate) fn copy(from: &Store, number: u64, to: &mut Store) -> Result<usize, EngineError> {
+    let order = system_space::once_order_key(number);
+    let stored = from.engine().get(order.as_slice())?;
+    let stored = stored.ok_or_else(|| damaged("idempotency order"))?;
+    let remembered = Remembered::decode(order.as_slice(), &stored)?;
+    let mut key = KeyBuf::EMPTY;
+    key.push(&remembered.key);
+    let record = from.engine().get(key.as_slice())?;
+    let record = record.ok_or_else(|| damaged("idempotency record"))?;
+    let fingerprint = Decoder::new(&record).u64().ok_or_else(|| damaged("idempotency record"))?;
+    if before(to, &key, fingerprint)?.is_none()
+        && let Some(reply) = before(from, &key, fingerprint)?
+    {
+        after(to, &key, fingerprint, remembered.timestamp_ms, &reply)?;
+    }
+    Ok(record.len())
+}
+
 /// Removes the oldest requests until the table is within its limits and its share of the memory.
 pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
     let share = shares::share_of_requests(store.system.memory_limit);

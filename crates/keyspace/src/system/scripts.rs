@@ -27,8 +27,7 @@ use crate::context::stop::Outcome;
 use crate::layout::codec::Decoder;
 use crate::layout::space::{KeyBuf, damaged};
 use crate::layout::system_space;
-use crate::store::Store;
-use crate::store::shares;
+use crate::store::{Store, first_keys, shares};
 
 /// Digits of a SHA1.
 pub const SHA_DIGITS: usize = 40;
@@ -152,6 +151,19 @@ pub(crate) fn for_use(
     format: u64,
 ) -> Result<Option<(Bytes, bool)>, EngineError> {
     Ok(find(reader, sha)?.map(|kept| (kept.body, !kept.is_used && logs_use(format))))
+}
+
+/// Returns the SHA1, the text and the origin of each stored script.
+pub(crate) fn all(store: &Store) -> Result<Vec<(Vec<u8>, Bytes, Origin)>, EngineError> {
+    let prefix = system_space::script_key(b"");
+    let mut scripts = Vec::new();
+    for key in first_keys(store, prefix.as_slice(), &prefix.end(), usize::MAX)? {
+        let (_, sha) = key.split_at(prefix.as_slice().len());
+        let script = find(store.engine(), sha)?.ok_or_else(|| damaged("script"))?;
+        let origin = Origin::ALL.into_iter().find(|origin| *origin as u8 == script.origin);
+        scripts.push((sha.to_vec(), script.body, origin.ok_or_else(|| damaged("script"))?));
+    }
+    Ok(scripts)
 }
 
 fn logs_use(format: u64) -> bool {

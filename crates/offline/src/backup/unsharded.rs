@@ -1,0 +1,127 @@
+//! Restores a sharded backup as an unsharded cluster, by merging each shard into the root group.
+//!
+//! The backup is read once, from start to end, and merged directly in the new node's engine. The
+//! result becomes a stored state only after the last shard, so a failure leaves no data behind.
+
+use quorate_api::shards::{ShardId, ShardMap};
+use quorate_consensus::{Configuration, Index, SnapshotMark};
+use quorate_keyspace::Keyspace;
+use quorate_keyspace::snapshot::{Export, Merge, Omitted, Restore, RestoreError as Stream, Sifted};
+use quorate_node::Config;
+use quorate_node::directory::{ENGINE_DIR, StateMachine};
+
+use super::{
+    NODE, NewGroups, Progress, RestoreError, Unpacker, Verified, admitted, failed, sift, told,
+    unusable,
+};
+use crate::fresh_log;
+use crate::new_state::{self, PIECE_BYTES};
+
+const ROOT_FIRST: &str = "a verified backup starts with the root group's system records";
+
+/// The contents of a sharded backup that an unsharded cluster cannot have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Omissions {
+    /// Each namespace with a memory quota, formatted for a message, and the quota in bytes. Only a
+    /// shard can enforce a quota.
+    pub quotas: Vec<(String, u64)>,
+    /// The arguments of FT.CREATE for each index whose name a shard with a lower number also uses.
+    pub duplicate_indexes: Vec<Vec<Vec<u8>>>,
+    /// True if an import was unfinished. Each shard records its own progress.
+    pub has_import: bool,
+}
+
+/// The result of [`write()`].
+pub(super) struct Merged {
+    pub(super) verified: Verified,
+    /// The index from which the new cluster continues.
+    pub(super) index: Index,
+    pub(super) omissions: Omissions,
+}
+
+/// Merges all parts of the backup, and writes the state and the log into the data directory.
+pub(super) async fn write(
+    groups: &NewGroups<'_>,
+    unpacker: &mut Unpacker<'_>,
+    config: &Config,
+    progress: Progress<'_>,
+) -> Result<Merged, RestoreError> {
+    let (env, dir) = (groups.env, &config.data_dir);
+    let term = NewGroups::term_after(unpacker);
+    let mut merger = Merger { groups, config, merge: None, quotas: Vec::new() };
+    let mut verified = sift(unpacker, progress, &mut |sifted| merger.take(ShardId::ROOT, sifted))?;
+    while unpacker.next_shard()? {
+        let shard = unpacker.shard();
+        verified.add(sift(unpacker, progress, &mut |sifted| merger.take(shard, sifted))?);
+    }
+    let (keyspace, omissions) = merger.finish().map_err(told)?;
+
+    let index = Index(keyspace.applied());
+    let mark = SnapshotMark { index, term, configuration: Configuration::of_one(NODE) };
+    new_state::store(env, dir, &*config.cellar, &mark, keyspace).map_err(failed)?;
+    fresh_log::write(env, &dir.join("log"), &mark, 0).await.map_err(failed)?;
+    Ok(Merged { verified, index, omissions })
+}
+
+/// Passes the parts of a backup to a [`Merge`].
+struct Merger<'a> {
+    groups: &'a NewGroups<'a>,
+    config: &'a Config,
+    /// `None` until the root group's system records have been read.
+    merge: Option<Merge>,
+    quotas: Vec<(String, u64)>,
+}
+
+impl Merger<'_> {
+    fn take(&mut self, shard: ShardId, sifted: Sifted<'_>) -> Result<(), Stream> {
+        let map = self.groups.map;
+        match sifted {
+            Sifted::System(keyspace) => {
+                let machine = admitted(*keyspace, shard, map)?;
+                match map.owner(shard) {
+                    Some(owner) => {
+                        self.merge().begin_shard(machine.into_keyspace(), owner.keys())?;
+                    }
+                    None => self.merge = Some(self.begin(machine)?),
+                }
+            }
+            Sifted::Record(key, value) => self.merge().take(key, value)?,
+        }
+        Ok(())
+    }
+
+    fn merge(&mut self) -> &mut Merge {
+        self.merge.as_mut().expect(ROOT_FIRST)
+    }
+
+    /// Makes the system records of `root` those of the new cluster, in the new node's engine.
+    fn begin(&mut self, mut root: StateMachine) -> Result<Merge, Stream> {
+        if let Some(layout) = root.catalog().layout() {
+            for (namespace, bytes) in &layout.quotas {
+                self.quotas.push((layout.map.namespaces().describe(*namespace), *bytes));
+            }
+        }
+        let (first, member) = (self.groups.first, self.groups.member(self.config));
+        root.bootstrap_beyond(Index(first.index), NODE, &member, first.at_ms).map_err(unusable)?;
+
+        let engine = self.config.cellar.fresh(&self.config.data_dir.join(ENGINE_DIR))?;
+        let mut restore = Restore::new(engine);
+        let mut export = Export::new(root.keyspace().view());
+        let mut has_more = true;
+        while has_more {
+            let mut piece = Vec::new();
+            has_more = export.next(PIECE_BYTES, &mut piece)?;
+            restore.feed(&piece)?;
+        }
+        Ok(Merge::begin(restore.finish()?, first.index + 1)?)
+    }
+
+    /// Ends the merge, and removes the shard layout from the state.
+    fn finish(self) -> Result<(Keyspace, Omissions), Stream> {
+        let (keyspace, Omitted { indexes, has_import }) = self.merge.expect(ROOT_FIRST).finish()?;
+        let omissions = Omissions { quotas: self.quotas, duplicate_indexes: indexes, has_import };
+        let mut machine = StateMachine::of(keyspace).map_err(unusable)?;
+        machine.settle_root(&ShardMap::default()).map_err(unusable)?;
+        Ok((machine.into_keyspace(), omissions))
+    }
+}
