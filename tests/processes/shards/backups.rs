@@ -5,6 +5,7 @@ mod namespaces;
 mod quotas;
 mod splits;
 mod undo;
+mod unsharded;
 
 use std::fs;
 use std::path::Path;

@@ -12,6 +12,7 @@ pub(crate) mod plan;
 mod replay;
 pub(crate) mod spans;
 pub(crate) mod state;
+mod unsharded;
 mod upload;
 
 use std::collections::BTreeMap;
@@ -30,7 +31,7 @@ use quorate_client::shown::for_shell;
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use quorate_offline::backup::{self, Checked, KeyCounts, RestoreError, Restored, Verified};
+use quorate_offline::backup::{self, Checked, KeyCounts, RestoreError, Restored, Shards, Verified};
 use serde_json::{Value, json};
 
 use self::download::Source;
@@ -284,9 +285,11 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     let env = crate::serve::failpoints::armed(env, Path::new(&dir))?;
     backup::check_place(&env, Path::new(&dir))
         .map_err(|error| Failure::other(error.to_string()))?;
-    let (restored, source, notice) = match state::target(&layers)? {
-        Some(target) => replay::restore(&layers, (target, json), (&env, &config))?,
-        None => restore_backup(&layers, &dir, (&env, &config))?,
+    let shards = if layers.is_on("unsharded")? { Shards::Merge } else { Shards::Keep };
+    let node = NewNode { env: &env, config: &config, shards };
+    let (restored, source, mut notice) = match state::target(&layers)? {
+        Some(target) => replay::restore(&layers, (target, json), node)?,
+        None => restore_backup(&layers, &dir, node)?,
     };
     let file = layers.get("config").map(|given| given.text);
     let steps = next_steps(file, &for_shell(&dir), &id, config.cellar.kind().name());
@@ -298,6 +301,10 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
         ("new_index", restored.index.0.into()),
     ];
     all.extend(source);
+    if shards == Shards::Merge {
+        all.extend(unsharded::facts(&restored, json));
+        notice += &unsharded::notice(&restored);
+    }
     show(&all, json, out)?;
     if !json {
         write!(out, "{notice}{steps}")?;
@@ -305,10 +312,18 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     Ok(())
 }
 
+/// The node that a restore creates.
+#[derive(Clone, Copy)]
+struct NewNode<'a> {
+    env: &'a Env,
+    config: &'a NodeConfig,
+    shards: Shards,
+}
+
 /// The new cluster, the facts about what it was made of, and what people must know about it.
 type Made = (Restored, Vec<(&'static str, Value)>, String);
 
-fn restore_backup(layers: &Layers, dir: &str, node: (&Env, &NodeConfig)) -> Result<Made, Failure> {
+fn restore_backup(layers: &Layers, dir: &str, node: NewNode<'_>) -> Result<Made, Failure> {
     let backup = Input::of(layers, "file", Newest::OfOneCluster)?;
     keys::warn_of_loss(layers, &backup, dir);
     let end = spans::end_beside(&backup)?;
@@ -324,13 +339,13 @@ fn restore_backup(layers: &Layers, dir: &str, node: (&Env, &NodeConfig)) -> Resu
 
 /// Restores the backup `name`, whose cluster has gone on up to `end`.
 fn make_node(
-    (env, config): (&Env, &NodeConfig),
+    NewNode { env, config, shards }: NewNode<'_>,
     (name, (mut input, bytes)): (&str, (Box<dyn Read>, Option<u64>)),
     end: Point,
 ) -> Result<Restored, Failure> {
     let mut progress = Progress::new();
     let mut tell = |done| progress.show("restored", Unit::Bytes, done, bytes);
-    let restoring = backup::restore_beyond(env, &mut *input, config, end, &mut tell);
+    let restoring = backup::restore_with(env, &mut *input, config, (end, shards), &mut tell);
     Executor::new()?.run(restoring).map_err(|error| unusable(name, &error))
 }
 

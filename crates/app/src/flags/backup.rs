@@ -266,6 +266,13 @@ pub(super) const RESTORE: CommandTable = CommandTable {
                 )
                 .offer(ENGINES)
                 .default("memory"),
+                Flag::switch(
+                    "unsharded",
+                    "Merge all shards, so that the new cluster is unsharded. This undoes every \
+                     split. The output lists the quotas, which cannot exist without shards. With \
+                     the memory engine, the command needs enough memory for all data.",
+                )
+                .on_command_line_only(),
                 OUTPUT,
             ],
         },

@@ -60,7 +60,8 @@ const fn options(flags: &'static [Flag]) -> Family {
 pub(super) const GROW: CommandTable = table(
     "shard grow",
     "Spreads the keys of --prefix or --database, or else the default namespace, over NUMBER shards \
-     by hash slot. Also converts an unsharded cluster. This cannot be undone",
+     by hash slot. Also converts an unsharded cluster. Only `backup restore --unsharded` can undo \
+     this",
     &[
         options(&[
             Flag::word("number", "NUMBER", "The target number of shards for the selected keys."),
@@ -80,7 +81,7 @@ pub(super) const GROW: CommandTable = table(
 pub(super) const SPLIT: CommandTable = table(
     "shard split",
     "Moves key prefixes, databases or hash slots into a new shard, for example to isolate a busy \
-     queue. This cannot be undone",
+     queue. Only `backup restore --unsharded` can undo this",
     &[
         options(&[
             PREFIX,

@@ -4,16 +4,14 @@
 use std::io::Write;
 use std::path::Path;
 
-use quorate::NodeConfig;
 use quorate_backup::archive::{self, Built, Gap, Replayed, Target, exact_time};
 use quorate_client::progress;
-use quorate_env::Env;
 use quorate_offline::backup::Part;
 use serde_json::{Value, json};
 
 use super::place::{self, failed};
 use super::state::{self, EngineDir, Scratch, State};
-use super::{Made, make_node, show};
+use super::{Made, NewNode, make_node, show};
 use crate::failure::Failure;
 use crate::output::table;
 use crate::settings::layers::Layers;
@@ -23,8 +21,9 @@ use crate::settings::{self, path};
 pub(super) fn restore(
     layers: &Layers,
     (target, json): (Target, bool),
-    (env, config): (&Env, &NodeConfig),
+    node: NewNode<'_>,
 ) -> Result<Made, Failure> {
+    let config = node.config;
     let destination = state::destination(layers, "file")?;
     // That volume must have space for the data anyway, and the temporary directory may be memory.
     let dir = path::in_full(&config.data_dir);
@@ -33,7 +32,7 @@ pub(super) fn restore(
     let state = State::build(layers, &*destination, target, scratch)?;
     // Order matters: the old cluster may have gone on during the replay.
     let end = archive::end_of_all(&*destination).map_err(failed)?;
-    let restored = make_node((env, config), ("the replayed state", state.open()?), end)?;
+    let restored = make_node(node, ("the replayed state", state.open()?), end)?;
     let Built { header, digest, ref backup, entries, end, .. } = state.built.root;
     let shards = &state.built.shards;
     let replayed = entries + shards.iter().map(|shard| shard.entries).sum::<u64>();
