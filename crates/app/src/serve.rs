@@ -191,7 +191,7 @@ async fn serve(
         Some(tls) => tls.secure(&env).map_err(unusable)?,
     };
     open_files::raise_file_limit(&env, config.connections_max);
-    allocator::limit_huge_pages(&env, config.node.max_memory_bytes);
+    allocator::limit_huge_pages(config.node.max_memory_bytes);
     #[cfg(feature = "failpoints")]
     let env = failpoints::armed(env, &config.node.data_dir)?;
     let audit = audit.map(|log| log.open(&env, &id)).transpose();

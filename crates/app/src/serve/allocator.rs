@@ -13,8 +13,6 @@ use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use quorate_env::Env;
-
 use crate::serve::memory;
 
 const OPTIONS: &str = "_RJEM_MALLOC_CONF";
@@ -71,7 +69,7 @@ fn start_again(options: &OsStr) -> io::Result<Infallible> {
 /// From now on, the process gets no new huge pages while it is well beyond `max_memory_bytes`. It
 /// keeps those that it has.
 #[cfg(target_os = "linux")]
-pub(crate) fn limit_huge_pages(env: &Env, max_memory_bytes: u64) {
+pub(crate) fn limit_huge_pages(max_memory_bytes: u64) {
     use nix::sys::prctl::{get_thp_disable, set_thp_disable};
     use std::time::Duration;
 
@@ -80,16 +78,15 @@ pub(crate) fn limit_huge_pages(env: &Env, max_memory_bytes: u64) {
     const LOOK_EVERY: Duration = Duration::from_millis(250);
 
     // Whoever has started the process may have turned them off for good.
-    let (Some(empty), Ok(false)) = (env.tasks.usage(), get_thp_disable()) else { return };
+    let (Some(empty), Ok(false)) = (resident_bytes(), get_thp_disable()) else { return };
     let allowed = max_memory_bytes.saturating_add(max_memory_bytes / SPARE_SHARE);
-    let tasks = std::sync::Arc::clone(&env.tasks);
     let watch = move || {
         let mut are_off = false;
         loop {
             std::thread::sleep(LOOK_EVERY);
             // It fails while the process can open no more files.
-            let Some(now) = tasks.usage() else { continue };
-            let is_beyond = now.resident_bytes.saturating_sub(empty.resident_bytes) > allowed;
+            let Some(now) = resident_bytes() else { continue };
+            let is_beyond = now.saturating_sub(empty) > allowed;
             if std::mem::replace(&mut are_off, is_beyond) != is_beyond
                 && let Err(error) = set_thp_disable(is_beyond)
             {
@@ -102,9 +99,18 @@ pub(crate) fn limit_huge_pages(env: &Env, max_memory_bytes: u64) {
     }
 }
 
+/// Returns the resident memory of this process. The full usage report is too expensive to read
+/// several times a second.
+#[cfg(target_os = "linux")]
+fn resident_bytes() -> Option<u64> {
+    let sizes = std::fs::read_to_string("/proc/self/statm").ok()?;
+    let pages: u64 = sizes.split(' ').nth(1)?.parse().ok()?;
+    Some(pages * rustix::param::page_size() as u64)
+}
+
 /// Other systems give none.
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn limit_huge_pages(_: &Env, _: u64) {}
+pub(crate) fn limit_huge_pages(_: u64) {}
 
 #[cfg(test)]
 mod tests {
