@@ -26,6 +26,9 @@ use crate::session::Pipeline;
 /// is prime so that it does not align with a client's request pattern.
 const ALL_JUDGED: u32 = 256;
 const JUDGED_EVERY: u32 = 31;
+/// A script's run that crosses slots counts as this many towards `ALL_JUDGED`. Further checks only
+/// refine the count, and a job queue's scripts cross slots on every run.
+const CROSSING_WEIGHT: u32 = 16;
 /// The number of counters for commands (indexed by ID), and also for scripts (indexed by hash).
 const KINDS: usize = 1024;
 /// A script is hashed by its length and this many trailing bytes, because many scripts begin alike.
@@ -83,9 +86,15 @@ impl CrossSlotStats {
     /// As [`CrossSlotStats::sample`], for a run of the script or function `name`.
     #[inline]
     pub(crate) fn sample_script(&self, name: &[u8]) -> Option<u64> {
-        let end = name.get(name.len().saturating_sub(HASHED_BYTES)..).unwrap_or_default();
-        let hash = xxh3_64_with_seed(end, name.len() as u64) % KINDS as u64;
-        self.sample(KINDS + usize::try_from(hash).unwrap_or(0))
+        self.sample(kind_of_script(name))
+    }
+
+    /// Starts sampling the script or function `name` sooner, because a run has crossed slots.
+    pub(crate) fn on_script_crossed(&self, name: &[u8]) {
+        let kind = kind_of_script(name);
+        if let Some(seen) = self.0.seen.get(kind).filter(|_| self.seen(kind) < ALL_JUDGED) {
+            seen.fetch_add(CROSSING_WEIGHT - 1, Ordering::Relaxed);
+        }
     }
 
     /// Counts a request for command `id` if `is_refused` says that it crosses slots. Sampling
@@ -102,6 +111,13 @@ impl CrossSlotStats {
         self.add_to_count(count);
         true
     }
+}
+
+/// Returns the index of the counter for the script or function `name`.
+fn kind_of_script(name: &[u8]) -> usize {
+    let end = name.get(name.len().saturating_sub(HASHED_BYTES)..).unwrap_or_default();
+    let hash = xxh3_64_with_seed(end, name.len() as u64) % KINDS as u64;
+    KINDS + usize::try_from(hash).unwrap_or(0)
 }
 
 /// The keys of a command.
@@ -246,5 +262,20 @@ mod tests {
 
         let sampled = (0..100_000).filter_map(|_| found.sample_script(b"frequent")).count();
         assert!(sampled < 4000 && found.sample_script(b"rare") == Some(1));
+    }
+
+    #[test]
+    fn a_script_that_always_crosses_slots_is_sampled_early_and_still_counted() {
+        let stats = CrossSlotStats::default();
+        let (mut checks, mut count) = (0, 0u64);
+        for _ in 0..ALL_JUDGED {
+            if let Some(runs) = stats.sample_script(b"queue") {
+                stats.on_script_crossed(b"queue");
+                checks += 1;
+                count += runs;
+            }
+        }
+        assert!(checks < 30, "{checks} checks");
+        assert!(count.abs_diff(ALL_JUDGED.into()) <= JUDGED_EVERY.into(), "{count} runs");
     }
 }

@@ -169,7 +169,10 @@ impl Meter {
     pub(crate) fn make_space(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
         let limit = self.limit_bytes.get();
         let fits = || lua.used_memory().saturating_add(bytes) <= limit;
-        if !fits() && bytes <= limit {
+        if fits() {
+            return Ok(());
+        }
+        if bytes <= limit {
             self.collect(lua)?;
         }
         if fits() { Ok(()) } else { Err(Raised::no_memory().into()) }

@@ -173,6 +173,7 @@ impl ScriptNodeInfo {
 
     pub(crate) fn end_judging(&self, spec: &Spec, args: Args<'_>, count: u64, time_us: u64) {
         if self.scope.take().is_none() {
+            self.shared.cross_slots.on_script_crossed(args.at(1));
             let foreign_keys = self.foreign_keys.take();
             let keys = keys_of(spec, args).chain(foreign_keys.iter().map(Vec::as_slice));
             let kind = CrossSlotKind {
