@@ -227,7 +227,9 @@ fn refused_and_taken(flags: &[&str]) {
         let files: Vec<_> = others.iter().map(|&node| snapshot_files(&cluster, node)).collect();
         assert_eq!(files, [0, 0], "somebody has made a snapshot");
     }
-    // Who writes through it waits in vain, as long as it waits for anything.
+    // The member cannot apply a write, and says so before the client gives up.
+    let (outcome, _) = cluster.try_once(away, &["SET", "through", "away"]);
+    assert!(matches!(outcome, Outcome::Unknown(_) | Outcome::NotApplied(_)), "{outcome:?}");
     load.go_on(FEW);
     drop(strace);
     cluster.wait_until_ready();

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_api::Error;
-use quorate_consensus::{CampaignBlocker, Group, GroupRole, NodeId};
+use quorate_consensus::{CampaignBlocker, Group, GroupRole, Index, NodeId};
 use quorate_env::Mono;
 
 /// How long a peer's rejection counts as recent. A rejected node reconnects much sooner.
@@ -28,6 +28,9 @@ pub(crate) struct Availability {
     pub(crate) leaderless_ticks: u32,
     /// Ticks since this node could last send commands to a leader and apply their entries.
     pub(crate) unserved_ticks: u32,
+    /// The end of the log when this node last failed to receive a snapshot. Until the log grows,
+    /// the node can apply nothing that its clients write.
+    pub(crate) log_end_at_failed_snapshot: Option<Index>,
     /// A majority is reachable, but its disks are too slow to complete an election.
     pub(crate) are_disks_stalled: bool,
     /// Ticks of the current outage in which stalled disks explained the missing leader.

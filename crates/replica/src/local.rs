@@ -444,10 +444,13 @@ impl ReplicaContext {
 
     /// The timeout of a command that may have taken effect. It is long while this node is connected
     /// to a leader, because a slow disk or a backlog only delays the command. A leader without a
-    /// majority steps down, so the short timeout then applies again.
+    /// majority steps down, so the short timeout then applies again. So it does on a member that
+    /// has failed to receive a snapshot, whose clients should move to another node.
     pub(crate) fn long_patience(&self) -> Duration {
         let ticks = self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS);
-        if self.availability.unserved_ticks < ticks {
+        let is_log_end = |end: Index| self.group().is_some_and(|group| group.last().0 == end);
+        let cannot_catch_up = self.availability.log_end_at_failed_snapshot.is_some_and(is_log_end);
+        if self.availability.unserved_ticks < ticks && !cannot_catch_up {
             self.wait_max()
         } else {
             self.settings.patience

@@ -194,6 +194,7 @@ impl SnapshotReceiver {
     ) {
         self.arriving = None;
         let arrived = restored.is_ok();
+        on.availability.log_end_at_failed_snapshot = (!arrived).then(|| log_end(on));
         match restored {
             Ok((arrival, restored)) => {
                 on.disk_share.no_space_at = None;
