@@ -1,12 +1,33 @@
 //! Decides when the leader proposes its next entry, and assembles the entry from pending writes,
 //! retries of blocked commands, housekeeping and evictions.
 //!
-//! An entry whose effects follow from its arguments is proposed immediately. Any other entry first
-//! gets a speculative [`trial`] execution, which may cut the entry short. The remaining parts go
-//! into a later entry. An entry that pops for blocked clients remains a [`draft`] until those
-//! clients are confirmed to be still waiting.
+//! The module [`decision`] contains the rules, and this module executes the decisions. An entry
+//! whose effects follow from its arguments is built directly. Any other entry first gets a
+//! speculative [`trial`] execution, which may cut the entry short; the remaining commands go into a
+//! later entry. An entry that pops for blocked clients remains a [`draft`] until those clients are
+//! confirmed to be still waiting.
+//!
+//! The leader builds one entry at a time, and is in one of three states: *trial* while a
+//! [`trying::PendingTrial`] exists, *draft* while a [`draft::DraftEntry`] exists, and otherwise
+//! *idle*. An entry passes through a state without stopping if it has nothing to wait for.
+//!
+//! | from | event | to |
+//! | --- | --- | --- |
+//! | idle | no entry is needed, or the entry must wait ([`Readiness`]) | idle |
+//! | idle | [`EntryPlan::Direct`], and the entry retries no blocked command | idle, proposed |
+//! | idle | [`EntryPlan::Direct`], and the entry retries blocked commands | draft |
+//! | idle | [`EntryPlan::Trial`], with unapplied entries or no work budget left | idle |
+//! | idle | [`EntryPlan::Trial`] otherwise | trial |
+//! | trial | the trial builds an entry | draft |
+//! | trial | the trial must be repeated | idle, requeued |
+//! | draft | all blocked clients are confirmed, and the log accepts the entry | idle, proposed |
+//! | draft | a client leaves or is not confirmed in time, or the log is busy | idle, requeued |
+//! | trial, draft | the log changes, or the node loses leadership or stops | idle, requeued |
+//!
+//! Invariant: a trial and a draft never exist together, and no entry is proposed during a trial.
 
 pub(crate) mod carried;
+mod decision;
 pub(crate) mod draft;
 pub(crate) mod free_space;
 pub(crate) mod trial;
@@ -16,9 +37,13 @@ use std::sync::Arc;
 use std::task::Context;
 
 use quorate_api::Error;
-use quorate_consensus::ProposeError;
+use quorate_consensus::{Group, ProposeError};
 
 use self::carried::{BlockedCommandRetries, CARRIED_FORMAT};
+use self::decision::{
+    EntryDemand, EntryPlan, EntryScope, LeaderStatus, Prediction, QueuedCommands, Readiness,
+    SelectedRetries, TrialReason,
+};
 use self::draft::DraftBuildMethod;
 use self::free_space::{FreeSpace, GrowthBounds};
 use self::trial::{BlockedClientsView, BuiltEntry, ServedClients};
@@ -29,13 +54,68 @@ use crate::entry::{self, EntryCost, WorkEstimate};
 use crate::frames::ForwardRefusal;
 use crate::local::ReplicaContext;
 use crate::replica::Replica;
-use crate::tickets::queue::ATTEMPTS_MAX;
-use crate::tickets::queue::RetryBatch;
+use crate::tickets::queue::{ATTEMPTS_MAX, BlockedCommandQueue, RetryBatch};
 use crate::tickets::waiting::BlockedCommandIndex;
 use crate::write::batch::PendingWrites;
 use crate::write::batch::{EntryBatches, LostBatch, ProposedEntry, RetainedBatch};
 use crate::write::cleaning::indexing_step;
 use crate::write::writes::{FULL, answer_lost, refuse};
+
+/// The result of the eviction check that precedes each entry.
+enum EvictionOutcome {
+    /// The leader may build the entry with the queued writes.
+    Proceed,
+    /// The writes must wait, and nothing was proposed.
+    Wait,
+    /// An entry for eviction, housekeeping or a timestamp was proposed instead of the writes.
+    Proposed,
+}
+
+/// Reads the facts for [`decision::readiness`] from a replica that is the leader.
+struct LeaderView<'a> {
+    replica: &'a Replica,
+    group: &'a Group,
+    is_applied: bool,
+}
+
+impl LeaderStatus for LeaderView<'_> {
+    #[inline]
+    fn awaits_disk_space(&self) -> bool {
+        self.replica.local.disk_share.is_sparing()
+    }
+
+    #[inline]
+    fn is_trial_running(&self) -> bool {
+        self.replica.scripts.is_trying()
+    }
+
+    #[inline]
+    fn is_log_applied(&self) -> bool {
+        self.is_applied
+    }
+
+    #[inline]
+    fn needs_applied_state(&self, commands: QueuedCommands) -> bool {
+        let (queue, writes) = (&self.replica.tickets.queue, &self.replica.writes);
+        let needs_trial = match commands {
+            QueuedCommands::Retries => queue.needs_trial,
+            QueuedCommands::Writes | QueuedCommands::None => {
+                writes.needs_trial || writes.next_has_scripts()
+            }
+        };
+        needs_trial || queue.has_left_clients
+    }
+
+    #[inline]
+    fn exceeds_work_budget(&self) -> bool {
+        self.replica.is_turn_spent() && self.replica.writes.next_work().cost == EntryCost::Long
+    }
+
+    #[inline]
+    fn is_log_writing(&self) -> bool {
+        self.group.is_writing()
+    }
+}
 
 impl Replica {
     /// Proposes or forwards the waiting writes, if possible.
@@ -49,25 +129,21 @@ impl Replica {
         Ok(self.writes.has_open() && self.writes.forward(&mut self.local, cx))
     }
 
+    /// Advances the leader's next entry by one step. Returns false if nothing can be done now.
     fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
         if self.draft.is_some() {
+            debug_assert!(!self.scripts.is_trying(), "a trial and a draft need the same log index");
             return Ok(self.poll_draft(cx));
         }
-        if self.keyspace().eviction_policy().evicts()
-            && let Some(has_proposed) = self.evict_for_batch()
-        {
-            return Ok(has_proposed);
+        if self.keyspace().eviction_policy().evicts() {
+            match self.evict_before_writes() {
+                EvictionOutcome::Proceed => {}
+                EvictionOutcome::Wait => return Ok(false),
+                EvictionOutcome::Proposed => return Ok(true),
+            }
         }
-        let wanted = self.is_timestamp_wanted();
-        let has_attempts = self.is_leading()
-            && self.tickets.queue.is_ready(self.local.keyspace())
-            && !self.do_attempts_give_way();
-        let has_writes = has_attempts || self.writes.has_any();
-        // An entry for housekeeping alone would only delay the clients that were just answered and
-        // are about to write again.
-        let cleans = self.cleanup.is_wanted(&*self.local.env.clock)
-            && (has_writes || !self.writes.group_commit.expects_anybody(&*self.local.env.clock));
-        if !(has_writes || cleans || wanted) || !self.is_leading() {
+        let demand = self.entry_demand();
+        if demand.is_empty() || !self.is_leading() {
             return Ok(false);
         }
         // Check this before any wait, so that while one entry waits for disk space, later writes
@@ -78,30 +154,19 @@ impl Replica {
         if self.writes.refuse_growth(&mut self.local) {
             return Ok(true);
         }
-        // Writes wait for disk space, unless a read needs the entry for its timestamp.
-        if self.local.disk_share.is_sparing() && has_writes && !wanted {
-            return Ok(false);
-        }
         let Some(group) = &self.local.group else { return Ok(false) };
-        // A trial execution needs the state that precedes its entry, so all earlier entries must be
-        // applied. Retries of blocked commands take priority over other writes.
         let is_applied = group.last().0 == self.applied();
-        let has_trial = if has_attempts {
-            self.tickets.queue.needs_trial
-        } else {
-            self.writes.needs_trial || self.writes.next_has_scripts()
+        let leader = LeaderView { replica: self, group, is_applied };
+        let must_wait = match decision::readiness(demand, &leader) {
+            Readiness::AwaitDiskSpace
+            | Readiness::AwaitTrial
+            | Readiness::AwaitApply
+            | Readiness::AwaitNextIteration
+            | Readiness::AwaitLogWrite => true,
+            Readiness::GroupCommit => self.writes.gathers_on(&self.local, cx),
+            Readiness::Immediate => false,
         };
-        let needs_state = has_trial || self.tickets.queue.has_left_clients;
-        let waits = self.scripts.is_trying() || (needs_state && !is_applied);
-        // If this event loop iteration has used its budget, an expensive write waits for the next
-        // iteration, so that heartbeats are sent before its entry is built.
-        let waits =
-            waits || (self.is_turn_spent() && self.writes.next_work().cost == EntryCost::Long);
-        // Only one entry is written to the local disk at a time. Later writes form the next entry.
-        if waits
-            || group.is_writing()
-            || (has_writes && !has_attempts && !wanted && self.writes.gathers_on(&self.local, cx))
-        {
+        if must_wait {
             return Ok(false);
         }
         let Some(group) = &mut self.local.group else { return Ok(false) };
@@ -112,82 +177,120 @@ impl Replica {
                 return Ok(false);
             }
         }
-        self.propose_next(is_applied, cleans)
+        self.build_entry(is_applied, demand.housekeeping)
     }
 
-    fn do_attempts_give_way(&self) -> bool {
+    /// Schedules the retries of blocked commands that are due, and returns what needs an entry.
+    #[inline]
+    fn entry_demand(&mut self) -> EntryDemand {
+        let timestamp = self.is_timestamp_wanted();
+        let has_retries = self.is_leading()
+            && self.tickets.queue.is_ready(self.local.keyspace())
+            && !self.do_writes_precede_retries();
+        let commands = if has_retries {
+            QueuedCommands::Retries
+        } else if self.writes.has_any() {
+            QueuedCommands::Writes
+        } else {
+            QueuedCommands::None
+        };
+        // An entry for housekeeping alone would only delay the clients that were just answered and
+        // are about to write again.
+        let housekeeping = self.cleanup.is_wanted(&*self.local.env.clock)
+            && (commands != QueuedCommands::None
+                || !self.writes.group_commit.expects_anybody(&*self.local.env.clock));
+        EntryDemand { commands, housekeeping, timestamp }
+    }
+
+    /// Returns true if the queued writes get the next entry, because the previous entry rejected a
+    /// blocked client for lack of memory and the writes may free some.
+    fn do_writes_precede_retries(&self) -> bool {
         self.tickets.queue.gives_way && self.writes.has_any()
     }
 
     /// Builds the next entry, or starts its trial execution. Returns false if the entry must wait.
-    fn propose_next(&mut self, is_applied: bool, cleans: bool) -> Result<bool, FatalError> {
+    fn build_entry(&mut self, is_applied: bool, housekeeping: bool) -> Result<bool, FatalError> {
+        debug_assert!(
+            self.draft.is_none() && !self.scripts.is_trying(),
+            "the leader builds one entry at a time"
+        );
         // Check again: the log may just have found its disk short of space, and a trial would
-        // answer that with `OOM`.
+        // report that as `OOM`.
         if self.writes.refuse_growth(&mut self.local) {
             return Ok(true);
         }
         let (on, writes) = (&self.local, &self.writes);
         let space = self.limit.free_space(on, writes, self.eviction.admits_at.is_some());
-        let attempts_max = if self.do_attempts_give_way() { 0 } else { ATTEMPTS_MAX };
+        let attempts_max = if self.do_writes_precede_retries() { 0 } else { ATTEMPTS_MAX };
         let queue = &mut self.tickets.queue;
         let mut attempts = queue.take_ready(attempts_max);
         let waiting = Some(&*queue.waiting)
             .filter(|waiting| !waiting.places.is_empty() && on.format() >= CARRIED_FORMAT);
-        let foresee = |with_writes| foresee((on, writes), waiting, space, &attempts, with_writes);
-        let mut foreseen = foresee(true);
-        let mut has_trial = foreseen.is_none() || writes.next_has_scripts();
-        // No write may overtake a blocked client that can be served, or delay it with a trial.
-        let goes_alone =
-            !attempts.is_empty() && (has_trial || queue.has_left_clients || queue.has_more());
-        if goes_alone {
-            foreseen = foresee(false).filter(|_| !queue.has_left_clients);
-            has_trial = foreseen.is_none();
-        }
-        let has_clients = waiting.is_some();
-        let waits = has_trial && (!is_applied || self.is_turn_spent());
+        let retries = selected_retries(queue, &attempts);
+        let plan = decision::plan(retries, writes.next_has_scripts(), |scope| {
+            predict((on, writes), waiting, space, &attempts, scope)
+        });
+        let (scope, has_clients) = (plan.scope(), waiting.is_some());
+        // Remember a deferred trial, so that `readiness` waits for the earlier entries instead of
+        // repeating the prediction in every event loop iteration.
+        let deferred = match &plan {
+            EntryPlan::Trial(reason) if !is_applied || self.is_turn_spent() => Some(reason),
+            EntryPlan::Trial(_) | EntryPlan::Direct(..) => None,
+        };
         let queue = &mut self.tickets.queue;
-        queue.needs_trial = waits && goes_alone;
-        self.writes.needs_trial = waits && !goes_alone && foreseen.is_none();
-        if has_trial {
+        queue.needs_trial = matches!(deferred, Some(TrialReason::UnpredictableRetries));
+        self.writes.needs_trial = matches!(deferred, Some(TrialReason::UnpredictableWrites));
+        if matches!(plan, EntryPlan::Trial(_)) {
+            debug_assert_eq!(
+                attempts.is_empty(),
+                scope == EntryScope::WithWrites,
+                "a trial begins with either retries or writes"
+            );
             queue.give_back(&attempts);
-            if waits {
+            if deferred.is_some() {
                 return Ok(false);
             }
             // Retry at most one blocked command. The trial finds the other blocked clients itself,
             // in the order in which they can be served.
-            attempts = queue.take_ready(usize::from(goes_alone));
+            attempts = queue.take_ready(usize::from(scope == EntryScope::RetriesOnly));
         }
         queue.gives_way = false;
         self.eviction.note_entry();
         self.local.count_arguments(self.writes.next_work().args + attempts.work.args);
-        let batches = if goes_alone { None } else { self.writes.take_next() };
+        let batches = match scope {
+            EntryScope::WithWrites => self.writes.take_next(),
+            EntryScope::RetriesOnly => None,
+        };
         let taken = batches.unwrap_or_default().behind(attempts);
-        match foreseen {
-            Some((carried, bounds)) if !has_trial => {
-                Ok(self.propose_untried(taken, carried, bounds, cleans))
+        let known = match plan {
+            EntryPlan::Direct(_, Prediction { carried, bounds }) => {
+                return Ok(self.build_directly(taken, carried, bounds, housekeeping));
             }
-            foreseen => {
-                let known = foreseen.filter(|(carried, _)| carried.is_empty()).map(|it| it.1);
-                self.try_out(taken, space, known, has_clients)
-            }
-        }
+            EntryPlan::Trial(TrialReason::Scripts { known }) => known,
+            EntryPlan::Trial(
+                TrialReason::UnpredictableWrites | TrialReason::UnpredictableRetries,
+            ) => None,
+        };
+        self.start_trial(taken, space, known, has_clients)
     }
 
-    fn propose_untried(
+    /// Builds an entry without a trial execution. Proposes the entry, or submits it as a draft if
+    /// it retries blocked commands.
+    fn build_directly(
         &mut self,
         mut taken: EntryBatches,
         carried: BlockedCommandRetries,
         bounds: GrowthBounds,
-        cleans: bool,
+        housekeeping: bool,
     ) -> bool {
         if taken.attempts.is_empty() && carried.tickets.is_empty() {
             let mut entry = taken.encode_for_good(carried.work.cost);
             self.seal(&mut entry);
             self.tickets.queue.has_left_clients = false;
-            self.propose_taken(
+            self.propose_entry(
                 taken,
                 BuiltEntry { entry, bounds, ..BuiltEntry::default() },
-                DraftBuildMethod::Arguments { cleans },
+                DraftBuildMethod::Arguments { housekeeping },
             );
             return true;
         }
@@ -196,11 +299,11 @@ impl Replica {
         let entry = carried.put_into(entry);
         let served = ServedClients { carried: carried.tickets, ..ServedClients::default() };
         let made = BuiltEntry { entry, bounds, served, ..BuiltEntry::default() };
-        self.submit_draft(taken, made, DraftBuildMethod::Arguments { cleans })
+        self.submit_draft(taken, made, DraftBuildMethod::Arguments { housekeeping })
     }
 
     /// Starts the trial execution of `taken`. `has_clients` is true if it may unblock clients.
-    fn try_out(
+    fn start_trial(
         &mut self,
         taken: EntryBatches,
         space: FreeSpace,
@@ -229,7 +332,7 @@ impl Replica {
         if let Ok(Some(made)) = made {
             return Ok(self.submit_draft(taken, made, DraftBuildMethod::Trial { is_killed }));
         }
-        self.give_back(taken, is_killed);
+        self.requeue_unproposed(taken, is_killed);
         made.map(|_| false).map_err(|error| FatalError(error.to_string()))
     }
 
@@ -240,13 +343,13 @@ impl Replica {
             self.discard_draft(draft);
         }
         if let Some(TrialResult { taken, is_killed, .. }) = self.scripts.give_up() {
-            self.give_back(taken, is_killed);
+            self.requeue_unproposed(taken, is_killed);
         }
     }
 
     /// Requeues batches that were certainly not proposed. If one of their scripts was killed,
     /// rejects the writes instead, because the script would restart here or on the next leader.
-    fn give_back(&mut self, taken: EntryBatches, is_killed: bool) {
+    fn requeue_unproposed(&mut self, taken: EntryBatches, is_killed: bool) {
         self.tickets.queue.give_back(&taken.attempts);
         self.writes.give_back(taken);
         if is_killed {
@@ -254,38 +357,41 @@ impl Replica {
         }
     }
 
-    /// Runs before each entry, unless the policy is `noeviction`. Returns `None` if the entry may
-    /// be built. Otherwise its writes must wait, and the result tells whether an entry for eviction
-    /// or housekeeping was proposed instead.
-    fn evict_for_batch(&mut self) -> Option<bool> {
+    /// Proposes an eviction entry if keys were selected for eviction, and decides whether the
+    /// queued writes must wait. Runs before each entry, unless the policy is `noeviction`.
+    fn evict_before_writes(&mut self) -> EvictionOutcome {
         let (on, is_busy) = (&self.local, self.apply_queue.is_busy());
-        let holds = self.eviction.holds_writes(on, &self.writes, &mut self.cleanup, is_busy)?;
-        let cleans = self.cleanup.is_wanted(&*on.env.clock);
+        let Some(holds) = self.eviction.holds_writes(on, &self.writes, &mut self.cleanup, is_busy)
+        else {
+            return EvictionOutcome::Proceed;
+        };
+        let housekeeping = self.cleanup.is_wanted(&*on.env.clock);
         // Housekeeping, and reads that need a timestamp, must not wait behind the held writes.
-        if !(self.eviction.has_victims() || (holds && (cleans || on.is_timestamp_wanted()))) {
-            return holds.then_some(false);
+        if !(self.eviction.has_victims() || (holds && (housekeeping || on.is_timestamp_wanted()))) {
+            return if holds { EvictionOutcome::Wait } else { EvictionOutcome::Proceed };
         }
-        let group = self.local.group.as_mut()?;
+        let Some(group) = self.local.group.as_mut() else { return EvictionOutcome::Proceed };
         match group.accepts(0) {
-            Err(ProposeError::Full) => None,
+            // The disk is full, so the caller rejects the writes instead of holding them.
+            Err(ProposeError::Full) => EvictionOutcome::Proceed,
             // Never propose during a trial execution, because the trial's entry must get the next
             // index.
             Ok(()) if !group.is_writing() && !self.scripts.is_trying() => {
                 let next = group.last().0.next();
                 let mut entry = self.eviction.entry_of_victims(&self.local, next);
                 self.seal(&mut entry);
-                self.propose_taken(
+                self.propose_entry(
                     EntryBatches::default(),
                     BuiltEntry { entry, ..BuiltEntry::default() },
-                    DraftBuildMethod::Arguments { cleans },
+                    DraftBuildMethod::Arguments { housekeeping },
                 );
-                Some(true)
+                EvictionOutcome::Proposed
             }
-            _ => Some(false),
+            _ => EvictionOutcome::Wait,
         }
     }
 
-    /// Gives an entry its timestamp and its seed.
+    /// Writes the timestamp and the random seed into the header of `entry`.
     fn seal(&mut self, entry: &mut [u8]) {
         let ReplicaContext { timestamp, timestamp_wanted_ms, env, .. } = &mut self.local;
         let timestamp_ms = timestamp.now_ms(&*env.clock).max(std::mem::take(timestamp_wanted_ms));
@@ -293,7 +399,7 @@ impl Replica {
     }
 
     /// Proposes the entry `made`, which was built from the batches `taken` and has its timestamp.
-    fn propose_taken(&mut self, taken: EntryBatches, made: BuiltEntry, source: DraftBuildMethod) {
+    fn propose_entry(&mut self, taken: EntryBatches, made: BuiltEntry, source: DraftBuildMethod) {
         assert!(!self.scripts.is_trying(), "an entry would change what the trial has read");
         let BuiltEntry { entry: mut bytes, messages, bounds, .. } = made;
         let EntryBatches { attempts, mut batch, inbound } = taken;
@@ -303,7 +409,7 @@ impl Replica {
         let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
         let since = on.now();
         if cleanup.go_with(bytes.len())
-            || matches!(source, DraftBuildMethod::Arguments { cleans: true })
+            || matches!(source, DraftBuildMethod::Arguments { housekeeping: true })
         {
             let mut round = cleanup.begin(next, since, on.keyspace().records_put());
             round.indexing = indexing_step(on, round.clear_max).unwrap_or_default();
@@ -354,15 +460,30 @@ impl Replica {
     }
 }
 
-/// Predicts which blocked clients the next entry serves and how much it adds to the data; `None` if
-/// only a trial can tell. The entry has `attempts` and, if `with_writes`, the next writes.
-fn foresee(
+/// Classifies the `attempts` that were just removed from `queue`.
+#[inline]
+fn selected_retries(queue: &BlockedCommandQueue, attempts: &RetryBatch) -> SelectedRetries {
+    if attempts.is_empty() {
+        SelectedRetries::None
+    } else if queue.has_left_clients {
+        SelectedRetries::Continued
+    } else if queue.has_more() {
+        SelectedRetries::Partial
+    } else {
+        SelectedRetries::All
+    }
+}
+
+/// Predicts which blocked clients the next entry serves and how much it adds to the data. Returns
+/// `None` if only a trial execution can tell. The entry begins with `attempts`.
+fn predict(
     (on, writes): (&ReplicaContext, &PendingWrites),
     waiting: Option<&BlockedCommandIndex>,
     space: FreeSpace,
     attempts: &RetryBatch,
-    with_writes: bool,
-) -> Option<(BlockedCommandRetries, GrowthBounds)> {
+    scope: EntryScope,
+) -> Option<Prediction> {
+    let with_writes = scope == EntryScope::WithWrites;
     let mut carried = BlockedCommandRetries::default();
     if let Some(waiting) = waiting {
         let mut work = if with_writes { writes.next_work() } else { WorkEstimate::default() };
@@ -372,5 +493,5 @@ fn foresee(
         carried = BlockedCommandRetries::of_plain_pushes(waiting, on.keyspace(), batches, work)?;
     }
     let bounds = space.bounds(on, writes, attempts, with_writes.then_some(&carried))?;
-    Some((carried, bounds))
+    Some(Prediction { carried, bounds })
 }

@@ -16,8 +16,8 @@ use crate::write::batch::EntryBatches;
 /// How the leader determined the contents of a draft.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum DraftBuildMethod {
-    /// From the arguments of the writes. `cleans`: housekeeping is due.
-    Arguments { cleans: bool },
+    /// From the arguments of the writes. `housekeeping` is true if housekeeping is due.
+    Arguments { housekeeping: bool },
     /// By a trial execution. `is_killed`: SCRIPT KILL was acknowledged during the trial.
     Trial { is_killed: bool },
 }
@@ -50,7 +50,7 @@ impl Replica {
         let deadline = self.tickets.probe(&mut self.local, &tickets);
         let draft = DraftEntry { taken, made, source, tickets, last, deadline, timer: None };
         // A waiting draft needs another iteration of the event loop, which starts its timer.
-        self.settle_draft(draft) || self.draft.is_some()
+        self.resolve_draft(draft) || self.draft.is_some()
     }
 
     /// Checks the waiting draft again. Returns true if the leader can build the next entry.
@@ -60,10 +60,12 @@ impl Replica {
         if timer.as_mut().poll(cx).is_ready() {
             draft.deadline = Mono::default();
         }
-        self.settle_draft(draft)
+        self.resolve_draft(draft)
     }
 
-    fn settle_draft(&mut self, draft: DraftEntry) -> bool {
+    /// Proposes or discards `draft`, or keeps it while confirmations are outstanding. Returns true
+    /// if the leader can build the next entry.
+    fn resolve_draft(&mut self, draft: DraftEntry) -> bool {
         let queue = &mut self.tickets.queue;
         let may_carry = queue.may_carry(&draft.made.served.carried);
         if matches!(draft.source, DraftBuildMethod::Trial { .. }) {
@@ -98,12 +100,15 @@ impl Replica {
         queue.has_left_clients = *has_left && !planted::is(Planted::LeftClientsOvertaken);
         queue.gives_way = *has_refused;
         unfit.iter().for_each(|ticket| queue.let_go_first(*ticket));
-        self.propose_taken(taken, made, source);
+        self.propose_entry(taken, made, source);
     }
 
     /// Requeues the draft's writes and blocked commands, so that the next entry contains them.
     pub(super) fn discard_draft(&mut self, draft: DraftEntry) {
-        self.give_back(draft.taken, draft.source == DraftBuildMethod::Trial { is_killed: true });
+        self.requeue_unproposed(
+            draft.taken,
+            draft.source == DraftBuildMethod::Trial { is_killed: true },
+        );
         self.tickets.queue.reserve_unconfirmed(&draft.tickets);
     }
 }
