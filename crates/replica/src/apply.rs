@@ -215,7 +215,7 @@ impl Replica {
     ) -> Result<(), FatalError> {
         let was_leading = self.is_leading();
         if entry.term != self.local.machine.applied_term() {
-            self.writes.settle_older_than(&mut self.local, entry.term);
+            self.writes.resolve_earlier_terms(&mut self.local, entry.term);
         }
         let before = match entry.body {
             EntryBody::Change { .. } => Some(self.local.machine.cluster_state()),

@@ -284,7 +284,8 @@ impl Replica {
     /// Starts as many held commands of a session as possible. Returns true if any has started.
     pub(crate) fn go_on(&mut self, pipeline: &Pipeline) -> bool {
         let mut any = false;
-        while let Some(released) = pipeline.release(self.writes.takes_reads(), &self.reads.views) {
+        while let Some(released) = pipeline.release(self.writes.accepts_reads(), &self.reads.views)
+        {
             any = true;
             self.execute_held(released);
         }
@@ -392,7 +393,7 @@ impl Replica {
     fn execute_held(&mut self, released: ReleasedCommand) {
         let waiter = &released.0;
         if waiter.is_placed() {
-            return self.place_read(ReadPlacement::Behind, released);
+            return self.place_read(ReadPlacement::After, released);
         }
         let (stopped, group) = (&self.availability.stopped, &self.group);
         let needs_leader = !matches!(waiter.kind(),

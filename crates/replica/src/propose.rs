@@ -57,6 +57,7 @@ use crate::replica::Replica;
 use crate::tickets::queue::{ATTEMPTS_MAX, BlockedCommandQueue, RetryBatch};
 use crate::tickets::waiting::BlockedCommandIndex;
 use crate::write::batch::PendingWrites;
+use crate::write::batch::lifecycle::WaitState;
 use crate::write::batch::{EntryBatches, LostBatch, ProposedEntry, RetainedBatch};
 use crate::write::cleaning::indexing_step;
 use crate::write::writes::{FULL, answer_lost, refuse};
@@ -163,7 +164,7 @@ impl Replica {
             | Readiness::AwaitApply
             | Readiness::AwaitNextIteration
             | Readiness::AwaitLogWrite => true,
-            Readiness::GroupCommit => self.writes.gathers_on(&self.local, cx),
+            Readiness::GroupCommit => self.writes.waits_for_group_commit(&self.local, cx),
             Readiness::Immediate => false,
         };
         if must_wait {
@@ -198,7 +199,7 @@ impl Replica {
         // are about to write again.
         let housekeeping = self.cleanup.is_wanted(&*self.local.env.clock)
             && (commands != QueuedCommands::None
-                || !self.writes.group_commit.expects_anybody(&*self.local.env.clock));
+                || !self.writes.group_commit.expects_more_writes(&*self.local.env.clock));
         EntryDemand { commands, housekeeping, timestamp }
     }
 
@@ -261,7 +262,7 @@ impl Replica {
             EntryScope::WithWrites => self.writes.take_next(),
             EntryScope::RetriesOnly => None,
         };
-        let taken = batches.unwrap_or_default().behind(attempts);
+        let taken = batches.unwrap_or_default().with_attempts(attempts);
         let known = match plan {
             EntryPlan::Direct(_, Prediction { carried, bounds }) => {
                 return Ok(self.build_directly(taken, carried, bounds, housekeeping));
@@ -284,7 +285,7 @@ impl Replica {
         housekeeping: bool,
     ) -> bool {
         if taken.attempts.is_empty() && carried.tickets.is_empty() {
-            let mut entry = taken.encode_for_good(carried.work.cost);
+            let mut entry = taken.encode_in_place(carried.work.cost);
             self.seal(&mut entry);
             self.tickets.queue.has_left_clients = false;
             self.propose_entry(
@@ -351,7 +352,7 @@ impl Replica {
     /// rejects the writes instead, because the script would restart here or on the next leader.
     fn requeue_unproposed(&mut self, taken: EntryBatches, is_killed: bool) {
         self.tickets.queue.give_back(&taken.attempts);
-        self.writes.give_back(taken);
+        self.writes.restore_batches(taken);
         if is_killed {
             self.writes.refuse_as_busy(&mut self.local);
         }
@@ -417,7 +418,7 @@ impl Replica {
         }
         let answers = waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
         if answers > 0 {
-            writes.group_commit.start_over();
+            writes.group_commit.reset();
         }
         let ours = placed.clone().map(|placed| (ReplyOwner::Proposer, placed));
         self.apply_queue.fetch_early(on, next, &bytes, ours.as_slice());
@@ -436,7 +437,7 @@ impl Replica {
                     messages,
                     bounds,
                     since,
-                    has_timed_out: false,
+                    wait: WaitState::Waiting,
                 };
                 writes.proposed.push_back(proposed);
             }

@@ -100,7 +100,7 @@ impl Replica {
             // Abandon the unproposed entry (a trial execution or a draft) first. That requeues its
             // forwarded batches, so that they return to their senders with the other batches.
             self.give_up_trial();
-            self.writes.give_back_inbound(&mut self.local);
+            self.writes.refuse_inbound(&mut self.local);
             self.tickets.stop_leading(&mut self.local);
             assert!(self.writes.inbound.is_empty(), "only a leader keeps forwarded batches");
             self.local.timestamp_wanted_ms = 0;
@@ -162,7 +162,7 @@ impl Replica {
         }
         match frame {
             Frame::Forward { term, number, parts } => {
-                writes.forwarded_to_us(on, from, term, number, parts);
+                writes.receive_forwarded(on, from, term, number, parts);
             }
             Frame::Refused { number, why } => writes.refused(on, number, why),
             Frame::ReadAsk { number, lease, term } => {
@@ -187,7 +187,7 @@ impl Replica {
             Frame::Scrubbed { index, hash } => self.scrubbed_there(from, (index, hash)),
             Frame::TimestampRequest { timestamp_ms } => self.timestamp_request(from, timestamp_ms),
             Frame::Tickets { message } => self.tickets.hear(on, from, message),
-            Frame::Trying { number } => writes.wait_on(number, on.now()),
+            Frame::Trying { number } => writes.restart_timeout(number, on.now()),
             Frame::Executed { number, us } => writes.executed(number, Duration::from_micros(us)),
             Frame::UsersAsk { index } => self.users.asked(from, index),
             Frame::UsersHave { index } => {

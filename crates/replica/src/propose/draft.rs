@@ -92,7 +92,7 @@ impl Replica {
 
     fn propose_draft(&mut self, DraftEntry { mut taken, made, source, .. }: DraftEntry) {
         if let Some(kept) = made.kept.filter(|_| taken.attempts.is_empty()) {
-            self.writes.give_back_after(&mut taken, kept, self.local.now());
+            self.writes.restore_after(&mut taken, kept, self.local.now());
         }
         let ServedClients { carried, has_left, unfit, has_refused } = &made.served;
         let queue = &mut self.tickets.queue;

@@ -1,5 +1,7 @@
-//! Batches of write commands: how they are filled, split and encoded as a log entry.
+//! Batches of write commands: how they are filled, split and encoded as a log entry. The module
+//! [`lifecycle`] lists the states of a batch and the transitions between them.
 
+pub(crate) mod lifecycle;
 mod pending;
 
 use std::sync::Arc;
@@ -13,6 +15,7 @@ use quorate_consensus::{Group, Index, NodeId, Term};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
+use self::lifecycle::{Submission, WaitState};
 pub(crate) use self::pending::PendingWrites;
 use crate::entry::{self, Command, EntryCost, Part, WorkEstimate};
 use crate::propose::free_space::GrowthBounds;
@@ -27,6 +30,7 @@ pub(crate) struct Batch {
     pub(crate) parts: Vec<u8>,
     /// The waiters of the writes and of the reads pipelined between them, in reply order.
     pub(crate) waiters: Vec<ReplyHandle>,
+    /// The pipelined reads that execute between the writes.
     pub(crate) placed: Option<Arc<InterleavedReads>>,
     /// The number of commands in `parts`, including the commands inside transactions.
     commands: usize,
@@ -34,13 +38,14 @@ pub(crate) struct Batch {
     work: WorkEstimate,
     /// How many keys of the batch's reads are not in memory and must be fetched from disk.
     cold_keys: usize,
-    warmed: KeysLoadedByWrites,
+    /// The keys that the writes load from disk, so that later reads need not fetch them.
+    loaded_keys: KeysLoadedByWrites,
+    /// When the timeout of the queued batch began.
     pub(crate) since: Mono,
     /// The batch's position in the order of all this node's batches, proposed or forwarded.
-    place: u64,
-    /// The number under which the batch was last sent; 0 if it was never sent.
-    sent_as: u64,
-    /// The length of `parts`, if [`EntryBatches::encode_for_good`] has moved that buffer into the
+    position: u64,
+    pub(crate) submission: Submission,
+    /// The length of `parts`, if [`EntryBatches::encode_in_place`] has moved that buffer into the
     /// entry.
     moved_bytes: usize,
     /// The batch accepts no more commands, although it is not full.
@@ -48,7 +53,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Adds one part of `commands` commands.
+    /// Appends one request, which is a command or a transaction of `commands` commands.
     #[inline]
     fn push(&mut self, commands: usize, waiter: ReplyHandle, encode: impl FnOnce(&mut Vec<u8>)) {
         let before = self.parts.len();
@@ -58,25 +63,32 @@ impl Batch {
         self.waiters.push(waiter);
     }
 
-    /// Moves the writes for which `leaves` returns true into a new batch. If `reads_follow` is set,
+    /// Moves the writes for which `moves` returns true into a new batch. If `reads_follow` is set,
     /// each read moves with the write before it; otherwise all reads remain in this batch.
-    fn split(&mut self, leaves: impl Fn(usize, &Part) -> bool, reads_follow: bool) -> Self {
-        let Self { parts, waiters, placed, cold_keys, since, place, sent_as, .. } =
+    fn split(&mut self, moves: impl Fn(usize, &Part) -> bool, reads_follow: bool) -> Self {
+        let Self { parts, waiters, placed, cold_keys, since, position, submission, .. } =
             std::mem::take(self);
-        *self = Self { cold_keys, since, place, sent_as, ..Self::default() };
-        let mut rest = Self { since, place, sent_as, ..Self::default() };
-        let (placed, mut has_left) = (placed.unwrap_or_default(), false);
+        *self = Self { cold_keys, since, position, submission, ..Self::default() };
+        let mut rest = Self { since, position, submission, ..Self::default() };
+        let (placed, mut has_moved) = (placed.unwrap_or_default(), false);
         let (mut reads, mut writes) =
             (placed.cut().into_iter(), entry::requests(&parts).enumerate());
         for waiter in waiters {
             if waiter.is_placed() {
-                let half = if has_left && reads_follow { &mut rest } else { &mut *self };
+                let half = if has_moved && reads_follow { &mut rest } else { &mut *self };
                 let read = reads.next().unwrap_or_default();
                 // The write that would have loaded its keys may be in the other half.
-                lay(&mut half.waiters, &mut half.placed, ReadPlacement::Behind, waiter, read, true);
+                insert_read(
+                    &mut half.waiters,
+                    &mut half.placed,
+                    ReadPlacement::After,
+                    waiter,
+                    read,
+                    true,
+                );
             } else if let Some((nth, (bytes, part))) = writes.next() {
-                has_left = leaves(nth, &part);
-                let half = if has_left { &mut rest } else { &mut *self };
+                has_moved = moves(nth, &part);
+                let half = if has_moved { &mut rest } else { &mut *self };
                 half.push(part.positions(), waiter, |out| out.extend_from_slice(bytes));
             }
         }
@@ -95,9 +107,9 @@ impl Batch {
 
     /// Splits off everything after the first `kept` writes; `None` if there is nothing.
     fn split_off(&mut self, kept: usize) -> Option<Self> {
-        let place = self.place + kept as u64;
+        let position = self.position + kept as u64;
         let has_rest = (1..self.writes()).contains(&kept);
-        has_rest.then(|| Self { place, ..self.split(|nth, _| nth >= kept, true) })
+        has_rest.then(|| Self { position, ..self.split(|nth, _| nth >= kept, true) })
     }
 
     /// Splits off the writes that follow the last script allowed in one forwarded batch.
@@ -120,13 +132,14 @@ pub(crate) struct InboundBatch {
     /// The sequence number of the batch's first write. The other writes are numbered consecutively,
     /// so after a split, both members know the number of the second half.
     pub(crate) number: u64,
+    /// The number of writes in the batch, each of which produces one reply.
     pub(crate) answers: usize,
     /// The estimated work of executing the writes.
     pub(crate) work: WorkEstimate,
     pub(crate) parts: Bytes,
     /// A trial cut an entry short just before this batch. The batch must begin a later entry, so
     /// that its first write is executed speculatively only once more.
-    pub(crate) goes_first: bool,
+    pub(crate) starts_entry: bool,
 }
 
 impl InboundBatch {
@@ -151,8 +164,8 @@ pub(crate) struct EntryBatches {
 }
 
 impl EntryBatches {
-    /// Puts `attempts` in front of these batches.
-    pub(crate) fn behind(self, attempts: RetryBatch) -> Self {
+    /// Adds the retries of blocked commands with which the entry begins.
+    pub(crate) fn with_attempts(self, attempts: RetryBatch) -> Self {
         Self { attempts, ..self }
     }
 
@@ -190,7 +203,7 @@ impl EntryBatches {
     /// Like `encode`, for batches that will never be requeued. If the entry consists of one large
     /// batch, the entry reuses that batch's buffer, because fresh memory costs the event loop more
     /// than moving the bytes.
-    pub(crate) fn encode_for_good(&mut self, carried: EntryCost) -> Vec<u8> {
+    pub(crate) fn encode_in_place(&mut self, carried: EntryCost) -> Vec<u8> {
         let is_alone = self.attempts.parts.is_empty() && self.inbound.is_empty();
         if self.batch.parts.len() <= SPARE_BYTES_MAX || !is_alone {
             return self.encode(carried);
@@ -219,15 +232,14 @@ pub(crate) struct ProposedEntry {
     pub(crate) messages: Vec<Message>,
     pub(crate) bounds: GrowthBounds,
     pub(crate) since: Mono,
-    /// The writes have timed out, except for blocking pops and the writes of job queue workers.
-    pub(crate) has_timed_out: bool,
+    pub(crate) wait: WaitState,
 }
 
 impl ProposedEntry {
     /// Rebuilds this node's batch from an entry that can never commit. Fails if the writes must
     /// not be submitted again, for example because their clients have received a timeout.
     pub(crate) fn into_batch(mut self) -> Result<Batch, LostBatch> {
-        let is_awaited = !self.has_timed_out && !self.waiters.is_empty();
+        let is_awaited = self.wait == WaitState::Waiting && !self.waiters.is_empty();
         let Some(RetainedBatch { mut batch, moved }) = self.retained.take().filter(|_| is_awaited)
         else {
             return Err(self.into());
@@ -249,6 +261,10 @@ pub(crate) struct RetainedBatch {
 impl RetainedBatch {
     /// Retains `batch`, whose entry `group` has just appended.
     pub(crate) fn new(mut batch: Batch, group: &Group) -> Option<Self> {
+        debug_assert!(
+            batch.waiters.is_empty() && batch.placed.is_none(),
+            "the proposed entry owns the waiters and the pipelined reads"
+        );
         let moved = match std::mem::take(&mut batch.moved_bytes) {
             0 => Bytes::new(),
             length => {
@@ -266,9 +282,15 @@ pub(crate) struct SentBatch {
     pub(crate) term: Term,
     pub(crate) batch: Batch,
     pub(crate) since: Mono,
-    /// The writes have timed out, except for blocking pops and the writes of job queue workers. The
-    /// batch is never sent again, because the clients of the other writes have moved on.
-    pub(crate) has_timed_out: bool,
+    pub(crate) wait: WaitState,
+}
+
+impl SentBatch {
+    /// Records that `batch` was sent to `leader` at the time `since`.
+    #[inline]
+    pub(crate) fn new(leader: NodeId, term: Term, batch: Batch, since: Mono) -> Self {
+        Self { leader, term, batch, since, wait: WaitState::Waiting }
+    }
 }
 
 /// The waiters of a batch that was refused or lost, so that no applied entry will answer them.
@@ -296,7 +318,7 @@ pub(crate) enum ReadPlacement {
     /// Before the last write of the open batch.
     Before,
     /// After the last write of the open batch.
-    Behind,
+    After,
 }
 
 /// Buffers larger than this are freed instead of reused.
@@ -324,10 +346,11 @@ impl Batch {
         }
     }
 
-    /// True when the batch is full. A read costs as much as a write of its size, so both count.
+    /// Returns true if the batch accepts no more commands. A read costs as much as a write of its
+    /// size, so both count towards the limits.
     fn is_complete(&self) -> bool {
         let placed_bytes = self.placed.as_ref().map_or(0, |placed| placed.bytes());
-        self.sent_as != 0
+        self.submission == Submission::Retry
             || self.is_closed
             || self.parts.len() + placed_bytes >= ENTRY_BYTES_TARGET
             || self.cold_keys >= COLD_KEYS_MAX
@@ -339,7 +362,7 @@ impl Batch {
     /// Returns whether the batch is a likely cause of its leader's failure. A copy or a very large
     /// command can stall a leader. A script cannot, because a slow script moves to a worker thread,
     /// so scripts count only if the leader may have crashed.
-    pub(crate) fn may_harm(&self, may_have_crashed: bool) -> bool {
+    pub(crate) fn may_stop_leader(&self, may_have_crashed: bool) -> bool {
         let flags = if may_have_crashed { Flags::TRIED | Flags::COPIES } else { Flags::COPIES };
         let is_unbounded = |(_, part): (_, Part)| {
             let is_wide = |one: &Command| one.spec.flags.has(flags);
@@ -351,13 +374,13 @@ impl Batch {
 
     /// Counts the keys of a read that are not in memory. Returns whether the read needs a prefetch
     /// because the preceding writes do not load all of its keys.
-    fn look_for_keys(&mut self, side: ReadPlacement, part: &[u8], keyspace: &Keyspace) -> bool {
+    fn count_cold_keys(&mut self, side: ReadPlacement, part: &[u8], keyspace: &Keyspace) -> bool {
         let mut wants_keys = false;
-        self.warmed.catch_up(&self.parts);
+        self.loaded_keys.catch_up(&self.parts);
         each_command(part, |command, args| {
             for at in command.spec.key_positions(args) {
                 let (db, key) = (command.db, args.at(at));
-                if side == ReadPlacement::Before || !self.warmed.has(db, key) {
+                if side == ReadPlacement::Before || !self.loaded_keys.has(db, key) {
                     wants_keys = true;
                     self.cold_keys += usize::from(!keyspace.knows(db, key));
                 }
@@ -368,7 +391,7 @@ impl Batch {
 }
 
 /// Inserts a pipelined read just before or after the last write of a batch.
-fn lay(
+fn insert_read(
     waiters: &mut Vec<ReplyHandle>,
     placed: &mut Option<Arc<InterleavedReads>>,
     side: ReadPlacement,

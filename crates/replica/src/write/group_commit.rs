@@ -24,7 +24,7 @@ const GATHER_TIME: Duration = Duration::from_millis(3);
 /// The wait for clients to write again ends when at most 1/`STRAGGLERS` of them are missing.
 const STRAGGLERS: usize = 8;
 /// The maximum number of consecutive entries that skip the wait for clients to write again.
-const UNAWAITED_MAX: u32 = 255;
+const SKIPS_MAX: u32 = 255;
 
 /// Decides whether the next entry should wait for more commands.
 #[derive(Default)]
@@ -33,9 +33,9 @@ pub(crate) struct GroupCommit {
     is_over: bool,
     returning: Option<NextWritesWait>,
     /// How many more entries skip the wait for answered clients to write again.
-    unawaited: u32,
-    /// The backoff for `unawaited`. It doubles when a wait times out, and halves when one succeeds.
-    unawaited_next: u32,
+    skips_left: u32,
+    /// The next value of `skips_left`. It doubles when a wait times out, and halves on success.
+    skip_backoff: u32,
 }
 
 /// A wait for the clients that have just received replies to send their next writes.
@@ -48,10 +48,10 @@ struct NextWritesWait {
 
 impl GroupCommit {
     /// Notes that an entry was answered, `took` after its proposal. `expected` is the number of
-    /// commands there will be if all its clients write again, including those already gathered.
+    /// commands there will be if all its clients write again, including those already accumulated.
     pub(crate) fn answered(&mut self, expected: usize, took: Duration, now: Mono) {
-        if self.unawaited > 0 {
-            self.unawaited -= 1;
+        if self.skips_left > 0 {
+            self.skips_left -= 1;
             return;
         }
         let expected = expected - expected / STRAGGLERS;
@@ -59,43 +59,43 @@ impl GroupCommit {
         self.returning = Some(NextWritesWait { expected, until, timer: None });
     }
 
-    /// Returns whether the `gathered` commands should wait for more, given `on_its_way` commands in
-    /// flight. If so, `cx` is woken when the wait times out.
-    pub(crate) fn goes_on(
+    /// Returns whether the `accumulated` commands should wait for more, given the number of
+    /// commands `in_flight`. If so, `cx` is woken when the wait times out.
+    pub(crate) fn should_wait(
         &mut self,
-        gathered: usize,
-        on_its_way: usize,
+        accumulated: usize,
+        in_flight: usize,
         clock: &dyn Clock,
         cx: &mut Context<'_>,
     ) -> bool {
         if self.is_over {
             return false;
         }
-        let waits = if gathered < on_its_way {
+        let waits = if accumulated < in_flight {
             self.timer.get_or_insert_with(|| clock.sleep(GATHER_TIME))
         } else {
             let Some(returning) = &mut self.returning else { return false };
-            if gathered >= returning.expected {
-                self.unawaited_next /= 2;
+            if accumulated >= returning.expected {
+                self.skip_backoff /= 2;
                 return false;
             }
             returning.timer.get_or_insert_with(|| clock.sleep_until(returning.until))
         };
         self.is_over = waits.as_mut().poll(cx).is_ready();
-        if self.is_over && gathered >= on_its_way {
-            self.unawaited_next = (2 * self.unawaited_next + 1).min(UNAWAITED_MAX);
-            self.unawaited = self.unawaited_next;
+        if self.is_over && accumulated >= in_flight {
+            self.skip_backoff = (2 * self.skip_backoff + 1).min(SKIPS_MAX);
+            self.skips_left = self.skip_backoff;
         }
         !self.is_over
     }
 
     /// True while the wait for answered clients to write again has not timed out.
-    pub(crate) fn expects_anybody(&self, clock: &dyn Clock) -> bool {
+    pub(crate) fn expects_more_writes(&self, clock: &dyn Clock) -> bool {
         self.returning.as_ref().is_some_and(|returning| clock.now() < returning.until)
     }
 
     /// Resets the wait, because the accumulated commands have been proposed or forwarded.
-    pub(crate) fn start_over(&mut self) {
+    pub(crate) fn reset(&mut self) {
         (self.timer, self.is_over, self.returning) = (None, false, None);
     }
 }
@@ -147,14 +147,14 @@ mod tests {
     #[test]
     fn a_write_with_nothing_before_it_goes_at_once() {
         let mut cx = Context::from_waker(Waker::noop());
-        assert!(!GroupCommit::default().goes_on(1, 0, &InstantTimerClock, &mut cx));
+        assert!(!GroupCommit::default().should_wait(1, 0, &InstantTimerClock, &mut cx));
     }
 
     #[test]
     fn as_many_as_are_on_their_way_go_and_fewer_wait() {
         let mut cx = Context::from_waker(Waker::noop());
-        assert!(!GroupCommit::default().goes_on(10, 10, &InstantTimerClock, &mut cx));
-        assert!(GroupCommit::default().goes_on(9, 10, &InstantTimerClock, &mut cx));
+        assert!(!GroupCommit::default().should_wait(10, 10, &InstantTimerClock, &mut cx));
+        assert!(GroupCommit::default().should_wait(9, 10, &InstantTimerClock, &mut cx));
     }
 
     #[test]
@@ -163,16 +163,16 @@ mod tests {
         let waker = Waker::from(Arc::clone(&woken));
         let mut cx = Context::from_waker(&waker);
         let mut group_commit = GroupCommit::default();
-        assert!(group_commit.goes_on(1, 10, &InstantTimerClock, &mut cx));
+        assert!(group_commit.should_wait(1, 10, &InstantTimerClock, &mut cx));
         assert!(wakes(&woken), "nothing else may come along and wake the node");
-        assert!(!group_commit.goes_on(1, 10, &InstantTimerClock, &mut cx), "the time is over");
+        assert!(!group_commit.should_wait(1, 10, &InstantTimerClock, &mut cx), "the time is over");
         assert!(
-            !group_commit.goes_on(1, 10, &InstantTimerClock, &mut cx),
+            !group_commit.should_wait(1, 10, &InstantTimerClock, &mut cx),
             "and stays so until they have gone"
         );
-        group_commit.start_over();
+        group_commit.reset();
         assert!(
-            group_commit.goes_on(1, 10, &InstantTimerClock, &mut cx),
+            group_commit.should_wait(1, 10, &InstantTimerClock, &mut cx),
             "the next ones gather anew"
         );
     }
@@ -184,15 +184,15 @@ mod tests {
         let mut cx = Context::from_waker(&waker);
         let mut group_commit = GroupCommit::default();
         group_commit.answered(32, TOOK, Mono::default());
-        assert!(group_commit.goes_on(16, 0, &InstantTimerClock, &mut cx));
+        assert!(group_commit.should_wait(16, 0, &InstantTimerClock, &mut cx));
         assert!(wakes(&woken), "should they not come, the node must be woken");
         assert!(
-            !group_commit.goes_on(28, 0, &InstantTimerClock, &mut cx),
+            !group_commit.should_wait(28, 0, &InstantTimerClock, &mut cx),
             "one in eight may stay away"
         );
-        group_commit.start_over();
+        group_commit.reset();
         assert!(
-            !group_commit.goes_on(1, 0, &InstantTimerClock, &mut cx),
+            !group_commit.should_wait(1, 0, &InstantTimerClock, &mut cx),
             "nobody was answered since"
         );
     }
@@ -203,8 +203,8 @@ mod tests {
         let mut group_commit = GroupCommit::default();
         for _ in 0..10 {
             group_commit.answered(1, TOOK, Mono::default());
-            assert!(!group_commit.goes_on(1, 0, &InstantTimerClock, &mut cx));
-            group_commit.start_over();
+            assert!(!group_commit.should_wait(1, 0, &InstantTimerClock, &mut cx));
+            group_commit.reset();
         }
     }
 
@@ -213,14 +213,14 @@ mod tests {
         let mut cx = Context::from_waker(Waker::noop());
         let waits = |_: &usize| {
             group_commit.answered(2, TOOK, Mono::default());
-            let waits = group_commit.goes_on(1, 0, &InstantTimerClock, &mut cx);
-            assert!(!group_commit.goes_on(
+            let waits = group_commit.should_wait(1, 0, &InstantTimerClock, &mut cx);
+            assert!(!group_commit.should_wait(
                 if come_back { 2 } else { 1 },
                 0,
                 &InstantTimerClock,
                 &mut cx
             ));
-            group_commit.start_over();
+            group_commit.reset();
             waits
         };
         (0..entries).filter(waits).count()

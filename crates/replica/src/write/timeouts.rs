@@ -13,6 +13,7 @@ use crate::entry;
 use crate::local::ReplicaContext;
 use crate::session::ReplyHandle;
 use crate::tickets::lifecycle::awaits_outcome;
+use crate::write::batch::lifecycle::{Submission, WaitState};
 use crate::write::batch::{LostBatch, PendingWrites};
 use crate::write::placed::InterleavedReads;
 use crate::write::writes::answer_lost;
@@ -25,7 +26,6 @@ impl PendingWrites {
         let brief = on.patience();
         let mut lost = Vec::new();
         // Writes that wait behind a script don't time out here: `refuse_if_busy` limits their wait.
-
         while !is_trying && self.oldest().is_some_and(|since| now.since(since) > brief) {
             lost.extend(self.pop());
         }
@@ -40,8 +40,9 @@ impl PendingWrites {
         let overdue = |since: Mono| now.since(since) > patience;
         if planted::is(Planted::ForwardRetried) {
             let hasty = |since: Mono| now.since(since) > on.settings.patience / 4;
-            for (_, sent) in self.take_sent(|sent| hasty(sent.since)) {
-                self.put_back(sent.batch, 0);
+            for (_, mut sent) in self.take_sent(|sent| hasty(sent.since)) {
+                sent.batch.submission = Submission::First;
+                self.restore(sent.batch);
             }
         }
         let unknown = Error::unknown("no majority confirmed this write in time");
@@ -53,7 +54,7 @@ impl PendingWrites {
         let mut late = Vec::new();
         for proposed in self.proposed.iter_mut().filter(|proposed| overdue(proposed.since)) {
             let batch = (&mut *proposed.waiters, &proposed.placed);
-            if keep_awaited(on, batch, (proposed.since, &mut proposed.has_timed_out), &mut late) {
+            if expire_partly(on, batch, (proposed.since, &mut proposed.wait), &mut late) {
                 continue;
             }
             // The entry stays in the queue, because it may still be applied.
@@ -63,7 +64,7 @@ impl PendingWrites {
         let gone = self.take_sent(|sent| {
             let batch = (&mut *sent.batch.waiters, &sent.batch.placed);
             overdue(sent.since)
-                && !keep_awaited(on, batch, (sent.since, &mut sent.has_timed_out), &mut late)
+                && !expire_partly(on, batch, (sent.since, &mut sent.wait), &mut late)
         });
         late.extend(gone.into_iter().map(|(_, sent)| LostBatch::from(sent.batch)));
         let has_late = late.iter().any(|lost| !lost.waiters.is_empty());
@@ -87,10 +88,10 @@ impl PendingWrites {
 /// Moves the waiters of an overdue batch to `late`, except for the pops and the commands of job
 /// queue workers whose outcome the node still awaits. Returns false, and moves nothing, if there
 /// are none.
-fn keep_awaited(
+fn expire_partly(
     on: &ReplicaContext,
     (waiters, placed): (&mut [ReplyHandle], &Option<Arc<InterleavedReads>>),
-    (since, has_timed_out): (Mono, &mut bool),
+    (since, wait): (Mono, &mut WaitState),
     late: &mut Vec<LostBatch>,
 ) -> bool {
     let pops = waiters.iter().filter(|waiter| waiter.guards_element());
@@ -103,7 +104,7 @@ fn keep_awaited(
         return false;
     }
     // After the first timeout, the batch also contains placeholders, which are abandoned.
-    let is_first = !std::mem::replace(has_timed_out, true);
+    let is_first = std::mem::replace(wait, WaitState::PartlyTimedOut) == WaitState::Waiting;
     let has_expired =
         |waiter: &ReplyHandle| !is_awaited(waiter) && (is_first || !waiter.is_abandoned());
     if !waiters.iter().any(has_expired) {

@@ -7,20 +7,20 @@ use std::time::Duration;
 use quorate_api::Error;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{NodeId, ProposeError, Term};
+use quorate_consensus::{NodeId, Term};
 use quorate_env::Mono;
 
 use crate::entry;
 use crate::frames::{ForwardRefusal, Frame};
 use crate::local::ReplicaContext;
 use crate::session::ReplyHandle;
+use crate::write::batch::lifecycle::{self, INTERRUPTED, LeaderChangeAction, RejectionAction};
 use crate::write::batch::{Batch, InboundBatch, LostBatch, PendingWrites, SentBatch};
 
 /// The error for a full disk. Writes that may grow the data get it first, so that space is left for
 /// deletions.
 pub(crate) const FULL: &str = quorate_api::error::DISK_FULL;
 const SILENT: &str = quorate_api::error::LEADER_SILENT;
-const BROKEN: &str = "the connection to the leader was interrupted; retry";
 
 impl PendingWrites {
     /// Called on each tick. Rejects the writes that wait for a script, if the script's running time
@@ -39,10 +39,14 @@ impl PendingWrites {
     }
 
     /// Returns whether the next batch should wait for more commands before it is sent.
-    pub(crate) fn gathers_on(&mut self, on: &ReplicaContext, cx: &mut Context<'_>) -> bool {
-        let (gathered, on_their_way) = (self.gathered(), self.on_their_way());
+    pub(crate) fn waits_for_group_commit(
+        &mut self,
+        on: &ReplicaContext,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let (accumulated, in_flight) = (self.accumulated(), self.in_flight());
         let clock = &*on.env.clock;
-        !self.is_sealed() && self.group_commit.goes_on(gathered, on_their_way, clock, cx)
+        !self.is_sealed() && self.group_commit.should_wait(accumulated, in_flight, clock, cx)
     }
 
     /// Rejects all pending writes immediately, because the disk is full. Reads are still served.
@@ -79,7 +83,7 @@ impl PendingWrites {
     /// Fails the batches that were lost on their way to the leader while later ones were applied.
     pub(crate) fn refuse_overtaken(&mut self, on: &mut ReplicaContext, overtaken: Vec<Batch>) {
         if !overtaken.is_empty() {
-            answer_lost(on, overtaken, &Error::not_applied(BROKEN));
+            answer_lost(on, overtaken, &Error::not_applied(INTERRUPTED));
         }
     }
 
@@ -109,9 +113,11 @@ impl PendingWrites {
     /// Reports to the group commit that `answers` clients, waiting since `since`, have received
     /// replies and may soon write again.
     pub(crate) fn expect_more(&mut self, answers: usize, since: Mono, now: Mono) {
-        self.group_commit.answered(self.gathered() + answers, now.since(since), now);
+        self.group_commit.answered(self.accumulated() + answers, now.since(since), now);
     }
 
+    /// Sends the queued batches to the leader, if possible. Returns true if any batch was sent or
+    /// rejected.
     pub(crate) fn forward(&mut self, on: &mut ReplicaContext, cx: &mut Context<'_>) -> bool {
         let Some(leader) = on.other_leader() else {
             return false;
@@ -139,35 +145,32 @@ impl PendingWrites {
         if self.proposed.iter().any(|proposed| !proposed.waiters.is_empty()) {
             return false;
         }
-        if self.gathers_on(on, cx) {
+        if self.waits_for_group_commit(on, cx) {
             return false;
         }
-        self.group_commit.start_over();
+        self.group_commit.reset();
         let mut any = false;
         while let Some(batch) = self.pop_for_leader() {
-            let number = self.number_forward(on.epoch, &batch);
+            let number = self.assign_numbers(on.epoch, &batch);
             let sent = on.links.send(leader, LinkKind::Bulk, FrameKind::Node, &|out| {
                 let head = Frame::Forward { term, number, parts: bytes::Bytes::new() };
                 head.encode(on.id, out);
                 out.extend_from_slice(&batch.parts);
             });
             if !sent {
-                self.put_back(batch, number);
+                self.requeue_for_retry(batch);
                 return any;
             }
             self.forwarded += batch.writes() as u64;
             let since = on.now();
-            self.insert_sent(
-                number,
-                SentBatch { leader, term, batch, since, has_timed_out: false },
-            );
+            self.insert_sent(number, SentBatch::new(leader, term, batch, since));
             any = true;
         }
         any
     }
 
     /// Queues the batch that member `from` has forwarded to this node, or sends back a rejection.
-    pub(crate) fn forwarded_to_us(
+    pub(crate) fn receive_forwarded(
         &mut self,
         on: &ReplicaContext,
         from: NodeId,
@@ -186,8 +189,8 @@ impl PendingWrites {
             Ok((answers, work)) => {
                 on.count_arguments(work.args);
                 let forwarded =
-                    InboundBatch { from, number, answers, work, parts, goes_first: false };
-                if self.take_in(forwarded) {
+                    InboundBatch { from, number, answers, work, parts, starts_entry: false };
+                if self.accept_inbound(forwarded) {
                     return;
                 }
                 ForwardRefusal::Unusable
@@ -199,74 +202,65 @@ impl PendingWrites {
     /// Handles the leader's rejection of batch `number`, which was certainly not proposed.
     pub(crate) fn refused(&mut self, on: &mut ReplicaContext, number: u64, why: ForwardRefusal) {
         let Some(mut sent) = self.remove_sent(number) else { return };
-        let error = match why {
-            ForwardRefusal::NotLeader | ForwardRefusal::Full if sent.has_timed_out => {
-                Error::not_applied(BROKEN)
-            }
-            ForwardRefusal::NotLeader => {
+        let error = match lifecycle::after_rejection(why, sent.wait) {
+            RejectionAction::RetryOnNextLeader => {
                 self.deposed_in = Some(sent.term);
-                return self.put_back(sent.batch, number);
+                return self.requeue_for_retry(sent.batch);
             }
-            ForwardRefusal::Full => {
+            RejectionAction::RetryWithoutGrowth => {
                 // The leader refuses a batch as a whole. Its deletions are worth sending again.
                 let full = Error::not_applied(FULL);
                 if let Some(growing) = sent.batch.take_growing() {
                     if !sent.batch.waiters.is_empty() {
-                        self.put_back(sent.batch, number);
+                        self.requeue_for_retry(sent.batch);
                     }
                     return answer_lost(on, [growing], &full);
                 }
                 full
             }
-            ForwardRefusal::Script => Error::busy(),
-            ForwardRefusal::Busy => Error::Overloaded {
-                reason: "the leader is too busy to accept this write; retry later".into(),
-            },
-            ForwardRefusal::TooLarge => Error::not_applied(ProposeError::TooLarge.to_string()),
-            ForwardRefusal::Unusable => Error::not_applied(BROKEN),
+            RejectionAction::Fail(error) => error,
         };
         answer_lost(on, [sent.batch], &error);
     }
 
     /// Resends or fails the batches of terms before `term`. An entry of `term` is being applied, so
     /// those batches can never be applied.
-    pub(crate) fn settle_older_than(&mut self, on: &mut ReplicaContext, term: Term) {
+    pub(crate) fn resolve_earlier_terms(&mut self, on: &mut ReplicaContext, term: Term) {
         let error = Error::not_applied("leadership changed before this write was committed");
         // This node still has the batches that it proposed or forwarded, and sends them to the next
         // leader. Their order is safe: no later batch has been sent to that leader (see `forward`)
         // or applied (see `refuse_overtaken`).
         let mut failed = Vec::new();
         while let Some(proposed) = self.proposed.pop_front_if(|first| first.term < term) {
-            let number = proposed.index.0;
             match proposed.into_batch() {
-                Ok(batch) => self.put_back(batch, number),
+                Ok(batch) => self.requeue_for_retry(batch),
                 Err(lost) => failed.push(lost),
             }
         }
         answer_lost(on, failed, &error);
         let mut suspects = Vec::new();
         let mut timed_out = Vec::new();
-        for (number, sent) in self.take_sent(|sent| sent.term < term) {
+        for (_, sent) in self.take_sent(|sent| sent.term < term) {
             // A leader that is writing a core dump still looks connected, so a script that has
             // never completed is always suspected.
             let may_have_crashed = !on.links.is_up(sent.leader, LinkKind::Control)
                 || sent.batch.waiters.iter().any(ReplyHandle::is_unmeasured);
-            if self.fell_silent_over(on, &sent) && sent.batch.may_harm(may_have_crashed) {
-                suspects.push(sent.batch);
-            } else if sent.has_timed_out {
-                timed_out.push(sent.batch);
-            } else {
-                self.put_back(sent.batch, number);
+            let is_suspect = self.did_leader_fail_during(on, &sent)
+                && sent.batch.may_stop_leader(may_have_crashed);
+            match lifecycle::after_leader_change(sent.wait, is_suspect) {
+                LeaderChangeAction::Retry => self.requeue_for_retry(sent.batch),
+                LeaderChangeAction::FailAsSuspect => suspects.push(sent.batch),
+                LeaderChangeAction::FailAsTimedOut => timed_out.push(sent.batch),
             }
         }
         answer_lost(on, timed_out, &error);
         answer_lost(on, suspects, &Error::not_applied(SILENT));
     }
 
-    /// True if the leader died or hung while it had this batch. A leader that transfers leadership
-    /// does not count, because it sends heartbeats to the end. Nor does a leader that had already
-    /// missed a heartbeat when the batch was sent: the batch was not the cause.
-    fn fell_silent_over(&self, on: &ReplicaContext, sent: &SentBatch) -> bool {
+    /// Returns true if the leader stopped responding while it held `sent`. A leadership transfer
+    /// does not count, because the old leader keeps sending heartbeats. Nor does a leader that had
+    /// already missed a heartbeat when the batch was sent: the batch was not the cause.
+    fn did_leader_fail_during(&self, on: &ReplicaContext, sent: &SentBatch) -> bool {
         let pace = on.settings.pace;
         self.heard_at.get(&sent.leader).is_some_and(|at| {
             on.now().since(*at) > on.election_timeout() / 2
@@ -276,7 +270,7 @@ impl PendingWrites {
 
     /// After losing leadership, rejects the unproposed forwarded batches, so that their senders
     /// retry.
-    pub(crate) fn give_back_inbound(&mut self, on: &mut ReplicaContext) {
+    pub(crate) fn refuse_inbound(&mut self, on: &mut ReplicaContext) {
         if planted::is(Planted::LostLeadIsNotApplied) {
             let mut lost = Vec::new();
             for proposed in &mut self.proposed {

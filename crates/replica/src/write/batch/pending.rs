@@ -13,9 +13,10 @@ use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
+use super::lifecycle::Submission;
 use super::{
     Batch, EntryBatches, InboundBatch, LostBatch, ProposedEntry, ReadPlacement, SPARE_BYTES_MAX,
-    SentBatch, lay,
+    SentBatch, insert_read,
 };
 use crate::apply::machine::ReplyOwner;
 use crate::entry::{self, WorkEstimate};
@@ -49,19 +50,26 @@ const _: () = assert!(
 pub(crate) struct PendingWrites {
     /// The batches that are neither proposed nor forwarded. New writes join the last batch.
     open: VecDeque<Batch>,
+    /// The batches that other members have forwarded to this leader, until they are proposed.
     pub(crate) inbound: Vec<InboundBatch>,
+    /// The entries that this node has proposed but not applied, the oldest first.
     pub(crate) proposed: VecDeque<ProposedEntry>,
+    /// The batches that this node has forwarded, by the sequence number of their first write.
     sent: BTreeMap<u64, SentBatch>,
     /// The number of the last batch accepted from each member. A late, older batch is rejected.
-    taken: BTreeMap<NodeId, u64>,
+    last_accepted: BTreeMap<NodeId, u64>,
+    /// The total size of the batches in `inbound`.
     inbound_bytes: usize,
     /// The last entry had no space for the forwarded batches, so they take priority in the next
     /// one.
-    is_their_turn: bool,
+    inbound_has_priority: bool,
     /// The next entry may exceed the free memory, so it is waiting for a trial execution.
     pub(crate) needs_trial: bool,
-    next_forward: u64,
-    next_place: u64,
+    /// How many sequence numbers this node has assigned to forwarded writes.
+    numbers_assigned: u64,
+    /// The position of the most recently created batch.
+    last_position: u64,
+    /// Empty buffers that new batches reuse.
     spare: Vec<Vec<u8>>,
     pub(crate) group_commit: GroupCommit,
     /// When this node last received a Raft message from each member.
@@ -92,7 +100,7 @@ impl PendingWrites {
     }
 
     /// Returns how many commands are in the oldest unsent batch and in the batches from members.
-    pub(crate) fn gathered(&self) -> usize {
+    pub(crate) fn accumulated(&self) -> usize {
         let own = self.open.front().map_or(0, |batch| batch.waiters.len());
         own + self.inbound.iter().map(|one| one.answers).sum::<usize>()
     }
@@ -126,10 +134,10 @@ impl PendingWrites {
     fn choose_next(&self) -> (bool, usize) {
         let own = self.open.front().map_or(0, |batch| batch.parts.len());
         let first = self.inbound.first().map_or(0, |one| one.parts.len());
-        let goes_first = self.inbound.first().is_some_and(|one| one.goes_first);
+        let starts_entry = self.inbound.first().is_some_and(|one| one.starts_entry);
         // If local and forwarded batches don't both fit, they alternate, so neither waits for long.
-        let takes_own = !self.is_their_turn || first == 0;
-        if takes_own && own > 0 && (goes_first || own + first > BOTH_BYTES_MAX) {
+        let takes_own = !self.inbound_has_priority || first == 0;
+        if takes_own && own > 0 && (starts_entry || own + first > BOTH_BYTES_MAX) {
             return (true, 0);
         }
         // Forwarded batches that do not fit are left for a later entry.
@@ -137,13 +145,13 @@ impl PendingWrites {
         let fits = |(nth, one): &(usize, &InboundBatch)| {
             let has_space = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
             work.add(WorkEstimate { bytes: one.parts.len(), ..one.work });
-            *nth == 0 || (has_space && !one.goes_first)
+            *nth == 0 || (has_space && !one.starts_entry)
         };
         (takes_own, self.inbound.iter().enumerate().take_while(fits).count())
     }
 
     /// Returns how many commands are in flight: proposed or forwarded, but not yet applied.
-    pub(crate) fn on_their_way(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.proposed.iter().map(|one| one.answers).sum::<usize>()
             + self.sent.values().map(|sent| sent.batch.waiters.len()).sum::<usize>()
     }
@@ -173,8 +181,8 @@ impl PendingWrites {
         }
     }
 
-    /// Adds one part of `commands` commands. Calls `now` only when opening a batch, because reading
-    /// the clock is expensive on this path.
+    /// Queues a command, or a transaction of `commands` commands. Calls `now` only when opening a
+    /// batch, because reading the clock is expensive on this path.
     pub(crate) fn push(
         &mut self,
         now: impl FnOnce() -> Mono,
@@ -187,17 +195,17 @@ impl PendingWrites {
         if !self.open.back().is_some_and(fits) {
             let parts = self.spare.pop().unwrap_or_default();
             // Leave a gap, so that a batch can be split later.
-            self.next_place += ENTRY_COMMANDS_MAX as u64;
-            let place = self.next_place;
-            self.open.push_back(Batch { parts, place, since: now(), ..Batch::default() });
+            self.last_position += ENTRY_COMMANDS_MAX as u64;
+            let position = self.last_position;
+            self.open.push_back(Batch { parts, position, since: now(), ..Batch::default() });
         }
         let Some(batch) = self.open.back_mut() else { return };
         batch.push(commands, waiter, encode);
     }
 
     /// Returns whether the newest batch can accept a pipelined read after its last write.
-    pub(crate) fn takes_reads(&self) -> bool {
-        if planted::is(Planted::ReadPlacedTooLate) && self.on_their_way() > 0 {
+    pub(crate) fn accepts_reads(&self) -> bool {
+        if planted::is(Planted::ReadPlacedTooLate) && self.in_flight() > 0 {
             return true;
         }
         self.open.back().is_some_and(|batch| !batch.is_complete())
@@ -214,20 +222,27 @@ impl PendingWrites {
     ) {
         if planted::is(Planted::ReadPlacedTooLate)
             && self.open.back().is_none_or(Batch::is_complete)
-            && let Some((waiters, placed)) = self.left_last()
+            && let Some((waiters, placed)) = self.last_submitted()
         {
-            return lay(waiters, placed, side, waiter, part, true);
+            return insert_read(waiters, placed, side, waiter, part, true);
         }
         // Without a batch, the waiter is dropped, and dropping a waiter replies to its client.
         let Some(batch) = self.open.back_mut() else { return };
-        debug_assert_eq!(batch.sent_as, 0, "a read in a batch that was sent may miss later writes");
+        debug_assert_eq!(
+            batch.submission,
+            Submission::First,
+            "a read in a batch that was sent may miss later writes"
+        );
         let keyspace = keyspace.filter(|_| !waiter.kind().is_wide());
-        let wants_keys = keyspace.is_some_and(|keyspace| batch.look_for_keys(side, part, keyspace));
-        lay(&mut batch.waiters, &mut batch.placed, side, waiter, part, wants_keys);
+        let wants_keys =
+            keyspace.is_some_and(|keyspace| batch.count_cold_keys(side, part, keyspace));
+        insert_read(&mut batch.waiters, &mut batch.placed, side, waiter, part, wants_keys);
     }
 
     /// The waiters and placed reads of the batch that was last proposed or sent.
-    fn left_last(&mut self) -> Option<(&mut Vec<ReplyHandle>, &mut Option<Arc<InterleavedReads>>)> {
+    fn last_submitted(
+        &mut self,
+    ) -> Option<(&mut Vec<ReplyHandle>, &mut Option<Arc<InterleavedReads>>)> {
         if let Some(last) = self.proposed.back_mut() {
             return Some((&mut last.waiters, &mut last.placed));
         }
@@ -258,8 +273,7 @@ impl PendingWrites {
     pub(crate) fn pop_for_leader(&mut self) -> Option<Batch> {
         let mut batch = self.pop()?;
         if let Some(rest) = batch.split_scripts() {
-            let number = rest.sent_as;
-            self.put_back(rest, number);
+            self.restore(rest);
         }
         Some(batch)
     }
@@ -284,15 +298,21 @@ impl PendingWrites {
         growing
     }
 
-    /// Requeues batch `number`, which was certainly not proposed, at its original position.
-    pub(crate) fn put_back(&mut self, mut batch: Batch, number: u64) {
+    /// Requeues a batch whose submission can never be applied, so that it is submitted again.
+    pub(crate) fn requeue_for_retry(&mut self, mut batch: Batch) {
+        batch.submission = Submission::Retry;
+        self.restore(batch);
+    }
+
+    /// Returns a batch to its original position in the queue, without marking it as a retry.
+    pub(crate) fn restore(&mut self, batch: Batch) {
         debug_assert!(batch.writes() > 0, "no entry is made for reads alone");
-        batch.sent_as = number;
-        let later = |other: &Batch| other.place > batch.place;
+        debug_assert_eq!(batch.moved_bytes, 0, "an entry still owns the writes of this batch");
+        let later = |other: &Batch| other.position > batch.position;
         let at = self.open.iter().position(later).unwrap_or(self.open.len());
         self.open.insert(at, batch);
         debug_assert!(
-            self.open.iter().is_sorted_by(|one, next| one.place < next.place),
+            self.open.iter().is_sorted_by(|one, next| one.position < next.position),
             "the rest of a split batch comes after it, and before all later ones"
         );
     }
@@ -328,7 +348,7 @@ impl PendingWrites {
             // batches.
             self.sent.range_mut(rest..).for_each(|(_, sent)| sent.since = now);
             if planted::is(Planted::RestOfBatchLost) {
-                self.sent.entry(rest).and_modify(|sent| sent.batch.place = 0);
+                self.sent.entry(rest).and_modify(|sent| sent.batch.position = 0);
             }
         }
         self.remove_sent(number)
@@ -351,28 +371,30 @@ impl PendingWrites {
     /// Removes the batches that precede `applied` but were not applied. The leader preserves the
     /// order of batches, so these were lost, and resending them would reorder writes.
     pub(crate) fn take_overtaken(&mut self, applied: &Batch) -> Vec<Batch> {
-        let sent = self.take_sent(|sent| sent.batch.place < applied.place);
+        let sent = self.take_sent(|sent| sent.batch.position < applied.position);
         let mut overtaken: Vec<_> = sent.into_iter().map(|(_, sent)| sent.batch).collect();
-        while self.open.front().is_some_and(|batch| batch.place < applied.place) {
+        while self.open.front().is_some_and(|batch| batch.position < applied.position) {
             overtaken.extend(self.pop());
         }
         overtaken
     }
 
+    /// Returns true if `fits` is true for any batch that this node has forwarded.
     pub(crate) fn any_sent(&self, fits: impl Fn(&SentBatch) -> bool) -> bool {
         self.sent.values().any(fits)
     }
 
-    /// Accepts each forwarded batch once, in the order of its sender's numbers.
-    pub(crate) fn take_in(&mut self, forwarded: InboundBatch) -> bool {
+    /// Queues a batch from another member. Returns false if the batch is a duplicate, or arrives
+    /// after a later batch from the same member.
+    pub(crate) fn accept_inbound(&mut self, forwarded: InboundBatch) -> bool {
         // A number less than this far behind the last one is a duplicate or late. The numbers of a
         // member that has restarted are further away.
         const NEAR: u64 = 1 << 31;
         let (from, number) = (forwarded.from, forwarded.number);
-        if self.taken.get(&from).is_some_and(|last| last.wrapping_sub(number) < NEAR) {
+        if self.last_accepted.get(&from).is_some_and(|last| last.wrapping_sub(number) < NEAR) {
             return false;
         }
-        self.taken.insert(from, number);
+        self.last_accepted.insert(from, number);
         self.inbound_bytes += forwarded.parts.len();
         self.inbound.push(forwarded);
         true
@@ -394,21 +416,21 @@ impl PendingWrites {
         self.open.front().map(|batch| batch.since)
     }
 
-    /// Numbers the writes of a batch that goes to the leader, and returns the first number.
-    pub(crate) fn number_forward(&mut self, epoch: u64, batch: &Batch) -> u64 {
-        let first = self.next_forward + 1;
-        self.next_forward += batch.writes() as u64;
+    /// Assigns sequence numbers to the writes of a batch to forward, and returns the first number.
+    pub(crate) fn assign_numbers(&mut self, epoch: u64, batch: &Batch) -> u64 {
+        let first = self.numbers_assigned + 1;
+        self.numbers_assigned += batch.writes() as u64;
         // The epoch keeps a restarted node from mistaking earlier batches for its new batches.
         epoch.wrapping_add(first)
     }
 
-    /// The sender and number of each forwarded batch that waits.
+    /// Returns the sender and sequence number of each queued batch from another member.
     pub(crate) fn waiting_inbound(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.inbound.iter().map(|one| (one.from, one.number))
     }
 
     /// Restarts the timeout of batch `number`, which the leader reports as waiting for a script.
-    pub(crate) fn wait_on(&mut self, number: u64, now: Mono) {
+    pub(crate) fn restart_timeout(&mut self, number: u64, now: Mono) {
         if let Some(sent) = self.sent.get_mut(&number) {
             sent.since = now;
         }
@@ -434,19 +456,18 @@ impl PendingWrites {
             return None;
         }
         let (takes_own, count) = self.choose_next();
-        self.is_their_turn = count == 0 && !self.inbound.is_empty();
+        self.inbound_has_priority = count == 0 && !self.inbound.is_empty();
         let batch = if takes_own { self.pop() } else { None }.unwrap_or_default();
         let inbound: Vec<_> = self.inbound.drain(..count).collect();
         self.inbound_bytes -= inbound.iter().map(|one| one.parts.len()).sum::<usize>();
         Some(EntryBatches { attempts: RetryBatch::default(), batch, inbound })
     }
 
-    /// Puts back the batches that were certainly not proposed.
-    pub(crate) fn give_back(&mut self, taken: EntryBatches) {
+    /// Returns the batches of an entry that was not proposed to their queues.
+    pub(crate) fn restore_batches(&mut self, taken: EntryBatches) {
         let EntryBatches { batch, mut inbound, .. } = taken;
         if !batch.waiters.is_empty() {
-            let number = batch.sent_as;
-            self.put_back(batch, number);
+            self.restore(batch);
         }
         self.inbound_bytes += inbound.iter().map(|one| one.parts.len()).sum::<usize>();
         inbound.append(&mut self.inbound);
@@ -455,7 +476,7 @@ impl PendingWrites {
 
     /// Requeues the writes of `taken` after the first `kept`, because the entry was cut short
     /// there.
-    pub(crate) fn give_back_after(&mut self, taken: &mut EntryBatches, kept: usize, now: Mono) {
+    pub(crate) fn restore_after(&mut self, taken: &mut EntryBatches, kept: usize, now: Mono) {
         let own = taken.batch.writes();
         // New writes can join the remainder of the batch. With the old start time, they would time
         // out on arrival.
@@ -470,17 +491,18 @@ impl PendingWrites {
             left -= one.answers;
             taken.inbound.push(one);
         }
-        self.is_their_turn |= own > 0 && !inbound.is_empty();
+        self.inbound_has_priority |= own > 0 && !inbound.is_empty();
         if let Some(first) = inbound.first_mut().filter(|_| kept >= own) {
-            first.goes_first = true;
+            first.starts_entry = true;
         }
-        self.give_back(EntryBatches { batch, inbound, ..EntryBatches::default() });
+        self.restore_batches(EntryBatches { batch, inbound, ..EntryBatches::default() });
         // A batch may need one entry per write. Move this member's batches to the back, so that
         // other members get their turn in between.
         let member = taken.inbound.last().map(|one| one.from);
         self.inbound.sort_by_key(|one| Some(one.from) == member);
     }
 
+    /// Keeps the buffer of a finished batch for reuse, unless it is large or enough are kept.
     pub(crate) fn recycle(&mut self, mut parts: Vec<u8>) {
         if parts.capacity() <= SPARE_BYTES_MAX && self.spare.len() < 4 {
             parts.clear();

@@ -27,7 +27,7 @@ fn forwarded(number: u64) -> InboundBatch {
         answers: 1,
         work: WorkEstimate::default(),
         parts: Bytes::from_static(b"parts"),
-        goes_first: false,
+        starts_entry: false,
     }
 }
 
@@ -39,8 +39,8 @@ fn batches_that_were_refused_go_out_again_in_their_old_order() {
     push(&mut writes, b"second");
     let second = writes.pop().unwrap();
     push(&mut writes, b"third");
-    writes.put_back(second, 2);
-    writes.put_back(first, 1);
+    writes.requeue_for_retry(second);
+    writes.requeue_for_retry(first);
     push(&mut writes, b" and more");
     let order: Vec<_> = std::iter::from_fn(|| writes.pop()).map(|batch| batch.parts).collect();
     assert_eq!(order, [b"first".to_vec(), b"second".to_vec(), b"third and more".to_vec()]);
@@ -52,20 +52,11 @@ fn what_was_lost_on_its_way_does_not_follow_what_was_applied() {
     let send = |writes: &mut PendingWrites, number: u64| {
         push(writes, format!("{number}").as_bytes());
         let batch = writes.pop().unwrap();
-        writes.insert_sent(
-            number,
-            SentBatch {
-                leader: NodeId(2),
-                term: Term(1),
-                batch,
-                since: Mono::default(),
-                has_timed_out: false,
-            },
-        );
+        writes.insert_sent(number, SentBatch::new(NodeId(2), Term(1), batch, Mono::default()));
     };
     (1..=4).for_each(|number| send(&mut writes, number));
     let came_back = writes.remove_sent(1).unwrap().batch;
-    writes.put_back(came_back, 1);
+    writes.requeue_for_retry(came_back);
     push(&mut writes, b"open");
     let applied = writes.remove_sent(3).unwrap().batch;
     let overtaken = writes.take_overtaken(&applied).into_iter().map(|batch| batch.parts);
@@ -78,11 +69,11 @@ fn what_was_lost_on_its_way_does_not_follow_what_was_applied() {
 fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
     let mut writes = PendingWrites::default();
     let epoch = 7 << 32;
-    assert!(writes.take_in(forwarded(epoch + 2)));
-    assert!(!writes.take_in(forwarded(epoch + 1)));
-    assert!(!writes.take_in(forwarded(epoch + 2)));
-    assert!(writes.take_in(forwarded(epoch + 3)));
-    assert!(writes.take_in(forwarded((5 << 32) + 1)), "the member has restarted");
+    assert!(writes.accept_inbound(forwarded(epoch + 2)));
+    assert!(!writes.accept_inbound(forwarded(epoch + 1)));
+    assert!(!writes.accept_inbound(forwarded(epoch + 2)));
+    assert!(writes.accept_inbound(forwarded(epoch + 3)));
+    assert!(writes.accept_inbound(forwarded((5 << 32) + 1)), "the member has restarted");
 }
 
 fn place(writes: &mut PendingWrites, side: ReadPlacement, part: &[u8]) {
@@ -95,23 +86,37 @@ fn place(writes: &mut PendingWrites, side: ReadPlacement, part: &[u8]) {
 #[test]
 fn a_read_is_placed_only_where_the_batch_was_never_sent() {
     let mut writes = PendingWrites::default();
-    assert!(!writes.takes_reads(), "an entry is never made for reads");
+    assert!(!writes.accepts_reads(), "an entry is never made for reads");
     push(&mut writes, b"first");
-    assert!(writes.takes_reads());
+    assert!(writes.accepts_reads());
     let batch = writes.pop().unwrap();
-    assert!(!writes.takes_reads());
-    writes.put_back(batch, 1);
-    assert!(!writes.takes_reads());
+    assert!(!writes.accepts_reads());
+    writes.requeue_for_retry(batch);
+    assert!(!writes.accepts_reads());
     push(&mut writes, b"second");
-    assert!(writes.takes_reads());
+    assert!(writes.accepts_reads());
+}
+
+#[test]
+fn a_batch_of_an_abandoned_entry_accepts_commands_unless_it_is_a_retry() {
+    let mut writes = PendingWrites::default();
+    push(&mut writes, b"first");
+    let taken = writes.take_next().unwrap();
+    writes.restore_batches(taken);
+    assert!(writes.accepts_reads());
+    let batch = writes.pop().unwrap();
+    writes.requeue_for_retry(batch);
+    let taken = writes.take_next().unwrap();
+    writes.restore_batches(taken);
+    assert!(!writes.accepts_reads());
 }
 
 #[test]
 fn reads_count_like_writes_of_their_size_when_a_batch_is_closed() {
     let mut writes = PendingWrites::default();
     push(&mut writes, b"first");
-    place(&mut writes, ReadPlacement::Behind, &vec![0; ENTRY_BYTES_TARGET]);
-    assert!(!writes.takes_reads());
+    place(&mut writes, ReadPlacement::After, &vec![0; ENTRY_BYTES_TARGET]);
+    assert!(!writes.accepts_reads());
     push(&mut writes, b"second");
     assert_eq!(writes.pop().unwrap().parts, b"first");
 }
@@ -120,21 +125,12 @@ fn reads_count_like_writes_of_their_size_when_a_batch_is_closed() {
 fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
     let mut writes = PendingWrites::default();
     push(&mut writes, b"first");
-    place(&mut writes, ReadPlacement::Behind, b"behind the first");
+    place(&mut writes, ReadPlacement::After, b"behind the first");
     push(&mut writes, b"second");
     place(&mut writes, ReadPlacement::Before, b"before the second");
     let batch = writes.pop().unwrap();
     assert_eq!(batch.waiters.len(), 4);
-    writes.insert_sent(
-        3,
-        SentBatch {
-            leader: NodeId(2),
-            term: Term(2),
-            batch,
-            since: Mono::default(),
-            has_timed_out: false,
-        },
-    );
+    writes.insert_sent(3, SentBatch::new(NodeId(2), Term(2), batch, Mono::default()));
     assert!(writes.placed_in(NodeId(1), Index(9), Term(3)).is_empty(), "sent in another term");
     let placed = writes.placed_in(NodeId(1), Index(9), Term(2));
     let [(owner, placed)] = &*placed else { panic!("{placed:?}") };
@@ -175,7 +171,7 @@ fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
     push(&mut writes, &smallest(0, 1));
     let parts = Bytes::from(smallest(0, 2));
     for number in 1..=8 {
-        assert!(writes.take_in(InboundBatch { parts: parts.clone(), ..forwarded(number) }));
+        assert!(writes.accept_inbound(InboundBatch { parts: parts.clone(), ..forwarded(number) }));
     }
     let entry = writes.take_next().unwrap().encode(EntryCost::Short);
     let (_, _, mut all) = PartDecoder::of_entry(&entry, Vec::new()).unwrap();
@@ -191,7 +187,7 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
     for (own, entries) in [(1, 1), (30 << 20, 2)] {
         let mut writes = PendingWrites::default();
         let parts = Bytes::from(vec![0; 20 << 20]);
-        assert!(writes.take_in(InboundBatch { parts, ..forwarded(1) }));
+        assert!(writes.accept_inbound(InboundBatch { parts, ..forwarded(1) }));
         for entry in 1.. {
             push(&mut writes, &vec![0; own]);
             let bytes = writes.next_bytes();
@@ -225,8 +221,8 @@ fn push_pair(writes: &mut PendingWrites, write: &[&str], read: &str) {
         demand: crate::admission::demand::WriteDemand::default(),
     });
     let (waiter, part) =
-        pipeline.release(writes.takes_reads(), &ReadViewCounter::default()).unwrap();
-    writes.place(ReadPlacement::Behind, waiter, &part, None);
+        pipeline.release(writes.accepts_reads(), &ReadViewCounter::default()).unwrap();
+    writes.place(ReadPlacement::After, waiter, &part, None);
 }
 
 #[test]
@@ -239,7 +235,7 @@ fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order
     let batches: Vec<_> = std::iter::from_fn(|| writes.pop_for_leader()).collect();
     assert_eq!(batches.iter().map(Batch::writes).collect::<Vec<_>>(), [32, 32, 32, 4]);
     assert_eq!(batches.iter().flat_map(|batch| batch.parts.clone()).collect::<Vec<_>>(), all);
-    assert!(batches.is_sorted_by(|one, next| one.place < next.place));
+    assert!(batches.is_sorted_by(|one, next| one.position < next.position));
     let mut reads = Vec::new();
     for batch in &batches {
         let is_placed: Vec<_> = batch.waiters.iter().map(ReplyHandle::is_placed).collect();
@@ -266,7 +262,7 @@ fn of_member(from: u64, number: u64, count: usize) -> InboundBatch {
         answers,
         work,
         parts: parts.into(),
-        goes_first: false,
+        starts_entry: false,
     }
 }
 
@@ -275,12 +271,12 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
     let mut writes = PendingWrites::default();
     (0..2).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
     for (from, number, count) in [(2, 10, 3), (2, 13, 1), (3, 50, 1)] {
-        assert!(writes.take_in(of_member(from, number, count)));
+        assert!(writes.accept_inbound(of_member(from, number, count)));
     }
     // Each entry ends after its first write.
     let entries = std::iter::from_fn(|| {
         let mut taken = writes.take_next()?;
-        writes.give_back_after(&mut taken, 1, Mono::default());
+        writes.restore_after(&mut taken, 1, Mono::default());
         assert_eq!(
             taken.batch.writes() + taken.inbound.iter().map(|it| it.answers).sum::<usize>(),
             1
@@ -294,11 +290,11 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
 #[test]
 fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() {
     let mut writes = PendingWrites::default();
-    assert!(writes.take_in(InboundBatch { goes_first: true, ..of_member(2, 10, 1) }));
+    assert!(writes.accept_inbound(InboundBatch { starts_entry: true, ..of_member(2, 10, 1) }));
     let numbers = [(); 2].map(|()| {
         push_pair(&mut writes, &["EVAL", "return 1", "0"], "k");
         let mut taken = writes.take_next().unwrap();
-        writes.give_back_after(&mut taken, 1, Mono::default());
+        writes.restore_after(&mut taken, 1, Mono::default());
         taken.forwarded().next().map(|(_, number)| number)
     });
     assert_eq!(numbers, [None, Some(10)]);
@@ -309,7 +305,7 @@ fn a_batch_that_gets_on_is_not_overdue_although_it_never_becomes_empty() {
     let mut writes = PendingWrites::default();
     (0..2).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
     let (mut taken, now) = (writes.take_next().unwrap(), Mono::default() + Duration::from_secs(9));
-    writes.give_back_after(&mut taken, 1, now);
+    writes.restore_after(&mut taken, 1, now);
     assert_eq!(writes.oldest(), Some(now));
 }
 
@@ -318,17 +314,8 @@ fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first(
     let mut writes = PendingWrites::default();
     (0..5).for_each(|n| push_pair(&mut writes, &["DEL", "k"], &n.to_string()));
     let batch = writes.pop().unwrap();
-    let first = writes.number_forward(7 << 32, &batch);
-    writes.insert_sent(
-        first,
-        SentBatch {
-            leader: NodeId(2),
-            term: Term(1),
-            batch,
-            since: Mono::default(),
-            has_timed_out: false,
-        },
-    );
+    let first = writes.assign_numbers(7 << 32, &batch);
+    writes.insert_sent(first, SentBatch::new(NodeId(2), Term(1), batch, Mono::default()));
     let counts =
         |sent: Option<SentBatch>| sent.map(|it| (it.batch.writes(), it.batch.waiters.len()));
     // The refusal of the last two overtakes the entries with the first three.
@@ -348,6 +335,6 @@ fn a_large_batch_becomes_its_entry_without_a_copy() {
     let mut taken =
         EntryBatches { batch: Batch { parts, ..Batch::default() }, ..EntryBatches::default() };
     let copied = taken.encode(EntryCost::ByState);
-    let moved = taken.encode_for_good(EntryCost::ByState);
+    let moved = taken.encode_in_place(EntryCost::ByState);
     assert!(moved == copied && moved.as_ptr() == address);
 }
