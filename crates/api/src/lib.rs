@@ -46,6 +46,7 @@ pub mod reply;
 pub mod retry;
 pub mod scope;
 pub mod search;
+pub mod settings;
 pub mod shards;
 pub mod size;
 pub mod slot;

@@ -27,6 +27,7 @@ use quorate_api::duration::{self, MILLISECOND, SECOND};
 use quorate_api::limits::{TXN_OPS_MAX, TXN_OPS_RAISED_MAX};
 use quorate_api::{Consistency, EvictionPolicy, size};
 use quorate_backup::Plan;
+use quorate_node::live_settings;
 use quorate_node::shards::Sharding;
 use tracing_subscriber::EnvFilter;
 
@@ -107,12 +108,11 @@ impl Settings {
         joining(layers, &mut server)?;
         for_clients(layers, &mut server)?;
         server.node.history_time = layers.require("history-time", period, "specify a duration")?;
-        server.node.history_bytes = live::history_bytes(layers)?;
         let cache_bytes = layers.parse("cache-size", cache_size)?.unwrap_or_default();
         if layers.parse("engine", on_disk)? == Some(true) {
             server.node.keep_on_disk(cache_bytes);
         }
-        server.node.max_memory_bytes = live::max_memory(layers)?;
+        live_settings::write(&mut server.node, live::of_node(layers)?);
         let policy =
             layers.parse("max-memory-policy", |text| choice(text, EvictionPolicy::NAMES))?;
         server.node.eviction_policy = policy.unwrap_or_default();
@@ -123,7 +123,6 @@ impl Settings {
         if let Some(tick) = tick {
             server.node.pace = Pace { tick, ..Pace::default() };
         }
-        server.node.busy_reply_threshold = live::busy_threshold(layers)?;
         let logging = Logging {
             filter: live::log_filter(layers)?,
             format: layers

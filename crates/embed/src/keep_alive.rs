@@ -8,12 +8,11 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::settings::TCP_KEEPALIVE;
 use quorate_resp::Setting;
 
 /// The default idle time before keepalive probes start, which is the same as in Redis.
 const IDLE_SECONDS: u64 = 300;
-/// The largest value that Linux accepts.
-const IDLE_SECONDS_MAX: u64 = 32_767;
 
 /// The TCP keepalive time for new connections. `CONFIG SET tcp-keepalive` changes it.
 #[derive(Clone, Debug)]
@@ -36,37 +35,33 @@ impl TcpKeepAliveSetting {
 
     /// Returns the `tcp-keepalive` setting for `CONFIG GET` and `CONFIG SET`.
     pub(crate) fn setting(&self) -> Setting {
-        let idle_seconds = Rc::clone(&self.idle_seconds);
-        let change = move |text: &str| {
-            let seconds: u64 =
-                text.parse().map_err(|_| "argument couldn't be parsed into an integer")?;
-            if seconds > IDLE_SECONDS_MAX {
-                return Err(format!("argument must be between 0 and {IDLE_SECONDS_MAX} inclusive"));
-            }
-            idle_seconds.set(seconds);
-            Ok(seconds.to_string())
-        };
-        Setting::changeable("tcp-keepalive", self.idle_seconds.get().to_string(), change)
+        let (keep_alive, initial) = (self.clone(), self.idle_seconds.get().to_string());
+        let parse = |text: &str| TCP_KEEPALIVE.parse_config(text);
+        let apply = move |seconds: u64| keep_alive.idle_seconds.set(seconds);
+        Setting::changeable(TCP_KEEPALIVE.name, initial, parse, apply)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::member::NodeApiProxy;
 
     #[test]
     fn config_set_changes_what_the_next_connection_gets() {
         let keep_alive = TcpKeepAliveSetting::default();
-        let setting = keep_alive.setting();
-        let change = setting.change.unwrap();
-        assert_eq!(
-            (setting.value.as_str(), keep_alive.idle()),
-            ("300", Some(Duration::from_secs(300)))
-        );
-        assert_eq!(change("060").as_deref(), Ok("60"));
-        assert_eq!(keep_alive.idle(), Some(Duration::from_secs(60)));
+        let settings = vec![keep_alive.setting()];
+        let options = quorate_resp::Options { settings, ..quorate_resp::Options::default() };
+        let env = quorate_env::real::env();
+        let member = NodeApiProxy::new(&env, &quorate_node::Config::new("n1", "data"));
+        let server = quorate_resp::Server::new(Rc::new(member), env, options);
+        let change = |text: &str| server.set("tcp-keepalive", text);
+        let shown = || server.own_settings().remove("tcp-keepalive").unwrap();
+        assert_eq!((shown().as_str(), keep_alive.idle()), ("300", Some(Duration::from_secs(300))));
+        assert_eq!(change("060"), Ok(()));
+        assert_eq!((shown().as_str(), keep_alive.idle()), ("60", Some(Duration::from_secs(60))));
         assert!(change("-1").is_err() && change("32768").is_err() && change("soon").is_err());
-        assert_eq!(change("0").as_deref(), Ok("0"));
-        assert_eq!(keep_alive.idle(), None);
+        assert_eq!(change("0"), Ok(()));
+        assert_eq!((shown().as_str(), keep_alive.idle()), ("0", None));
     }
 }

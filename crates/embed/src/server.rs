@@ -35,7 +35,7 @@ use crate::listen::{self, Listen, ProtocolServers};
 use crate::member::NodeApiProxy;
 use crate::pacer::ConnectionTaskThrottle;
 use crate::places::ConnectionLimits;
-use crate::{busy_threshold, etcd, front_threads, max_memory, warnings};
+use crate::{etcd, front_threads, live_settings, warnings};
 
 /// The configuration of a [`Server`].
 #[derive(Clone, Debug)]
@@ -781,13 +781,13 @@ fn settings(
     let port = config.client_addr.rsplit(':').next().unwrap_or_default();
     let host = config.client_addr.rsplit_once(':').map_or("", |(host, _)| host);
     let socket = config.unix_socket.as_ref().map(|path| path.display().to_string());
-    vec![
+    let mut settings = vec![
         Setting::fixed("bind", host),
         Setting::fixed("dir", config.data_dir.display().to_string()),
         Setting::fixed("port", port),
         Setting::fixed("unixsocket", socket.unwrap_or_default()),
         keep_alive.setting(),
-        max_memory::setting(member, config),
-        busy_threshold::setting(member, config),
-    ]
+    ];
+    settings.extend(live_settings::in_config(member, config));
+    settings
 }

@@ -26,6 +26,7 @@ mod join_memory;
 mod join_status;
 mod joining;
 mod lease_clock;
+pub mod live_settings;
 mod load;
 mod local;
 mod mailbox;

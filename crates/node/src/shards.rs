@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use quorate_api::backup::archive::Errand;
 use quorate_api::backup::{History, Schedule};
+use quorate_api::settings::LiveSettings;
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::{AdminReply, AdminRequest, Api as _, Consistency, Error, Status};
 use quorate_consensus::NodeId;
@@ -85,14 +86,13 @@ pub struct RootReport {
     table: Arc<Table>,
     /// The reason why the root group's member rejects clients, if it does.
     closed_reason: Option<String>,
-    memory_bytes: u64,
     /// True if the root group has versioned keys or leases.
     has_versioned: bool,
     /// True while the root group's member replays its log, and so may have an outdated layout.
     is_replaying: bool,
     limit_versions: LimitVersions,
     format: u64,
-    busy_reply_threshold: Duration,
+    settings: LiveSettings,
     /// The node's backup schedule and the cluster's backup history, if backups are configured.
     backups: Option<(Schedule, History)>,
     errands: Option<mpsc::Sender<Errand>>,
@@ -243,14 +243,13 @@ impl Node {
             table: Arc::clone(&health.reports.table),
             others: others.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
             closed_reason: replica.why_closed_to_clients().map(str::to_owned),
-            memory_bytes: replica.machine_memory_bytes(),
             has_versioned: replica.has_versioned_data(),
             is_replaying: replica
                 .group()
                 .is_none_or(|it| replica.applied() < it.committed_at_start()),
             limit_versions: health.gossip.machines.settings.versions,
             format: replica.format(),
-            busy_reply_threshold: local.config.busy_reply_threshold,
+            settings: self.live_settings(),
             backups: local.config.backups.clone().map(|it| (it, local.backup_history(replica))),
             errands: health.archive.errands.clone(),
             awaits_standby: take_over.awaits_standby(replica),
@@ -358,10 +357,10 @@ impl Node {
         membership.formats.of_root = Some(root.format);
         local.config.seeds = root.seeds(ShardId(local.config.sharding.shard()));
         health.split_brain.follow_root(replica, root.closed_reason.as_deref());
-        replica.set_busy_reply_threshold(root.busy_reply_threshold);
+        replica.adopt_settings(&root.settings);
         health.gossip.machines.settings.versions = root.limit_versions;
-        if replica.machine_memory_bytes() != root.memory_bytes {
-            replica.limit_memory(root.memory_bytes);
+        if replica.machine_memory_bytes() != root.settings.max_memory_bytes {
+            replica.limit_memory(root.settings.max_memory_bytes);
             health.gossip.update_replica(replica);
         }
         replica.set_has_versioned(root.has_versioned);

@@ -1,36 +1,38 @@
 //! Applies runtime changes to settings, on behalf of CONFIG SET or the program that hosts the node.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+
+use quorate_api::settings::{
+    ACLLOG_MAX_LEN, Definition, MAX_CONNECTIONS, TIMEOUT, TRACKING_TABLE_MAX_KEYS,
+};
 
 use crate::atomic::ThreadSafeCell;
+use crate::options::ValidChange;
 use crate::server::Server;
 use crate::settings::KEY_EVENTS;
 
-const MAXCLIENTS: &str = "maxclients";
-const TRACKED_KEYS: &str = "tracking-table-max-keys";
-/// The upper bound of `maxclients`, which exceeds the number of ports on any machine.
-const MAXCLIENTS_MAX: usize = 1_000_000;
-/// ACL LOG builds its reply without yielding, so it must be short. The audit log keeps more.
-const ACL_LOG_ROWS_MAX: usize = 10_000;
-/// The upper bound of the `timeout` setting, as in Redis.
-const TIMEOUT_SECONDS_MAX: usize = i32::MAX as usize;
-
-/// A numeric setting that the front-end stores itself, with its valid range.
+/// A numeric setting that the front-end stores itself.
 pub(crate) struct NumericSetting<'a> {
     pub(crate) name: &'static str,
     pub(crate) value: &'a ThreadSafeCell<usize>,
-    range: RangeInclusive<usize>,
+    definition: &'static Definition,
 }
+
+/// A validated change. Calling it applies the change.
+pub(crate) type PendingChange<'a> = Box<dyn FnOnce() + 'a>;
 
 impl Server {
     pub(crate) fn own(&self) -> [NumericSetting<'_>; 4] {
-        let own = |name, value, range| NumericSetting { name, value, range };
+        let own = |definition: &'static Definition, value| NumericSetting {
+            name: definition.config_name(),
+            value,
+            definition,
+        };
         [
-            own("acllog-max-len", &self.shared.denials.rows_max, 0..=ACL_LOG_ROWS_MAX),
-            own(MAXCLIENTS, &self.connections_max, 1..=MAXCLIENTS_MAX),
-            own("timeout", &self.shared.idle_seconds_max, 0..=TIMEOUT_SECONDS_MAX),
-            own(TRACKED_KEYS, &self.tracked_keys_max, 0..=isize::MAX.cast_unsigned()),
+            own(&ACLLOG_MAX_LEN, &self.shared.denials.rows_max),
+            own(&MAX_CONNECTIONS, &self.connections_max),
+            own(&TIMEOUT, &self.shared.idle_seconds_max),
+            own(&TRACKING_TABLE_MAX_KEYS, &self.tracked_keys_max),
         ]
     }
 
@@ -39,7 +41,7 @@ impl Server {
         let settings = self.settings.borrow();
         let told = settings.iter().filter(|setting| setting.change.is_some());
         let own = self.own().map(|own| (own.name.to_owned(), own.value.get().to_string()));
-        told.map(|setting| (setting.name.clone(), setting.value.clone())).chain(own).collect()
+        told.map(|setting| (setting.name.clone(), setting.current())).chain(own).collect()
     }
 
     /// Returns the names and values of the cluster-wide settings, which the Raft log replicates.
@@ -49,36 +51,50 @@ impl Server {
         all.map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
-    /// Changes one setting and returns its old value.
+    /// Changes one setting.
     ///
     /// # Errors
     /// Returns Redis' error text if the value is invalid.
-    pub fn set(&self, name: &str, value: &str) -> Result<String, String> {
+    pub fn set(&self, name: &str, value: &str) -> Result<(), String> {
+        self.validate(name, value).map(|apply| apply())
+    }
+
+    /// Checks that the open file limit can be raised for `connections` clients.
+    ///
+    /// # Errors
+    /// Returns Redis' error text, which includes the highest possible number.
+    pub fn check_connections_max(&self, connections: usize) -> Result<(), String> {
+        let Some(raise_file_limit) = &self.raise_file_limit else { return Ok(()) };
+        // Only an attempt shows whether the limit can be raised. The attempt also resizes the
+        // listeners' capacity, so the second call restores that capacity.
+        let possible = raise_file_limit(connections);
+        raise_file_limit(self.connections_max.get());
+        if possible < connections {
+            return Err(format!(
+                "The operating system is not able to handle the specified number of clients, try \
+                 with {possible}"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Changes the connection limit to a value that [`Server::check_connections_max`] has accepted.
+    pub fn set_connections_max(&self, connections: usize) {
+        self.store(&MAX_CONNECTIONS, &self.connections_max, connections);
+    }
+
+    /// Validates the new value of one setting without changing the setting.
+    pub(crate) fn validate<'a>(
+        &'a self,
+        name: &'a str,
+        value: &str,
+    ) -> Result<PendingChange<'a>, String> {
         if let Some(own) = self.own().into_iter().find(|own| own.name == name) {
-            let number =
-                value.parse().map_err(|_| "argument couldn't be parsed into an integer")?;
-            if !own.range.contains(&number) {
-                let (low, high) = own.range.into_inner();
-                return Err(format!("argument must be between {low} and {high} inclusive"));
+            let number = usize::try_from(own.definition.parse_config(value)?).unwrap_or(usize::MAX);
+            if own.definition.name == MAX_CONNECTIONS.name {
+                self.check_connections_max(number)?;
             }
-            if own.name == MAXCLIENTS {
-                let raise_file_limit = self.raise_file_limit.as_ref();
-                let possible =
-                    raise_file_limit.map_or(number, |raise_file_limit| raise_file_limit(number));
-                if possible < number {
-                    return Err(format!(
-                        "The operating system is not able to handle the specified number of \
-                         clients, try with {possible}"
-                    ));
-                }
-            }
-            if own.name == TRACKED_KEYS {
-                self.api().limit_tracking(number);
-            }
-            let old = own.value.replace(number);
-            // Idle connections must see the new limit, too.
-            self.shared.registry.all().iter().for_each(|profile| profile.wake());
-            return Ok(old.to_string());
+            return Ok(Box::new(move || self.store(own.definition, own.value, number)));
         }
         let change = {
             let settings = self.settings.borrow();
@@ -86,11 +102,28 @@ impl Server {
         };
         // There is nothing to do: a fixed setting only gets here with its current value, and a
         // cluster-wide setting is changed through the Raft log.
-        let Some(change) = change else { return Ok(value.to_owned()) };
-        let value = change(value)?;
-        let mut settings = self.settings.borrow_mut();
-        let setting = settings.iter_mut().find(|setting| setting.name == name);
-        let setting = setting.ok_or("the setting no longer exists")?;
-        Ok(std::mem::replace(&mut setting.value, value))
+        let Some(change) = change else { return Ok(Box::new(|| ())) };
+        let ValidChange { value, apply } = change(value)?;
+        Ok(Box::new(move || {
+            apply();
+            let mut settings = self.settings.borrow_mut();
+            if let Some(setting) = settings.iter_mut().find(|setting| setting.name == name) {
+                setting.value = value;
+            }
+        }))
+    }
+
+    fn store(&self, definition: &Definition, cell: &ThreadSafeCell<usize>, number: usize) {
+        if definition.name == MAX_CONNECTIONS.name
+            && let Some(raise_file_limit) = &self.raise_file_limit
+        {
+            raise_file_limit(number);
+        }
+        if definition.name == TRACKING_TABLE_MAX_KEYS.name {
+            self.api().limit_tracking(number);
+        }
+        cell.set(number);
+        // Idle connections must see the new limit, too.
+        self.shared.registry.all().iter().for_each(|profile| profile.wake());
     }
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_api::settings::{LATENCY_MONITOR_THRESHOLD, SLOWLOG_LOG_SLOWER_THAN, SLOWLOG_MAX_LEN};
 use quorate_api::{Args, CommandId};
 
 use self::hot_keys::KeySampleWindows;
@@ -51,7 +52,7 @@ impl Diagnostics {
     /// Creates the diagnostics, and the CONFIG settings that control them.
     pub(crate) fn new() -> (Arc<Self>, [Setting; 3]) {
         let diagnostics = Arc::new(Self::default());
-        let setting = |name, default: i64, least, set: fn(&Self, Option<u64>)| {
+        let setting = |name, default: i64, least: i64, set: fn(&Self, Option<u64>)| {
             let diagnostics = Arc::clone(&diagnostics);
             let set = move |number: i64| {
                 set(&diagnostics, u64::try_from(number).ok());
@@ -62,25 +63,23 @@ impl Diagnostics {
                 diagnostics.threshold_us.set(lower_us.unwrap_or(u64::MAX));
             };
             set(default);
-            Setting::changeable(name, default.to_string(), move |text| match text.parse() {
-                Ok(number) if number >= least => {
-                    set(number);
-                    Ok(number.to_string())
-                }
+            let parse = move |text: &str| match text.parse::<i64>() {
+                Ok(number) if number >= least => Ok(number),
                 Ok(_) => {
                     Err(format!("argument must be between {least} and {} inclusive", i64::MAX))
                 }
                 Err(_) => Err("argument couldn't be parsed into an integer".to_owned()),
-            })
+            };
+            Setting::changeable(name, default.to_string(), parse, set)
         };
         let settings = [
-            setting("slowlog-log-slower-than", 10_000, -1, |it, us| {
+            setting(SLOWLOG_LOG_SLOWER_THAN.name, 10_000, -1, |it, us| {
                 it.slow_log.lock().threshold = us.map(Duration::from_micros);
             }),
-            setting("slowlog-max-len", 128, 0, |it, count| {
+            setting(SLOWLOG_MAX_LEN.name, 128, 0, |it, count| {
                 it.slow_log.lock().limit(count.unwrap_or_default());
             }),
-            setting("latency-monitor-threshold", 0, 0, |it, ms| {
+            setting(LATENCY_MONITOR_THRESHOLD.name, 0, 0, |it, ms| {
                 it.spikes.lock().threshold = ms.filter(|ms| *ms > 0).map(Duration::from_millis);
             }),
         ];

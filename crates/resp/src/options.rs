@@ -12,9 +12,16 @@ use quorate_api::limits::CONNECTIONS_MAX;
 use quorate_api::traffic::Tap;
 use quorate_env::net::Certificate;
 
-/// Applies a setting's new value, and returns the value as CONFIG GET will show it. An error
-/// describes the valid values (`argument must be a memory value`).
-pub type ApplySettingFn = Rc<dyn Fn(&str) -> Result<String, String>>;
+/// Validates a setting's new value without changing anything. An error describes the valid values
+/// (`argument must be a memory value`).
+pub(crate) type ValidateFn = Rc<dyn Fn(&str) -> Result<ValidChange, String>>;
+
+/// A validated change of one setting, which can no longer fail.
+pub(crate) struct ValidChange {
+    /// The new value, as CONFIG GET will show it.
+    pub(crate) value: String,
+    pub(crate) apply: Box<dyn FnOnce()>,
+}
 
 /// Raises the open file limit for this many connections, and returns how many are possible.
 pub type RaiseFileLimit = Rc<dyn Fn(usize) -> usize>;
@@ -27,25 +34,45 @@ pub type CertificateProvider = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
 pub struct Setting {
     /// The setting's name, in lower case.
     pub name: String,
-    /// The setting's current value.
-    pub value: String,
+    /// The setting's initial value, or the value of the last CONFIG SET.
+    pub(crate) value: String,
     /// The function that CONFIG SET calls, or `None` if only a restart changes the setting.
-    pub change: Option<ApplySettingFn>,
+    pub(crate) change: Option<ValidateFn>,
+    /// Reads the value from the component that holds it.
+    read: Option<Rc<dyn Fn() -> String>>,
 }
 
 impl Setting {
     /// A setting that only a restart changes.
     pub fn fixed(name: impl Into<String>, value: impl Into<String>) -> Self {
-        Self { name: name.into(), value: value.into(), change: None }
+        Self { name: name.into(), value: value.into(), change: None, read: None }
     }
 
-    /// A setting that CONFIG SET changes through `change`.
-    pub fn changeable(
+    /// A setting that CONFIG SET changes. `parse` must have no side effects, because CONFIG SET
+    /// parses all of its values before it calls `apply` for any of them.
+    pub fn changeable<T: ToString + 'static>(
         name: impl Into<String>,
         value: impl Into<String>,
-        change: impl Fn(&str) -> Result<String, String> + 'static,
+        parse: impl Fn(&str) -> Result<T, String> + 'static,
+        apply: impl Fn(T) + 'static,
     ) -> Self {
-        Self { name: name.into(), value: value.into(), change: Some(Rc::new(change)) }
+        let apply = Rc::new(apply);
+        let validate = move |text: &str| -> Result<ValidChange, String> {
+            let (parsed, apply) = (parse(text)?, Rc::clone(&apply));
+            Ok(ValidChange { value: parsed.to_string(), apply: Box::new(move || apply(parsed)) })
+        };
+        Self { change: Some(Rc::new(validate)), ..Self::fixed(name, value) }
+    }
+
+    /// Makes CONFIG GET call `read`, for a value that can also change without CONFIG SET.
+    #[must_use]
+    pub fn read_from(self, read: impl Fn() -> String + 'static) -> Self {
+        Self { read: Some(Rc::new(read)), ..self }
+    }
+
+    /// Returns the setting's current value.
+    pub(crate) fn current(&self) -> String {
+        self.read.as_ref().map_or_else(|| self.value.clone(), |read| read())
     }
 }
 

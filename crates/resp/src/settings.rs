@@ -6,11 +6,12 @@
 
 use quorate_api::EvictionSettings;
 use quorate_api::limits::{DATABASES, VALUE_BYTES_MAX};
+use quorate_api::settings::NOTIFY_KEYSPACE_EVENTS;
 
 use crate::options::{Options, Setting};
 
 /// A cluster-wide setting that the Raft log replicates, like the [`EvictionSettings`].
-pub(crate) const KEY_EVENTS: &str = "notify-keyspace-events";
+pub(crate) const KEY_EVENTS: &str = NOTIFY_KEYSPACE_EVENTS.name;
 
 /// Settings that are the same on every node: name, value, and why CONFIG SET can't change it.
 const FIXED: &[(&str, &str, &str)] = &[
@@ -69,24 +70,4 @@ pub(crate) fn why_fixed(name: &str) -> &'static str {
         None if matches!(name, "databases" | "proto-max-bulk-len") => SHARED,
         None => "it can only be set at startup",
     }
-}
-
-/// Returns the command-line flag that matches the unknown CONFIG SET parameter `name`, if any.
-pub(crate) fn flag_for(name: &str) -> Option<&'static str> {
-    let flags = [
-        "max-memory",
-        "max-memory-policy",
-        "max-connections",
-        "history-size",
-        "log-level",
-        "backup-every",
-        "backup-keep",
-        "backup-keep-daily",
-        "backup-keep-weekly",
-        "backup-keep-before-loss",
-        "backup-max-age",
-        "archive-every",
-    ];
-    let letters = |name: &str| name.replace(['-', '_'], "").to_ascii_lowercase();
-    flags.into_iter().find(|flag| letters(flag) == letters(name))
 }

@@ -8,7 +8,8 @@ pub(crate) const KEY_FILE: Flag = Flag::file(
      New backups and log archive files are encrypted with the last key in the file, and all of \
      its keys are used for decryption. When this flag is set, unencrypted backups and archive \
      files are rejected.",
-);
+)
+.reloaded_on_sighup();
 
 /// For the commands that read backups.
 pub(super) const DECRYPTION: Family = Family {

@@ -1,6 +1,8 @@
 //! Maps the setting and command names of Redis, etcd and similar programs to their Quorate
 //! equivalents, so that the error for an unknown name can suggest the right name.
 
+use quorate_api::settings;
+
 use super::COMMANDS;
 use super::table::CommandTable;
 
@@ -27,11 +29,6 @@ const NAMES: &[(&[&str], &str, &str)] = &[
     (&["prefix"], "add-prefix", ", or --match 'PREFIX*' to copy only keys with that prefix"),
     (&["dir"], "data-dir", ""),
     (&["name"], "id", ""),
-    (&["maxmemory"], "max-memory", ""),
-    (&["maxmemory-policy"], "max-memory-policy", ""),
-    (&["maxclients"], "max-connections", ""),
-    (&["lua-time-limit"], "busy-reply-threshold", ""),
-    (&["loglevel"], "log-level", ""),
     (&["replicaof", "slaveof"], "join", ", with a member's HOST:PORT"),
     (&["initial-cluster"], "peers", ", together with bootstrap-expect"),
     (&["advertise-client-urls"], "advertise", ", with HOST:PORT"),
@@ -43,6 +40,11 @@ const NAMES: &[(&[&str], &str, &str)] = &[
 
 /// What `table` has for the setting that others call `name`, without leading dashes.
 pub(crate) fn instead_of(table: &CommandTable, name: &str) -> Option<String> {
+    if let Some(definition) = settings::find_by_redis_name(name)
+        && definition.name != name
+    {
+        return table.flag(definition.name).map(|flag| flag.name.to_owned());
+    }
     let mut fitting = NAMES.iter().filter(|(theirs, ..)| theirs.contains(&name));
     let (_, ours, more) = fitting.find(|(_, ours, _)| table.flag(ours).is_some())?;
     Some(format!("{ours}{more}"))

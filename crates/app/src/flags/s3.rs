@@ -13,13 +13,15 @@ pub(crate) const S3: Family = Family {
             "The S3 endpoint, as https://HOST[:PORT]. An http:// endpoint disables TLS. Default: \
              the first of AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL and the AWS profile's \
              endpoint_url that is set, otherwise the AWS endpoint for the region.",
-        ),
+        )
+        .reloaded_on_sighup(),
         Flag::value(
             "s3-region",
             "REGION",
             "The bucket's region. Default: the first of AWS_REGION, AWS_DEFAULT_REGION and the \
              AWS profile's region that is set, otherwise us-east-1.",
-        ),
+        )
+        .reloaded_on_sighup(),
         Flag::value(
             "s3-url-style",
             "STYLE",
@@ -27,12 +29,14 @@ pub(crate) const S3: Family = Family {
              `virtual-host` puts it in the host name. Default: the AWS profile's addressing_style \
              if set, otherwise `virtual-host` for AWS and `path` for a custom endpoint.",
         )
+        .reloaded_on_sighup()
         .offer(Offer::OneOf(&["path", "virtual-host"])),
         Flag::file(
             "s3-ca",
             "The CA certificates for verifying the S3 server. Default: AWS_CA_BUNDLE or the AWS \
              profile's ca_bundle if set, otherwise the system's CA certificates.",
-        ),
+        )
+        .reloaded_on_sighup(),
         Flag::file(
             "s3-credentials-file",
             "A file that contains the S3 credentials. It can use the format of \
@@ -40,13 +44,15 @@ pub(crate) const S3: Family = Family {
              `aws sts`. The file is reread for each request. Default: the variables \
              AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the files in \
              ~/.aws. To use an IAM role instead, set --s3-role-source.",
-        ),
+        )
+        .reloaded_on_sighup(),
         Flag::value(
             "s3-profile",
             "NAME",
             "The profile to use in the AWS credentials and config files. Default: AWS_PROFILE if \
              set, otherwise `default`.",
-        ),
+        )
+        .reloaded_on_sighup(),
         Flag::value(
             "s3-role-source",
             "SOURCE",
@@ -55,6 +61,7 @@ pub(crate) const S3: Family = Family {
              select one from the environment. --s3-credentials-file and --s3-profile take \
              precedence. Default: no role is used, and no metadata service is contacted.",
         )
+        .reloaded_on_sighup()
         .offer(Offer::OneOf(&["auto", "web-identity", "container", "instance"])),
         Flag::value(
             "s3-sse",
@@ -62,11 +69,13 @@ pub(crate) const S3: Family = Family {
             "The server-side encryption to request for new objects: AES256 (SSE-S3), aws:kms or \
              aws:kms:dsse. Default: the bucket's encryption configuration.",
         )
+        .reloaded_on_sighup()
         .offer(Offer::OneOf(Encryption::ALGORITHMS)),
         Flag::value(
             "s3-sse-kms-key-id",
             "KEY",
             "The ID, ARN or alias of the KMS key for new objects. Implies --s3-sse aws:kms.",
-        ),
+        )
+        .reloaded_on_sighup(),
     ],
 };

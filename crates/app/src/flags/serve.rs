@@ -1,5 +1,7 @@
 //! Defines the flags and help of `quorate serve`, grouped by topic.
 
+use quorate_api::settings;
+
 use super::encryption::KEY_FILE;
 use super::s3::S3;
 use super::shared::ENGINES;
@@ -325,8 +327,8 @@ const DATA: Family = Family {
              buffers use about 100mb in addition to the cache. Minimum: 1mb.",
         )
         .default("256mb"),
-        Flag::value(
-            "max-memory",
+        Flag::setting(
+            &settings::MAX_MEMORY,
             "SIZE",
             "The memory limit for the data. Above the limit, the cluster rejects writes that add \
              data, or evicts keys according to --max-memory-policy. The lowest limit among the \
@@ -336,8 +338,8 @@ const DATA: Family = Family {
              the host's memory or of the cgroup limit, whichever is lower. A flag, variable or \
              configuration file can also specify a percentage of that memory, such as 50%.",
         ),
-        Flag::value(
-            "max-memory-policy",
+        Flag::setting(
+            &settings::MAX_MEMORY_POLICY,
             "POLICY",
             "The eviction policy for data that exceeds --max-memory. noeviction rejects writes \
              instead of evicting keys. The allkeys policies evict the least recently used keys \
@@ -358,8 +360,7 @@ const DATA: Family = Family {
             "volatile-lrm",
             "volatile-random",
             "volatile-ttl",
-        ]))
-        .default("noeviction"),
+        ])),
         Flag::value(
             "history-time",
             "TIME",
@@ -367,8 +368,8 @@ const DATA: Family = Family {
              compacted, and can no longer be read or watched. Use the same value on all members.",
         )
         .default("1h"),
-        Flag::value(
-            "history-size",
+        Flag::setting(
+            &settings::HISTORY_SIZE,
             "SIZE",
             "The maximum size of the history of versioned (etcd) keys. The oldest revisions are \
              compacted when the history exceeds this size, or when memory or disk space is about \
@@ -403,53 +404,49 @@ const BACKUPS: Family = Family {
             "PLACE",
             "Enable scheduled backups to this directory or s3://BUCKET/PREFIX. Use the same \
              backup settings on all members. Only one member creates each backup.",
-        ),
+        )
+        .reloaded_on_sighup(),
         KEY_FILE,
-        Flag::value(
-            "backup-every",
+        Flag::setting(
+            &settings::BACKUP_EVERY,
             "TIME",
             "The interval between scheduled backups. The schedule is aligned to multiples of the \
              interval in UTC, so 1d creates a backup at midnight UTC.",
-        )
-        .default("1h"),
-        Flag::value(
-            "backup-keep",
+        ),
+        Flag::setting(
+            &settings::BACKUP_KEEP,
             "NUMBER",
             "The number of recent scheduled backups to keep for this cluster, from 1 to 100000.",
-        )
-        .default("24"),
-        Flag::value(
-            "backup-keep-daily",
+        ),
+        Flag::setting(
+            &settings::BACKUP_KEEP_DAILY,
             "NUMBER",
             "The number of daily backups to keep in addition. Among the backups that \
              --backup-keep or --backup-max-age would delete, the backup with the most keys is \
              kept for each of this many days (UTC).",
-        )
-        .default("0"),
-        Flag::value(
-            "backup-keep-weekly",
+        ),
+        Flag::setting(
+            &settings::BACKUP_KEEP_WEEKLY,
             "NUMBER",
             "The number of weekly backups to keep in addition. This works like \
              --backup-keep-daily, and covers the weeks before the daily backups. Weeks start on \
              Monday.",
-        )
-        .default("0"),
-        Flag::value(
-            "backup-keep-before-loss",
+        ),
+        Flag::setting(
+            &settings::BACKUP_KEEP_BEFORE_LOSS,
             "TIME",
             "How long to keep the last backup that precedes a loss of more than half of the keys \
              in any database or namespace. This protection overrides the other retention limits. \
              0s disables it.",
-        )
-        .default("7d"),
-        Flag::value(
-            "backup-max-age",
+        ),
+        Flag::setting(
+            &settings::BACKUP_MAX_AGE,
             "TIME",
             "Delete scheduled backups that are older than this. The newest backup and the daily \
              and weekly backups are exempt.",
         ),
-        Flag::value(
-            "archive-every",
+        Flag::setting(
+            &settings::ARCHIVE_EVERY,
             "TIME",
             "Archive the committed Raft log to the backup location at this interval, such as 10s. \
              The archive enables point-in-time recovery, in which `quorate backup restore` \
@@ -521,12 +518,11 @@ const BEHAVIOUR: Family = Family {
              request notifications. The interval is capped at a quarter of --history-time.",
         )
         .default("5s"),
-        Flag::value(
-            "max-connections",
+        Flag::setting(
+            &settings::MAX_CONNECTIONS,
             "NUMBER",
             "The maximum number of Redis client connections, from 1 to 1000000.",
-        )
-        .default("10000"),
+        ),
         Flag::value(
             "io-threads",
             "NUMBER",
@@ -547,14 +543,13 @@ const BEHAVIOUR: Family = Family {
              and affinity allow, at most 8, and 0 with fewer than 4 cores.",
         )
         .default("auto"),
-        Flag::value(
-            "busy-reply-threshold",
+        Flag::setting(
+            &settings::BUSY_REPLY_THRESHOLD,
             "MS",
             "How long a script or function can run on the leader before other writes fail with \
              BUSY. Until then, writes wait for the script. The leader's value applies. A number \
              without a unit is in milliseconds. With 0, writes always wait.",
-        )
-        .default("5000"),
+        ),
         Flag::value(
             "tick-ms",
             "MS",
@@ -574,15 +569,14 @@ const BEHAVIOUR: Family = Family {
 const LOGGING: Family = Family {
     heading: "Logging",
     flags: &[
-        Flag::value(
-            "log-level",
+        Flag::setting(
+            &settings::LOG_LEVEL,
             "LEVEL",
             "The log level: error, warn, info, debug or trace. You can also set a level per crate \
              (a component of Quorate), as in info,quorate_node=debug. If you list only crates, \
              the remaining crates log at info. Logs are written to standard error.",
         )
-        .offer(Offer::Also(&["error", "warn", "info", "debug", "trace"]))
-        .default("info"),
+        .offer(Offer::Also(&["error", "warn", "info", "debug", "trace"])),
         Flag::value(
             "log-format",
             "FORMAT",

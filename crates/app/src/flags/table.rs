@@ -1,5 +1,8 @@
 //! Defines the types that describe a command and its flags: names, defaults, help and completions.
 
+use quorate_api::settings::{Definition, Target};
+use quorate_http::settings::Change;
+
 /// The kind of value that a flag has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueKind {
@@ -53,6 +56,8 @@ pub(crate) struct Flag {
     pub(crate) is_rest: bool,
     /// True when it may be given only on the command line.
     pub(crate) on_command_line_only: bool,
+    /// How a running node can adopt a new value.
+    pub(crate) change: Change,
     /// What it does, and what the user must know about it.
     pub(crate) help: &'static str,
 }
@@ -75,6 +80,7 @@ impl Flag {
             is_many: false,
             is_rest: false,
             on_command_line_only: false,
+            change: Change::Restart,
             help,
         }
     }
@@ -85,6 +91,20 @@ impl Flag {
 
     pub(super) const fn value(name: &'static str, value: &'static str, help: &'static str) -> Self {
         Self::new(ValueKind::Value, name, value, help)
+    }
+
+    /// The flag of a setting that a request can change on a running node.
+    pub(super) const fn setting(
+        definition: &Definition,
+        value: &'static str,
+        help: &'static str,
+    ) -> Self {
+        let change = match definition.target {
+            Target::Cluster => Change::Cluster,
+            Target::Node(_) | Target::FrontEnd | Target::Log | Target::Backups => Change::Node,
+        };
+        let flag = Self::value(definition.name, value, help);
+        Self { change, default: definition.default, ..flag }
     }
 
     pub(super) const fn list(name: &'static str, value: &'static str, help: &'static str) -> Self {
@@ -130,6 +150,13 @@ impl Flag {
 
     pub(super) const fn default(self, default: &'static str) -> Self {
         Self { default, ..self }
+    }
+
+    /// Marks a part of the backup destination, which SIGHUP reloads but no request can change.
+    /// Otherwise, a stolen password would allow writing files on the machine, signing requests with
+    /// the machine's credentials, or disabling encryption.
+    pub(super) const fn reloaded_on_sighup(self) -> Self {
+        Self { change: Change::Sighup, ..self }
     }
 
     pub(super) const fn optional(self) -> Self {

@@ -100,7 +100,8 @@ fn shown(layers: &Layers, name: &str) -> String {
 /// True if the flag has different values. A default that only a first start has is no change.
 fn differs(name: &str, old: &Layers, new: &Layers) -> bool {
     let is_given = |it: &Layers| it.get(name).is_some_and(|it| *it.source != Source::Default);
-    let matters = is_given(old) || is_given(new) || live::change(name) != Change::Restart;
+    let is_live = SERVE.flag(name).is_some_and(|flag| flag.change != Change::Restart);
+    let matters = is_given(old) || is_given(new) || is_live;
     matters && shown(old, name) != shown(new, name)
 }
 
@@ -122,9 +123,9 @@ fn read_again(
     Settings::check(&base)?;
     let (stored, warnings) = stored.still_holding(&base);
     let (new, mut effects) = (stored.over(&base), Vec::new());
-    for name in SERVE.flags().map(|flag| flag.name).filter(|name| differs(name, old, &new)) {
-        if matches!(live::change(name), Change::Node | Change::Sighup) {
-            effects.push((name, live::effect(name, &new)?));
+    for flag in SERVE.flags().filter(|flag| differs(flag.name, old, &new)) {
+        if matches!(flag.change, Change::Node | Change::Sighup) {
+            effects.push((flag.name, Effect::of(flag.name, &new)?));
         }
     }
     // A file of the same name may have other keys.
@@ -183,7 +184,7 @@ impl Keeper {
         };
         for name in keeper.running.names_without_flag() {
             if let Some(value) = keeper.sources.stored.get(&name)
-                && let Err(why) = keeper.running.apply(Effect::Config(name.clone(), value.into()))
+                && let Err(why) = keeper.running.set_without_flag(&name, value)
             {
                 tracing::warn!("`quorate config set {name} {value}` no longer counts: {why}");
                 keeper.sources.stored = keeper.sources.stored.with(&name, None, &keeper.started);
@@ -304,7 +305,16 @@ impl Keeper {
         let refused = |why| format!("{name} is {:?}: {why}", value.as_deref().unwrap_or_default());
         let text = value.as_deref().map(|it| live::for_config(name, it)).transpose();
         let (text, Sources { flags, base, stored, .. }) = (text.map_err(refused)?, &self.sources);
-        let (stored, effect) = if SERVE.flag(name).is_some() {
+        if SERVE.flag(name).is_none() {
+            if !changing.is_check {
+                let stored = stored.with(name, text.as_deref(), base);
+                let value = text.unwrap_or_else(|| self.running.default(name));
+                self.running.set_without_flag(name, &value).map_err(refused)?;
+                self.sources.stored = stored;
+            }
+            return Ok(());
+        }
+        let (stored, effect) = {
             let (flags, base, stored) = (flags.clone(), base.clone(), stored.clone());
             let name = name.clone();
             let needs_location =
@@ -312,9 +322,6 @@ impl Keeper {
             let work =
                 move || with_flag((&name, text.as_deref()), needs_location, flags, &base, &stored);
             elsewhere(|| work().map_err(|failure| failure.to_string())).await?
-        } else {
-            let value = text.clone().unwrap_or_else(|| self.running.default(name));
-            (stored.with(name, text.as_deref(), base), Effect::Config(name.clone(), value))
         };
         self.running.check(&effect, changing.is_forced)?;
         if let (Effect::Memory(bytes), Origin::Member) = (&effect, origin)
@@ -359,9 +366,9 @@ impl Keeper {
             let record = || Record::new(Subject::Settings, "sighup").with(changed.join(", "));
             self.audit.note(Outcome::Ok, record);
         }
-        let names = SERVE.flags().map(|flag| flag.name);
-        for name in names.filter(|name| differs(name, &self.started, &self.sources.base)) {
-            match live::change(name) {
+        let flags = SERVE.flags().map(|flag| (flag.name, flag.change));
+        for (name, change) in flags.filter(|it| differs(it.0, &self.started, &self.sources.base)) {
+            match change {
                 Change::Restart => tracing::warn!("SIGHUP: the change of {name} needs a restart"),
                 Change::Cluster => tracing::warn!(
                     "SIGHUP: all members share {name}; `quorate config set {name} {}` changes it",

@@ -1,12 +1,15 @@
-//! Defines which settings can change without a restart, and parses their values.
+//! Parses the settings that can change without a restart, according to [`quorate_api::settings`].
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use quorate_api::duration::{self, LONGEST, MILLISECOND, SECOND};
+use quorate_api::settings::{
+    ALL, Definition, Field, Kind, LOG_LEVEL, LiveSettings, MAX_CONNECTIONS, MAX_MEMORY, Target,
+    find, find_by_redis_name,
+};
 use quorate_api::size;
 use quorate_backup::Plan;
-use quorate_http::settings::Change;
 use tracing_subscriber::EnvFilter;
 
 use crate::commands::backup;
@@ -17,77 +20,74 @@ use crate::serve::memory;
 use crate::settings::layers::{Layers, Source, truth};
 use crate::settings::{self, MB};
 
-const HISTORY_BYTES: RangeInclusive<u64> = 64 * 1024..=u64::MAX;
-/// Even an empty node needs this much.
-const MAX_MEMORY_BYTES: RangeInclusive<u64> = MB..=u64::MAX;
-const BUSY: RangeInclusive<Duration> =
+/// The range of a [`Kind::Milliseconds`] flag, which is the same as in Redis.
+const MILLISECONDS: RangeInclusive<Duration> =
     Duration::ZERO..=Duration::from_millis(i64::MAX.unsigned_abs());
-const CONNECTIONS: RangeInclusive<u64> = 1..=1_000_000;
-
-/// Flags, and their names in CONFIG.
-const IN_CONFIG: [(&str, &str); 6] = [
-    ("max-memory", "maxmemory"),
-    ("max-memory-policy", "maxmemory-policy"),
-    ("max-connections", "maxclients"),
-    ("busy-reply-threshold", "busy-reply-threshold"),
-    ("busy-reply-threshold", "lua-time-limit"),
-    ("log-level", "loglevel"),
-];
-/// The settings of CONFIG that are times, and their units.
-const TIMES: [(&str, Duration); 4] = [
-    ("timeout", SECOND),
-    ("tcp-keepalive", SECOND),
-    ("latency-monitor-threshold", MILLISECOND),
-    ("slowlog-log-slower-than", Duration::from_micros(1)),
-];
 
 /// What must be done to put a setting into force.
 pub(crate) enum Effect {
+    /// A new memory limit, which the node checks against its data and the other members.
     Memory(u64),
-    History(Option<u64>),
+    /// A new value for another field of the node's [`LiveSettings`].
+    Node(&'static Definition, Field, u64),
+    Connections(usize),
     Log(Box<EnvFilter>),
     Backups(Option<Plan>),
-    /// CONFIG SET of this name and value.
-    Config(String, String),
 }
 
-/// What it takes to change the flag `name`. No request can name a place for backups: whoever has
-/// stolen a password could write files on the machine, or sign requests with its credentials.
-/// Nor can one change their key, or turn encryption off.
-pub(crate) fn change(name: &str) -> Change {
-    match name {
-        "max-memory-policy" => Change::Cluster,
-        "backup-to" | "backup-key-file" => Change::Sighup,
-        _ if name.starts_with("s3-") => Change::Sighup,
-        "max-memory"
-        | "max-connections"
-        | "busy-reply-threshold"
-        | "history-size"
-        | "archive-every"
-        | "log-level" => Change::Node,
-        _ if name.starts_with("backup-") => Change::Node,
-        _ => Change::Restart,
+impl Effect {
+    /// Parses the flag `name`, which must need no restart. May read files.
+    ///
+    /// # Errors
+    /// The flag's value is not valid.
+    pub(crate) fn of(name: &str, layers: &Layers) -> Result<Self, Failure> {
+        Ok(match find(name).map(|definition| (definition, definition.target)) {
+            _ if name == MAX_MEMORY.name => Self::Memory(max_memory(layers)?),
+            _ if name == MAX_CONNECTIONS.name => Self::Connections(connections(layers)?),
+            Some((definition, Target::Node(field))) => {
+                Self::Node(definition, field, number(definition, layers)?)
+            }
+            Some((_, Target::Log)) => Self::Log(Box::new(log_filter(layers)?)),
+            // The flags of the backup destination have no row, but also belong to the plan.
+            _ => Self::Backups(backup::plan::of_node(layers)?),
+        })
     }
 }
 
-/// The effect of the flag `name`, one that needs no restart. May read files.
-///
-/// # Errors
-/// Its value is not valid.
-pub(crate) fn effect(name: &str, layers: &Layers) -> Result<Effect, Failure> {
-    let config = |value: String| Effect::Config(in_config(name).to_owned(), value);
-    Ok(match name {
-        "max-memory" => Effect::Memory(max_memory(layers)?),
-        "max-connections" => config(connections(layers)?.to_string()),
-        "busy-reply-threshold" => config(busy_threshold(layers)?.as_millis().to_string()),
-        "history-size" => Effect::History(history_bytes(layers)?),
-        "log-level" => Effect::Log(Box::new(log_filter(layers)?)),
-        _ => Effect::Backups(backup::plan::of_node(layers)?),
-    })
+/// Parses the live settings with which a node starts.
+pub(super) fn of_node(layers: &Layers) -> Result<LiveSettings, Failure> {
+    let mut live =
+        LiveSettings { max_memory_bytes: max_memory(layers)?, ..LiveSettings::default() };
+    for definition in ALL.iter().filter(|definition| definition.name != MAX_MEMORY.name) {
+        if let Target::Node(field) = definition.target {
+            (field.set)(&mut live, number(definition, layers)?);
+        }
+    }
+    Ok(live)
 }
 
-pub(super) fn max_memory(layers: &Layers) -> Result<u64, Failure> {
-    if let Some(given) = layers.get("max-memory")
+/// Parses a numeric flag. A duration is returned in milliseconds, and a missing size as 0.
+fn number(definition: &Definition, layers: &Layers) -> Result<u64, Failure> {
+    let name = definition.name;
+    let range = match definition.kind {
+        Kind::Size { bytes_min } => {
+            let mut bytes = 0;
+            settings::set(layers, name, bytes_min..=u64::MAX, &mut bytes)?;
+            return Ok(bytes);
+        }
+        Kind::Milliseconds => {
+            let parse = |text: &str| duration::parse(text, Some(MILLISECOND), MILLISECONDS);
+            let time = layers.require(name, parse, "specify a duration")?;
+            return Ok(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        }
+        Kind::Number { min, max } => min..=max,
+        Kind::Custom => 0..=u64::MAX,
+    };
+    layers.require(name, |text| settings::number(text, range), "specify a number")
+}
+
+fn max_memory(layers: &Layers) -> Result<u64, Failure> {
+    if let Some(given) = layers.get(MAX_MEMORY.name)
         && let Some(percent) = given.text.trim().strip_suffix('%')
     {
         // Members exchange and compare a cluster-wide limit as a size.
@@ -101,41 +101,27 @@ pub(super) fn max_memory(layers: &Layers) -> Result<u64, Failure> {
         let unknown = || given.refused("the host's memory is unknown; specify a size such as 4gb");
         return Ok((memory::share(percent).ok_or_else(unknown)? / MB).max(1) * MB);
     }
-    let mut bytes = u64::MAX;
-    settings::set(layers, "max-memory", MAX_MEMORY_BYTES, &mut bytes)?;
-    Ok(bytes)
+    let bytes = number(&MAX_MEMORY, layers)?;
+    Ok(if bytes == 0 { u64::MAX } else { bytes })
 }
 
 pub(super) fn connections(layers: &Layers) -> Result<usize, Failure> {
-    let most = |text: &str| settings::number(text, CONNECTIONS);
-    let most = layers.require("max-connections", most, "specify a number")?;
-    Ok(usize::try_from(most).unwrap_or(usize::MAX))
-}
-
-pub(super) fn busy_threshold(layers: &Layers) -> Result<Duration, Failure> {
-    let time = |text: &str| duration::parse(text, Some(MILLISECOND), BUSY);
-    layers.require("busy-reply-threshold", time, "specify a duration")
-}
-
-pub(super) fn history_bytes(layers: &Layers) -> Result<Option<u64>, Failure> {
-    let mut bytes = 0;
-    settings::set(layers, "history-size", HISTORY_BYTES, &mut bytes)?;
-    Ok((bytes > 0).then_some(bytes))
+    Ok(usize::try_from(number(&MAX_CONNECTIONS, layers)?).unwrap_or(usize::MAX))
 }
 
 pub(super) fn log_filter(layers: &Layers) -> Result<EnvFilter, Failure> {
-    Ok(layers.parse("log-level", settings::filter)?.unwrap_or_default())
+    Ok(layers.parse(LOG_LEVEL.name, settings::filter)?.unwrap_or_default())
 }
 
 /// The name that CONFIG has for the setting `name`.
 pub(crate) fn in_config(name: &str) -> &str {
-    IN_CONFIG.iter().find(|(flag, _)| *flag == name).map_or(name, |(_, other)| other)
+    find(name).and_then(|definition| definition.redis_name).unwrap_or(name)
 }
 
 /// The name of the setting that `typed` means, which may be its name in CONFIG.
 pub(crate) fn name_of(typed: &str) -> String {
     let name = typed.trim().to_ascii_lowercase().replace('_', "-");
-    IN_CONFIG.iter().find(|(_, other)| *other == name).map_or(name, |(flag, _)| (*flag).to_owned())
+    find_by_redis_name(&name).map_or(name, |definition| definition.name.to_owned())
 }
 
 /// `text` in the one form that is shown for its meaning, so that `1gb` and `1024mb` don't differ.
@@ -159,12 +145,14 @@ pub(crate) fn normal(name: &str, text: &str) -> String {
 /// # Errors
 /// It has a unit, but is not a time that the setting can have.
 pub(crate) fn for_config(name: &str, text: &str) -> Result<String, String> {
-    let unit = TIMES.iter().find(|(known, _)| *known == name && text.contains(char::is_alphabetic));
-    let Some((_, unit)) = unit else { return Ok(text.trim().to_owned()) };
+    let unit = find(name).and_then(|definition| definition.redis_unit);
+    let Some(unit) = unit.filter(|_| text.contains(char::is_alphabetic)) else {
+        return Ok(text.trim().to_owned());
+    };
     if let (Some(number), 1) = (text.trim().strip_suffix("us"), unit.as_micros()) {
         return Ok(number.trim().to_owned());
     }
-    let parse = if *unit == SECOND { duration::parse_seconds } else { duration::parse };
+    let parse = if unit == SECOND { duration::parse_seconds } else { duration::parse };
     Ok((parse(text, None, Duration::ZERO..=LONGEST)?.as_micros() / unit.as_micros()).to_string())
 }
 
@@ -198,6 +186,14 @@ mod tests {
             assert!(limit(Source::Flag, text).is_err(), "{text}");
         }
         assert!(limit(Source::Stored, "75%").is_err());
+    }
+
+    #[test]
+    fn every_setting_has_either_a_flag_or_its_own_help() {
+        for definition in ALL {
+            let has_flag = SERVE.flag(definition.name).is_some();
+            assert_eq!(has_flag, definition.help.is_none(), "{}", definition.name);
+        }
     }
 
     #[test]

@@ -113,7 +113,7 @@ impl Stored {
     /// `base` with these settings as its strongest source.
     pub(crate) fn over(&self, base: &Layers) -> Layers {
         let mut layer = Layer::new(Source::Stored);
-        for flag in SERVE.flags().filter(|flag| live::change(flag.name) == Change::Node) {
+        for flag in SERVE.flags().filter(|flag| flag.change == Change::Node) {
             self.get(flag.name).into_iter().for_each(|value| layer.put(flag.name, value));
         }
         base.below(layer)
@@ -124,7 +124,7 @@ impl Stored {
     /// # Errors
     /// Its value is not valid.
     pub(crate) fn effect(&self, name: &str, base: &Layers) -> Result<Effect, Failure> {
-        let (effect, most) = (live::effect(name, &self.over(base))?, memory::in_all());
+        let (effect, most) = (Effect::of(name, &self.over(base))?, memory::in_all());
         match (&effect, self.get(name)) {
             // The kernel would end this node, and all others at the same time.
             (Effect::Memory(bytes), Some(text)) if *bytes > most => Err(Failure::usage(format!(

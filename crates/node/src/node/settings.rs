@@ -1,12 +1,12 @@
 //! Changes settings on a running node. Each change lasts until the node restarts.
 
-use std::time::Duration;
-
 use quorate_api::backup::Schedule;
+use quorate_api::settings::LiveSettings;
 use tokio::sync::watch;
 
 use super::Node;
 use crate::cluster_settings::{Publication, Updates};
+use crate::live_settings;
 
 impl Node {
     /// Sends the cluster-wide settings of this node to the other members from now on. A caller must
@@ -51,16 +51,28 @@ impl Node {
         driver.health.gossip.limit_memory(&mut driver.replica, bytes);
     }
 
-    /// Changes [`crate::Config::busy_reply_threshold`].
-    pub fn set_busy_reply_threshold(&self, threshold: Duration) {
-        let driver = &mut *self.driver.borrow_mut();
-        driver.local.config.busy_reply_threshold = threshold;
-        driver.replica.set_busy_reply_threshold(threshold);
+    /// Returns the current values of this node's live settings.
+    #[doc(hidden)]
+    pub fn live_settings(&self) -> LiveSettings {
+        let driver = self.driver.borrow();
+        let max_memory_bytes = driver.replica.machine_memory_bytes();
+        LiveSettings { max_memory_bytes, ..live_settings::read(&driver.local.config) }
     }
 
-    /// Changes [`crate::Config::history_bytes`].
-    pub fn limit_history(&self, bytes: Option<u64>) {
-        self.driver.borrow_mut().local.config.history_bytes = bytes;
+    /// Changes this node's live settings. The node's shards adopt the result from its next report.
+    #[doc(hidden)]
+    pub fn change_settings(&self, change: impl FnOnce(&mut LiveSettings)) {
+        let old = self.live_settings();
+        let mut new = old;
+        change(&mut new);
+        if new.max_memory_bytes != old.max_memory_bytes {
+            self.limit_memory(new.max_memory_bytes);
+        }
+        let driver = &mut *self.driver.borrow_mut();
+        driver.replica.adopt_settings(&new);
+        // The replica holds the current memory limit, and the configuration keeps the initial one.
+        let max_memory_bytes = driver.local.config.max_memory_bytes;
+        live_settings::write(&mut driver.local.config, LiveSettings { max_memory_bytes, ..new });
     }
 
     /// Changes [`crate::Config::backups`].

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::task::{Context, Waker};
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::Roster;
 use quorate_api::quota::Quotas;
+use quorate_api::settings::LiveSettings;
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{
     ConfigurationChange, EntryBody, Group, Index, NodeId, ProposeError, Share, Term,
@@ -129,10 +129,10 @@ impl Replica {
         self.local.availability.are_disks_stalled = are_stalled;
     }
 
-    /// Changes [`crate::Settings::busy_reply_threshold`], even for a script that is already
-    /// running.
-    pub fn set_busy_reply_threshold(&mut self, threshold: Duration) {
-        self.local.settings.busy_reply_threshold = threshold;
+    /// Adopts the node's live settings, even for a script that is already running. The memory limit
+    /// is excluded, because the caller must also report a new limit to the other members.
+    pub fn adopt_settings(&mut self, live: &LiveSettings) {
+        self.local.settings.busy_reply_threshold = live.busy_reply_threshold;
     }
 
     /// Sets the text that explains what this node is waiting for while it belongs to no cluster.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
+use quorate_api::settings::{ALL, find_by_redis_name};
 use quorate_api::status::Role;
 use quorate_api::{Args, CommandId, EvictionSettings, KeyEvents, OwnedArgs, Reply, Spec, command};
 
@@ -13,9 +14,6 @@ use crate::replies::PendingResponse;
 use crate::session::Session;
 use crate::settings;
 use crate::words::{fits_name, is, shown};
-
-/// The name of a setting, and the older alias that Redis still accepts for it.
-const ALIAS: (&str, &str) = ("busy-reply-threshold", "lua-time-limit");
 
 /// Returns true if the command is a CONFIG SET that changes a cluster-wide setting.
 pub(crate) fn sets_shared(args: Args<'_>) -> bool {
@@ -158,9 +156,11 @@ impl Session {
     fn config_get(&self, args: Args<'_>) -> Reply {
         let is_wanted = |name: &str| args.iter_from(2).any(|pattern| fits_name(pattern, name));
         let settings = self.server.settings.borrow();
-        let told = settings.iter().map(|setting| (setting.name.as_str(), setting.value.clone()));
+        let told = settings.iter().map(|setting| (setting.name.as_str(), setting.current()));
         let own = self.server.own().map(|own| (own.name, own.value.get().to_string()));
-        let alias = told.clone().filter(|(name, _)| *name == ALIAS.0).map(|it| (ALIAS.1, it.1));
+        let alias = told
+            .clone()
+            .filter_map(|(name, value)| Some((find_by_redis_name(name)?.redis_alias?, value)));
         let mut wanted: Vec<_> =
             told.chain(alias).chain(own).filter(|(name, _)| is_wanted(name)).collect();
         // A password is never shown.
@@ -190,24 +190,22 @@ impl Session {
         Ok(Reply::Ok)
     }
 
-    /// Changes this node's own settings. All or nothing, as in Redis: if one setting is refused,
-    /// the earlier ones are restored.
+    /// Changes this node's own settings, all or nothing. Every value is validated first, because
+    /// some changes cannot be undone: a shorter slow log, for example, drops entries.
     fn set_all(&self, pairs: &[NameValuePair]) -> Result<OpenRecord, Reply> {
         let record = self.begin_record(pairs)?;
-        let mut undo: Vec<(&str, String)> = Vec::new();
+        let mut changes = Vec::new();
         for (name, value) in pairs {
-            match self.server.set(name, value) {
-                Ok(old) => undo.push((name, old)),
+            match self.server.validate(name, value) {
+                Ok(change) => changes.push(change),
                 Err(reason) => {
-                    for (name, old) in undo.into_iter().rev() {
-                        if let Err(reason) = self.server.set(name, &old) {
-                            tracing::warn!(name, reason, "could not restore setting");
-                        }
-                    }
                     record.end(Outcome::Failed);
                     return Err(failed(name, &reason));
                 }
             }
+        }
+        for apply in changes {
+            apply();
         }
         Ok(record)
     }
@@ -217,7 +215,7 @@ impl Session {
     fn pairs(&self, args: Args<'_>) -> Result<Vec<NameValuePair>, Reply> {
         let unknown = |name: &[u8]| {
             let name = shown(name);
-            let hint = settings::flag_for(&name).map_or_else(String::new, |flag| {
+            let hint = similar_flag(&name).map_or_else(String::new, |flag| {
                 format!(". `quorate config set {flag} VALUE` changes it on all members")
             });
             Reply::err(format!(
@@ -230,11 +228,8 @@ impl Session {
         let mut pairs: Vec<NameValuePair> = Vec::new();
         let mut arguments = args.iter_from(2);
         while let (Some(name), Some(value)) = (arguments.next(), arguments.next()) {
-            let text = if is(name, ALIAS.1) {
-                ALIAS.0.to_owned()
-            } else {
-                shown(name).to_ascii_lowercase()
-            };
+            let text = shown(name).to_ascii_lowercase();
+            let text = find_by_redis_name(&text).map_or(text, |it| it.config_name().to_owned());
             let settings = self.server.settings.borrow();
             let known = settings.iter().find(|setting| setting.name == text);
             if known.is_none() && !self.server.own().iter().any(|own| own.name == text) {
@@ -260,6 +255,14 @@ impl Session {
         }
         Ok(pairs)
     }
+}
+
+/// Returns the flag that the unknown CONFIG SET parameter `name` resembles, if any. A setting that
+/// has the same name in CONFIG needs no such hint.
+fn similar_flag(name: &str) -> Option<&'static str> {
+    let letters = |name: &str| name.replace(['-', '_'], "").to_ascii_lowercase();
+    let flags = ALL.iter().filter(|it| it.redis_name != Some(it.name));
+    flags.map(|it| it.name).find(|flag| letters(flag) == letters(name))
 }
 
 fn failed(name: &str, reason: &str) -> Reply {

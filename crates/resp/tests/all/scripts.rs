@@ -168,7 +168,7 @@ fn options(script: &str) -> Options {
             Setting::fixed("port", "7000"),
             Setting::fixed("bind", "10.0.0.1"),
             Setting::fixed("proto-max-bulk-len", "1024"),
-            Setting::changeable("maxmemory", "0", memory),
+            Setting::changeable("maxmemory", "0", memory, drop),
         ],
         facts: vec![("executable".to_owned(), "/usr/bin/quorate".to_owned())],
         ..Options::default()

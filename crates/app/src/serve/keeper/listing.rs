@@ -1,6 +1,6 @@
 //! Lists the settings of a running node, with the effective value and the source of each.
 
-use quorate_api::Api as _;
+use quorate_api::{Api as _, settings};
 use quorate_http::settings::{Change, Setting};
 
 use super::{Keeper, differs, shown};
@@ -53,46 +53,8 @@ fn source(layers: &Layers, name: &str) -> String {
 
 /// Explains a setting of CONFIG. A setting that is also a flag uses the help of that flag.
 fn description(name: &str) -> &'static str {
-    match name {
-        "acllog-max-len" => "The maximum number of denied commands and failed logins in `ACL LOG`.",
-        "latency-monitor-threshold" => {
-            "The minimum duration of the events that `LATENCY` records. A number without a unit \
-             is in milliseconds. 0 disables the latency monitor."
-        }
-        "lfu-decay-time" => {
-            "The idle time after which LFU eviction decrements a key's access counter. The value \
-             is in minutes. 0 disables the decay."
-        }
-        "lfu-log-factor" => {
-            "How slowly the access counters for LFU eviction grow. A higher factor distinguishes \
-             higher access rates."
-        }
-        "maxmemory-samples" => {
-            "The number of keys to sample for each eviction. More samples are more accurate, but \
-             use more CPU time."
-        }
-        "notify-keyspace-events" => {
-            "The classes of keyspace notifications to publish, such as `Ex` for expired keys. An \
-             empty value disables notifications."
-        }
-        "slowlog-log-slower-than" => {
-            "The minimum duration of the commands that the slow log records. A number without a \
-             unit is in microseconds. A negative number disables the slow log."
-        }
-        "slowlog-max-len" => "The maximum number of entries in a node's slow log.",
-        "tcp-keepalive" => {
-            "The idle time after which the node sends TCP keepalive probes to a client. A number \
-             without a unit is in seconds. 0 disables the probes."
-        }
-        "timeout" => {
-            "The idle time after which the node closes a Redis connection. A number without a \
-             unit is in seconds. 0 disables the timeout."
-        }
-        "tracking-table-max-keys" => {
-            "The maximum number of keys that a node tracks for client-side caching."
-        }
-        _ => SERVE.flag(name).map_or("", |flag| flag.help),
-    }
+    let help = settings::find(name).and_then(|definition| definition.help);
+    help.unwrap_or_else(|| SERVE.flag(name).map_or("", |flag| flag.help))
 }
 
 impl Keeper {
@@ -158,7 +120,7 @@ impl Keeper {
 
     /// `now` are the sources as they were last read, `next` those that a restart would find.
     fn of_flag(&self, flag: &Flag, now: &Layers, next: &Layers) -> Setting {
-        let (name, change) = (flag.name, live::change(flag.name));
+        let (name, change) = (flag.name, flag.change);
         let in_force = if change == Change::Restart { &self.started } else { now };
         let is_place = matches!(flag.offer, Offer::File | Offer::Directory);
         Setting {

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use quorate::{Env, Server};
+use quorate_api::settings::{MAX_CONNECTIONS, MAX_MEMORY};
 use quorate_api::status::Role;
 use quorate_api::{Api, size};
 use quorate_backup::{Plan, Schedules};
@@ -68,10 +69,7 @@ impl Running {
         let used = status.engine_memory_bytes.saturating_sub(status.engine_waiting_bytes);
         let is_lower = |bytes| status.max_memory_bytes == 0 || bytes < status.max_memory_bytes;
         match *effect {
-            // Only an attempt shows whether the limit on open files can be raised.
-            Effect::Config(ref name, ref value) if name == "maxclients" => {
-                self.resp.set(name, &self.resp.set(name, value)?).map(drop)
-            }
+            Effect::Connections(connections) => self.resp.check_connections_max(connections),
             Effect::Memory(_) if is_forced || self.is_on_disk() => Ok(()),
             // `4mb` for `4gb` would empty a cache.
             Effect::Memory(bytes) if bytes < used && is_lower(bytes) => Err(format!(
@@ -102,23 +100,38 @@ impl Running {
     /// Puts a setting into force.
     pub(super) fn apply(&mut self, effect: Effect) -> Result<(), String> {
         match effect {
-            // CONFIG shows no limit for it, but it bounds large replies.
-            Effect::Memory(bytes) if self.is_on_disk() => self.node.limit_memory(bytes),
             Effect::Memory(bytes) => {
-                self.apply(Effect::Config("maxmemory".to_owned(), bytes.to_string()))?;
+                self.node.change_settings(|live| live.max_memory_bytes = bytes);
+                self.record_applied(MAX_MEMORY.config_name());
             }
-            Effect::History(bytes) => self.node.limit_history(bytes),
+            Effect::Node(definition, field, number) => {
+                self.node.change_settings(|live| (field.set)(live, number));
+                self.record_applied(definition.config_name());
+            }
+            Effect::Connections(connections) => {
+                self.resp.check_connections_max(connections)?;
+                self.resp.set_connections_max(connections);
+                self.record_applied(MAX_CONNECTIONS.config_name());
+            }
             Effect::Log(filter) => (self.refilter)(*filter).map_err(|error| error.to_string())?,
             Effect::Backups(plan) => {
                 let schedule = plan.as_ref().map(Plan::schedule);
                 self.backups.follow(plan).map_err(|error| error.to_string())?;
                 self.node.set_backups(schedule);
             }
-            Effect::Config(name, value) => {
-                self.resp.set(&name, &value)?;
-                self.applied.extend(self.resp.own_settings().remove_entry(&name));
-            }
         }
         Ok(())
+    }
+
+    /// Changes one of the settings that only CONFIG has.
+    pub(super) fn set_without_flag(&mut self, name: &str, value: &str) -> Result<(), String> {
+        self.resp.set(name, value)?;
+        self.record_applied(name);
+        Ok(())
+    }
+
+    /// Records the current value of `name` in CONFIG, so that a later CONFIG SET can be detected.
+    fn record_applied(&mut self, name: &str) {
+        self.applied.extend(self.resp.own_settings().remove_entry(name));
     }
 }

@@ -1,0 +1,201 @@
+//! Lists the settings that a request can change on a running node, one row for each setting.
+
+use std::time::Duration;
+
+use super::{Definition, Field, Kind, Target};
+use crate::duration::{MILLISECOND, SECOND};
+
+/// All rows.
+pub const ALL: &[Definition] = &[
+    MAX_MEMORY,
+    MAX_MEMORY_POLICY,
+    HISTORY_SIZE,
+    BUSY_REPLY_THRESHOLD,
+    MAX_CONNECTIONS,
+    LOG_LEVEL,
+    BACKUP_EVERY,
+    BACKUP_KEEP,
+    BACKUP_KEEP_DAILY,
+    BACKUP_KEEP_WEEKLY,
+    BACKUP_KEEP_BEFORE_LOSS,
+    BACKUP_MAX_AGE,
+    ARCHIVE_EVERY,
+    ACLLOG_MAX_LEN,
+    LATENCY_MONITOR_THRESHOLD,
+    LFU_DECAY_TIME,
+    LFU_LOG_FACTOR,
+    MAXMEMORY_SAMPLES,
+    NOTIFY_KEYSPACE_EVENTS,
+    SLOWLOG_LOG_SLOWER_THAN,
+    SLOWLOG_MAX_LEN,
+    TCP_KEEPALIVE,
+    TIMEOUT,
+    TRACKING_TABLE_MAX_KEYS,
+];
+
+/// The memory limit. Even an empty node needs the minimum.
+pub const MAX_MEMORY: Definition = Definition::flag(
+    "max-memory",
+    Target::Node(Field {
+        get: |live| if live.max_memory_bytes == u64::MAX { 0 } else { live.max_memory_bytes },
+        set: |live, bytes| live.max_memory_bytes = if bytes == 0 { u64::MAX } else { bytes },
+    }),
+)
+.in_redis("maxmemory")
+.kind(Kind::Size { bytes_min: 1 << 20 });
+
+/// The eviction policy.
+pub const MAX_MEMORY_POLICY: Definition = Definition::flag("max-memory-policy", Target::Cluster)
+    .in_redis("maxmemory-policy")
+    .default("noeviction");
+
+/// The limit on the history of versioned keys.
+pub const HISTORY_SIZE: Definition = Definition::flag(
+    "history-size",
+    Target::Node(Field {
+        get: |live| live.history_bytes.unwrap_or_default(),
+        set: |live, bytes| live.history_bytes = (bytes > 0).then_some(bytes),
+    }),
+)
+.kind(Kind::Size { bytes_min: 64 * 1024 });
+
+/// How long writes wait for a script.
+pub const BUSY_REPLY_THRESHOLD: Definition = Definition::flag(
+    "busy-reply-threshold",
+    Target::Node(Field {
+        get: |live| u64::try_from(live.busy_reply_threshold.as_millis()).unwrap_or(u64::MAX),
+        set: |live, ms| live.busy_reply_threshold = Duration::from_millis(ms),
+    }),
+)
+.in_redis("busy-reply-threshold")
+.alias("lua-time-limit")
+.kind(Kind::Milliseconds)
+.default("5000");
+
+/// The connection limit. The maximum exceeds the number of ports on any machine.
+pub const MAX_CONNECTIONS: Definition = Definition::flag("max-connections", Target::FrontEnd)
+    .in_redis("maxclients")
+    .kind(Kind::Number { min: 1, max: 1_000_000 })
+    .default("10000");
+
+/// The log filter.
+pub const LOG_LEVEL: Definition =
+    Definition::flag("log-level", Target::Log).in_redis("loglevel").default("info");
+
+/// The interval between backups.
+pub const BACKUP_EVERY: Definition =
+    Definition::flag("backup-every", Target::Backups).default("1h");
+
+/// The number of recent backups to keep.
+pub const BACKUP_KEEP: Definition = Definition::flag("backup-keep", Target::Backups).default("24");
+
+/// The retention of daily backups.
+pub const BACKUP_KEEP_DAILY: Definition =
+    Definition::flag("backup-keep-daily", Target::Backups).default("0");
+
+/// The retention of weekly backups.
+pub const BACKUP_KEEP_WEEKLY: Definition =
+    Definition::flag("backup-keep-weekly", Target::Backups).default("0");
+
+/// The retention of backups that precede a loss of data.
+pub const BACKUP_KEEP_BEFORE_LOSS: Definition =
+    Definition::flag("backup-keep-before-loss", Target::Backups).default("7d");
+
+/// The maximum age of a backup.
+pub const BACKUP_MAX_AGE: Definition = Definition::flag("backup-max-age", Target::Backups);
+
+/// The interval at which the Raft log is archived.
+pub const ARCHIVE_EVERY: Definition = Definition::flag("archive-every", Target::Backups);
+
+/// The length of the ACL log, which must be short because `ACL LOG` replies without yielding.
+pub const ACLLOG_MAX_LEN: Definition = Definition::config(
+    "acllog-max-len",
+    "The maximum number of denied commands and failed logins in `ACL LOG`.",
+    Target::FrontEnd,
+)
+.kind(Kind::Number { min: 0, max: 10_000 });
+
+/// The threshold of the latency monitor.
+pub const LATENCY_MONITOR_THRESHOLD: Definition = Definition::config(
+    "latency-monitor-threshold",
+    "The minimum duration of the events that `LATENCY` records. A number without a unit \
+     is in milliseconds. 0 disables the latency monitor.",
+    Target::FrontEnd,
+)
+.unit(MILLISECOND);
+
+/// The decay of the LFU counters.
+pub const LFU_DECAY_TIME: Definition = Definition::config(
+    "lfu-decay-time",
+    "The idle time after which LFU eviction decrements a key's access counter. The value \
+     is in minutes. 0 disables the decay.",
+    Target::Cluster,
+);
+
+/// The growth of the LFU counters.
+pub const LFU_LOG_FACTOR: Definition = Definition::config(
+    "lfu-log-factor",
+    "How slowly the access counters for LFU eviction grow. A higher factor distinguishes \
+     higher access rates.",
+    Target::Cluster,
+);
+
+/// The sample size of eviction.
+pub const MAXMEMORY_SAMPLES: Definition = Definition::config(
+    "maxmemory-samples",
+    "The number of keys to sample for each eviction. More samples are more accurate, but \
+     use more CPU time.",
+    Target::Cluster,
+);
+
+/// The classes of keyspace notifications.
+pub const NOTIFY_KEYSPACE_EVENTS: Definition = Definition::config(
+    "notify-keyspace-events",
+    "The classes of keyspace notifications to publish, such as `Ex` for expired keys. An \
+     empty value disables notifications.",
+    Target::Cluster,
+);
+
+/// The threshold of the slow log.
+pub const SLOWLOG_LOG_SLOWER_THAN: Definition = Definition::config(
+    "slowlog-log-slower-than",
+    "The minimum duration of the commands that the slow log records. A number without a \
+     unit is in microseconds. A negative number disables the slow log.",
+    Target::FrontEnd,
+)
+.unit(Duration::from_micros(1));
+
+/// The length of the slow log.
+pub const SLOWLOG_MAX_LEN: Definition = Definition::config(
+    "slowlog-max-len",
+    "The maximum number of entries in a node's slow log.",
+    Target::FrontEnd,
+);
+
+/// The TCP keepalive time. The maximum is the largest value that Linux accepts.
+pub const TCP_KEEPALIVE: Definition = Definition::config(
+    "tcp-keepalive",
+    "The idle time after which the node sends TCP keepalive probes to a client. A number \
+     without a unit is in seconds. 0 disables the probes.",
+    Target::FrontEnd,
+)
+.unit(SECOND)
+.kind(Kind::Number { min: 0, max: 32_767 });
+
+/// The idle timeout of connections. The maximum is the same as in Redis.
+pub const TIMEOUT: Definition = Definition::config(
+    "timeout",
+    "The idle time after which the node closes a Redis connection. A number without a \
+     unit is in seconds. 0 disables the timeout.",
+    Target::FrontEnd,
+)
+.unit(SECOND)
+.kind(Kind::Number { min: 0, max: (1 << 31) - 1 });
+
+/// The size of the tracking table.
+pub const TRACKING_TABLE_MAX_KEYS: Definition = Definition::config(
+    "tracking-table-max-keys",
+    "The maximum number of keys that a node tracks for client-side caching.",
+    Target::FrontEnd,
+)
+.kind(Kind::Number { min: 0, max: i64::MAX.unsigned_abs() });

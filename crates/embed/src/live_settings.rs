@@ -1,0 +1,49 @@
+//! Exposes the node's live settings through `CONFIG GET` and `CONFIG SET`.
+
+use quorate_api::settings::{ALL, Definition, Field, MAX_MEMORY, Target};
+use quorate_node::{Config, Node, live_settings};
+use quorate_resp::Setting;
+
+use crate::member::NodeApiProxy;
+
+/// Returns a `CONFIG` setting for each live setting that has a name in Redis.
+pub(crate) fn in_config(member: &NodeApiProxy, config: &Config) -> Vec<Setting> {
+    let settings = ALL.iter().filter_map(|definition| match definition.target {
+        Target::Node(field) if definition.redis_name.is_some() => {
+            Some(setting(definition, field, member, config))
+        }
+        _ => None,
+    });
+    settings.collect()
+}
+
+fn setting(
+    definition: &'static Definition,
+    field: Field,
+    member: &NodeApiProxy,
+    config: &Config,
+) -> Setting {
+    // The disk engine does not limit its data, and `CONFIG` represents no limit as 0, like Redis.
+    let is_unlimited = definition.name == MAX_MEMORY.name && config.keeps_on_disk();
+    let initial = live_settings::read(config);
+    let (reader, parser, writer) = (member.clone(), member.clone(), member.clone());
+    let read = move || {
+        let live = reader.node().map_or(initial, Node::live_settings);
+        let number = if is_unlimited { 0 } else { (field.get)(&live) };
+        number.to_string()
+    };
+    let parse = move |text: &str| -> Result<u64, String> {
+        let number = definition.parse_config(text)?;
+        if is_unlimited && !matches!(number, 0 | u64::MAX) {
+            return Err("maxmemory must be 0, because this node uses the disk engine".to_owned());
+        }
+        parser.node().ok_or("this node is still loading its data; try again later")?;
+        Ok(number)
+    };
+    let apply = move |number: u64| {
+        if let Some(node) = writer.node() {
+            node.change_settings(|live| (field.set)(live, number));
+        }
+    };
+    Setting::changeable(definition.config_name(), read(), parse, apply).read_from(read)
+}
