@@ -1,5 +1,8 @@
 # docs/operate/kubernetes.md explains how to operate the chart. values.schema.json rejects unknown values, and lists the flags that `settings` accepts.
 
+# Only for a parent chart that lists this chart with `condition: quorate.enabled`. This chart ignores the value.
+# enabled: true
+
 # The image, with a tag or a digest. A released chart defaults to the image of that release.
 # With the chart from the source tree, run `make image` and push the result to your registry.
 image: ""
@@ -99,6 +102,12 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+# Additional labels for the pods, such as those that a NetworkPolicy selects.
+podLabels: {}
+
+# Additional environment variables, in the format of a container's `env`, such as `{ name: AWS_ENDPOINT_URL_STS, value: "https://sts.example" }`.
+# POD_NAME and names that start with QUORATE_ are rejected. Use `settings` and `backup` instead.
+extraEnv: []
 
 clusterDomain: cluster.local
 

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import secrets
+import shutil
 import ssl
 import subprocess
 import sys
@@ -49,6 +50,12 @@ BAD_VALUES = {
     "settings.history-time=1m1h": "history-time",
     "settings.max-memory=1.5b": "max-memory",
     "fullnameOverride=Kv": "fullnameOverride",
+    "enabled=maybe": "enabled",
+    "podLabels.team=a b": "podLabels",
+    r"podLabels.app\.kubernetes\.io/name=other": "podLabels cannot set app.kubernetes.io/name",
+    "extraEnv[0].name=AWS_REGION": "extraEnv",
+    "extraEnv[0].name=QUORATE_BOOTSTRAP,extraEnv[0].value=yes": "extraEnv cannot set QUORATE_BOOTSTRAP",
+    "extraEnv[0].name=POD_NAME,extraEnv[0].value=other": "extraEnv cannot set POD_NAME",
     "memberNames.other-3=a": "none of the pods",
     f"memberNames.{POD[3]}={POD[0]}": "two pods would be",
 }
@@ -190,6 +197,19 @@ def lint(api: ControlPlane) -> None:
     assert "key: ca.crt" in rendered and "key: credentials" not in rendered and "CREDENTIALS_FILE" not in rendered, rendered
 
 
+def dependency(release: Release) -> None:
+    """a parent chart can leave the chart out, and enable it in a later upgrade"""
+    api, parent = release.api, release.api.work / "parent"
+    shutil.copytree(CHART, parent / "charts/quorate")
+    dependencies = [{"name": "quorate", "version": "*", "condition": "quorate.enabled"}]
+    (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": dependencies}))
+    api.helm("install", "app", str(parent), "--set=quorate.enabled=false")
+    assert "kind: StatefulSet" not in api.helm("get", "manifest", "app")
+    rendered = api.helm("upgrade", "app", str(parent), "--set=quorate.enabled=true,quorate.image=localhost/quorate", "--dry-run=server")
+    assert "serviceName: app-quorate-headless" in rendered, rendered
+    api.helm("uninstall", "app")
+
+
 def bootstrap(release: Release) -> None:
     """three pods bootstrap one cluster, which answers under all its names"""
     notes = release.upgrade()
@@ -304,7 +324,7 @@ def scaling_down(release: Release) -> None:
 
 
 def rolling_upgrade(release: Release) -> None:
-    """an upgrade turns on TLS, backups and the ServiceMonitor, pod by pod, and keeps the Secret"""
+    """an upgrade turns on TLS, backups, labels, variables and the ServiceMonitor, pod by pod, and keeps the Secret"""
     api, before = release.api, release.uids()
     files = {"tls.crt": "tls.crt", "tls.key": "tls.key", "ca.crt": "tls-ca.crt"}
     api.call("POST", SECRETS, {"metadata": {"name": "tls"}, "data": encoded({key: (api.work / file).read_text() for key, file in files.items()})})
@@ -323,6 +343,11 @@ def rolling_upgrade(release: Release) -> None:
     api.call("POST", SECRETS, {"metadata": {"name": "backup-key"}, "data": encoded({"key": key})})
     # Nothing listens there. A pod that gets as far as dialling has its settings and credentials.
     backup = {"to": "s3://bucket/kv", "existingSecret": "s3", "keySecret": "backup-key", "endpoint": "http://127.0.0.1:1", "keep": 100000}
+    release.values["podLabels"] = {"example.com/team": "7"}
+    release.values["extraEnv"] = [
+        {"name": "AWS_ROLE_SESSION_NAME", "value": "backup-$(POD_NAME)"},
+        {"name": "NAMESPACE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}},
+    ]
     release.upgrade(tls={"existingSecret": "tls"}, serviceMonitor={"enabled": True}, settings=settings, antiAffinity="preferred", backup=backup)
 
     def is_done() -> bool:
@@ -333,6 +358,8 @@ def rolling_upgrade(release: Release) -> None:
     release.expect_whole(3)
     release.expect_sentinels()
     release.get(SERVICE, "/v1/node", "kv.example")
+    assert api.call("GET", f"{PODS}/{POD[0]}")["metadata"]["labels"]["example.com/team"] == "7"
+    assert release.run(POD[0], "printenv", "AWS_ROLE_SESSION_NAME", "NAMESPACE").decode().split() == [f"backup-{POD[0]}", NAMESPACE]
     release.until("a backup is tried", lambda: "at 127.0.0.1:1: " in release.get(SERVICE, "/v1/node"))
     release.run(POD[0], "quorate", "status")
     assert release.run(POD[0], "quorate", "backup", "create", "-").startswith(b"age-encryption.org/v1\n")
@@ -431,7 +458,7 @@ def five_at_once(release: Release) -> None:
 
 # Each scene begins where the one before it has ended.
 SCENES = [
-    earlier_cluster, bootstrap, restart, lost_volume, upgrade_while_a_pod_is_down,
+    earlier_cluster, dependency, bootstrap, restart, lost_volume, upgrade_while_a_pod_is_down,
     rolling_upgrade, three_empty_pods, upgrade_while_one_of_five_is_down,
 ]
 if os.environ.get("QUORATE_TEST_ALL"):

@@ -10,12 +10,26 @@
 {{- fail "backup.profile selects stored credentials: remove it to use backup.roleSource" -}}
 {{- end -}}
 {{- end -}}
+{{- range $label, $_ := include "quorate.selector" . | fromYaml -}}
+{{- if hasKey ($.Values.podLabels | default dict) $label -}}
+{{- fail (printf "podLabels cannot set %s, because the StatefulSet and the Services select their pods by that label: remove it" $label) -}}
+{{- end -}}
+{{- end -}}
+{{- /* A variable such as QUORATE_BOOTSTRAP would bypass the schema, and could create a second cluster. */ -}}
+{{- range .Values.extraEnv -}}
+{{- if or (hasPrefix "QUORATE_" .name) (eq .name "POD_NAME") -}}
+{{- fail (printf "extraEnv cannot set %s, because the chart manages POD_NAME and all QUORATE_ variables: use `settings` or `backup` instead" .name) -}}
+{{- end -}}
+{{- end -}}
 {{- $hasS3Secret := and $backup.to (or $backup.privateCa (not $backup.roleSource)) -}}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty $tls) }}
   template:
     metadata:
       labels:
         {{- include "quorate.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -142,6 +156,9 @@
               value: {{ quote . }}
             {{- end }}
             {{- end }}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - name: quorate
