@@ -11,17 +11,18 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    # On two cores, the gate takes about 35 minutes after the tools are installed.
+    timeout-minutes: 90
     env:
       # The oldest compiler that is supported. A newer one brings new lints, and other counts of instructions.
       RUSTUP_TOOLCHAIN: 1.95.0
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       # For Redis and mdBook.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       # The tests of power loss require root.

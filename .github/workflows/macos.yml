@@ -16,7 +16,7 @@ jobs:
     env:
       RUSTUP_TOOLCHAIN: 1.95.0
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       # raft-proto bundles no protoc for Apple silicon, and accepts only 3.x (docs/start/install.md).
       - name: Install protoc
