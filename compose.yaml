@@ -12,6 +12,8 @@ x-settings: &settings
   QUORATE_BOOTSTRAP_EXPECT: "3"
   QUORATE_PEERS: n1:7400,n2:7400,n3:7400
   QUORATE_INSECURE: "true"
+  # Clients on the host cannot resolve n1 to n3, so they must accept any node instead of looking for the leader.
+  QUORATE_INITIAL_ALWAYS_PRIMARY: "true"
 
 services:
   n1:
