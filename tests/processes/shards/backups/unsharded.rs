@@ -69,7 +69,8 @@ fn a_restore_merges_every_layout_into_a_cluster_that_can_grow_and_split_again() 
     wait_until_archived(&old, 0);
     tell(&old, "SET mistake 1; DEL mistake");
     wait_until_archived(&old, 0);
-    let [mistake, _] = &log(&[place], &["--key", "mistake"])[0];
+    // A filter by key alone would also list the earlier FLUSHDB.
+    let [mistake, _] = &log(&[place], &["--key", "mistake", "--command", "set"])[0];
 
     let replayed = [place, "--before", mistake.as_str(), "--unsharded"];
     for (source, engine) in [(&[file.as_str(), "--unsharded"][..], ON_DISK), (&replayed, &[])] {
