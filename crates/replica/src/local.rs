@@ -444,8 +444,8 @@ impl ReplicaContext {
 
     /// The timeout of a command that may have taken effect. It is long while this node is connected
     /// to a leader, because a slow disk or a backlog only delays the command. A leader without a
-    /// majority steps down, so the short timeout then applies again. So it does on a member that
-    /// has failed to receive a snapshot, whose clients should move to another node.
+    /// majority steps down, so the short timeout then applies again. A member that has failed to
+    /// receive a snapshot also uses the short timeout, so that its clients move to another node.
     pub(crate) fn long_patience(&self) -> Duration {
         let ticks = self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS);
         let is_log_end = |end: Index| self.group().is_some_and(|group| group.last().0 == end);
