@@ -167,6 +167,13 @@ fn with_nearest_times(
             ));
         }
     };
+    if spans.is_empty() {
+        return ArchiveError::Unreachable(format!(
+            "{cause}. The archive covers no time range after a backup, as is normal if the \
+             cluster was idle. To restore a backup without the archive, specify a file from \
+             `quorate backup list`, and no restore target"
+        ));
+    }
     let all = spans.iter().flat_map(|span| [span.from.at_ms, span.to.at_ms]);
     let (later, earlier): (Vec<_>, Vec<_>) = all.partition(|it| *it > at_ms);
     let nearest = earlier.into_iter().max().into_iter().chain(later.into_iter().min());
@@ -221,7 +228,10 @@ fn build(
     let (header, digest, slots, owner) =
         taken.expect("the end of the way is the last state that is taken");
     let (backup, entries) = (start.backup.name, header.index.0 - from.index);
-    let complete_until_ms = group.whole_until_ms(way.end);
+    // A scheduled backup contains every write that was acknowledged before the time in its name,
+    // however old the last entry of an idle shard is. A manual backup may be stale.
+    let backup_ms = Name::parse(&backup).map_or(0, |name| name.at_ms);
+    let complete_until_ms = group.whole_until_ms(way.end).max(backup_ms);
     Ok(Built { header, digest, backup, entries, end, complete_until_ms, slots, owner })
 }
 

@@ -241,6 +241,36 @@ fn a_search_a_replay_and_a_restore_detect_the_loss_of_the_file_that_was_just_upl
 }
 
 #[test]
+fn an_idle_group_is_complete_until_its_scheduled_backup_but_not_until_a_manual_one() {
+    let (dir, place, files) = real();
+    for (_, file) in &files {
+        place.remove(&file.name).unwrap();
+    }
+    let Run { cluster, end, .. } = &files[1].0;
+    let (name, file) = listing::backups_of(&place, cluster).unwrap().remove(0);
+    let an_hour_later = Name { at_ms: (end.at_ms / 1000 + 3600) * 1000, ..name };
+    let scheduled = dir.path().join(an_hour_later.to_string());
+    let restore = || state_at(&place, (cluster, Target::End), None, &mut |_| Ok(()), &mut |_| ());
+
+    std::fs::rename(dir.path().join(file.name), &scheduled).unwrap();
+    assert_eq!(restore().unwrap().complete_until_ms(), an_hour_later.at_ms);
+
+    std::fs::rename(scheduled, dir.path().join(an_hour_later.manual())).unwrap();
+    let restored = restore().unwrap();
+    assert_eq!(restored.complete_until_ms(), restored.root.header.timestamp_ms);
+}
+
+#[test]
+fn a_sharded_archive_without_a_time_range_suggests_restoring_a_backup() {
+    let (dir, place) = place(&[], &[]);
+    let name = Name { shards: 2, ..backup("aa", 5) };
+    std::fs::write(dir.path().join(name.to_string()), "").unwrap();
+    let restored = state_at(&place, ("aa", Target::Until(1)), None, &mut |_| Ok(()), &mut |_| ());
+    let error = restored.unwrap_err().to_string();
+    assert!(error.ends_with("and no restore target"), "{error}");
+}
+
+#[test]
 fn a_file_that_can_not_get_its_name_is_removed() {
     let (dir, place, mut files) = real();
     let (run, File { name, .. }) = files.remove(0);
