@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use quorate_fuzz::json::round_trip;
-use quorate_json::write::{self, Change, Condition, Target};
+use quorate_json::write::{self, Change, Condition, MemberOrder, Target};
 use quorate_json::{Budget, Path, may_match_many, parse};
 
 const DOCUMENT: &[u8] = br#"{"a":[1,2.5,"x",[],{"a":[true]}],"b":{"a":{"b":null},"c":""}}"#;
@@ -19,7 +19,7 @@ fuzz_target!(|text: &[u8]| {
     let target = Target { root, path: &path, bytes_max: usize::MAX };
     for change in [
         write::set(target, root, Condition::Always, &mut budget()),
-        write::merge(target, root, &mut budget()),
+        write::merge(target, root, MemberOrder::Sequential, &mut budget()),
         write::delete(target, &mut budget()).map(|outcome| outcome.change),
         write::array_insert(target, 0, &[root], &mut budget()).map(|outcome| outcome.change),
         write::array_pop(target, -1, &mut budget()).map(|outcome| outcome.change),

@@ -15,6 +15,7 @@ mod target;
 mod values;
 
 pub use arrays::{TrimRange, array_append, array_insert, array_pop, array_trim};
+pub use merge::MemberOrder;
 pub use scalars::{increment, multiply, power, string_append, toggle};
 pub use target::{Change, Outcome, Target};
 pub use values::{Condition, clear, create, delete, merge, set};

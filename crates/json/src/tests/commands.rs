@@ -2,7 +2,7 @@
 //! are tested in `quorate-keyspace`.
 
 use super::{text, try_document, try_path};
-use crate::write::{self, Change, Condition, Target, TrimRange};
+use crate::write::{self, Change, Condition, MemberOrder, Target, TrimRange};
 use crate::{Budget, Document, Error, PrintOptions, read};
 
 pub(super) fn run(document: &Document, command: &str) -> Result<Change, Error> {
@@ -28,7 +28,7 @@ pub(super) fn run_limited(
             Change::None
         }
         "SET" => write::set(target, values[0], Condition::Always, budget)?,
-        "MERGE" => write::merge(target, values[0], budget)?,
+        "MERGE" => write::merge(target, values[0], MemberOrder::Sequential, budget)?,
         "DEL" => write::delete(target, budget)?.change,
         "CLEAR" => write::clear(target, budget)?.change,
         "TOGGLE" => write::toggle(target, budget)?.change,

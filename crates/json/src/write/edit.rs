@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use super::merge::MemberOrder;
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::number::Number;
@@ -13,7 +14,7 @@ pub(super) enum Edit<'a> {
     /// Removes the value from its parent.
     Remove,
     Replace(&'a Argument<'a>),
-    Merge(Value<'a>),
+    Merge(Value<'a>, MemberOrder),
     SetBoolean(bool),
     SetNumber(Number),
     /// Replaces the value with the concatenation of two strings.

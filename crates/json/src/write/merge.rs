@@ -12,16 +12,36 @@ use crate::error::Error;
 use crate::format;
 use crate::value::{Kind, Value};
 
+/// The position of a member that one patch deletes and a later patch of the same command adds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberOrder {
+    /// The member is appended, as if each patch had been a separate command.
+    Sequential,
+    /// The member stays where the document or a patch first names it. Cluster format 5 requires
+    /// this order.
+    FirstMention,
+}
+
+/// The patches for one member of an object.
+#[derive(Default)]
+struct MemberPatches<'a> {
+    /// The patches that determine the member's value.
+    effective: Vec<Value<'a>>,
+    /// The number of earlier patches that a deletion has cancelled, including that deletion.
+    cancelled: usize,
+}
+
 impl Rewriter<'_> {
     /// Encodes `original` after its own patch, if it is a match, and then the `inherited` patches.
     pub(super) fn merge(
         &mut self,
         mut original: Option<Value<'_>>,
         inherited: &[Value<'_>],
+        order: MemberOrder,
     ) -> Result<(), Error> {
         let mut patches = Vec::new();
         if let Some(original) = original {
-            if let Some(&Edit::Merge(patch)) = self.edits.of(original) {
+            if let Some(&Edit::Merge(patch, _)) = self.edits.of(original) {
                 patches.push(patch);
             } else if inherited.is_empty() {
                 return self.value(original);
@@ -38,7 +58,7 @@ impl Rewriter<'_> {
             original = None;
             patches = later;
         }
-        self.merge_objects(original, &patches)
+        self.merge_objects(original, &patches, order)
     }
 
     /// Keeps existing members in their order, and appends new members in the order of the patches.
@@ -46,22 +66,32 @@ impl Rewriter<'_> {
         &mut self,
         original: Option<Value<'_>>,
         patches: &[Value<'_>],
+        order: MemberOrder,
     ) -> Result<(), Error> {
-        let mut pending: BTreeMap<&[u8], Vec<Value<'_>>> = BTreeMap::new();
+        let mut pending: BTreeMap<&[u8], MemberPatches<'_>> = BTreeMap::new();
         for (name, patch) in members(patches) {
             self.charge_lookup(name)?;
-            pending.entry(name).or_default().push(patch);
+            let member = pending.entry(name).or_default();
+            member.effective.push(patch);
+            if order == MemberOrder::Sequential && patch.kind() == Kind::Null {
+                member.cancelled += std::mem::take(&mut member.effective).len();
+            }
         }
         let mut object = self.encoder.open(format::OBJECT)?;
         for (name, value) in members(original.as_slice()) {
             self.charge_lookup(name)?;
-            let patches = pending.remove(name).unwrap_or_default();
-            self.merge_member(&mut object, name, Some(value), &patches)?;
+            let is_deleted = pending.get(name).is_some_and(|member| member.cancelled > 0);
+            if !is_deleted {
+                let patches = pending.remove(name).unwrap_or_default().effective;
+                self.merge_member(&mut object, name, Some(value), &patches, order)?;
+            }
         }
         for (name, _) in members(patches) {
             self.charge_lookup(name)?;
-            if let Some(patches) = pending.remove(name) {
-                self.merge_member(&mut object, name, None, &patches)?;
+            if let Some(member) = pending.get_mut(name).filter(|member| member.cancelled > 0) {
+                member.cancelled -= 1;
+            } else if let Some(member) = pending.remove(name) {
+                self.merge_member(&mut object, name, None, &member.effective, order)?;
             }
         }
         self.encoder.close(&object);
@@ -74,6 +104,7 @@ impl Rewriter<'_> {
         name: &[u8],
         original: Option<Value<'_>>,
         patches: &[Value<'_>],
+        order: MemberOrder,
     ) -> Result<(), Error> {
         let is_deleted = patches.last().is_some_and(|patch| patch.kind() == Kind::Null);
         if is_deleted {
@@ -81,7 +112,7 @@ impl Rewriter<'_> {
         }
         object.count += 1;
         self.encoder.string(name)?;
-        self.merge(original, patches)
+        self.merge(original, patches, order)
     }
 
     fn charge_lookup(&mut self, name: &[u8]) -> Result<(), Error> {

@@ -39,7 +39,7 @@ impl Rewriter<'_> {
         match self.edits.of(value) {
             Some(Edit::Remove) => unreachable!("the parent omits a removed value"),
             Some(Edit::Replace(argument)) => self.argument(argument),
-            Some(Edit::Merge(_)) => self.merge(Some(value), &[]),
+            Some(&Edit::Merge(_, order)) => self.merge(Some(value), &[], order),
             Some(&Edit::SetBoolean(boolean)) => self.encoder.boolean(boolean),
             Some(&Edit::SetNumber(number)) => self.encoder.number(number),
             Some(Edit::Concatenate(prefix, suffix)) => {

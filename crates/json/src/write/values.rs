@@ -1,6 +1,7 @@
 //! Implements the writes that apply to values of several types: set, merge, delete and clear.
 
 use super::edit::{Argument, Edit};
+use super::merge::MemberOrder;
 use super::target::{Change, Outcome, Target};
 use crate::budget::Budget;
 use crate::encoder::Encoder;
@@ -70,12 +71,17 @@ pub fn set(
 /// `JSON.MERGE`: applies a merge patch to all matches. Without a match, behaves like [`set`].
 ///
 /// Only a null member inside the patch deletes a value. The patch `null` sets each match to null.
-pub fn merge(target: Target<'_>, patch: Value<'_>, budget: &mut Budget) -> Result<Change, Error> {
+pub fn merge(
+    target: Target<'_>,
+    patch: Value<'_>,
+    order: MemberOrder,
+    budget: &mut Budget,
+) -> Result<Change, Error> {
     let matches = target.select(budget)?;
     if matches.is_empty() {
         return add_member(target, patch, budget);
     }
-    target.edit_all(&matches, &Edit::Merge(patch), budget)
+    target.edit_all(&matches, &Edit::Merge(patch, order), budget)
 }
 
 fn add_member(target: Target<'_>, value: Value<'_>, budget: &mut Budget) -> Result<Change, Error> {

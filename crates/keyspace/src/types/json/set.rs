@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_api::limits::JSON_MSET_BYTES_MAX;
 use quorate_api::{Args, Reply};
 use quorate_json::limits::DOCUMENT_BYTES_MAX;
-use quorate_json::write::{self, Change, Condition, Target};
+use quorate_json::write::{self, Change, Condition, MemberOrder, Target};
 use quorate_json::{Budget, Document, Value};
 
 use super::{arguments, memory, root, stored};
@@ -13,10 +13,13 @@ use crate::context::applying::Applying;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 use crate::layout::record::{Brief, Record};
 
+/// The first cluster format with [`MemberOrder::Sequential`].
+const SEQUENTIAL_MERGE_FORMAT: u64 = 6;
+
 #[derive(Clone, Copy)]
 enum Operation {
     Set(Condition),
-    Merge,
+    Merge(MemberOrder),
 }
 
 /// JSON.SET key path value [NX | XX].
@@ -35,7 +38,12 @@ pub(super) fn set(on: &mut Applying<'_>, args: Args<'_>, budget: &mut Budget) ->
 pub(super) fn merge(on: &mut Applying<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
     budget.charge_bytes(args.at(3).len())?;
     on.store.metered().keep_reply(memory::merge_bytes(args.at(3)))?;
-    write_one(on, Operation::Merge, "json.merge", args, budget)
+    let order = if on.store.format() >= SEQUENTIAL_MERGE_FORMAT {
+        MemberOrder::Sequential
+    } else {
+        MemberOrder::FirstMention
+    };
+    write_one(on, Operation::Merge(order), "json.merge", args, budget)
 }
 
 fn write_one(
@@ -105,11 +113,11 @@ fn change(
     let bytes_max = DOCUMENT_BYTES_MAX;
     let change = match (current.map(|root| Target { root, path, bytes_max }), operation) {
         (Some(target), Operation::Set(condition)) => write::set(target, value, condition, budget),
-        (Some(target), Operation::Merge) => write::merge(target, value, budget),
+        (Some(target), Operation::Merge(order)) => write::merge(target, value, order, budget),
         (None, Operation::Set(condition)) => {
             write::create(path, value, condition, bytes_max, budget)
         }
-        (None, Operation::Merge) => {
+        (None, Operation::Merge(_)) => {
             write::create(path, value, Condition::Always, bytes_max, budget)
         }
     };

@@ -132,6 +132,18 @@ fn only_writes_that_modify_a_document_emit_an_event() {
 }
 
 #[test]
+fn from_format_6_a_merge_appends_a_member_that_an_inner_match_has_deleted() {
+    // The inner match deletes `b` and adds `a`. The outer match then adds `b` again.
+    let patch = r#"{"b":null,"a":{"b":2}}"#;
+    for (format, inner) in [(5, r#"{"b":2,"a":{"b":2}}"#), (6, r#"{"a":{"b":2},"b":2}"#)] {
+        let mut play = Play::in_format(format);
+        play.apply(&["JSON.SET", "k", "$", r#"{"a":{"a":{"b":1}}}"#].map(Vec::from));
+        assert_eq!(play.apply(&["JSON.MERGE", "k", "$..a", patch].map(Vec::from)), Reply::Ok);
+        assert_eq!(play.run("JSON.GET k .a.a"), Reply::Bulk(inner.into()), "format {format}");
+    }
+}
+
+#[test]
 fn only_a_valid_document_is_restored_and_only_in_format_5() {
     let piece = document::parse(b"[1]").unwrap();
     let args = Rebuild::new(b"k", None).command(&piece).unwrap().unwrap();
