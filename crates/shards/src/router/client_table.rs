@@ -1,11 +1,12 @@
 //! The router's table of client sessions. Dispatches events from shard members to their sessions,
 //! and notifies all sessions when an upstream or the shard layout changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use quorate_api::limits::PIPELINE_COMMANDS_MAX;
 use quorate_api::shards::ShardId;
 
 use super::client::{Client, discard};
@@ -18,14 +19,19 @@ use super::routes::{Routes, Upstream, UpstreamId};
 /// loop iteration.
 pub(super) const BATCH_BYTES: usize = 256 * 1024;
 
+/// An event loop iteration starts no further recheck once its rechecks have visited this many
+/// requests. A split schedules a recheck for every client at once, so without this limit, the event
+/// loop would block for a time that grows with the number of pipelining clients.
+const RECHECKED_REQUESTS_MAX: usize = PIPELINE_COMMANDS_MAX / 4;
+
 pub(super) struct ClientTable {
     pub(super) routes: Routes,
     clients: Vec<Option<Client>>,
     /// The indexes of the unused entries in `clients`.
     free: Vec<usize>,
     last_generation: u64,
-    /// The clients whose held requests must be rechecked at the end of this event loop iteration.
-    recheck_queue: Vec<SessionId>,
+    /// The clients whose held requests must be rechecked, in the order of their turns.
+    pub(super) recheck_queue: VecDeque<SessionId>,
     /// Disconnected clients that stay in the table because their writes may still need a retry.
     draining: Vec<SessionId>,
     /// A scratch buffer for received events, kept to avoid allocations.
@@ -39,7 +45,7 @@ impl ClientTable {
             clients: Vec::new(),
             free: Vec::new(),
             last_generation: 0,
-            recheck_queue: Vec::new(),
+            recheck_queue: VecDeque::new(),
             draining: Vec::new(),
             events: Vec::new(),
         }
@@ -72,7 +78,7 @@ impl ClientTable {
         let was_queued = client.mode == Mode::RecheckPending;
         let result = act(client, &mut self.routes);
         if client.mode == Mode::RecheckPending && !was_queued {
-            self.recheck_queue.push(id);
+            self.recheck_queue.push_back(id);
             self.routes.schedule_flush();
         }
         Some(result)
@@ -110,11 +116,9 @@ impl ClientTable {
     /// work.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
         // Clear the waker so that requests queued below do not wake this task again: this call
-        // sends them. Only a newly scheduled recheck needs another iteration.
+        // sends them. Only a remaining recheck needs another iteration.
         self.routes.flush_waker = None;
-        for id in std::mem::take(&mut self.recheck_queue) {
-            self.with(id, Client::recheck);
-        }
+        self.run_rechecks();
         for id in std::mem::take(&mut self.draining) {
             let must_drain = self.with(id, |client, routes| {
                 while let Poll::Ready((response, _)) = client.poll(routes, cx) {
@@ -128,6 +132,20 @@ impl ClientTable {
         self.routes.flush_waker = Some(cx.waker().clone());
         if !self.recheck_queue.is_empty() {
             self.routes.schedule_flush();
+        }
+    }
+
+    /// Rechecks the queued clients in order, up to [`RECHECKED_REQUESTS_MAX`]. Postponing a recheck
+    /// is safe, because the client neither sends requests nor receives responses until then.
+    fn run_rechecks(&mut self) {
+        let mut visited = 0;
+        while visited < RECHECKED_REQUESTS_MAX
+            && let Some(id) = self.recheck_queue.pop_front()
+        {
+            self.with(id, |client, routes| {
+                visited += client.queue.len();
+                client.recheck(routes);
+            });
         }
     }
 

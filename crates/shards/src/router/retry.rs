@@ -36,8 +36,9 @@ pub(super) enum Mode {
     Direct,
     /// A new request could overtake a retry, so it is held until the next recheck.
     Ordered,
-    /// [`Client::recheck`] runs at the end of this event loop iteration. No response is delivered
-    /// to the client before then, because the recheck may discard responses.
+    /// [`Client::recheck`] runs at the end of this event loop iteration, or of a later iteration if
+    /// other clients have long queues. No response is delivered to the client before then, because
+    /// the recheck may discard responses.
     RecheckPending,
 }
 

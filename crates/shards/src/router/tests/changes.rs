@@ -1,8 +1,9 @@
 //! Tests how the router behaves at specific stages of shard splits and moves.
 
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 
+use quorate_api::limits::PIPELINE_COMMANDS_MAX;
 use quorate_api::scope::several_slots;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_api::slot::slot;
@@ -77,6 +78,23 @@ fn other_slots_of_a_connection_go_on_while_one_waits_for_the_child_and_then_fail
         [Err(Error::moved()), Err(Error::moved()), Ok(Reply::Ok)]
     );
     assert!(executed(&world).is_empty());
+}
+
+#[test]
+fn long_pipelines_are_rechecked_in_separate_event_loop_iterations() {
+    let mut world = World::new(1, 1);
+    let mut clients = [world.open(), world.open(), world.open()];
+    split_now(&mut world, Location::Unavailable);
+    world.end_plan();
+    world.settle();
+    for client in &mut clients {
+        send(client, &vec!["SET a 1"; PIPELINE_COMMANDS_MAX / 4]);
+    }
+    for remaining in [2, 1, 0] {
+        let mut table = world.shared.table.borrow_mut();
+        table.flush(&mut Context::from_waker(Waker::noop()));
+        assert_eq!(table.recheck_queue.len(), remaining);
+    }
 }
 
 #[test]
