@@ -463,9 +463,8 @@ impl SessionState {
     /// Stores `error` as the answer to a command that the caller has removed from `self.held`.
     fn fail_held(&mut self, held: &HeldCommand, error: Error) {
         let at = usize::try_from(held.number - self.base).unwrap_or(usize::MAX);
-        if let Some(slot) = self.answers.get_mut(at) {
-            *slot = Some((Err(error), None));
-        }
+        let slot = self.answers.get_mut(at).expect("a held command awaits its answer");
+        *slot = Some((Err(error), None));
     }
 
     /// Returns the number that the session's next command will get.
