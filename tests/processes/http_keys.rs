@@ -72,6 +72,42 @@ fn a_follower_lists_keys_of_every_type_in_byte_order() {
 }
 
 #[test]
+fn a_document_is_returned_as_json_and_other_types_are_still_refused() {
+    let cluster = Cluster::of(1);
+    let addr = cluster.addr(0);
+    let ask = |key: &str, header: (&str, &str)| -> Answer {
+        http::request(addr, &format!("GET /v1/kv/{key}"), &[header], b"").unwrap()
+    };
+    run(
+        addr,
+        json!([
+            ["JSON.SET", "order", "$", r#"{"items":[1]}"#],
+            ["PEXPIREAT", "order", 4_000_000_000_000_u64],
+            ["HSET", "hash", "a", 1],
+        ]),
+    );
+    let first = http::get(addr, "/v1/kv/order").unwrap();
+    assert_eq!((first.status, first.json()), (200, json!({"items": [1]})));
+    assert_eq!(first.header("content-type"), Some("application/json"));
+    assert_eq!(first.header("quorate-expires-at-ms"), Some("4000000000000"));
+    let etag = first.header("etag").unwrap();
+    assert_eq!(ask("order", ("If-None-Match", etag)).status, 304);
+    assert_eq!(ask("order", ("If-Match", etag)).status, 200);
+
+    run(addr, json!([["JSON.ARRAPPEND", "order", "$.items", 2]]));
+    assert_eq!(ask("order", ("If-None-Match", etag)).json(), json!({"items": [1, 2]}));
+    assert_eq!(ask("order", ("If-Match", etag)).status, 412);
+    assert_eq!(http::get(addr, "/v1/kv/hash").unwrap().status, 409);
+
+    // The permission for GET does not extend to documents.
+    let login = ("Authorization", "Bearer pw");
+    cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+get", "+type"]);
+    assert_eq!((ask("order", login).status, ask("hash", login).status), (409, 409));
+    cluster.tell(0, &["ACL", "SETUSER", "ann", "+json.get"]);
+    assert_eq!((ask("order", login).status, ask("hash", login).status), (200, 409));
+}
+
+#[test]
 fn a_search_through_many_keys_takes_several_pages_and_a_prefix_only_one() {
     for engine in ENGINES {
         let cluster = Cluster::with_flags(1, engine);

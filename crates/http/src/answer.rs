@@ -14,6 +14,9 @@ use crate::client::Client;
 use crate::dashboard;
 use crate::error::Problem;
 
+/// The content type of a value whose format is unknown.
+pub(crate) const BINARY: &str = "application/octet-stream";
+
 /// A status without a body.
 pub(crate) fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
@@ -40,10 +43,15 @@ pub(crate) fn content(content_type: &'static str, body: impl Into<Body>) -> Resp
 /// bytes, whatever their other headers are, and a page sees whether its frame became a download.
 /// So such a browser gets them as text.
 pub(crate) fn value(headers: &HeaderMap, bytes: Bytes) -> Response {
+    value_as(BINARY, headers, bytes)
+}
+
+/// Like [`value`], for a value that has a `content_type`.
+pub(crate) fn value_as(content_type: &'static str, headers: &HeaderMap, bytes: Bytes) -> Response {
     if dashboard::is_navigation(headers) && !headers.contains_key("sec-fetch-site") {
         return text(bytes);
     }
-    content("application/octet-stream", bytes)
+    content(content_type, bytes)
 }
 
 /// 200 with text.

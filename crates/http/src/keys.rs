@@ -7,9 +7,8 @@ use axum::Router;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
-use quorate_api::Kind;
-use quorate_api::Reply;
 use quorate_api::limits::DATABASES;
+use quorate_api::{Consistency, Kind, Reply};
 use serde::Serialize;
 
 use crate::binary::Binary;
@@ -144,6 +143,35 @@ impl Key {
             expires_at_ms: if let Reply::Int(at_ms) = expiry { Some(at_ms) } else { None },
             size: Some(size),
         })
+    }
+}
+
+/// The metadata of a key in database 0.
+pub(crate) struct Description {
+    /// `None` for a data type of a newer version.
+    pub(crate) kind: Option<Kind>,
+    pub(crate) revision: u64,
+    pub(crate) expires_at_ms: Option<i64>,
+}
+
+impl Description {
+    /// Reads the metadata of `key`, or returns `None` if the key does not exist.
+    pub(crate) async fn read(
+        client: &Client,
+        key: &[u8],
+        consistency: Consistency,
+    ) -> Result<Option<Self>, Problem> {
+        let reply = client.read([b"KV.DESCRIBE".as_slice(), key], consistency).await?;
+        if reply == Reply::Nil {
+            return Ok(None);
+        }
+        let found = Key::of(reply).ok_or_else(Problem::unexpected_reply)?;
+        let revision = found.revision.and_then(|text| text.parse().ok());
+        Ok(Some(Self {
+            kind: found.kind.and_then(|name| Kind::from_name(name.as_bytes())),
+            revision: revision.ok_or_else(Problem::unexpected_reply)?,
+            expires_at_ms: found.expires_at_ms,
+        }))
     }
 }
 

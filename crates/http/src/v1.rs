@@ -1,6 +1,8 @@
 //! Serves `/v1/kv/<key>`, which reads and writes values as raw bytes and uses revisions as entity
 //! tags.
 
+mod document;
+
 use std::sync::Arc;
 
 use axum::Router;
@@ -30,8 +32,18 @@ async fn read(Through(client): Through, request: Request) -> Result<Response, Pr
     let (head, _) = request.into_parts();
     let key = path::rest(&head.uri, PREFIX)?;
     let consistency = query::consistency(&head.uri)?;
-    let reply = client.read([b"KV.GET", key.as_slice()], consistency).await?;
-    let Some(FoundValue { value, revision, expires_at_ms }) = FoundValue::from(reply)? else {
+    let (found, content_type) = match client.read([b"KV.GET", key.as_slice()], consistency).await {
+        Ok(reply) => (FoundValue::from(reply)?, answer::BINARY),
+        Err(problem) if problem.kind() == ProblemKind::WrongType => {
+            if !document::may_read(&client, &key)? {
+                return Err(problem);
+            }
+            let found = document::read(&client, &key, consistency, &head.headers, problem).await?;
+            (found, "application/json")
+        }
+        Err(problem) => return Err(problem),
+    };
+    let Some(FoundValue { value, revision, expires_at_ms }) = found else {
         if head.headers.contains_key(header::IF_MATCH) {
             return Err(condition::failed(Some(0)));
         }
@@ -40,7 +52,7 @@ async fn read(Through(client): Through, request: Request) -> Result<Response, Pr
     let mut response = match condition::freshness(&head.headers, revision)? {
         Freshness::Failed => return Err(condition::failed(Some(revision))),
         Freshness::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
-        Freshness::Send => answer::value(&head.headers, client.hold(value)),
+        Freshness::Send => answer::value_as(content_type, &head.headers, client.hold(value)),
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, condition::etag(revision));
@@ -124,7 +136,7 @@ pub(crate) fn check_representation(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// The result of `KV.GET`.
+/// The result of `KV.GET`, or a JSON document.
 pub(crate) struct FoundValue {
     pub(crate) value: Bytes,
     revision: u64,
