@@ -54,6 +54,29 @@ fn the_history_shows_work_and_a_change_of_leader_but_not_who_looks_at_it() {
 }
 
 #[test]
+fn the_replay_of_the_log_after_a_restart_does_not_count_as_writes() {
+    let mut cluster = Cluster::of(1);
+    let addr = cluster.addr(0).to_owned();
+    let writes_total = || {
+        let metrics = http::get(&addr, "/metrics").unwrap().text();
+        let value = metrics.lines().find_map(|line| line.strip_prefix("quorate_writes_total "));
+        value.unwrap().parse::<u64>().unwrap()
+    };
+    run(&addr, json!(vec![json!(["INCR", "n"]); 100]));
+    assert!(writes_total() >= 100);
+
+    cluster.kill(&[0]);
+    cluster.restart(0);
+    cluster.wait_until_ready();
+    assert_eq!(cluster.ask::<i64>(0, &["GET", "n"]), 100);
+    assert_eq!(writes_total(), 0);
+    assert_eq!(sample(&addr, &json!(0), || (), |_| true)["writes"], 0);
+
+    cluster.tell(0, &["SET", "k", "v"]);
+    assert!(writes_total() > 0);
+}
+
+#[test]
 fn the_log_is_readable_in_pages_and_shows_no_password() {
     // With the usual sizes, so that no entry is removed from the log meanwhile.
     for engine in ["memory", "disk"] {
@@ -96,7 +119,7 @@ fn the_log_is_readable_in_pages_and_shows_no_password() {
         assert!(multi["at_ms"].is_u64() && multi["kind"] == "command");
         let all = json!(entries).to_string();
         assert!(all.contains(r#"["ACL.PUT","ann","... (3 more arguments)"]"#), "{all}");
-        assert!(all.contains("n2 has a vote"), "{all}");
+        assert!(all.contains("n2 is a voter"), "{all}");
         assert!(!all.contains(&quorate_api::acl::digest(b"hush")[..16]), "{all}");
 
         assert_eq!(list(&get(addr, "/v1/log?limit=1"), "entries").len(), 1);

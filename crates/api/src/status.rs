@@ -284,7 +284,7 @@ pub struct Status {
     /// True if keys of flushed databases, or elements of deleted collections, have not been freed
     /// yet.
     pub has_garbage: bool,
-    /// Write commands applied since start.
+    /// Write commands applied since start, except for those that were replayed from the log.
     pub writes: u64,
     /// Read commands served since start.
     pub reads: u64,

@@ -15,7 +15,7 @@ use std::ops::Range;
 
 use quorate_consensus::log::WriteCompletion;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{CommittedEntry, EntryBody, LogFailed, SnapshotMark};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, LogFailed, SnapshotMark};
 use quorate_engine::Background;
 use quorate_env::Mono;
 
@@ -266,6 +266,7 @@ impl Replica {
             }
         });
         applied.map_err(|error| stop_for_entry(entry, &error))?;
+        self.discount_replayed_writes(entry.index);
         for (waiter, view) in views {
             self.reads.deferred.start_placed(&self.local, waiter, *view);
         }
@@ -283,6 +284,15 @@ impl Replica {
         }
         self.scrub.begin_if_due(&self.local, before_ms);
         self.hand_back(entry, before, !was_leading && self.is_leading())
+    }
+
+    /// Keeps the write counter at zero while the log is replayed after a restart. Monitoring would
+    /// otherwise report the replay as a burst of client writes.
+    #[inline]
+    fn discount_replayed_writes(&mut self, applied: Index) {
+        if applied <= self.told_to {
+            self.local.machine.writes = 0;
+        }
     }
 
     /// Reports an applied entry to the observer `to`. `before` is set only for a membership change,
