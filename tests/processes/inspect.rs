@@ -101,8 +101,8 @@ fn who_came_in_behind_the_snapshot_is_shown_with_its_vote() {
         assert!(first["voter"] == true && second["voter"] == true, "{engine}");
         let log = quorate(&["inspect", "log", "--data-dir", &dir]).out;
         let text = String::from_utf8(log).unwrap();
-        let came = format!("number 2 has no vote; number 2 is n2 at {}", cluster.addr(1));
-        assert!(text.contains(&came) && text.contains("number 2 has a vote"), "{text}");
+        let came = format!("node 2 is a learner; node 2 is n2 at {}", cluster.addr(1));
+        assert!(text.contains(&came) && text.contains("node 2 is a voter"), "{text}");
     }
 }
 

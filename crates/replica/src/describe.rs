@@ -18,7 +18,7 @@ const SHOWN_MAX: usize = 64;
 /// Returns a human-readable description of a log entry.
 pub fn entry(entry: &LogEntry) -> AdminReply {
     let (kind, data) = if Group::is_change(entry.kind) {
-        let text = Group::change_of(entry).and_then(|change| self::change(&change, number));
+        let text = Group::change_of(entry).and_then(|change| self::change(&change, by_id));
         ("configuration", text.unwrap_or_else(|| "unreadable".to_owned()))
     } else if entry.data.is_empty() {
         ("empty", String::new())
@@ -28,59 +28,77 @@ pub fn entry(entry: &LogEntry) -> AdminReply {
     AdminReply::LogEntry { index: entry.index.0, term: entry.term.0, kind, data }
 }
 
-fn number(node: NodeId) -> String {
-    format!("number {node}")
+/// Names a member whose name is unknown.
+fn by_id(node: NodeId) -> String {
+    format!("node {node}")
 }
 
 /// Describes a configuration change, including its change to the member table.
 fn change(change: &ConfigurationChange, name: impl Fn(NodeId) -> String) -> Option<String> {
-    let note = MetadataChange::decode(change.context.clone()).ok()?;
-    let mut said: Vec<_> = change
-        .steps
-        .iter()
-        .map(|step| match step {
-            MemberChange::AddLearner(node) => format!("{} has no vote", name(*node)),
-            MemberChange::Promote(node) => format!("{} has a vote", name(*node)),
-            MemberChange::Remove(node) => format!("{} leaves", name(*node)),
-            MemberChange::Fork(node) => format!("{} forks", name(*node)),
-        })
-        .collect();
-    if change.steps.is_empty() {
-        said.push("the change is complete".to_owned());
+    let metadata = MetadataChange::decode(change.context.clone()).ok()?;
+    let mut clauses = Vec::new();
+    for step in change.steps.iter().filter(|step| !is_redundant(step, &metadata)) {
+        clauses.push(match step {
+            MemberChange::AddLearner(node) => format!("{} is a learner", name(*node)),
+            MemberChange::Promote(node) => format!("{} is a voter", name(*node)),
+            MemberChange::Remove(node) => format!("{} is removed", name(*node)),
+            MemberChange::Fork(node) => format!("{} moves to the new shard", name(*node)),
+        });
     }
-    match note {
+    if change.steps.is_empty() {
+        clauses.push("the membership change is complete".to_owned());
+    }
+    clauses.extend(metadata_change(metadata, name));
+    Some(clauses.join("; "))
+}
+
+/// Returns whether `step` adds nothing to the description of `metadata`.
+fn is_redundant(step: &MemberChange, metadata: &MetadataChange) -> bool {
+    match (step, metadata) {
+        // A change needs at least one step, so the leader promotes itself to carry the metadata.
+        (
+            MemberChange::Promote(_),
+            MetadataChange::Format(_)
+            | MetadataChange::Presentation(_)
+            | MetadataChange::Zone(..)
+            | MetadataChange::Policy(..)
+            | MetadataChange::Layout(_)
+            | MetadataChange::OfSplit(_),
+        ) => true,
+        (MemberChange::Remove(removed), MetadataChange::Gone(gone)) => removed == gone,
+        _ => false,
+    }
+}
+
+fn metadata_change(metadata: MetadataChange, name: impl Fn(NodeId) -> String) -> Option<String> {
+    Some(match metadata {
         MetadataChange::Put(node, member) => {
-            said.push(format!("number {node} is {} at {}", member.name, member.peer_addr));
+            format!("node {node} is {} at {}", member.name, member.peer_addr)
         }
-        MetadataChange::Gone(node) => said.push(format!("number {node} is gone for good")),
+        MetadataChange::Gone(node) => format!("{} is removed permanently", name(node)),
         MetadataChange::Replace(old, new, member) => {
-            said.push(format!("number {new} is {}, which was number {old}", member.name));
+            format!("{} rejoins as node {new}, and was node {old}", member.name)
         }
-        MetadataChange::Succeed(old, new) => {
-            said.push(format!("number {new} takes the place of {old}"));
-        }
-        MetadataChange::Format(format) => said.push(format!("the cluster writes format {format}")),
-        MetadataChange::Presentation(presentation) => said.push(format!(
+        MetadataChange::Succeed(old, new) => format!("{} replaces {}", name(new), name(old)),
+        MetadataChange::Format(format) => format!("the cluster writes format {format}"),
+        MetadataChange::Presentation(presentation) => format!(
             "the cluster writes format {}, with always-primary={} and cluster-direct-routing={}",
             crate::presentation::PRESENTATION_FORMAT,
             presentation.is_always_primary,
             presentation.has_direct_routing
-        )),
-        MetadataChange::Zone(node, zone) => said.push(format!("number {node} is in zone {zone:?}")),
-        MetadataChange::Policy(Some(policy), _) => said.push(format!("the policy is: {policy}")),
-        MetadataChange::Policy(None, _) => said.push("there is no policy".to_owned()),
-        MetadataChange::Reason(_, reason) | MetadataChange::Forgotten(_, reason) => {
-            said.push(reason);
-        }
-        MetadataChange::Layout(layout) => said.push(format!(
-            "the map of shards has version {} and {} shards",
+        ),
+        MetadataChange::Zone(node, zone) => format!("{} is in zone {zone:?}", name(node)),
+        MetadataChange::Policy(Some(policy), _) => format!("the member policy is: {policy}"),
+        MetadataChange::Policy(None, _) => "the member policy is removed".to_owned(),
+        MetadataChange::Reason(_, reason) | MetadataChange::Forgotten(_, reason) => reason,
+        MetadataChange::Layout(layout) => format!(
+            "the shard layout has version {} and {} shards",
             layout.version,
             layout.map.count()
-        )),
-        MetadataChange::OfSplit(step) => said.push(step.describe()),
-        MetadataChange::None => {}
-    }
-    Some(said.join("; "))
+        ),
+        MetadataChange::OfSplit(step) => step.describe(),
+        MetadataChange::None => return None,
+    })
 }
 
 fn parts(bytes: &[u8]) -> String {
@@ -132,4 +150,31 @@ fn words(parts: &PartDecoder<'_>, command: &crate::entry::Command) -> String {
     });
     let words: Vec<_> = words.take(16).collect();
     format!("[{}] {}", command.db, words.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text(steps: Vec<MemberChange>, metadata: &MetadataChange) -> String {
+        let configuration_change = ConfigurationChange { steps, context: metadata.encode() };
+        change(&configuration_change, |node| format!("n{node}")).unwrap()
+    }
+
+    #[test]
+    fn a_removal_names_the_member_once() {
+        let (steps, gone) =
+            (vec![MemberChange::Remove(NodeId(4))], MetadataChange::Gone(NodeId(4)));
+        assert_eq!(text(steps, &gone), "n4 is removed permanently");
+    }
+
+    #[test]
+    fn a_promotion_is_omitted_if_it_only_carries_metadata() {
+        let promotion = || vec![MemberChange::Promote(NodeId(2))];
+        let zone = MetadataChange::Zone(NodeId(3), "east".to_owned());
+        assert_eq!(text(promotion(), &zone), r#"n3 is in zone "east""#);
+        assert_eq!(text(promotion(), &MetadataChange::None), "n2 is a voter");
+        let replacement = MetadataChange::Succeed(NodeId(1), NodeId(2));
+        assert_eq!(text(promotion(), &replacement), "n2 is a voter; n2 replaces n1");
+    }
 }

@@ -13,6 +13,7 @@
 //! 7  attempt      ticket | command                             (retry of a blocked command)
 //! 8  ACL version  revision                                     (permissions of the next part)
 //! 9  scope        first u16 LE | last u16 LE                   (slots that the next part needs)
+//! 10 housekeep    expire max | clear max | index max | is full (also updates search indexes)
 //! ```
 //!
 //! Numbers without a width are varints, and byte strings are prefixed with their length. A command

@@ -246,6 +246,13 @@ impl Members {
         self.present.iter().map(|(node, member)| (*node, member))
     }
 
+    /// Returns the names of the current members, and of the former members that are still recorded.
+    pub(crate) fn known_names(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        let current = self.iter().map(|(node, member)| (node, member.name.as_str()));
+        let former = self.gone.iter().map(|(node, name)| (*node, name.as_str()));
+        current.chain(former.filter(|(_, name)| !name.is_empty()))
+    }
+
     /// Looks up a current member or a split learner.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
         self.present.get(&node).or_else(|| self.forking.get(&node))

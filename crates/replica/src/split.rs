@@ -144,7 +144,7 @@ impl Step {
                 format!("the split of {} into shard {} begins", plan.describe_keys(), plan.child)
             }
             Self::Join(node, Member { name, .. }) => {
-                format!("number {node} is the learner of {name} for the split")
+                format!("node {node} is the learner of {name} for the split")
             }
             Self::Split { .. } => "the slots of the split are served here no more".to_owned(),
             Self::Fork => "the learners of the split go on as its new shard".to_owned(),

@@ -30,7 +30,7 @@ impl Replica {
     ) {
         let Status { log_first: first, log_last: last, commit, .. } = self.status();
         let reader = self.reader_of_newest(before, limit);
-        let names = self.members().iter().map(|(node, member)| (node, member.name.clone()));
+        let names = self.members().known_names().map(|(node, name)| (node, name.to_owned()));
         let names = BTreeMap::from_iter(names);
         self.lanes.long_reads.submit(Box::new(move || {
             let read = match reader {
@@ -61,7 +61,7 @@ fn entry(logged: &LogEntry, names: &BTreeMap<NodeId, String>) -> Entry {
     let mut entry = Entry { index, term, bytes, kind: "empty", ..Entry::default() };
     let unreadable = || "this entry can't be read".to_owned();
     if Group::is_change(logged.kind) {
-        let name = |node| names.get(&node).cloned().unwrap_or_else(|| super::number(node));
+        let name = |node| names.get(&node).cloned().unwrap_or_else(|| super::by_id(node));
         let text = Group::change_of(logged).and_then(|change| super::change(&change, name));
         (entry.kind, entry.text) = ("configuration", Some(text.unwrap_or_else(unreadable)));
     } else if bytes > 0 {
