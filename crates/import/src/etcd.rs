@@ -14,6 +14,7 @@ use quorate_api::limits::{KEY_BYTES_MAX, LEASE_SECONDS_MIN, VALUE_BYTES_MAX};
 use quorate_api::versioned::{
     Import, ImportStep, ImportedLease, KeyRange, KeyValue, RangeRequest, Request,
 };
+use quorate_client::content::{Content, Coverage};
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::{self, Progress, Unit};
 use quorate_client::redis::connection::{Endpoint, field};
@@ -55,6 +56,27 @@ pub struct EtcdReport {
     pub facts: Vec<(&'static str, serde_json::Value)>,
     /// True if some users or roles could not be read or copied. Warnings have named them.
     pub lacks_users: bool,
+}
+
+/// Returns whether an import from etcd copies `content`.
+pub fn coverage(content: Content) -> Coverage {
+    match content {
+        Content::VersionedKeys | Content::Leases | Content::Users | Content::Roles => {
+            Coverage::Included
+        }
+        // etcd's API exposes no data type of Redis, even if the source is a Quorate cluster.
+        Content::Keys(_)
+        | Content::SearchIndexes
+        | Content::Functions
+        | Content::Scripts
+        | Content::Caches
+        | Content::Quotas
+        | Content::ReplicatedSettings
+        | Content::NodeSettings
+        | Content::Members
+        | Content::MemberPolicy
+        | Content::ShardLayout => Coverage::Omitted,
+    }
 }
 
 /// Imports from the etcd at `endpoint`.

@@ -69,7 +69,7 @@ use std::time::Duration;
 use quorate_client::halt::{Halt, Outcome};
 
 use self::board::{Board, Display};
-pub use self::etcd::{EtcdReport, run as from_etcd};
+pub use self::etcd::{EtcdReport, coverage as etcd_coverage, run as from_etcd};
 #[doc(hidden)]
 pub use self::fuzzing::check_append_only;
 pub use self::mapping::{Mapping, Selection};

@@ -72,9 +72,10 @@ pub(crate) fn help(table: &CommandTable) -> Option<String> {
     } else if table.name == IMPORT.name {
         Some(format!(
             "From a Redis server, the command does not copy {}. From a backup, it does not restore \
-             {}.",
+             {}. From etcd, it does not copy {}.",
             omitted_by(quorate_import::coverage),
-            omitted_by(import::backup_coverage)
+            omitted_by(import::backup_coverage),
+            omitted_by(quorate_import::etcd_coverage)
         ))
     } else {
         None
@@ -92,6 +93,7 @@ mod tests {
             ("backup restore", "A backup does not restore node settings or members."),
             ("export", "does not contain versioned keys, leases, search indexes, cached scripts"),
             ("import", "not restore versioned keys, leases, search indexes, function libraries"),
+            ("import", "From etcd, it does not copy strings, hashes, lists"),
         ] {
             let words = ["quorate", "help"].into_iter().chain(command.split(' '));
             let help = cli::parse(words.map(Into::into)).unwrap_err().to_string();

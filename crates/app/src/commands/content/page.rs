@@ -16,7 +16,8 @@ fn cell(coverage: Coverage) -> String {
 #[test]
 fn the_page_on_stored_content_has_every_kind_of_content() {
     let mut table = "\n| content | shown by | backup and restore | import from a backup | import \
-                     from Redis | export |\n| --- | --- | --- | --- | --- | --- |\n"
+                     from Redis | import from etcd | export |\n| --- | --- | --- \
+                     | --- | --- | --- | --- |\n"
         .to_owned();
     for content in Content::all() {
         let cells = [
@@ -25,6 +26,7 @@ fn the_page_on_stored_content_has_every_kind_of_content() {
             cell(backup_coverage(content)),
             cell(import::backup_coverage(content)),
             cell(quorate_import::coverage(content)),
+            cell(quorate_import::etcd_coverage(content)),
             cell(export::coverage(content)),
         ];
         table.push_str(&format!("| {} |\n", cells.join(" | ")));
