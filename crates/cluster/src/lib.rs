@@ -7,3 +7,7 @@ pub mod content;
 pub mod doctor;
 pub mod documents;
 pub mod plan;
+
+/// The caution that the doctor, the shard plan and the confirmation of a split all show.
+pub const NEVER_MERGED: &str = "A split can't be undone while the cluster runs: live shards are \
+    never merged. The only way back is a new cluster from `quorate backup restore --unsharded`.";

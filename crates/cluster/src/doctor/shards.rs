@@ -13,6 +13,7 @@ use super::report::{Member, Report};
 use super::rules::{self, BRING_BACK};
 use super::shard::Shard;
 use super::spread::{self, NAMED_MAX};
+use crate::NEVER_MERGED;
 
 /// A shard stands out if it has this many times the average of the others.
 const UNEVEN: u64 = 3;
@@ -168,15 +169,15 @@ fn why_uneven(shard: ShardId, best: &[&Shard]) -> String {
     let found = best.iter().find(|it| it.shard == shard);
     if let Some(label) = found.and_then(|it| it.namespace_label.as_ref()) {
         return format!(
-            "Applications often differ in size and load. `quorate shard plan` shows whether this \
-             shard's namespace ({label}) can be divided. Splits can't be undone"
+            "Applications often differ in size and load. {NEVER_MERGED} `quorate shard plan` shows \
+             whether this shard's namespace ({label}) can be divided"
         );
     }
     let databases = if shard == ShardId::FIRST { ", and so do databases 1 to 15" } else { "" };
     format!(
         "`quorate shard split --key KEY --dry-run` previews a separate shard for the slot of one \
          key, and `quorate shard grow NUMBER --dry-run` previews halving the largest shards. \
-         Splits can't be undone. Keys with the same hash tag stay together{databases}"
+         {NEVER_MERGED} Keys with the same hash tag stay together{databases}"
     )
 }
 
@@ -354,6 +355,12 @@ mod tests {
         for (changes, expected) in cases {
             assert_eq!(amiss(&report(changes)), expected, "{changes:?}");
         }
+    }
+
+    #[test]
+    fn the_advice_to_split_names_the_way_back() {
+        let advice = why_uneven(ShardId::FIRST, &[]);
+        assert!(advice.contains("`quorate backup restore --unsharded`"), "{advice}");
     }
 
     fn amiss(report: &Report) -> Vec<String> {

@@ -6,6 +6,7 @@ use quorate_api::prefix::Prefix;
 use super::Watched;
 use super::proposals::{GROUPS_MAX, Group};
 use super::summary::{ClientInfo, Example};
+use crate::NEVER_MERGED;
 use crate::documents::plan::{self, BrokenRequest, Client, Plan, Unwatched};
 use crate::documents::prefix::Prefixes;
 
@@ -68,9 +69,10 @@ fn warnings(watched: &Watched, groups: &[Group]) -> Vec<String> {
         ));
     }
     if groups.iter().any(|group| group.command.is_some()) {
-        let text = "A split can't be undone, and raises throughput only if `quorate doctor` \
-                    reports a saturated thread.";
-        all.push(text.to_owned());
+        all.push(format!(
+            "{NEVER_MERGED} A split raises throughput only if `quorate doctor` reports a \
+             saturated thread."
+        ));
     }
     all.push(format!(
         "A watch of {} can miss rare requests, such as those of a nightly job.",

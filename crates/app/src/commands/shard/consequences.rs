@@ -2,6 +2,7 @@
 
 use quorate_api::shards::Slots;
 use quorate_client::http::operations::{self, Growth};
+use quorate_cluster::NEVER_MERGED;
 use quorate_cluster::documents::changes::Changes;
 use quorate_cluster::documents::node::Database;
 
@@ -10,9 +11,6 @@ use crate::failure::Failure;
 
 pub(super) const NO_OLD_MEMBERS: &str =
     "Embedded nodes and versions before 0.4.0 can no longer be members.";
-pub(super) const NEVER_MERGED: &str = "This can't be undone while the cluster runs: live shards \
-    are never merged. The only way back is a new cluster from `quorate backup restore \
-    --unsharded`.";
 pub(super) const EVICTS: &str = "Each split temporarily copies an entire shard. If memory is full, \
     cache keys are evicted to make room for the copy.";
 pub(super) const CHECKS_PASSED: &str = "The cluster's checks passed.";

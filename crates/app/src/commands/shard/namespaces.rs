@@ -4,13 +4,14 @@
 use quorate_api::prefix::Prefix;
 use quorate_client::http::operations::{self, Growth};
 use quorate_client::http::{Done, Operation};
+use quorate_cluster::NEVER_MERGED;
 use quorate_cluster::documents::changes::Changes;
 use quorate_cluster::documents::plan::Plan;
 use quorate_cluster::plan::Change;
 use serde_json::json;
 
 use super::changes::{Watch, plain, shard_map};
-use super::consequences::{CHECKS_PASSED, EVICTS, NEVER_MERGED, NO_OLD_MEMBERS};
+use super::consequences::{CHECKS_PASSED, EVICTS, NO_OLD_MEMBERS};
 use super::orders::Outcome;
 use super::traffic;
 use crate::commands::prefixes::preview;
