@@ -43,6 +43,7 @@ use crate::{GroupId, Index, NodeId, Term, message};
 
 pub use advance::LogFailed;
 pub use compaction::EntryFetch;
+pub use fork::TERMS_APART;
 pub use guard::{CampaignBlocker, PossiblyLostEntry};
 pub use members::ReplicationProgress;
 

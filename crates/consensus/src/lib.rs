@@ -24,7 +24,7 @@ pub use configuration::{Configuration, ConfigurationChange, MemberChange};
 pub use group::{
     CampaignBlocker, CommittedEntry, EntryBody, EntryFetch, Group, GroupError, GroupOutput,
     GroupRole, GroupStart, LogFailed, OutgoingMessage, Pace, PossiblyLostEntry, ProposeError,
-    ReplicationProgress,
+    ReplicationProgress, TERMS_APART,
 };
 pub use id::{GroupId, Index, NodeId, Term};
 pub use lease::RATE_BOUND_PERCENT;

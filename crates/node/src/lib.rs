@@ -58,7 +58,7 @@ pub use identity::IdentityError;
 pub use node::Node;
 pub use pubsub::root_hub::RootHub;
 pub use quorate_consensus::peers::{Formats, Secret};
-pub use quorate_consensus::{Pace, planted};
+pub use quorate_consensus::{Pace, TERMS_APART, planted};
 pub use quorate_engine::DiskFactory;
 #[cfg(feature = "failpoints")]
 pub use quorate_engine::point;

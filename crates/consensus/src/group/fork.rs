@@ -27,7 +27,7 @@ use crate::{Index, Term, message};
 
 /// A child group's terms start at the next multiple of this value. A group would need years to hold
 /// even half as many elections.
-const TERMS_APART: u64 = 1_000_000_000;
+pub const TERMS_APART: u64 = 1_000_000_000;
 
 impl Term {
     /// Returns the term of the FORK entry that follows a SPLIT entry of this term.

@@ -5,6 +5,7 @@ use quorate_api::shards::{by_cause, name_groups, who_leads};
 use quorate_api::size;
 use quorate_client::report::{Member, Report};
 use quorate_cluster::doctor::Shard;
+use quorate_node::TERMS_APART;
 use serde_json::{Value, json};
 
 use crate::commands::shard::slots_cell;
@@ -12,10 +13,6 @@ use crate::output::table;
 
 const HEADINGS: [&str; 9] =
     ["SHARD", "SLOTS", "LEADER", "TERM", "ENTRY", "KEYS", "MEMORY", "DISK", "BEHIND"];
-
-/// The terms of a shard that a split has created start at a multiple of this value, so that they
-/// can't be confused with the terms of the parent group.
-const FIRST_TERM_AFTER_SPLIT: u64 = 1_000_000_000;
 
 /// With more leaders, `--watch` only counts them.
 const LEADERS_NAMED_MAX: usize = 6;
@@ -44,10 +41,10 @@ pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
     let mut headings = HEADINGS.to_vec();
     headings.extend(shards.iter().any(|it| it.namespace_label.is_some()).then_some("NAMESPACE"));
     lines.extend(table::lines(&headings, &Vec::from_iter(shards.iter().map(|it| row(it)))));
-    if shards.iter().any(|it| it.own.term >= FIRST_TERM_AFTER_SPLIT) {
+    if shards.iter().any(|it| it.own.term >= TERMS_APART) {
         lines.push(format!(
-            "A split starts the new shard's TERM at a multiple of {FIRST_TERM_AFTER_SPLIT}, so \
-             only the last digits count elections."
+            "A split starts the new shard's TERM at a multiple of {TERMS_APART}, so only the \
+             last digits count elections."
         ));
     }
     for trouble in reports.iter().flat_map(|report| report.shard_troubles()) {
