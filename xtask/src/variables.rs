@@ -31,9 +31,11 @@ pub(crate) fn of_run(seed: Option<u32>) -> Result<Vec<(String, String)>, Box<dyn
     Ok(variables)
 }
 
-/// The program that lints the workflows.
-pub(crate) fn actionlint() -> Result<String, Box<dyn Error>> {
-    Ok(get("QUORATE_TEST_ACTIONLINT")?.unwrap_or("actionlint".to_owned()))
+/// Returns the path in the program's variable, such as `QUORATE_TEST_COREDNS` for `coredns`.
+/// Without that variable, returns `name` for a lookup on the `PATH`, as `tests/kit` does.
+pub(crate) fn program(name: &str) -> Result<String, Box<dyn Error>> {
+    let variable = format!("QUORATE_TEST_{}", name.to_uppercase().replace('-', "_"));
+    Ok(get(&variable)?.unwrap_or(name.to_owned()))
 }
 
 /// Returns a variable from the environment, or else the path that `.ci/run` has recorded for it.

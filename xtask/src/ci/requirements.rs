@@ -3,6 +3,7 @@
 //! A script may also check its own requirements, and report a skip with exit code 77.
 
 use std::error::Error;
+use std::path::Path;
 
 use crate::command::CommandLine;
 use crate::{instructions, release, variables};
@@ -33,10 +34,22 @@ impl Requirement {
     }
 }
 
+/// Whether a program that `.ci/run` installs below `target/references` succeeds with `arguments`.
+fn reference_succeeds(name: &str, arguments: &[&str]) -> Result<bool, Box<dyn Error>> {
+    let program = variables::program(name)?;
+    let mut words = vec![program.as_str()];
+    words.extend(arguments);
+    Ok(CommandLine::of(&words).succeeds_quietly())
+}
+
+/// Whether a file of a Debian package is installed, or unpacked where `tests/products` looks.
+fn has_debian_file(path: &str) -> Result<bool, Box<dyn Error>> {
+    let root = variables::get("QUORATE_TEST_DEBIAN_ROOT")?.unwrap_or("/".to_owned());
+    Ok(Path::new(&root).join(path).is_file())
+}
+
 pub(super) const ACTIONLINT: Requirement = Requirement {
-    probe: Probe::Function(|| {
-        Ok(CommandLine::of(&[&variables::actionlint()?, "-version"]).succeeds_quietly())
-    }),
+    probe: Probe::Function(|| reference_succeeds("actionlint", &["-version"])),
     advice: "no actionlint: .ci/run install --full",
 };
 pub(super) const ACTIVE_SUPPORT: Requirement = Requirement::command(
@@ -47,10 +60,18 @@ pub(super) const CARGO_DENY: Requirement = Requirement::command(
     "cargo deny --version",
     "no cargo-deny: cargo install cargo-deny --locked",
 );
+pub(super) const COREDNS: Requirement = Requirement {
+    probe: Probe::Function(|| reference_succeeds("coredns", &["-version"])),
+    advice: "no CoreDNS: .ci/run install --full, with micromamba",
+};
 pub(super) const CPP_COMPILER: Requirement =
     Requirement::command("c++ --version", "no C++ compiler: apt install g++");
 pub(super) const CURL: Requirement =
     Requirement::command("curl --version", "no curl: apt install curl");
+pub(super) const DOCKER_REGISTRY: Requirement = Requirement {
+    probe: Probe::Function(|| has_debian_file("usr/bin/docker-registry")),
+    advice: "no docker-registry: .ci/run install --full",
+};
 pub(super) const ETCD_SUITES: Requirement = Requirement::command(
     "test -d target/etcd-suites",
     "target/etcd-suites is missing: see docs/internals/testing.md",
@@ -63,6 +84,10 @@ pub(super) const FIREWALL: Requirement = Requirement::command(
     "unshare --net iptables --list-rules",
     "partitions need root and iptables",
 );
+pub(super) const ICINGA: Requirement = Requirement {
+    probe: Probe::Function(|| has_debian_file("usr/sbin/icinga2")),
+    advice: "no Icinga 2: .ci/run install --full",
+};
 pub(super) const INSTRUCTION_BASELINE: Requirement = Requirement {
     probe: Probe::Function(instructions::are_comparable),
     advice: "the baseline is for another compiler or architecture: \
@@ -93,11 +118,19 @@ pub(super) const PYTHON_LINTERS: Requirement = Requirement::command(
 );
 pub(super) const REDIS_PY: Requirement =
     Requirement::command("python3 -c __import__('redis')", "no redis-py: pip install redis");
+pub(super) const RSPAMD: Requirement = Requirement {
+    probe: Probe::Function(|| has_debian_file("usr/bin/rspamd")),
+    advice: "no Rspamd: .ci/run install --full",
+};
 pub(super) const SHELLCHECK: Requirement =
     Requirement::command("shellcheck --version", "no shellcheck: apt install shellcheck");
 pub(super) const SIDEKIQ: Requirement =
     Requirement::command("ruby -rsidekiq -e exit", "no Sidekiq: .ci/run install --full");
 pub(super) const VALGRIND: Requirement =
     Requirement::command("valgrind --version", "no valgrind: apt install valgrind");
+pub(super) const VINEYARD: Requirement = Requirement {
+    probe: Probe::Function(|| reference_succeeds("vineyard-python", &["-c", "import vineyard"])),
+    advice: "no Vineyard: .ci/run install --full",
+};
 pub(super) const ZSTD: Requirement =
     Requirement::command("zstd --version", "no zstd: apt install zstd");

@@ -70,8 +70,9 @@ pub(super) const SUITES: &[Suite] = &[
         .requires(&[needs::VALGRIND, needs::INSTRUCTION_BASELINE]),
 
     check("advisories", Full, Own(deny::advisories)),
-    check("workflows", Full, Computed(|_| Ok(vec![CommandLine::of(&[&variables::actionlint()?])])))
-        .requires(&[needs::ACTIONLINT]),
+    check("workflows", Full, Computed(|_| {
+        Ok(vec![CommandLine::of(&[&variables::program("actionlint")?])])
+    })).requires(&[needs::ACTIONLINT]),
     // The gate lints with all features, but users build without failpoints and planted bugs.
     check("clippy-default", Full, Lines(&["cargo clippy -- -D warnings"])),
     // Compiling the packages takes minutes, so only `package-build` verifies them.
@@ -126,8 +127,13 @@ pub(super) const SUITES: &[Suite] = &[
     })),
 
     // The background suites have ended here, so the following suites have idle cores.
-    test("upgrade", Release, Lines(&["python3 -B tests/release/rolling.py RELEASED BINARY"]))
+    test("upgrade", Full, Lines(&["python3 -B tests/release/rolling.py RELEASED BINARY"]))
         .requires(&[needs::PYTHON, needs::LAST_RELEASE]),
+    test("products", Full, Lines(&["tests/products/run"])).requires(&[
+        needs::PYTHON, needs::COREDNS, needs::DOCKER_REGISTRY, needs::ICINGA, needs::RSPAMD,
+        needs::VINEYARD,
+    ]),
+
     test("prove", Release, Lines(&["python3 -B tests/release/prove.py BINARY"]))
         .requires(&[needs::PYTHON, needs::ZSTD, needs::CURL]),
     test("growth", Release, Lines(&["tests/growth/run", "tests/growth/run --kills"]))
@@ -135,7 +141,6 @@ pub(super) const SUITES: &[Suite] = &[
     test("etcd-clients", Release, Lines(&["tests/etcd/run"])),
     test("etcd-suites", Release, Lines(&["python3 -B tests/etcd/suites.py target/etcd-suites"]))
         .requires(&[needs::ETCD_SUITES]),
-    test("products", Release, Lines(&["tests/products/run"])),
     test("any-node", Release, Lines(&[
         "python3 -B tests/processes/packages/jobs/any_node.py BINARY",
     ])).requires(&[needs::PYTHON]),
