@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::process::{Ended, Node, ask, run, until};
+use crate::process::{Directory, Ended, Node, ask, run, until};
 
 fn status(addr: &str, args: &[&str]) -> Ended {
     run(&[&["status", "--addr", addr], args].concat())
@@ -30,7 +30,7 @@ fn three(dir: &Path) -> [Node; 3] {
 
 #[test]
 fn nodes_join_and_status_shows_them_from_everywhere() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let nodes = three(dir.path());
     for node in &nodes {
         wait_for_three_voters(&node.addr);
@@ -45,7 +45,7 @@ fn nodes_join_and_status_shows_them_from_everywhere() {
 
 #[test]
 fn a_waiting_node_is_told_apart_and_can_be_added() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let first = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
     let second = Node::start_as("n2", &dir.path().join("n2"), &[]);
     let ended = status(&second.addr, &[]);
@@ -65,7 +65,7 @@ fn a_waiting_node_is_told_apart_and_can_be_added() {
 
 #[test]
 fn a_health_check_by_the_binary_tells_a_node_that_lives_from_one_that_is_ready() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let alone = Node::start_as("n2", &dir.path().join("n2"), &[]);
     let health = |args: &[&str]| run(&[&["health", "--addr", &alone.addr], args].concat());
     assert_eq!(health(&[]).code, Some(0));
@@ -84,7 +84,7 @@ fn a_health_check_by_the_binary_tells_a_node_that_lives_from_one_that_is_ready()
 
 #[test]
 fn a_cluster_without_a_majority_is_in_trouble() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let [first, second, third] = three(dir.path());
     wait_for_three_voters(&third.addr);
     drop((first, second));
@@ -97,7 +97,7 @@ fn a_cluster_without_a_majority_is_in_trouble() {
 
 #[test]
 fn a_learner_whose_leader_has_died_is_in_trouble() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let leader = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
     let flags = ["--join", &leader.addr, "--learner"];
     let learner = Node::start_as("n2", &dir.path().join("n2"), &flags);
@@ -121,7 +121,7 @@ fn who_can_not_be_asked_is_named() {
 
 #[test]
 fn a_password_is_asked_for_and_taken_from_a_file() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let write = |name: &str, text: &str| {
         let path = dir.path().join(name);
         std::fs::write(&path, text).unwrap();

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::process::{Ended, quorate, run_command};
+use crate::process::{Directory, Ended, quorate, run_command};
 
 /// `serve --print-config` with this file, these variables and these flags.
 fn printed(file: &str, variables: &[(&str, &str)], flags: &[&str]) -> Ended {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let path = dir.path().join("q.toml");
     std::fs::write(&path, file).unwrap();
     print_with(&path, variables, flags)
@@ -42,7 +42,7 @@ fn the_nearest_source_wins() {
 fn what_is_printed_can_be_given_back() {
     let flags = ["--id", "n1", "--data-dir", "d", "--join", "a:1,b:2", "--insecure"];
     let first = printed("", &[], &flags);
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let path = dir.path().join("printed.toml");
     std::fs::write(&path, &first.out).unwrap();
     let second = print_with(&path, &[], &[]);

@@ -5,17 +5,15 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use tempfile::TempDir;
-
-use crate::process::{Ended, Node, quorate, run_command, until};
+use crate::process::{Directory, Ended, Node, quorate, run_command, until};
 
 /// A home directory with a saved connection to a node that requires a password.
 pub(crate) struct Operator {
     node: Node,
-    home: TempDir,
+    home: Directory,
 }
 
-fn start_node(home: &TempDir, dir: &str) -> Node {
+fn start_node(home: &Directory, dir: &str) -> Node {
     let password = home.path().join("password");
     let flags = ["--bootstrap", "--password-file", password.to_str().unwrap()];
     Node::start(&home.path().join(dir), &flags)
@@ -23,7 +21,7 @@ fn start_node(home: &TempDir, dir: &str) -> Node {
 
 impl Operator {
     pub(crate) fn new() -> Self {
-        let home = tempfile::tempdir().unwrap();
+        let home = Directory::new();
         fs::write(home.path().join("password"), "s3cret\n").unwrap();
         let operator = Self { node: start_node(&home, "data"), home };
         let addr = &operator.node.addr;

@@ -1,29 +1,11 @@
 //! Tests that `quorate demo` starts three nodes, reports changes, stops all nodes, and resumes.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::process::{Process, ask, quorate, run, until};
-
-pub(crate) fn is_free(port: u16) -> bool {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
-}
-
-/// The first of eight free ports in a row, outside of the range from which the system gives ports
-/// to everybody else. Tests that run at the same time get different ones.
-pub(crate) fn free_ports() -> u16 {
-    static ROWS: AtomicU16 = AtomicU16::new(0);
-    let from = 10_000 + u16::try_from(std::process::id() % 250).unwrap() * 64;
-    loop {
-        let port = from + ROWS.fetch_add(8, Ordering::Relaxed);
-        if (0..8).all(|at| is_free(port + at)) {
-            return port;
-        }
-    }
-}
+pub(crate) use crate::launcher::{free_ports, is_free};
+use crate::process::{Directory, Process, ask, quorate, run, until};
 
 pub(crate) fn start(dir: &Path, port: u16, log: &str) -> Process {
     let mut command = quorate();
@@ -39,7 +21,7 @@ fn leader(text: &str) -> Pid {
 
 #[test]
 fn a_demo_starts_sees_a_node_come_and_go_survives_its_leader_and_resumes() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let port = free_ports();
     let mut demo = start(dir.path(), port, "first.log");
     let text = demo.says("Ctrl-C stops all nodes");

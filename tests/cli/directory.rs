@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::process::{Ended, Node, quorate, run_command};
+use crate::process::{Directory, Ended, Node, quorate, run_command};
 
 /// Every file below `dir` with its content.
 fn content(dir: &Path) -> BTreeMap<String, Vec<u8>> {
@@ -31,7 +31,7 @@ fn refused(id: &str, addr: &str, dir: &Path) -> Ended {
 
 #[test]
 fn a_taken_port_leaves_the_directory_alone() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = taken.local_addr().unwrap().to_string();
     let ended = refused("n1", &addr, &dir.path().join("new"));
@@ -41,7 +41,7 @@ fn a_taken_port_leaves_the_directory_alone() {
 
 #[test]
 fn a_foreign_directory_stays_as_it_is() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     std::fs::write(dir.path().join("thesis.txt"), "years of work").unwrap();
     let before = content(dir.path());
     let ended = refused("n1", "127.0.0.1:0", dir.path());
@@ -51,7 +51,7 @@ fn a_foreign_directory_stays_as_it_is() {
 
 #[test]
 fn a_file_is_no_directory() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let file = dir.path().join("thesis.txt");
     std::fs::write(&file, "years of work").unwrap();
     for place in [file.clone(), file.join("below")] {
@@ -63,7 +63,7 @@ fn a_file_is_no_directory() {
 
 #[test]
 fn a_lost_identity_beside_a_log_is_damage_and_no_foreign_directory() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let mut node = Node::start(dir.path(), &["--bootstrap"]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
     let identity = dir.path().join("identity");
@@ -86,7 +86,7 @@ fn a_lost_identity_beside_a_log_is_damage_and_no_foreign_directory() {
 
 #[test]
 fn what_is_missing_of_a_log_is_named() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let mut node = Node::start(dir.path(), &["--bootstrap"]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
     let log = dir.path().join("log");
@@ -100,7 +100,7 @@ fn what_is_missing_of_a_log_is_named() {
 
 #[test]
 fn a_directory_of_a_newer_version_stays_as_it_is() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     std::fs::write(dir.path().join("lock"), "").unwrap();
     std::fs::write(dir.path().join("identity"), b"QUORNODE\x63what this means is not known yet")
         .unwrap();
@@ -112,7 +112,7 @@ fn a_directory_of_a_newer_version_stays_as_it_is() {
 
 #[test]
 fn a_directory_in_use_is_refused_and_its_user_lives_on() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let data = dir.path().join("n1");
     let node = Node::start(&data, &["--bootstrap"]);
     assert_eq!(node.ask("SET k v"), "+OK");
@@ -123,7 +123,7 @@ fn a_directory_in_use_is_refused_and_its_user_lives_on() {
 
 #[test]
 fn a_second_start_resumes() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let data = dir.path().join("n1");
     let mut node = Node::start(&data, &["--bootstrap"]);
     assert_eq!(node.ask("SET k v"), "+OK");
@@ -136,7 +136,7 @@ fn a_second_start_resumes() {
 /// systemd starts a node again after exit code 1, but not after 2.
 #[test]
 fn settings_that_contradict_the_files_end_with_the_code_for_wrong_settings() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let data = dir.path().join("n1");
     let mut node = Node::start(&data, &["--bootstrap"]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());

@@ -7,10 +7,9 @@ use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use tempfile::TempDir;
 
 use crate::demo::{free_ports, is_free, start};
-use crate::process::{Node, Process, ask, quorate, run, until};
+use crate::process::{Directory, Node, Process, ask, quorate, run, until};
 
 /// The status and the whole text of the answer to `line`, such as `GET /`.
 fn request(addr: &str, line: &str, headers: &str) -> (u16, String) {
@@ -27,12 +26,12 @@ struct Demo {
     port: u16,
     /// The address of its page.
     page: String,
-    dir: TempDir,
+    dir: Directory,
 }
 
 impl Demo {
     fn start() -> Self {
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_ports());
+        let (dir, port) = (Directory::new(), free_ports());
         let mut process = start(dir.path(), port, "demo.log");
         let text = process.says("Ctrl-C stops all nodes");
         let page = text.split("http://").nth(1).unwrap().split('/').next().unwrap().to_owned();
@@ -184,7 +183,7 @@ fn only_a_node_that_stops_alone_waits_for_the_others() {
 
 #[test]
 fn serve_takes_no_orders_and_has_no_drill() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let mut serve = quorate();
     serve.args(["serve", "--bootstrap", "--listen", "127.0.0.1:0", "--stop-on-eof", "--data-dir"]);
     serve.arg(dir.path().join("n1")).env("QUORATE_DEMO_DRILL_PORT", free_ports().to_string());

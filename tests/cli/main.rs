@@ -16,6 +16,8 @@ mod demo;
 mod development_build;
 mod directory;
 mod drill;
+#[path = "../kit/launcher.rs"]
+mod launcher;
 mod migration;
 mod newcomer;
 mod process;

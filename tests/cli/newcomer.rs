@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::process::{Node, Process, quorate, run_command, until};
+use crate::process::{Directory, Node, Process, quorate, run_command, until};
 
 /// `quorate serve` on a free port, in the folder `dir` and at home there, with nothing said but
 /// `args`.
@@ -21,7 +21,7 @@ fn start(dir: &Path, args: &[&str]) -> Node {
 
 #[test]
 fn serve_alone_bootstraps_a_node_and_the_next_one_resumes_it() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let mut node = start(dir.path(), &[]);
     assert_eq!(node.ask("SET k v"), "+OK");
     let said = node.process.text();
@@ -36,7 +36,7 @@ fn serve_alone_bootstraps_a_node_and_the_next_one_resumes_it() {
 
 #[test]
 fn a_node_that_was_meant_to_join_never_bootstraps_a_cluster() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     // Nobody is there to join. Somebody tries again, and leaves out what did not help.
     let mut node = start(dir.path(), &["--id", "n4", "--join", "127.0.0.1:1"]);
     assert_eq!(node.process.terminate(), Some(0));
@@ -54,7 +54,7 @@ fn a_node_that_was_meant_to_join_never_bootstraps_a_cluster() {
 
 #[test]
 fn the_home_directory_is_meant_wherever_a_path_is_written() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let mut node = start(dir.path(), &["--bootstrap", "--data-dir=~/q"]);
     assert_eq!(node.ask("SET k v"), "+OK");
     assert_eq!(node.process.terminate(), Some(0));
@@ -65,7 +65,7 @@ fn the_home_directory_is_meant_wherever_a_path_is_written() {
 
 #[test]
 fn data_stay_where_older_versions_have_put_them() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let config = dir.path().join("etc");
     std::fs::create_dir(&config).unwrap();
     for (literal, setting) in [("./~/q", "~/q"), ("./data", "data")] {
@@ -80,7 +80,7 @@ fn data_stay_where_older_versions_have_put_them() {
 
 #[test]
 fn members_share_a_secret_though_an_editor_has_marked_one_of_the_files() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let secret = "0123456789abcdef";
     for (name, text) in
         [("plain", format!("{secret}\n")), ("marked", format!("\u{feff}{secret}\r\n"))]
@@ -102,7 +102,7 @@ fn members_share_a_secret_though_an_editor_has_marked_one_of_the_files() {
 
 #[test]
 fn what_no_node_can_be_joined_at_is_told_soon() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     // It takes connections, and waits for more, as a redis-server does.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = other.local_addr().unwrap().to_string();

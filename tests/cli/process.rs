@@ -1,43 +1,24 @@
-//! Runs the real binary for tests, either to completion or as a background process. Every wait has
-//! a deadline.
+//! Applies this suite's binary and deadline to the shared launcher, and sends commands to nodes.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
+
+use crate::launcher;
+pub(crate) use crate::launcher::{Directory, Ended};
 
 /// Only ends a test that hangs. It is far longer than any step needs, even on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(180);
-const PAUSE: Duration = Duration::from_millis(10);
 
 /// The binary, without settings that the developer's environment may have.
 pub(crate) fn quorate() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("QUORATE_") {
-            command.env_remove(name);
-        }
-    }
-    command.env("QUORATE_CONNECTION", "off").stdin(Stdio::null());
+    let mut command = launcher::command(env!("CARGO_BIN_EXE_quorate"));
+    command.stdin(Stdio::null());
     command
-}
-
-/// What a run that ends by itself leaves.
-#[derive(Debug)]
-pub(crate) struct Ended {
-    pub(crate) code: Option<i32>,
-    pub(crate) out: String,
-    pub(crate) err: String,
-}
-
-impl From<Output> for Ended {
-    fn from(output: Output) -> Self {
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Self { code: output.status.code(), out: text(&output.stdout), err: text(&output.stderr) }
-    }
 }
 
 /// Runs the binary with these arguments to its end.
@@ -47,91 +28,54 @@ pub(crate) fn run(args: &[&str]) -> Ended {
 
 /// Runs `command` to its end.
 pub(crate) fn run_command(command: &mut Command) -> Ended {
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().unwrap();
-    let code = wait(&mut child);
-    let mut ended = Ended::from(child.wait_with_output().unwrap());
-    ended.code = code.code();
-    ended
+    launcher::run(command, DEADLINE)
 }
 
-/// Waits until `condition` gives something.
+/// Waits until `condition` returns a value.
+#[track_caller]
 pub(crate) fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        if let Some(found) = condition() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep(PAUSE);
-    }
+    launcher::until(what, DEADLINE, || condition().ok_or_else(|| "no result".to_owned()))
 }
 
-fn wait(child: &mut Child) -> ExitStatus {
-    let pid = child.id();
-    until(&format!("process {pid} ends"), || child.try_wait().unwrap())
-}
-
-/// A process that lives until the test ends it; killed when dropped.
+/// A background process whose waits end at [`DEADLINE`].
 #[derive(Debug)]
-pub(crate) struct Process {
-    child: Child,
-    text: PathBuf,
-}
+pub(crate) struct Process(launcher::Process);
 
 impl Process {
-    /// Starts `command`; what it says goes to the file `text`.
-    pub(crate) fn start(command: &mut Command, text: PathBuf) -> Self {
-        let file = std::fs::File::create(&text).unwrap();
-        command.stdout(file.try_clone().unwrap()).stderr(file);
-        Self { child: command.spawn().unwrap(), text }
+    /// Starts `command`, and writes its output to the file `log`.
+    pub(crate) fn start(command: &mut Command, log: PathBuf) -> Self {
+        // Empties the log, because a test must not match the output of an earlier process.
+        std::fs::write(&log, "").unwrap();
+        Self(launcher::Process::start(command, log))
     }
 
-    /// What it has said so far.
+    /// Returns the output so far.
     pub(crate) fn text(&self) -> String {
-        std::fs::read_to_string(&self.text).unwrap()
+        self.0.log_text()
     }
 
-    /// Waits until it has said `words`; everything it has said then.
+    /// Waits until the output contains `words`, and returns the output.
     pub(crate) fn says(&mut self, words: &str) -> String {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            // Order matters: the process may print `words` and exit between these two calls.
-            let ended = self.child.try_wait().unwrap();
-            let text = self.text();
-            if text.contains(words) {
-                return text;
-            }
-            assert!(ended.is_none(), "ended ({ended:?}) without saying {words:?}: {text}");
-            assert!(Instant::now() < deadline, "did not say {words:?}: {text}");
-            std::thread::sleep(PAUSE);
-        }
+        self.0.wait_for_log(words, DEADLINE)
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        self.0.signal(signal);
     }
 
     pub(crate) fn close_stdin(&mut self) {
-        drop(self.child.stdin.take());
+        self.0.close_stdin();
     }
 
-    /// Waits for its end.
+    /// Waits until the process exits, and returns its exit code.
     pub(crate) fn wait(&mut self) -> Option<i32> {
-        wait(&mut self.child).code()
+        self.0.wait(DEADLINE).code()
     }
 
-    /// SIGTERM, and its exit code.
+    /// Sends SIGTERM, and returns the exit code.
     pub(crate) fn terminate(&mut self) -> Option<i32> {
         self.signal(Signal::TERM);
         self.wait()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }
 
@@ -151,19 +95,14 @@ impl Node {
     /// Starts a node on a free port.
     pub(crate) fn start_as(id: &str, dir: &Path, args: &[&str]) -> Self {
         let mut command = quorate();
-        command
-            .args(["serve", "--id", id, "--listen", "127.0.0.1:0", "--data-dir"])
-            .arg(dir)
-            .args(args);
-        Self::start_command(&mut command, dir)
+        launcher::add_serve_args(&mut command, id, "127.0.0.1:0", dir);
+        Self::start_command(command.args(args), dir)
     }
 
     /// Starts `command`, which serves; what it says goes beside `dir`.
     pub(crate) fn start_command(command: &mut Command, dir: &Path) -> Self {
         let mut process = Process::start(command, dir.with_extension("log"));
-        let text = process.says("listening on ");
-        let addr = text.rsplit("listening on ").next().unwrap_or_default();
-        let addr = addr.split_whitespace().next().unwrap_or_default().to_owned();
+        let addr = process.0.wait_until_listening(DEADLINE);
         Self { process, addr }
     }
 

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 
-use crate::process::{Node, quorate, run, run_command, until};
+use crate::process::{Directory, Node, quorate, run, run_command, until};
 
 /// Runs `quorate serve` with what is always needed, and these.
 fn refused(args: &[&str]) -> String {
@@ -57,7 +57,7 @@ fn what_is_missing_is_asked_for() {
 
 #[test]
 fn backup_commands_use_the_location_in_the_configuration_file() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let file = dir.path().join("node.toml");
     std::fs::write(&file, format!("backup-to = '{}'", dir.path().display())).unwrap();
     let ended = run(&["backup", "list", "--config", file.to_str().unwrap()]);
@@ -121,7 +121,7 @@ fn the_version_is_told_with_its_commit_and_is_not_that_of_a_release() {
         assert_eq!(commit.len(), 8, "{version}");
     }
 
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     let node = Node::start(dir.path(), &["--bootstrap"]);
     until("doctor names the version that INFO has", || {
         run(&["doctor", "--addr", &node.addr]).out.contains(version).then_some(())
@@ -130,7 +130,7 @@ fn the_version_is_told_with_its_commit_and_is_not_that_of_a_release() {
 
 #[test]
 fn a_demo_on_a_taken_port_says_so() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Directory::new();
     // A port that leaves free ones after it for the other nodes.
     let taken = (0..)
         .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap())

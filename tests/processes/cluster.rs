@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use tempfile::TempDir;
 
 use crate::client::{Link, Outcome};
 use crate::http;
+use crate::launcher::Directory;
 use crate::patience::{LONG, check_time, say, until};
 use crate::process::{Process, Recipe, free_addr, tail};
 use crate::seed;
@@ -106,9 +106,9 @@ struct Node {
     process: Option<Process>,
 }
 
-/// The cluster. Everything of it is gone when it is dropped.
+/// Dropping a cluster kills its nodes, and deletes its directory unless the test has failed.
 pub(crate) struct Cluster {
-    dir: TempDir,
+    dir: Directory,
     nodes: Vec<Node>,
     flags: Vec<String>,
     seed: u64,
@@ -155,7 +155,7 @@ impl Cluster {
             None => format!("{} {command} (the test at {place})", seed::assignment(seed)),
         };
         Self {
-            dir: TempDir::with_prefix("quorate-test-").unwrap(),
+            dir: Directory::with_prefix("quorate-test-"),
             nodes: Vec::new(),
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             seed,

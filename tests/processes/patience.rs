@@ -2,36 +2,13 @@
 
 use std::fmt::Write as _;
 use std::io::Write as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+pub(crate) use crate::launcher::until;
 
 /// For whatever takes an election, a restart or a join on a machine that is busy with something
 /// else.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
-
-/// Between two questions.
-const PAUSE: Duration = Duration::from_millis(10);
-
-/// Asks until there is an answer.
-///
-/// # Panics
-/// At the deadline, with the last reason why there was none.
-#[track_caller]
-pub(crate) fn until<T>(
-    what: &str,
-    limit: Duration,
-    mut ask: impl FnMut() -> Result<T, String>,
-) -> T {
-    let deadline = Instant::now() + limit;
-    loop {
-        match ask() {
-            Ok(answer) => return answer,
-            Err(reason) if Instant::now() >= deadline => {
-                panic!("{what}: not within {limit:?}: {reason}")
-            }
-            Err(_) => std::thread::sleep(PAUSE),
-        }
-    }
-}
 
 /// Asserts that `took` is below `limit`, but only if `QUORATE_TEST_TIMING=1`, which the full CI run
 /// sets. A busy machine can exceed any limit, so other runs only report the excess.

@@ -10,18 +10,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::patience::until;
+use crate::launcher;
+pub(crate) use crate::launcher::Ended;
 
 /// A command ends within its own patience.
 const LIMIT: Duration = Duration::from_secs(90);
-
-/// How it ended and what it said.
-#[derive(Debug)]
-pub(crate) struct Ended {
-    pub(crate) code: Option<i32>,
-    pub(crate) out: String,
-    pub(crate) err: String,
-}
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
@@ -71,29 +64,15 @@ fn build() -> String {
 /// `quorate` with `args`, and without the variables of these tests, which it would take for its
 /// own.
 pub(crate) fn command(args: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(b"QUORATE_") {
-            command.env_remove(name);
-        }
-    }
-    command.env("QUORATE_CONNECTION", "off").args(args);
+    let mut command = launcher::command(binary());
+    command.args(args);
     command
 }
 
 /// Runs `quorate` with `args`.
 #[track_caller]
 pub(crate) fn run(args: &[&str]) -> Ended {
-    let mut command = command(args);
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().unwrap();
-    // What these commands say fits into a pipe.
-    let status = until(&format!("quorate {args:?} ends"), LIMIT, || {
-        child.try_wait().unwrap().ok_or_else(|| "it still runs".to_owned())
-    });
-    let output = child.wait_with_output().unwrap();
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Ended { code: status.code(), out: text(&output.stdout), err: text(&output.stderr) }
+    launcher::run(command(args).stdin(Stdio::null()), LIMIT)
 }
 
 /// Runs it; it must succeed. What it said.

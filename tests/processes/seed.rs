@@ -21,7 +21,7 @@ pub(crate) fn configured() -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{VARIABLE} is not a number: {text}")))
 }
 
-/// Returns a new random number on every call. Only soak tests and port selection may use it.
+/// Returns a new random number on every call. Only soak tests may use it.
 pub(crate) fn fresh() -> u64 {
     RandomState::new().hash_one(std::process::id())
 }

@@ -58,6 +58,8 @@ mod import;
 mod inspect;
 mod io_threads;
 mod joining;
+#[path = "../kit/launcher.rs"]
+mod launcher;
 mod leaving;
 mod life;
 mod loading;

@@ -67,15 +67,6 @@ impl WallClock {
     }
 }
 
-/// What libfaketime leaves behind of a process that was killed: a later process of the same number
-/// would find it.
-pub(crate) fn forget(pid: u32) {
-    for left in [format!("faketime_shm_{pid}"), format!("sem.faketime_sem_{pid}")] {
-        // Most processes have none.
-        drop(fs::remove_file(Path::new("/dev/shm").join(left)));
-    }
-}
-
 fn wall_ms() -> i64 {
     i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
 }
