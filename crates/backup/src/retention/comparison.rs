@@ -52,7 +52,9 @@ pub(super) fn compare(earlier: &Census, later: &Census) -> BTreeMap<Scope, Chang
         for (db, database) in (0..).zip(&old.databases) {
             let scope = Scope::Database(old.namespace, db);
             let successor = successor_in(new, database);
-            if successor.is_none() && database.keys > 0 {
+            // A shard also discards a database that a split has moved to another namespace.
+            let has_moved = || !later.namespaces.under(db, b"").contains(&old.namespace);
+            if successor.is_none() && database.keys > 0 && !has_moved() {
                 flushed.insert(scope);
             }
             changes.entry(scope).or_default().add(database.keys, successor.map_or(0, |it| it.keys));
@@ -176,6 +178,15 @@ pub(super) mod tests {
         let by_database = |id| [shard(1, &[(0, 90), (1, 0)]), shard(2, &[(0, 0), (id, 10)])];
         assert_eq!(losses(&before, &by_database(1)), []);
         assert_eq!(losses(&before, &by_database(16)), [(1, 1, 10)]);
+    }
+
+    #[test]
+    fn a_database_that_its_old_shard_has_discarded_after_a_split_is_no_loss() {
+        let before = [shard(1, &[(0, 90), (1, 10)])];
+        let after = |id, keys| [shard(1, &[(0, 90), (16, 0)]), shard(2, &[(16, 0), (id, keys)])];
+        assert_eq!(losses(&before, &after(1, 10)), []);
+        assert_eq!(losses(&before, &after(1, 4)), [(1, 1, 6)]);
+        assert_eq!(losses(&before, &after(17, 50)), [(1, 1, 10)]);
     }
 
     #[test]
