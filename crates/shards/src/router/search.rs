@@ -75,7 +75,10 @@ impl IndexLookup {
         answers: Vec<Answer>,
         routes: &Routes,
     ) -> Answer {
-        if self.asks_all_shards && kind == Kind::Read {
+        if !self.is_read {
+            // An earlier search of the same pipeline may have stored the location again.
+            routes.node_wide.indexes.lock().forget(&self.name);
+        } else if self.asks_all_shards && kind == Kind::Read {
             self.record_location(parts, &answers, routes);
         }
         merge(kind, answers)

@@ -83,6 +83,18 @@ fn a_search_with_an_outdated_location_never_runs_after_a_later_write() {
 }
 
 #[test]
+fn a_search_that_is_pipelined_before_a_drop_leaves_no_outdated_location() {
+    let world = &mut eight_shards(1);
+    let client = &mut world.open();
+    set_indexes(world, &["{a}"]);
+    send(client, &[SEARCH, "FT.DROPINDEX books", CREATE_B]);
+    assert_eq!(world.answers(client), [Reply::bulk(b"{a}"), Reply::Ok, Reply::Ok].map(Ok));
+
+    send(client, &[SEARCH, "SET {b}1 new"]);
+    assert_eq!(world.answers(client)[0], Ok(Reply::bulk(b"{b}")));
+}
+
+#[test]
 fn a_search_follows_its_index_through_a_split() {
     let world = &mut eight_shards(1);
     let client = &mut world.open();
