@@ -59,6 +59,14 @@ impl Server {
         self.validate(name, value).map(|apply| apply())
     }
 
+    /// Checks the value of one setting like [`Server::set`], but changes nothing.
+    ///
+    /// # Errors
+    /// Returns Redis' error text if the value is invalid.
+    pub fn check(&self, name: &str, value: &str) -> Result<(), String> {
+        self.validate(name, value).map(drop)
+    }
+
     /// Checks that the open file limit can be raised for `connections` clients.
     ///
     /// # Errors

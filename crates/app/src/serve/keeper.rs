@@ -306,12 +306,13 @@ impl Keeper {
         let text = value.as_deref().map(|it| live::for_config(name, it)).transpose();
         let (text, Sources { flags, base, stored, .. }) = (text.map_err(refused)?, &self.sources);
         if SERVE.flag(name).is_none() {
-            if !changing.is_check {
-                let stored = stored.with(name, text.as_deref(), base);
-                let value = text.unwrap_or_else(|| self.running.default(name));
-                self.running.set_without_flag(name, &value).map_err(refused)?;
-                self.sources.stored = stored;
+            let stored = stored.with(name, text.as_deref(), base);
+            let value = text.unwrap_or_else(|| self.running.default(name));
+            if changing.is_check {
+                return self.running.check_without_flag(name, &value).map_err(refused);
             }
+            self.running.set_without_flag(name, &value).map_err(refused)?;
+            self.sources.stored = stored;
             return Ok(());
         }
         let (stored, effect) = {

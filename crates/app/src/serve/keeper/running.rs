@@ -123,6 +123,11 @@ impl Running {
         Ok(())
     }
 
+    /// Validates a value for one of the settings that only CONFIG has.
+    pub(super) fn check_without_flag(&self, name: &str, value: &str) -> Result<(), String> {
+        self.resp.check(name, value)
+    }
+
     /// Changes one of the settings that only CONFIG has.
     pub(super) fn set_without_flag(&mut self, name: &str, value: &str) -> Result<(), String> {
         self.resp.set(name, value)?;
