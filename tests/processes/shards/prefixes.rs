@@ -105,6 +105,8 @@ fn commands_preview_the_selected_keys_and_reject_a_pattern_that_nothing_uses() {
         let is_shown = ended.out.contains(expected) || ended.err.contains(expected);
         assert!(ended.code == Some(0) && is_shown, "{line}: {ended:?}");
     }
+    // Taken literally, the pattern would divide this index.
+    tell(&cluster, "FT.CREATE jobs PREFIX 1 bull: SCHEMA name TAG");
     for line in [
         "shard split --prefix bull:* --yes",
         "shard grow 2 --prefix bull:* --yes",

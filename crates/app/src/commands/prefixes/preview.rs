@@ -32,8 +32,17 @@ struct Measured {
 /// Rejects prefixes that were meant as patterns, and then describes the selected keys.
 ///
 /// # Errors
-/// A prefix ends with `*`, and nothing in the cluster shows that the `*` is meant literally.
+/// A prefix ends with a `*` that is not meant literally.
 pub(crate) async fn review(cluster: &Cluster, prefixes: &[Prefix]) -> Result<Vec<String>, Failure> {
+    reject_patterns(cluster, prefixes).await?;
+    Ok(describe(cluster, prefixes).await)
+}
+
+/// Rejects prefixes that were meant as patterns.
+///
+/// # Errors
+/// A prefix ends with `*`, and nothing in the cluster shows that the `*` is meant literally.
+pub(crate) async fn reject_patterns(cluster: &Cluster, prefixes: &[Prefix]) -> Result<(), Failure> {
     for prefix in prefixes {
         if let Err(why) = check_not_pattern(prefix.bytes())
             && !is_in_use(cluster, prefix).await?
@@ -41,7 +50,7 @@ pub(crate) async fn review(cluster: &Cluster, prefixes: &[Prefix]) -> Result<Vec
             return Err(Failure::usage(format!("no key has the {prefix}: {why}")));
         }
     }
-    Ok(describe(cluster, prefixes).await)
+    Ok(())
 }
 
 /// Returns true if a key, a namespace or the cache list already has `prefix`. Commands must remain

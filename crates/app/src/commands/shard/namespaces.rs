@@ -62,6 +62,11 @@ impl<'a> Request<'a> {
             return Ok(None);
         }
         let duration = traffic::duration(layers)?;
+        let (cluster, force) = (watch.cluster(), layers.is_on("force")?);
+        // Order matters: the cluster's checks take a pattern literally, so their advice misleads.
+        if !force {
+            preview::reject_patterns(&cluster, prefixes).await?;
+        }
         send(watch, &self.growth.dry_run()).await?;
         let is_running = !prefixes.is_empty() && before.is_splitting(prefixes);
         if is_running || before.shards_of(prefixes).len() as u64 >= shards {
@@ -72,12 +77,7 @@ impl<'a> Request<'a> {
             1 => format!("The keys of {} move to a new shard.", self.subject()),
             _ => format!("The keys of {} are spread over {shards} shards.", self.subject()),
         }];
-        let (cluster, force) = (watch.cluster(), layers.is_on("force")?);
-        lines.extend(if force {
-            preview::describe(&cluster, prefixes).await
-        } else {
-            preview::review(&cluster, prefixes).await?
-        });
+        lines.extend(preview::describe(&cluster, prefixes).await);
         let notes = [
             Some(NEVER_MERGED),
             namespace.is_none().then_some(SEPARATED),
