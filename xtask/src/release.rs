@@ -19,7 +19,7 @@ pub(crate) fn package(options: &str) -> CommandLine {
 
 /// The path of the last release's binary, which exists after [`build_commands`] have run.
 pub(crate) fn binary() -> String {
-    env::var(VARIABLE).unwrap_or_else(|_| format!("{}/target/release/quorate", directory()))
+    env::var(VARIABLE).unwrap_or_else(|_| format!("{}/target/debug/quorate", directory()))
 }
 
 /// Whether the binary exists, or can be built from the history of this clone.
@@ -28,6 +28,7 @@ pub(crate) fn is_available() -> bool {
 }
 
 /// The binary is built once and kept below `target`, so later calls return no commands.
+/// The upgrade measures no speed, so a debug build suffices, which compiles much faster.
 pub(crate) fn build_commands() -> Vec<CommandLine> {
     if !needs_build() {
         return Vec::new();
@@ -38,7 +39,7 @@ pub(crate) fn build_commands() -> Vec<CommandLine> {
         format!("git archive --output {dir}.tar {RELEASED}"),
         format!("tar -xf {dir}.tar -C {dir}"),
         format!(
-            "cargo build --release --locked --manifest-path {dir}/Cargo.toml \
+            "cargo build --locked --manifest-path {dir}/Cargo.toml \
              --target-dir {dir}/target"
         ),
     ];
