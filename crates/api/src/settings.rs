@@ -16,7 +16,7 @@ pub struct LiveSettings {
     pub max_memory_bytes: u64,
     /// The limit on the history of versioned keys, or `None` for the default.
     pub history_bytes: Option<u64>,
-    /// How long writes wait for a running script.
+    /// How long writes wait for a running script before they are rejected. Zero disables the limit.
     pub busy_reply_threshold: Duration,
 }
 

@@ -76,8 +76,8 @@ impl Replica {
         let is_stalled = self.apply_queue.stalled_for(self).is_some()
             || (log.in_flight() > 0 && log.delay() > patience);
         // Without a threshold, writes wait instead of being refused, which deserves the alarm too.
-        let threshold = Some(self.settings.busy_reply_threshold).filter(|it| !it.is_zero());
-        let is_busy = self.scripts.running_for(now) > Some(threshold.unwrap_or(patience));
+        let threshold = self.script_wait_limit().unwrap_or(patience);
+        let is_busy = self.scripts.running_for(now) > Some(threshold);
         let mut kinds = AlarmKinds::default();
         kinds.add_if(AlarmKind::NotServing, self.trouble().is_some());
         kinds.add_if(AlarmKind::MemoryFull, is_over_memory && !self.is_limit_a_quota());

@@ -351,7 +351,7 @@ impl ReplicaContext {
 
     /// The memory limit of the process.
     pub fn machine_memory_bytes(&self) -> u64 {
-        self.settings.max_memory_bytes
+        self.settings.live.max_memory_bytes
     }
 
     /// The smallest memory limit of all nodes. With shards, `memory_limit` is only a share of it.
@@ -544,7 +544,7 @@ impl ReplicaContext {
 
     /// The memory that is left for a large result.
     pub(crate) fn spare_bytes(&self) -> u64 {
-        let (keyspace, limit) = (self.keyspace(), self.settings.max_memory_bytes);
+        let (keyspace, limit) = (self.keyspace(), self.settings.live.max_memory_bytes);
         let Some(share) = &self.memory_share else { return keyspace.spare_bytes(limit) };
         keyspace.spare_bytes(limit.saturating_sub(share.others_memory())).max(reserve(limit))
     }
@@ -559,7 +559,7 @@ impl ReplicaContext {
 impl ReplicaContext {
     /// Recomputes this replica's limits from the smallest memory limit of all members.
     pub(crate) fn take_smallest_limit(&mut self, smallest_bytes: u64) {
-        let views_bytes = (reserve(self.settings.max_memory_bytes) / 2).min(HELD_BYTES_MAX);
+        let views_bytes = (reserve(self.settings.live.max_memory_bytes) / 2).min(HELD_BYTES_MAX);
         self.views_bytes_max = self.settings.share.of_u64(views_bytes);
         let own_bytes = self.own_memory_limit();
         if let Some(share) = &mut self.memory_share {
@@ -668,7 +668,7 @@ impl ReplicaContext {
     /// True if keyspace views pin so many old values that this node has exceeded its memory
     /// reserve.
     pub fn holds_too_much(&self) -> bool {
-        let (keyspace, own) = (self.keyspace(), self.settings.max_memory_bytes);
+        let (keyspace, own) = (self.keyspace(), self.settings.live.max_memory_bytes);
         let (UsageAndLimit { used, limit, .. }, beyond) = match self.memory_share {
             Some(_) => (self.level(), self.memory_reserve),
             None => (UsageAndLimit::own(keyspace.used_bytes(), own), reserve(own)),

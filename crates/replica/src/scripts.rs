@@ -45,9 +45,9 @@ pub(crate) struct ScriptRuntime {
 /// The memory limits of a script. A replica runs up to three scripts at a time, and each needs
 /// enough memory to copy the largest value.
 #[inline]
-pub(crate) fn limits(Settings { max_memory_bytes, share, .. }: &Settings) -> Limits {
+pub(crate) fn limits(Settings { live, share, .. }: &Settings) -> Limits {
     let (whole, most) =
-        (usize::try_from(max_memory_bytes / 8).unwrap_or(usize::MAX), Limits::default());
+        (usize::try_from(live.max_memory_bytes / 8).unwrap_or(usize::MAX), Limits::default());
     let memory_bytes = share.of(whole).clamp(3 * VALUE_BYTES_MAX, most.memory_bytes);
     Limits { memory_bytes, kept_bytes: share.of(most.kept_bytes) }
 }

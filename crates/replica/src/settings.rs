@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_api::buffers::Pool;
 use quorate_api::load::Ledger;
+use quorate_api::settings::LiveSettings;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::{Pace, Share};
@@ -22,9 +23,9 @@ pub struct Settings {
     pub consistency: Consistency,
     /// The timing parameters of the Raft group.
     pub pace: Pace,
-    /// Writes that grow the data are refused when the engine holds more. With shards, this is the
-    /// limit of the whole process.
-    pub max_memory_bytes: u64,
+    /// The settings that can change while the node runs. With shards, the memory limit applies to
+    /// the whole process.
+    pub live: LiveSettings,
     /// This replica's share of the other process-wide limits.
     pub share: Share,
     /// Which keys are evicted beyond the memory limit. It takes effect when this replica leads.
@@ -38,8 +39,6 @@ pub struct Settings {
     pub scrub_every: Duration,
     /// How long a command waits for a leader before it is refused.
     pub patience: Duration,
-    /// Writes are rejected once a script has blocked them for this long. Zero disables this.
-    pub busy_reply_threshold: Duration,
     /// The longest transaction on versioned keys that this node accepts from its clients.
     pub txn_limits: TxnLimits,
     /// The node's memory for requests and replies.

@@ -39,7 +39,7 @@ pub(super) fn apply_on_lane(
     machine.keyspace_mut().lend_listeners(on.machine.keyspace_mut());
     let is_ours = |one: &ProposedEntry| (one.index, one.term) == (entry.index, entry.term);
     let is_proposer = writes.proposed.iter().any(is_ours);
-    let mut kept = BufferedReplies::new(on.node, is_proposer, on.settings.max_memory_bytes);
+    let mut kept = BufferedReplies::new(on.node, is_proposer, on.settings.live.max_memory_bytes);
     let clock = Arc::clone(&on.env.clock);
     on.jobs.run(&*on.lanes.long_entries, move || {
         let mut stopwatch = Stopwatch::start(&*clock);

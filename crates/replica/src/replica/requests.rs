@@ -132,7 +132,8 @@ impl Replica {
     /// Adopts the node's live settings, even for a script that is already running. The memory limit
     /// is excluded, because the caller must also report a new limit to the other members.
     pub fn adopt_settings(&mut self, live: &LiveSettings) {
-        self.local.settings.busy_reply_threshold = live.busy_reply_threshold;
+        let own = &mut self.local.settings.live;
+        *own = LiveSettings { max_memory_bytes: own.max_memory_bytes, ..*live };
     }
 
     /// Sets the text that explains what this node is waiting for while it belongs to no cluster.
@@ -221,7 +222,7 @@ impl Replica {
 
     /// Changes this node's own memory limit.
     pub fn limit_memory(&mut self, bytes: u64) {
-        self.local.settings.max_memory_bytes = bytes;
+        self.local.settings.live.max_memory_bytes = bytes;
     }
 
     /// In a shard: sets the quotas that the root group stores.

@@ -293,7 +293,7 @@ impl MemberProgress {
 
 fn no_space(on: &ReplicaContext) -> String {
     let (bytes_max, entries_max) = on.log_kept_max();
-    let is_limited = on.settings.max_memory_bytes < u64::MAX;
+    let is_limited = on.settings.live.max_memory_bytes < u64::MAX;
     let memory = is_limited.then(|| format!(", and its memory limit allows {entries_max} entries"));
     format!(
         "the leader could not keep the log entries that the member still needs, and is starting \

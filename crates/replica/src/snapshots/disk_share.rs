@@ -318,7 +318,7 @@ impl ReplicaContext {
     /// archive.
     pub fn log_kept_max(&self) -> (u64, u64) {
         let entries =
-            self.settings.share.of_u64(reserve(self.settings.max_memory_bytes)) / INDEX_BYTES;
+            self.settings.share.of_u64(reserve(self.settings.live.max_memory_bytes)) / INDEX_BYTES;
         (self.disk_share.log_bytes() / 4 * KEPT_QUARTERS, entries)
     }
 

@@ -22,12 +22,18 @@ use crate::write::batch::{Batch, InboundBatch, LostBatch, PendingWrites, SentBat
 pub(crate) const FULL: &str = quorate_api::error::DISK_FULL;
 const SILENT: &str = quorate_api::error::LEADER_SILENT;
 
+impl ReplicaContext {
+    /// Returns how long writes wait for a running script, or `None` if they wait without a limit.
+    pub(crate) fn script_wait_limit(&self) -> Option<Duration> {
+        Some(self.settings.live.busy_reply_threshold).filter(|threshold| !threshold.is_zero())
+    }
+}
+
 impl PendingWrites {
     /// Called on each tick. Rejects the writes that wait for a script, if the script's running time
     /// `ran` exceeds the busy threshold.
     pub(crate) fn refuse_if_busy(&mut self, on: &mut ReplicaContext, ran: Option<Duration>) {
-        let threshold = on.settings.busy_reply_threshold;
-        if !threshold.is_zero() && ran.is_some_and(|ran| ran > threshold) {
+        if on.script_wait_limit().is_some_and(|limit| ran > Some(limit)) {
             self.refuse_as_busy(on);
         }
     }
@@ -185,7 +191,9 @@ impl PendingWrites {
                 ForwardRefusal::Unusable
             }
             Ok(_) if !leads => ForwardRefusal::NotLeader,
-            Ok(_) if self.inbound_is_full(on.settings.max_memory_bytes) => ForwardRefusal::Busy,
+            Ok(_) if self.inbound_is_full(on.settings.live.max_memory_bytes) => {
+                ForwardRefusal::Busy
+            }
             Ok((answers, work)) => {
                 on.count_arguments(work.args);
                 let forwarded =

@@ -13,6 +13,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_api::command::FORMAT_NEWEST;
+use quorate_api::settings::LiveSettings;
 use quorate_api::{AdminReply, Call, Consistency, Error, OwnedCall, Reply, Status, Transaction};
 use quorate_consensus::log::{Log, LogConfig};
 use quorate_consensus::peers::ClusterId;
@@ -135,13 +136,16 @@ fn settings() -> Settings {
         factory: Arc::new(MemoryFactory),
         consistency: Consistency::Linearizable,
         pace: Pace::default(),
-        max_memory_bytes: u64::MAX,
+        live: LiveSettings {
+            max_memory_bytes: u64::MAX,
+            history_bytes: None,
+            busy_reply_threshold: Duration::from_secs(5),
+        },
         share: quorate_consensus::Share::WHOLE,
         snapshot_log_bytes: 256 << 20,
         entries_kept: 1024,
         scrub_every: Duration::from_secs(86_400),
         patience: Duration::from_secs(3),
-        busy_reply_threshold: Duration::from_secs(5),
         txn_limits: quorate_api::versioned::TxnLimits::DEFAULT,
         buffers: quorate_api::buffers::Pool::default(),
         ledger: quorate_api::load::Ledger::default(),
