@@ -8,7 +8,7 @@ use std::path::Path;
 use libfuzzer_sys::fuzz_target;
 use quorate_api::{OwnedArgs, command};
 use quorate_consensus::snapshot::SnapshotStore;
-use quorate_consensus::{Configuration, GroupId, Index, NodeId, SnapshotMark, Term};
+use quorate_consensus::{GroupId, Index, MembershipConfig, NodeId, SnapshotMetadata, Term};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::snapshot::{Restore, export};
 use quorate_keyspace::{Keyspace, Moment};
@@ -50,8 +50,8 @@ fuzz_target!(|input: (Vec<u8>, Vec<(u16, Vec<u8>)>)| {
     let env = quorate_env::real::env();
     let store = SnapshotStore::open(env.disk.clone(), &dir, GroupId(1)).expect("a new directory");
     let keyspace = keyspace();
-    let configuration = Configuration { voters: vec![NodeId(1)], ..Configuration::default() };
-    let mark = SnapshotMark { index: Index(39), term: Term(1), configuration };
+    let configuration = MembershipConfig { voters: vec![NodeId(1)], ..MembershipConfig::default() };
+    let mark = SnapshotMetadata { index: Index(39), term: Term(1), configuration };
     let mut writer = store.writer(&mark).expect("space");
     export(&*keyspace.view(), &mut |piece| {
         writer.write(piece).expect("space");

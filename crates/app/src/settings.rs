@@ -28,7 +28,7 @@ use quorate_api::limits::{TXN_OPS_MAX, TXN_OPS_RAISED_MAX};
 use quorate_api::{Consistency, EvictionPolicy, size};
 use quorate_backup::Plan;
 use quorate_node::live_settings;
-use quorate_node::shards::Sharding;
+use quorate_node::shards::NodeShardingRole;
 use tracing_subscriber::EnvFilter;
 
 use crate::commands::backup;
@@ -143,8 +143,8 @@ fn joining(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
     server.node.entrance = entrance(layers)?;
     server.node.seeds = addrs(layers, "peers")?;
     server.node.sharding = match layers.parse("shards", shards)? {
-        Some(shards @ 1..) => Sharding::Root { shards },
-        Some(0) | None => Sharding::None,
+        Some(shards @ 1..) => NodeShardingRole::Root { shards },
+        Some(0) | None => NodeShardingRole::None,
     };
     server.node.learner = layers.is_on("learner")?;
     server.node.zone = layers.parse("zone", id)?.unwrap_or_default();

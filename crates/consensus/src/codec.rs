@@ -49,12 +49,12 @@ pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// Reads from a shared buffer; byte strings are slices of it, not copies.
 #[derive(Clone, Debug)]
-pub struct Reader {
+pub struct WireReader {
     bytes: Bytes,
     at: usize,
 }
 
-impl Reader {
+impl WireReader {
     /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: Bytes) -> Self {
         Self { bytes, at: 0 }
@@ -184,7 +184,7 @@ mod tests {
                 put_varint(&mut out, *number);
                 put_bytes(&mut out, bytes);
             }
-            let mut reader = Reader::new(out.into());
+            let mut reader = WireReader::new(out.into());
             for (number, bytes) in &values {
                 prop_assert_eq!(reader.varint(), Ok(*number));
                 let read = reader.bytes().unwrap();
@@ -195,7 +195,7 @@ mod tests {
 
         #[test]
         fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
-            let mut reader = Reader::new(bytes.into());
+            let mut reader = WireReader::new(bytes.into());
             while reader.left() > 0 && reader.bytes().is_ok() && reader.varint().is_ok() {}
         }
     }
@@ -204,6 +204,6 @@ mod tests {
     fn a_count_that_lies_is_refused_before_anything_is_allocated() {
         let mut out = Vec::new();
         put_varint(&mut out, u64::MAX);
-        assert_eq!(Reader::new(out.into()).count(8), Err(DecodeError::Short));
+        assert_eq!(WireReader::new(out.into()).count(8), Err(DecodeError::Short));
     }
 }

@@ -6,12 +6,12 @@ use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };
 
-use crate::codec::{DecodeError, Reader, put_varint};
+use crate::codec::{DecodeError, WireReader, put_varint};
 use crate::id::NodeId;
 
 /// A group's members by role. The order of ids has no meaning; they are kept sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Configuration {
+pub struct MembershipConfig {
     /// The voters. During joint consensus, these are the voters of the new configuration.
     pub voters: Vec<NodeId>,
     /// Members without a vote.
@@ -22,7 +22,7 @@ pub struct Configuration {
     pub learners_next: Vec<NodeId>,
 }
 
-impl Configuration {
+impl MembershipConfig {
     /// A group of one voter.
     pub fn of_one(node: NodeId) -> Self {
         Self { voters: vec![node], ..Self::default() }
@@ -68,12 +68,12 @@ impl Configuration {
         out
     }
 
-    /// Reads what [`Configuration::encode`] wrote.
+    /// Reads what [`MembershipConfig::encode`] wrote.
     ///
     /// # Errors
     /// The bytes are not a configuration.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = WireReader::new(bytes);
         let mut list = || -> Result<Vec<NodeId>, DecodeError> {
             let count = reader.count(1)?;
             (0..count).map(|_| reader.varint().map(NodeId)).collect()
@@ -202,7 +202,7 @@ impl ConfigurationChange {
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = WireReader::new(bytes);
         let count = reader.count(2)?;
         let mut steps = Vec::with_capacity(count);
         for _ in 0..count {
@@ -255,28 +255,28 @@ mod tests {
     #[test]
     fn a_joint_configuration_needs_both_majorities() {
         let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-        let joint = Configuration {
+        let joint = MembershipConfig {
             voters: nodes(&[1, 2, 3]),
             voters_outgoing: nodes(&[1, 4, 5]),
-            ..Configuration::default()
+            ..MembershipConfig::default()
         };
         assert!(joint.has_quorum(|node| [1, 2, 4].contains(&node.0)));
         assert!(!joint.has_quorum(|node| [1, 2, 3].contains(&node.0)));
     }
 
     /// Returns the configuration that raft-rs computes when it applies `change`.
-    fn by_raft(configuration: &Configuration, change: &ConfigurationChange) -> Configuration {
+    fn by_raft(configuration: &MembershipConfig, change: &ConfigurationChange) -> MembershipConfig {
         let store = raft::storage::MemStorage::new_with_conf_state(configuration.to_raft());
         let config = raft::Config { id: 1, ..raft::Config::default() };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let mut node = raft::RawNode::new(&config, store, &logger).unwrap();
-        Configuration::from_raft(&node.apply_conf_change(&change.to_raft()).unwrap())
+        MembershipConfig::from_raft(&node.apply_conf_change(&change.to_raft()).unwrap())
     }
 
     #[test]
     fn a_change_is_followed_as_raft_follows_it() {
         use MemberChange::{AddLearner, Promote, Remove};
-        let mut configuration = Configuration::of_one(NodeId(1));
+        let mut configuration = MembershipConfig::of_one(NodeId(1));
         for steps in [
             &[AddLearner(NodeId(2))][..],
             &[Promote(NodeId(2))],
@@ -301,13 +301,13 @@ mod tests {
 
     #[test]
     fn the_bytes_of_a_configuration_are_fixed() {
-        let configuration = Configuration {
+        let configuration = MembershipConfig {
             voters: vec![NodeId(1), NodeId(300)],
             learners: vec![NodeId(2)],
-            ..Configuration::default()
+            ..MembershipConfig::default()
         };
         assert_eq!(configuration.encode(), [2, 1, 0xac, 2, 1, 2, 0, 0]);
-        assert_eq!(Configuration::decode(configuration.encode().into()), Ok(configuration));
+        assert_eq!(MembershipConfig::decode(configuration.encode().into()), Ok(configuration));
     }
 
     #[test]

@@ -33,18 +33,18 @@ use quorate_env::Mono;
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, RawNode, StateRole};
 
-use crate::configuration::{Configuration, ConfigurationChange};
+use crate::configuration::{ConfigurationChange, MembershipConfig};
 use crate::lease::LeaderLease;
-use crate::log::{HardState, Log, WriteTicket};
+use crate::log::{HardState, Log, LogWriteId};
 use crate::observer::GroupObserver;
 use crate::planted::{self, Planted};
-use crate::tail::{CachedRaftStorage, SharedLog, SnapshotMark};
+use crate::tail::{CachedRaftStorage, SharedLog, SnapshotMetadata};
 use crate::{GroupId, Index, NodeId, Term, message};
 
-pub use advance::LogFailed;
-pub use compaction::EntryFetch;
+pub use advance::FatalLogError;
+pub use compaction::EntryFetchRequest;
 pub use fork::TERMS_APART;
-pub use guard::{CampaignBlocker, PossiblyLostEntry};
+pub use guard::{NoCampaignReason, PossiblyLostEntry};
 pub use members::ReplicationProgress;
 
 /// The Raft timing parameters of a group. All members must use the same values.
@@ -61,7 +61,7 @@ pub struct Pace {
 
 /// Returns the size limit of one append, so that all appends in flight to a follower fit within
 /// this member's `share` of the node's limits.
-fn append_bytes(share: crate::Share) -> u64 {
+fn append_bytes(share: crate::ReplicaResourceShare) -> u64 {
     share.of_u64(APPENDS_IN_FLIGHT as u64 * APPEND_BYTES) / APPENDS_IN_FLIGHT as u64
 }
 
@@ -89,7 +89,7 @@ impl Pace {
 
 /// The parameters and the recovered state with which a group starts.
 #[derive(Clone, Debug)]
-pub struct GroupStart {
+pub struct GroupStartParams {
     /// The ID of the group.
     pub group: GroupId,
     /// This node's ID in the group.
@@ -99,11 +99,11 @@ pub struct GroupStart {
     /// The hard state from the log.
     pub hard_state: HardState,
     /// The group's membership as of `applied`.
-    pub configuration: Configuration,
+    pub configuration: MembershipConfig,
     /// The last entry that the engine has applied.
     pub applied: Index,
     /// The newest snapshot file.
-    pub snapshot: Option<SnapshotMark>,
+    pub snapshot: Option<SnapshotMetadata>,
     /// Set if recovery truncated log entries that this member may have acknowledged. The member
     /// then votes only for candidates whose logs reach this entry.
     pub doubt: Option<PossiblyLostEntry>,
@@ -194,7 +194,7 @@ pub enum EntryBody {
         /// The change with its context.
         change: ConfigurationChange,
         /// The group's membership from this entry on.
-        configuration: Configuration,
+        configuration: MembershipConfig,
     },
 }
 
@@ -209,9 +209,9 @@ pub struct GroupOutput {
     /// The read index covers every entry that was committed when the round began.
     pub reads: Vec<(u64, Index)>,
     /// Members that need a snapshot. Report each transfer's result with [`Group::snapshot_sent`].
-    pub send_snapshot: Vec<(NodeId, SnapshotMark)>,
+    pub send_snapshot: Vec<(NodeId, SnapshotMetadata)>,
     /// A received snapshot was accepted: the engine must switch to it now.
-    pub install: Option<SnapshotMark>,
+    pub install: Option<SnapshotMetadata>,
     /// True if the role, the term or the leader has changed.
     pub role_changed: bool,
 }
@@ -262,8 +262,8 @@ impl OutgoingMessage {
 }
 
 /// Outgoing Raft messages that are held until the log write with `ticket` is durable.
-struct HeldMessages {
-    ticket: WriteTicket,
+struct MessagesAwaitingFsync {
+    ticket: LogWriteId,
     number: u64,
     term: Term,
     entries: bool,
@@ -277,14 +277,14 @@ pub struct Group {
     node: NodeId,
     pace: Pace,
     log: SharedLog,
-    waiting: VecDeque<HeldMessages>,
+    waiting: VecDeque<MessagesAwaitingFsync>,
     /// The last index of a snapshot that the owner has installed, until raft-rs is notified that
     /// the snapshot is applied.
     installed: Option<Index>,
     /// The term that is durable on the disk.
     durable_term: Term,
     lease: LeaderLease,
-    rounds: VecDeque<reads::ReadRound>,
+    rounds: VecDeque<reads::ReadHeartbeatRound>,
     next_round: u64,
     asking: reads::ReadQuorumSelector,
     /// The followers that commits do not depend on: their latest acknowledgement arrived after a
@@ -306,7 +306,7 @@ pub struct Group {
     starting: bool,
     /// The ticks without a leader during start-up, which the election timer has not counted yet.
     unled_ticks: usize,
-    early_order: Option<Box<handover::DeferredTransfer>>,
+    early_order: Option<Box<handover::DeferredLeaderTransfer>>,
     /// The owner has a backlog of committed entries to apply, so the group accepts no new entries.
     crowded: bool,
     /// This member's share of [`UNCOMMITTED_BYTES`]. Above this limit, new proposals must wait.
@@ -319,7 +319,7 @@ pub struct Group {
     answered: Vec<NodeId>,
     followers: followers::FollowerTracker,
     /// Set only while this member is a learner that waits to fork off in a shard split.
-    fork: Option<Box<fork::PendingShardFork>>,
+    fork: Option<Box<fork::SplitLearnerState>>,
     observer: Option<Rc<dyn GroupObserver>>,
 }
 
@@ -345,7 +345,7 @@ impl Group {
     ///
     /// # Errors
     /// The log can't be read, or contradicts the snapshot.
-    pub fn start(start: &GroupStart, log: SharedLog) -> Result<Self, GroupError> {
+    pub fn start(start: &GroupStartParams, log: SharedLog) -> Result<Self, GroupError> {
         let hard_state = to_raft(start.hard_state, start.applied);
         let mut tail = CachedRaftStorage::new(
             start.group,
@@ -417,7 +417,7 @@ impl Group {
     /// Ends the start-up phase once all committed entries are applied, because raft-rs reads all
     /// unapplied ones at once before it campaigns. A sole voter then campaigns immediately: no
     /// other member could win, and waiting for a timeout would only delay the first command.
-    fn lead_alone(&mut self) -> Result<(), LogFailed> {
+    fn lead_alone(&mut self) -> Result<(), FatalLogError> {
         let log = &self.raw.raft.raft_log;
         if !self.starting || log.applied < log.committed {
             return Ok(());
@@ -429,7 +429,7 @@ impl Group {
         self.starting = false;
         self.count_unled();
         if self.is_alone() && !self.is_in_doubt() {
-            self.raw.campaign().map_err(|error| LogFailed(error.to_string()))?;
+            self.raw.campaign().map_err(|error| FatalLogError(error.to_string()))?;
         }
         Ok(())
     }
@@ -591,7 +591,7 @@ impl Group {
 
     /// Limits the append size, the uncommitted entries and the entry cache to a new `share` of the
     /// node's limits.
-    pub fn keep_to(&mut self, share: crate::Share) {
+    pub fn keep_to(&mut self, share: crate::ReplicaResourceShare) {
         self.uncommitted_max = share.of(UNCOMMITTED_BYTES);
         self.raw.raft.max_msg_size = append_bytes(share);
         self.raw.mut_store().keep_to(share);

@@ -20,13 +20,13 @@ pub mod snapshot;
 mod tail;
 pub mod untrusted;
 
-pub use configuration::{Configuration, ConfigurationChange, MemberChange};
+pub use configuration::{ConfigurationChange, MemberChange, MembershipConfig};
 pub use group::{
-    CampaignBlocker, CommittedEntry, EntryBody, EntryFetch, Group, GroupError, GroupOutput,
-    GroupRole, GroupStart, LogFailed, OutgoingMessage, Pace, PossiblyLostEntry, ProposeError,
-    ReplicationProgress, TERMS_APART,
+    CommittedEntry, EntryBody, EntryFetchRequest, FatalLogError, Group, GroupError, GroupOutput,
+    GroupRole, GroupStartParams, NoCampaignReason, OutgoingMessage, Pace, PossiblyLostEntry,
+    ProposeError, ReplicationProgress, TERMS_APART,
 };
 pub use id::{GroupId, Index, NodeId, Term};
 pub use lease::RATE_BOUND_PERCENT;
-pub use share::Share;
-pub use tail::{SharedLog, SnapshotMark};
+pub use share::ReplicaResourceShare;
+pub use tail::{SharedLog, SnapshotMetadata};

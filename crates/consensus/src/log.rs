@@ -62,23 +62,23 @@ use quorate_env::Env;
 pub use batch::{HardState, LogBatch, LogEntry};
 pub use config::{LogConfig, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
 pub use error::{LogError, SubmitError, WriteFailure};
-pub use reader::LogReader;
+pub use reader::PreparedLogRead;
 pub use state::PossibleEntryLoss;
 pub use torn_write::TruncationReason;
 
 use crate::id::{GroupId, Index, Term};
-use index::{GroupIndex, LiveEntryCountUpdater};
+use index::{GroupEntryIndex, LiveEntryCountUpdater};
 use queue::WriteQueue;
 
 /// Identifies a submitted batch. Tickets increase in the order of submission.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct WriteTicket(pub u64);
+pub struct LogWriteId(pub u64);
 
 /// Reports whether a submitted batch has become durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteCompletion {
     /// The ticket that was returned when the batch was submitted.
-    pub ticket: WriteTicket,
+    pub ticket: LogWriteId,
     /// `Ok` if the batch is durable. After an error the batch may or may not be durable, and the
     /// log is closed.
     pub result: Result<(), WriteFailure>,
@@ -88,7 +88,7 @@ pub struct WriteCompletion {
 
 /// The state of one Raft group, as [`Log::open`] recovered it from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GroupState {
+pub struct RecoveredGroupState {
     /// The group's current term, vote and commit index.
     pub hard_state: HardState,
     /// The index and term of the last entry that compaction has removed.
@@ -116,7 +116,7 @@ pub struct TailTruncation {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// The state of each group that has ever written to this log.
-    pub groups: BTreeMap<GroupId, GroupState>,
+    pub groups: BTreeMap<GroupId, RecoveredGroupState>,
     /// The truncations that recovery has made. Usually empty.
     pub cuts: Vec<TailTruncation>,
 }
@@ -143,7 +143,7 @@ pub struct LogStats {
 /// The write-ahead log, which stores a node's Raft entries and votes durably.
 #[derive(Debug)]
 pub struct Log {
-    groups: BTreeMap<GroupId, GroupIndex>,
+    groups: BTreeMap<GroupId, GroupEntryIndex>,
     queue: WriteQueue,
 }
 
@@ -163,7 +163,7 @@ impl Log {
         let opened = recovery::open(env, dir, &config)?;
         let states = opened.replay.groups.iter().map(|(id, group)| {
             let state = &group.state;
-            let found = GroupState {
+            let found = RecoveredGroupState {
                 hard_state: state.hard,
                 purged: state.purged,
                 first: group.first(),
@@ -198,7 +198,7 @@ impl Log {
     ///
     /// # Errors
     /// The batch was rejected and the log is unchanged; see [`SubmitError`].
-    pub fn submit(&mut self, batch: LogBatch) -> Result<WriteTicket, SubmitError> {
+    pub fn submit(&mut self, batch: LogBatch) -> Result<LogWriteId, SubmitError> {
         let bytes = batch.bytes();
         self.queue.check(bytes, self.groups.len() + 1)?;
         let known = self.groups.get(&batch.group).map(|group| group.state).unwrap_or_default();
@@ -217,7 +217,7 @@ impl Log {
     ///
     /// # Errors
     /// As [`Log::submit`].
-    pub fn submit_here(&mut self, batch: LogBatch) -> Result<WriteTicket, SubmitError> {
+    pub fn submit_here(&mut self, batch: LogBatch) -> Result<LogWriteId, SubmitError> {
         self.queue.may_block = true;
         let submitted = self.submit(batch);
         self.queue.may_block = false;
@@ -283,12 +283,12 @@ impl Log {
     }
 
     /// Returns this Raft member's share of the process-wide resource limits.
-    pub fn share(&self) -> crate::Share {
+    pub fn share(&self) -> crate::ReplicaResourceShare {
         self.queue.share()
     }
 
     /// Sets this member's share of the process-wide limits, which scales the size of new segments.
-    pub fn keep_to(&mut self, share: crate::Share) {
+    pub fn keep_to(&mut self, share: crate::ReplicaResourceShare) {
         self.queue.keep_to(share);
     }
 
@@ -343,7 +343,7 @@ impl Log {
     /// the first entry that is not durable. Blocks; use [`Log::reader`] to read on another thread.
     ///
     /// # Errors
-    /// See [`Log::reader`] and [`LogReader::read`].
+    /// See [`Log::reader`] and [`PreparedLogRead::read`].
     pub fn entries(
         &self,
         group: GroupId,
@@ -365,7 +365,7 @@ impl Log {
         low: Index,
         high: Index,
         bytes_max: u64,
-    ) -> Result<LogReader, LogError> {
+    ) -> Result<PreparedLogRead, LogError> {
         let not_durable = || LogError::NotDurable { group, index: low };
         let index = self.groups.get(&group).ok_or_else(not_durable)?;
         if low <= index.state.purged.0 {
@@ -378,12 +378,12 @@ impl Log {
             return Err(not_durable());
         }
         let disk = Arc::clone(&self.queue.disk);
-        Ok(LogReader { disk, dir: self.queue.dir.clone(), group, wanted })
+        Ok(PreparedLogRead { disk, dir: self.queue.dir.clone(), group, wanted })
     }
 
     /// Returns the index of the group's first entry, or of its next entry if it has no entries.
     pub fn first_index(&self, group: GroupId) -> Index {
-        self.groups.get(&group).map_or(Index(1), GroupIndex::first)
+        self.groups.get(&group).map_or(Index(1), GroupEntryIndex::first)
     }
 
     /// Returns the index of the group's last entry, or its compaction index if it has no entries.

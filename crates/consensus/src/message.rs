@@ -9,7 +9,7 @@ use bytes::Bytes;
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
-use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
+use crate::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use crate::configuration::ConfigurationChange;
 use crate::log::LogEntry;
 use crate::observer::SentMessage;
@@ -137,7 +137,7 @@ fn encode_entry_head(entry: &Entry, out: &mut Vec<u8>) {
 
 /// Reads one message; entries share the buffer of `bytes`.
 pub(crate) fn decode(bytes: Bytes) -> Result<Message, DecodeError> {
-    let mut reader = Reader::new(bytes);
+    let mut reader = WireReader::new(bytes);
     let tag = reader.u8()?;
     let Some((_, kind)) = KINDS.iter().find(|(known, _)| *known == tag) else {
         return Err(DecodeError::Tag(tag.into()));

@@ -18,7 +18,7 @@ pub struct AppendedEntry {
 
 /// A critical point in the protocol, at which an injected fault does the most harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CriticalPoint {
+pub enum FaultInjectionPoint {
     /// A leader tells its successor to start an election.
     HandsOver,
     /// A leader has appended a change of members.
@@ -57,7 +57,7 @@ pub trait GroupObserver {
     /// `node` appends an entry.
     fn appended(&self, node: NodeId, entry: AppendedEntry);
     /// `node` has reached the critical point `moment`.
-    fn at(&self, node: NodeId, moment: CriticalPoint);
+    fn at(&self, node: NodeId, moment: FaultInjectionPoint);
     /// A member sends a message.
     fn sent(&self, _: SentMessage) {}
 }

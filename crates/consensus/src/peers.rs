@@ -39,12 +39,12 @@ pub use cluster_id::ClusterId;
 pub use connection::Connection;
 pub use dial::{DialError, DialledConnection, all_addrs, dial};
 pub use frame::{FRAME_BYTES_MAX, FrameKind};
-pub use handshake::{ConnectionPurpose, Hello, WIRE_FORMAT, Welcome};
-pub use inbox::{Event, Inbox};
+pub use handshake::{ConnectionPurpose, HandshakeAcceptance, Hello, WIRE_FORMAT};
+pub use inbox::{Inbox, PeerEvent};
 pub use incoming::accept;
 pub use node_info::{Formats, NodeInfo};
 pub use secret::Secret;
-pub use sharding::{IN_A_SPLIT, PASSING_REFUSAL, Sharding, named_shard};
+pub use sharding::{IN_A_SPLIT, NodeShardingRole, PASSING_REFUSAL, named_shard};
 
 /// One of the two links to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +58,7 @@ pub enum LinkKind {
 /// Returns how many of the handshake decoders (HELLO and WELCOME) accept `bytes`, for fuzzing.
 pub(crate) fn decode_handshake(bytes: &bytes::Bytes) -> usize {
     usize::from(Hello::decode(bytes.clone()).is_ok())
-        + usize::from(Welcome::decode(bytes.clone()).is_ok())
+        + usize::from(HandshakeAcceptance::decode(bytes.clone()).is_ok())
 }
 
 /// Returns the number of complete frames at the start of `buffer`.
@@ -68,7 +68,7 @@ pub(crate) fn decode_frames(buffer: &mut bytes::BytesMut) -> usize {
 }
 
 /// Decides which peers may connect, and describes this node to them. The node crate implements it.
-pub trait AdmissionPolicy {
+pub trait PeerAdmissionPolicy {
     /// Returns this node's current handshake information.
     fn info(&self) -> NodeInfo;
     /// Returns the handshake information to send to the given member. It differs from `info` only
@@ -116,10 +116,10 @@ pub trait AdmissionPolicy {
 pub struct Peers {
     env: Env,
     secret: Secret,
-    admission: Rc<dyn AdmissionPolicy>,
+    admission: Rc<dyn PeerAdmissionPolicy>,
     inbox: Inbox,
     beat_every: Duration,
-    links: RefCell<BTreeMap<(NodeId, LinkKind), Rc<link::Link>>>,
+    links: RefCell<BTreeMap<(NodeId, LinkKind), Rc<link::ReconnectingPeerLink>>>,
 }
 
 impl std::fmt::Debug for Peers {
@@ -134,7 +134,7 @@ impl Peers {
     pub fn new(
         env: Env,
         secret: Secret,
-        admission: Rc<dyn AdmissionPolicy>,
+        admission: Rc<dyn PeerAdmissionPolicy>,
         inbox: Inbox,
         pace: Pace,
     ) -> Rc<Self> {
@@ -143,7 +143,7 @@ impl Peers {
     }
 
     /// Limits the queues of existing links to `share`. New links use the inbox's share.
-    pub fn keep_to(&self, share: crate::Share) {
+    pub fn keep_to(&self, share: crate::ReplicaResourceShare) {
         self.links.borrow().values().for_each(|link| link.keep_to(share));
     }
 
@@ -168,7 +168,7 @@ impl Peers {
                         addr: addr.clone(),
                         link_kind,
                     };
-                    let link = link::Link::new(to, self.inbox.share());
+                    let link = link::ReconnectingPeerLink::new(to, self.inbox.share());
                     let parts = link::LinkContext {
                         env: self.env.clone(),
                         secret: self.secret.clone(),
@@ -253,7 +253,11 @@ impl Peers {
     ///
     /// # Errors
     /// The node can't be reached, or refuses.
-    pub async fn ask(&self, addr: &str, purpose: ConnectionPurpose) -> Result<Welcome, DialError> {
+    pub async fn ask(
+        &self,
+        addr: &str,
+        purpose: ConnectionPurpose,
+    ) -> Result<HandshakeAcceptance, DialError> {
         let hello = Hello::to_anyone(self.admission.info(), purpose);
         let dialled = dial(&self.env, &self.secret, addr, hello).await?;
         Ok(dialled.welcome)

@@ -9,17 +9,17 @@ const BYTES_MIN: usize = 1024 * 1024;
 /// Shares apply to limits that delay or retry work, and that always admit one item of any size.
 /// Limits that reject client requests are counted across all members instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Share {
+pub struct ReplicaResourceShare {
     members: u16,
 }
 
-impl Default for Share {
+impl Default for ReplicaResourceShare {
     fn default() -> Self {
         Self::WHOLE
     }
 }
 
-impl Share {
+impl ReplicaResourceShare {
     /// The share of the only member on a node without shards.
     pub const WHOLE: Self = Self { members: 1 };
 
@@ -42,7 +42,8 @@ impl Share {
         (bytes / usize::from(self.members)).max(bytes.min(BYTES_MIN))
     }
 
-    /// Returns one member's share of the node-wide limit `bytes`, like [`Share::of`] for a `u64`.
+    /// Returns one member's share of the node-wide limit `bytes`, like [`ReplicaResourceShare::of`]
+    /// for a `u64`.
     #[inline]
     pub fn of_u64(self, bytes: u64) -> u64 {
         usize::try_from(bytes).map_or(bytes, |bytes| self.of(bytes) as u64)
@@ -55,9 +56,13 @@ mod tests {
 
     #[test]
     fn parts_add_up_to_the_limit_unless_that_leaves_less_than_a_mebibyte() {
-        assert_eq!(Share::WHOLE.of(7), 7);
-        assert_eq!(Share::with_shards(3).of(32 << 20), 8 << 20);
-        assert_eq!(Share::with_shards(64).of(32 << 20), 1 << 20);
-        assert_eq!(Share::with_shards(64).of_u64(4096), 4096, "no part exceeds the whole");
+        assert_eq!(ReplicaResourceShare::WHOLE.of(7), 7);
+        assert_eq!(ReplicaResourceShare::with_shards(3).of(32 << 20), 8 << 20);
+        assert_eq!(ReplicaResourceShare::with_shards(64).of(32 << 20), 1 << 20);
+        assert_eq!(
+            ReplicaResourceShare::with_shards(64).of_u64(4096),
+            4096,
+            "no part exceeds the whole"
+        );
     }
 }

@@ -10,7 +10,8 @@ mod receive;
 mod send;
 
 pub use file::{
-    PieceReader, SnapshotEncoder, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter,
+    SnapshotEncoder, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter,
+    StreamingSnapshotReader,
 };
-pub use receive::{CompletedTransfer, Receiver, Sink};
-pub use send::{PIECE_BYTES, Piece, PieceSource, decode_done, encode_done};
+pub use receive::{CompletedTransfer, Receiver, SnapshotPieceSink};
+pub use send::{PIECE_BYTES, SnapshotPieceReader, SnapshotTransferPiece, decode_done, encode_done};

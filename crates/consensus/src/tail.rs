@@ -14,7 +14,7 @@ use std::rc::Rc;
 use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
 
-use crate::configuration::{Configuration, ConfigurationChange, MemberChange};
+use crate::configuration::{ConfigurationChange, MemberChange, MembershipConfig};
 use crate::group::GroupError;
 use crate::log::Log;
 use crate::message;
@@ -25,13 +25,13 @@ pub type SharedLog = Rc<RefCell<Log>>;
 
 /// The metadata of a snapshot that exists as a durable file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SnapshotMark {
+pub struct SnapshotMetadata {
     /// The index of the last entry that the snapshot includes.
     pub index: Index,
     /// The term of the last entry that the snapshot includes.
     pub term: Term,
     /// The group's membership as of `index`.
-    pub configuration: Configuration,
+    pub configuration: MembershipConfig,
 }
 
 /// A request to read the entries `low..high` from disk for one follower.
@@ -67,8 +67,8 @@ pub(crate) struct CachedRaftStorage {
     /// The index and term of the last entry that compaction removed.
     purged: (u64, u64),
     hard_state: HardState,
-    configuration: Configuration,
-    pub(crate) snapshot: Option<SnapshotMark>,
+    configuration: MembershipConfig,
+    pub(crate) snapshot: Option<SnapshotMetadata>,
     /// True when raft has asked for a snapshot that does not exist.
     pub(crate) snapshot_wanted: Cell<bool>,
     fetches: RefCell<Vec<PendingEntryFetch>>,
@@ -80,7 +80,7 @@ pub(crate) struct CachedRaftStorage {
 }
 
 impl CachedRaftStorage {
-    pub(crate) fn keep_to(&mut self, share: crate::Share) {
+    pub(crate) fn keep_to(&mut self, share: crate::ReplicaResourceShare) {
         self.bytes_max = share.of(TAIL_BYTES);
     }
 
@@ -88,7 +88,7 @@ impl CachedRaftStorage {
         group: GroupId,
         log: SharedLog,
         hard_state: HardState,
-        configuration: Configuration,
+        configuration: MembershipConfig,
     ) -> Self {
         let (index, term) = log.borrow().purged(group);
         let share = log.borrow().share();
@@ -228,7 +228,7 @@ impl CachedRaftStorage {
     }
 
     /// Discards all cached entries, because the log restarts after the snapshot `mark`.
-    pub(crate) fn reset(&mut self, mark: &SnapshotMark) {
+    pub(crate) fn reset(&mut self, mark: &SnapshotMetadata) {
         self.entries.clear();
         self.replay = Vec::new();
         self.promotions.clear();
@@ -247,11 +247,11 @@ impl CachedRaftStorage {
         self.hard_state = state;
     }
 
-    pub(crate) fn set_configuration(&mut self, configuration: Configuration) {
+    pub(crate) fn set_configuration(&mut self, configuration: MembershipConfig) {
         self.configuration = configuration;
     }
 
-    pub(crate) fn configuration(&self) -> &Configuration {
+    pub(crate) fn configuration(&self) -> &MembershipConfig {
         &self.configuration
     }
 

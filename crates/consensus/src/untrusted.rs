@@ -6,11 +6,11 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::codec::Reader;
-use crate::configuration::{Configuration, ConfigurationChange};
+use crate::codec::WireReader;
+use crate::configuration::{ConfigurationChange, MembershipConfig};
 use crate::message;
 use crate::peers;
-use crate::snapshot::{Piece, decode_done, encode_done};
+use crate::snapshot::{SnapshotTransferPiece, decode_done, encode_done};
 
 /// Checks that a value decoded from `bytes` survives an encode and decode round trip. Returns 1 if
 /// `decode` accepts `bytes`, and 0 otherwise.
@@ -40,8 +40,8 @@ pub fn decode_everything(bytes: &[u8]) -> usize {
         out
     });
     taken += come_back(&shared, ConfigurationChange::decode, |change| change.encode().to_vec());
-    taken += come_back(&shared, Configuration::decode, Configuration::encode);
-    taken += come_back(&shared, Piece::decode, |piece| {
+    taken += come_back(&shared, MembershipConfig::decode, MembershipConfig::encode);
+    taken += come_back(&shared, SnapshotTransferPiece::decode, |piece| {
         let mut out = Vec::new();
         piece.encode(&mut out);
         out
@@ -53,7 +53,7 @@ pub fn decode_everything(bytes: &[u8]) -> usize {
     });
     taken += peers::decode_handshake(&shared);
     taken += peers::decode_frames(&mut BytesMut::from(bytes));
-    let mut reader = Reader::new(shared);
+    let mut reader = WireReader::new(shared);
     while reader.left() > 0 && reader.text().is_ok() {
         taken += 1;
     }

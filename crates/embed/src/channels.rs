@@ -12,7 +12,7 @@ use quorate_env::Env;
 use tokio::sync::mpsc;
 
 use crate::error::Error;
-use crate::requests::Request;
+use crate::requests::StoreRequest;
 use crate::store::Store;
 
 /// The capacity of the channel from the node's thread to a `Subscription`. Further messages wait in
@@ -78,7 +78,7 @@ impl Store {
             )));
         }
         let message = quorate_api::Message { topic, payload: Bytes::copy_from_slice(payload) };
-        self.ask(|answer| Request::Publish(message, self.request_timeout(), answer)).await?
+        self.ask(|answer| StoreRequest::Publish(message, self.request_timeout(), answer)).await?
     }
 
     /// Subscribes to `channels`. The subscription receives the messages that are published after
@@ -114,7 +114,7 @@ impl Store {
             names.into_iter().map(|name| topic(kind, name.as_ref())).collect();
         let topics = topics?;
         let (sender, messages) = mpsc::channel(ON_THE_WAY_MAX);
-        self.ask(|answer| Request::Subscribe(topics, self.request_timeout(), sender, answer))
+        self.ask(|answer| StoreRequest::Subscribe(topics, self.request_timeout(), sender, answer))
             .await??;
         Ok(Subscription { store: self.clone(), messages })
     }

@@ -15,9 +15,9 @@ use crate::kv::odd;
 use crate::{Error, Store};
 
 /// A command name, followed by the arguments.
-struct Command(Vec<Vec<u8>>);
+struct CommandArgs(Vec<Vec<u8>>);
 
-impl Command {
+impl CommandArgs {
     fn new(name: &str) -> Self {
         Self(vec![name.as_bytes().to_vec()])
     }

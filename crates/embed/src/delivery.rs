@@ -9,10 +9,11 @@ use quorate_env::Env;
 use tokio::sync::{Notify, watch};
 
 /// The caller's handle for confirming that it has received a blocking command's reply. Dropping the
-/// receipt without [`DeliveryReceipt::confirm`] means that the caller will never see the reply.
-pub(crate) struct DeliveryReceipt(watch::Sender<bool>);
+/// receipt without [`BlockingReplyAckHandle::confirm`] means that the caller will never see the
+/// reply.
+pub(crate) struct BlockingReplyAckHandle(watch::Sender<bool>);
 
-impl DeliveryReceipt {
+impl BlockingReplyAckHandle {
     /// Reports that the caller has taken the reply.
     pub(crate) fn confirm(self) {
         self.0.send_replace(true);
@@ -21,18 +22,21 @@ impl DeliveryReceipt {
 
 /// Tracks, on the node's thread, whether the caller of a blocking command has received the reply.
 #[derive(Debug)]
-pub(crate) struct PopDeliveryTracker {
+pub(crate) struct BlockingReplyAckTracker {
     pop: Option<Pop>,
     has_received: watch::Receiver<bool>,
     /// Notified when the node gives up on confirming the command's outcome, which fails the call.
     pub(crate) timed_out: Notify,
 }
 
-impl PopDeliveryTracker {
+impl BlockingReplyAckTracker {
     /// Creates the node's recipient and the caller's receipt for one blocking command.
-    pub(crate) fn new(pop: Option<Pop>) -> (Arc<Self>, DeliveryReceipt) {
+    pub(crate) fn new(pop: Option<Pop>) -> (Arc<Self>, BlockingReplyAckHandle) {
         let (receipt, has_received) = watch::channel(false);
-        (Arc::new(Self { pop, has_received, timed_out: Notify::new() }), DeliveryReceipt(receipt))
+        (
+            Arc::new(Self { pop, has_received, timed_out: Notify::new() }),
+            BlockingReplyAckHandle(receipt),
+        )
     }
 
     /// Pushes popped elements back to their key unless the caller confirms that it received
@@ -50,7 +54,7 @@ impl PopDeliveryTracker {
     }
 }
 
-impl Recipient for PopDeliveryTracker {
+impl Recipient for BlockingReplyAckTracker {
     fn check(&self) -> Presence {
         Presence::Known(self.has_received.has_changed().is_ok())
     }

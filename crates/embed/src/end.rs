@@ -5,9 +5,9 @@ use std::sync::{Arc, OnceLock};
 
 /// A shared cell that holds the reason why the node stopped. Empty while the node runs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StopReason(Arc<OnceLock<String>>);
+pub(crate) struct SharedStopReason(Arc<OnceLock<String>>);
 
-impl StopReason {
+impl SharedStopReason {
     /// Records why the node stopped. Later calls have no effect.
     pub(crate) fn because(&self, reason: impl Into<String>) {
         self.0.get_or_init(|| reason.into());

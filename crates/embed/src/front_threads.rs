@@ -7,7 +7,7 @@ use quorate_api::versioned::first;
 use quorate_api::{Api as _, Session};
 use quorate_env::Env;
 use quorate_env::tasks::Task;
-use quorate_resp::{FrontThreadApi, FrontThreadContext};
+use quorate_resp::{ConnectionThreadApi, ConnectionThreadContext};
 use quorate_shards::{FrontRouter, MainThread};
 
 use crate::member::NodeApiProxy;
@@ -16,9 +16,9 @@ use crate::member::NodeApiProxy;
 const READY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Lets a front thread's Redis server open sessions on that thread's shard router.
-struct RouterApi(FrontRouter);
+struct RouterSessionOpener(FrontRouter);
 
-impl FrontThreadApi for RouterApi {
+impl ConnectionThreadApi for RouterSessionOpener {
     fn open(&self) -> Box<dyn Session> {
         self.0.open()
     }
@@ -33,7 +33,7 @@ impl FrontThreadApi for RouterApi {
 pub(crate) async fn run(
     env: Env,
     member: NodeApiProxy,
-    resp: Rc<quorate_resp::Server>,
+    resp: Rc<quorate_resp::PerThreadServer>,
     count: usize,
 ) {
     let machine = member.with_shards().await;
@@ -67,9 +67,9 @@ pub(crate) async fn run(
     serving.await;
 }
 
-async fn run_front(env: Env, front: FrontThreadContext, main_thread: MainThread) {
-    let connect = || -> Box<dyn FrontThreadApi> {
-        Box::new(RouterApi(FrontRouter::start(main_thread.clone())))
+async fn run_front(env: Env, front: ConnectionThreadContext, main_thread: MainThread) {
+    let connect = || -> Box<dyn ConnectionThreadApi> {
+        Box::new(RouterSessionOpener(FrontRouter::start(main_thread.clone())))
     };
     first(main_thread.stopped(), front.run(env, connect)).await;
 }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::settings::TCP_KEEPALIVE;
-use quorate_resp::Setting;
+use quorate_resp::ConfigParameter;
 
 /// The default idle time before keepalive probes start, which is the same as in Redis.
 const IDLE_SECONDS: u64 = 300;
@@ -34,11 +34,11 @@ impl TcpKeepAliveSetting {
     }
 
     /// Returns the `tcp-keepalive` setting for `CONFIG GET` and `CONFIG SET`.
-    pub(crate) fn setting(&self) -> Setting {
+    pub(crate) fn setting(&self) -> ConfigParameter {
         let (keep_alive, initial) = (self.clone(), self.idle_seconds.get().to_string());
         let parse = |text: &str| TCP_KEEPALIVE.parse_config(text);
         let apply = move |seconds: u64| keep_alive.idle_seconds.set(seconds);
-        Setting::changeable(TCP_KEEPALIVE.name, initial, parse, apply)
+        ConfigParameter::changeable(TCP_KEEPALIVE.name, initial, parse, apply)
     }
 }
 
@@ -54,7 +54,7 @@ mod tests {
         let options = quorate_resp::Options { settings, ..quorate_resp::Options::default() };
         let env = quorate_env::real::env();
         let member = NodeApiProxy::new(&env, &quorate_node::Config::new("n1", "data"));
-        let server = quorate_resp::Server::new(Rc::new(member), env, options);
+        let server = quorate_resp::PerThreadServer::new(Rc::new(member), env, options);
         let change = |text: &str| server.set("tcp-keepalive", text);
         let shown = || server.own_settings().remove("tcp-keepalive").unwrap();
         assert_eq!((shown().as_str(), keep_alive.idle()), ("300", Some(Duration::from_secs(300))));

@@ -55,7 +55,7 @@ impl Listen {
 #[derive(Clone)]
 pub(crate) struct ProtocolServers {
     pub(crate) member: NodeApiProxy,
-    pub(crate) resp: Rc<quorate_resp::Server>,
+    pub(crate) resp: Rc<quorate_resp::PerThreadServer>,
     pub(crate) http: Arc<quorate_http::Server>,
     pub(crate) etcd: Rc<quorate_etcd::Server>,
     /// The number of open HTTP connections, including gRPC connections.

@@ -2,12 +2,12 @@
 
 use quorate_api::settings::{ALL, Definition, Field, MAX_MEMORY, Target};
 use quorate_node::{Config, Node, live_settings};
-use quorate_resp::Setting;
+use quorate_resp::ConfigParameter;
 
 use crate::member::NodeApiProxy;
 
 /// Returns a `CONFIG` setting for each live setting that has a name in Redis.
-pub(crate) fn in_config(member: &NodeApiProxy, config: &Config) -> Vec<Setting> {
+pub(crate) fn in_config(member: &NodeApiProxy, config: &Config) -> Vec<ConfigParameter> {
     let settings = ALL.iter().filter_map(|definition| match definition.target {
         Target::Node(field) if definition.redis_name.is_some() => {
             Some(setting(definition, field, member, config))
@@ -22,7 +22,7 @@ fn setting(
     field: Field,
     member: &NodeApiProxy,
     config: &Config,
-) -> Setting {
+) -> ConfigParameter {
     // The disk engine does not limit its data, and `CONFIG` represents no limit as 0, like Redis.
     let is_unlimited = definition.name == MAX_MEMORY.name && config.keeps_on_disk();
     let initial = live_settings::read(config);
@@ -45,5 +45,5 @@ fn setting(
             node.change_settings(|live| (field.set)(live, number));
         }
     };
-    Setting::changeable(definition.config_name(), read(), parse, apply).read_from(read)
+    ConfigParameter::changeable(definition.config_name(), read(), parse, apply).read_from(read)
 }

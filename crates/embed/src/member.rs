@@ -25,7 +25,7 @@ use quorate_api::{
     Transaction,
 };
 use quorate_env::Env;
-use quorate_node::shards::Sharding;
+use quorate_node::shards::NodeShardingRole;
 use quorate_node::{Config, Node};
 use quorate_shards::{Clients, Machine, Router};
 use tokio::sync::watch;
@@ -78,7 +78,7 @@ impl NodeApiProxy {
             env: env.clone(),
             node,
             clients: OnceCell::new(),
-            may_get_shards: config.sharding != Sharding::Unsupported,
+            may_get_shards: config.sharding != NodeShardingRole::Unsupported,
             is_settled: Cell::new(false),
             routed: OnceCell::new(),
             tracked_keys_max: Cell::new(TRACKED_KEYS_DEFAULT),
@@ -188,7 +188,7 @@ impl Api for NodeApiProxy {
     fn open(&self) -> Box<dyn Session> {
         match self.is_settled().then(|| self.open_session()).flatten() {
             Some(session) => session,
-            None => Box::new(DeferredClientSession {
+            None => Box::new(SessionAwaitingStartup {
                 member: self.clone(),
                 refused: 0,
                 why: Error::loading(),
@@ -299,7 +299,7 @@ impl Api for NodeApiProxy {
 
 /// A session opened before the node has loaded its data or knows whether its cluster is sharded.
 /// The session rejects requests until then, and afterwards forwards them to an inner session.
-struct DeferredClientSession {
+struct SessionAwaitingStartup {
     member: NodeApiProxy,
     /// The number of rejected requests whose errors the caller has not polled yet. These errors are
     /// returned before any reply from the inner session.
@@ -311,7 +311,7 @@ struct DeferredClientSession {
     session: Option<Box<dyn Session>>,
 }
 
-impl DeferredClientSession {
+impl SessionAwaitingStartup {
     /// Returns the inner session, opening it if necessary, or `None` while the node is loading.
     fn opened(&mut self) -> Option<&mut Box<dyn Session>> {
         if self.session.is_none() {
@@ -336,7 +336,7 @@ impl DeferredClientSession {
     }
 }
 
-impl Session for DeferredClientSession {
+impl Session for SessionAwaitingStartup {
     fn submit(&mut self, call: Call<'_>) {
         match self.session() {
             Some(session) => session.submit(call),

@@ -7,7 +7,7 @@ use quorate_api::{AdminReply, AdminRequest, Caution, MemberPolicy, Place, Reply,
 
 use crate::builder::LOCAL_PORT;
 use crate::error::Error;
-use crate::requests::{MembershipChange, Request, StatusPredicate};
+use crate::requests::{MembershipChange, StatusPredicate, StoreRequest};
 use crate::store::Store;
 
 fn find<'a>(status: &'a Status, name: &str) -> Option<&'a MemberStatus> {
@@ -256,7 +256,7 @@ impl Store {
     async fn change(&self, request: AdminRequest, until: StatusPredicate) -> Result<(), Error> {
         let change = MembershipChange { request, until };
         let timeout = self.request_timeout();
-        match self.ask(|answer| Request::Administer(change, timeout, answer)).await?? {
+        match self.ask(|answer| StoreRequest::Administer(change, timeout, answer)).await?? {
             AdminReply::Refused(reason) => match Reply::err(reason) {
                 Reply::Error(error) => Err(Error::Rejected(error)),
                 _ => Ok(()),

@@ -16,7 +16,7 @@ use quorate_node::JoinMode;
 use quorate_tls::TlsError;
 use tokio::sync::{oneshot, watch};
 
-use crate::end::StopReason;
+use crate::end::SharedStopReason;
 use crate::error::{ErrorKind, OpenError};
 use crate::guard::Words;
 use crate::plan::NodeStartConfig;
@@ -27,7 +27,7 @@ use crate::versioned::local::InProcessClient;
 
 /// Tells the node's thread to keep running, to shut down gracefully, or to stop immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum NodeControl {
+enum NodeShutdownSignal {
     Live,
     ShutDown,
     Die,
@@ -44,7 +44,7 @@ pub struct Node {
     store: Store,
     name: String,
     addrs: Vec<String>,
-    orders: watch::Sender<NodeControl>,
+    orders: watch::Sender<NodeShutdownSignal>,
     thread: Thread<Option<End>>,
 }
 
@@ -77,10 +77,10 @@ impl Node {
         let (requests, asked) = requests::channel();
         let random = [plan.env.rng.next_u64(), plan.env.rng.next_u64()];
         let client: Bytes = random.map(u64::to_be_bytes).concat().into();
-        let ending = StopReason::default();
+        let ending = SharedStopReason::default();
         let store = Store::new(requests, client, ending.clone(), &plan);
         let (config, join_time) = (&plan.config, plan.join_time);
-        let (orders, ordered) = watch::channel(NodeControl::Live);
+        let (orders, ordered) = watch::channel(NodeShutdownSignal::Live);
         let (up, is_up) = oneshot::channel::<StartResult>();
         let name = config.node.id.clone();
         let joins = config.node.entrance.clone();
@@ -169,7 +169,7 @@ impl Node {
     /// Returns [`crate::Error::Stopped`] with the cause if the node had already stopped
     /// unexpectedly.
     pub async fn shutdown(mut self) -> Result<(), crate::Error> {
-        self.orders.send_replace(NodeControl::ShutDown);
+        self.orders.send_replace(NodeShutdownSignal::ShutDown);
         match self.thread.ended().await {
             Some(Some(End::Stopped(reason))) => Err(crate::Error::stopped(reason)),
             Some(_) => Ok(()),
@@ -180,7 +180,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.orders.send_replace(NodeControl::Die);
+        self.orders.send_replace(NodeShutdownSignal::Die);
         self.thread.join();
     }
 }
@@ -189,17 +189,17 @@ impl Drop for Node {
 /// `ending`. Returns `None` if the server was told to stop immediately.
 async fn live(
     server: &Server,
-    mut orders: watch::Receiver<NodeControl>,
-    ending: &StopReason,
+    mut orders: watch::Receiver<NodeShutdownSignal>,
+    ending: &SharedStopReason,
 ) -> Option<End> {
     let mut later = orders.clone();
     // If the sender is dropped, nothing controls the node, so the node stops immediately. `Die`
     // must not count as `ShutDown`: it may arrive between the two polls below, and this function
     // would then report a graceful shutdown.
     let shut_down = async move {
-        drop(later.wait_for(|order| *order == NodeControl::ShutDown).await);
+        drop(later.wait_for(|order| *order == NodeShutdownSignal::ShutDown).await);
     };
-    let mut die = pin!(orders.wait_for(|order| *order == NodeControl::Die));
+    let mut die = pin!(orders.wait_for(|order| *order == NodeShutdownSignal::Die));
     let mut running = pin!(server.run(shut_down));
     let end = poll_fn(|cx| {
         if die.as_mut().poll(cx).is_ready() {

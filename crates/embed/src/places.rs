@@ -23,8 +23,8 @@ use tokio::sync::oneshot;
 const OWN_FILES: (usize, usize) = (96, 256);
 /// The number of connections allowed in addition to the limit for Redis clients.
 const OTHERS_MAX: usize = CONNECTIONS_MAX;
-/// The capacity of each `OverflowQueue`: how many connections above the limit may wait for their
-/// first bytes, and how many more may be receiving a response.
+/// The capacity of each `OverLimitConnections`: how many connections above the limit may wait for
+/// their first bytes, and how many more may be receiving a response.
 const CROWD_MAX: usize = 16;
 /// The time allowed for a handshake and the first bytes while the node is at its connection limit.
 pub(crate) const CROWDED_TIME: Duration = Duration::from_secs(5);
@@ -77,9 +77,9 @@ impl Drop for ConnectionPermit {
 /// A client that sends one request immediately and disconnects after the response, such as a health
 /// check, is therefore served no matter how many other connections stay open.
 #[derive(Debug, Default)]
-pub(crate) struct OverflowQueue(RefCell<VecDeque<oneshot::Sender<Infallible>>>);
+pub(crate) struct OverLimitConnections(RefCell<VecDeque<oneshot::Sender<Infallible>>>);
 
-impl OverflowQueue {
+impl OverLimitConnections {
     /// Runs a connection's `future`. Returns `None` if newer connections evict the connection
     /// first.
     pub(crate) async fn keep<T>(&self, future: impl Future<Output = T>) -> Option<T> {
@@ -116,13 +116,13 @@ async fn unless_evicted<T>(
 /// bytes. They need no authentication, so they can be evicted to admit other clients.
 #[derive(Debug, Default)]
 pub(crate) struct PendingHandshakes {
-    by_arrival: RefCell<BTreeMap<u64, RevocablePermit>>,
+    by_arrival: RefCell<BTreeMap<u64, PreHandshakePermit>>,
     arrivals: Cell<u64>,
 }
 
 /// The permit of a connection that has not sent its first bytes. A newer connection may take it.
 #[derive(Debug)]
-struct RevocablePermit {
+struct PreHandshakePermit {
     place: ConnectionPermit,
     since: Mono,
     /// Dropping this sender closes the connection.
@@ -140,7 +140,7 @@ impl PendingHandshakes {
     ) -> Option<(T, ConnectionPermit)> {
         let number = self.arrivals.replace(self.arrivals.get() + 1);
         let (_stays, evicted) = oneshot::channel();
-        self.by_arrival.borrow_mut().insert(number, RevocablePermit { place, since, _stays });
+        self.by_arrival.borrow_mut().insert(number, PreHandshakePermit { place, since, _stays });
         let output = unless_evicted(evicted, opening).await;
         output.zip(self.by_arrival.borrow_mut().remove(&number).map(|lent| lent.place))
     }
@@ -171,9 +171,9 @@ pub(crate) struct ConnectionLimits {
     /// Additional permits for connections from other members, used when `all` is exhausted.
     pub(crate) members: Rc<PermitPool>,
     /// Connections above the limit that have not sent their first bytes yet.
-    pub(crate) silent: OverflowQueue,
+    pub(crate) silent: OverLimitConnections,
     /// Connections above the limit that are receiving an error or a health check response.
-    pub(crate) told: OverflowQueue,
+    pub(crate) told: OverLimitConnections,
     /// Rate limiters for the log warnings about failed accepts and about refused connections.
     pub(crate) not_accepted: Complaint,
     pub(crate) refused: Complaint,
@@ -192,8 +192,8 @@ impl ConnectionLimits {
             all: PermitPool::new(usize::MAX),
             members: PermitPool::new(MEMBER_LINKS_MAX),
             unopened: PendingHandshakes::default(),
-            silent: OverflowQueue::default(),
-            told: OverflowQueue::default(),
+            silent: OverLimitConnections::default(),
+            told: OverLimitConnections::default(),
             not_accepted: Complaint::default(),
             refused: Complaint::default(),
         })
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn in_a_crowd_the_newest_are_heard() {
-        let crowd = OverflowQueue::default();
+        let crowd = OverLimitConnections::default();
         let mut waiting: Vec<_> = (0..=CROWD_MAX).map(|_| crowd.enter()).collect();
         let closed = |one: &mut oneshot::Receiver<Infallible>| {
             matches!(one.try_recv(), Err(oneshot::error::TryRecvError::Closed))

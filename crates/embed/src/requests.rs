@@ -22,7 +22,7 @@ use quorate_env::{Env, Mono};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::channels::{Message, relay, subscribe};
-use crate::delivery::PopDeliveryTracker;
+use crate::delivery::BlockingReplyAckTracker;
 use crate::error::Error;
 use crate::versioned::local::InProcessClient;
 
@@ -71,12 +71,12 @@ pub(crate) struct MembershipChange {
 }
 
 /// A request that a `Store` handle sends to the node's thread.
-pub(crate) enum Request {
+pub(crate) enum StoreRequest {
     Execute(CommandOrTransaction, Duration, oneshot::Sender<Result<Reply, Error>>),
     /// Executes a blocking command that consumes data, and undoes its pop if the caller is gone.
     Consume(
         CommandOrTransaction,
-        Arc<PopDeliveryTracker>,
+        Arc<BlockingReplyAckTracker>,
         Duration,
         oneshot::Sender<Result<Reply, Error>>,
     ),
@@ -98,10 +98,10 @@ pub(crate) enum Request {
 }
 
 /// The sender through which `Store` handles reach the node's thread.
-pub(crate) type RequestSender = mpsc::Sender<Request>;
+pub(crate) type RequestSender = mpsc::Sender<StoreRequest>;
 
 /// Creates the channel between the `Store` handles and [`serve`].
-pub(crate) fn channel() -> (RequestSender, mpsc::Receiver<Request>) {
+pub(crate) fn channel() -> (RequestSender, mpsc::Receiver<StoreRequest>) {
     mpsc::channel(QUEUE_MAX)
 }
 
@@ -114,14 +114,14 @@ pub(crate) async fn serve(
     api: Rc<dyn Api>,
     pops: Weak<()>,
     leader_wait: Duration,
-    mut requests: mpsc::Receiver<Request>,
+    mut requests: mpsc::Receiver<StoreRequest>,
 ) {
     while let Some(request) = requests.recv().await {
         let (env, api) = (local.env.clone(), Rc::clone(&api));
         let tasks = Arc::clone(&env.tasks);
         tasks.spawn(match request {
-            Request::Run(task) => task(local.clone()),
-            Request::Publish(message, timeout, answer) => {
+            StoreRequest::Run(task) => task(local.clone()),
+            StoreRequest::Publish(message, timeout, answer) => {
                 // Send before spawning a task, so that one caller's messages stay in order.
                 match api.channels().send(message) {
                     Told::Now(result) => {
@@ -135,7 +135,7 @@ pub(crate) async fn serve(
                     }),
                 }
             }
-            Request::Subscribe(topics, timeout, messages, answer) => Box::pin(async move {
+            StoreRequest::Subscribe(topics, timeout, messages, answer) => Box::pin(async move {
                 let timed_out = || Err(quorate_api::Error::not_applied("subscribing timed out"));
                 let subscribing = async { subscribe(&env, &*api.channels(), &topics).await };
                 let result = quorate_env::timeout(&env, timeout, subscribing).await;
@@ -147,7 +147,7 @@ pub(crate) async fn serve(
                     Err(refusal) => drop(answer.send(Err(refusal.into()))),
                 }
             }),
-            Request::Execute(submission, timeout, mut answer) => Box::pin(async move {
+            StoreRequest::Execute(submission, timeout, mut answer) => Box::pin(async move {
                 let timeouts = Timeouts { timeout, leader_wait };
                 let mut session = api.open();
                 let execution = execute(&env, &mut *session, &submission, timeouts);
@@ -155,16 +155,16 @@ pub(crate) async fn serve(
                 session.withdraw();
                 drop(result.map(|result| answer.send(result)));
             }),
-            Request::Consume(submission, caller, timeout, answer) => {
+            StoreRequest::Consume(submission, caller, timeout, answer) => {
                 let request = (submission, Timeouts { timeout, leader_wait });
                 Box::pin(consume(env, api.open(), request, caller, answer, pops.upgrade()))
             }
-            Request::Administer(change, timeout, mut answer) => Box::pin(async move {
+            StoreRequest::Administer(change, timeout, mut answer) => Box::pin(async move {
                 let execution = administer(&env, &*api, change, timeout);
                 let result = unless_cancelled(&mut answer, execution).await;
                 drop(result.map(|result| answer.send(result)));
             }),
-            Request::Await(condition, timeout, mut answer) => Box::pin(async move {
+            StoreRequest::Await(condition, timeout, mut answer) => Box::pin(async move {
                 let waiting = await_status(&env, &*api, &condition, timeout);
                 let found = unless_cancelled(&mut answer, waiting).await;
                 if let Some(found) = found {
@@ -281,11 +281,11 @@ async fn consume(
     env: Env,
     mut session: Box<dyn Session>,
     (submission, timeouts): (CommandOrTransaction, Timeouts),
-    caller: Arc<PopDeliveryTracker>,
+    caller: Arc<BlockingReplyAckTracker>,
     mut answer: oneshot::Sender<Result<Reply, Error>>,
     _delays_shutdown: Option<Rc<()>>,
 ) {
-    session.set_recipient(Arc::<PopDeliveryTracker>::clone(&caller));
+    session.set_recipient(Arc::<BlockingReplyAckTracker>::clone(&caller));
     let expiry = async {
         caller.timed_out.notified().await;
         Err(Error::unknown("no majority confirmed the outcome of this blocking command in time"))

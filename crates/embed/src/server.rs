@@ -23,9 +23,9 @@ use quorate_env::net::UNIX_SCHEME;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
 use quorate_http::{Certificates, Mounted, Pipe};
-use quorate_node::shards::Sharding;
+use quorate_node::shards::NodeShardingRole;
 use quorate_node::{Config, Node, Secret, StartError};
-use quorate_resp::Setting;
+use quorate_resp::ConfigParameter;
 use quorate_tls::Members;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -141,7 +141,7 @@ pub struct Server {
     env: Env,
     node: Node,
     member: NodeApiProxy,
-    resp: Rc<quorate_resp::Server>,
+    resp: Rc<quorate_resp::PerThreadServer>,
     http: HttpServerHandle,
     handle: Handle,
     addrs: Vec<String>,
@@ -357,7 +357,7 @@ impl Server {
             certificates: Some(certificates(env, &node)),
             ..resp_options(&node)
         };
-        let resp = quorate_resp::Server::new(Rc::clone(&api), env.clone(), options);
+        let resp = quorate_resp::PerThreadServer::new(Rc::clone(&api), env.clone(), options);
         let (http_shutdown, shutdown) = watch::channel(false);
         let (mount, mounted) = etcd::mount();
         let (http_users, users) = watch::channel(Arc::default());
@@ -430,7 +430,7 @@ impl Server {
 
     /// Returns the Redis and HTTP servers, so that the binary can manage their settings.
     #[doc(hidden)]
-    pub fn front_ends(&self) -> (Rc<quorate_resp::Server>, Arc<quorate_http::Server>) {
+    pub fn front_ends(&self) -> (Rc<quorate_resp::PerThreadServer>, Arc<quorate_http::Server>) {
         (Rc::clone(&self.resp), Arc::clone(&self.http.server))
     }
 
@@ -667,7 +667,7 @@ fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Option
 /// Reports topology changes to the Redis and etcd servers, which direct clients to other nodes.
 async fn follow_topology(
     mut changes: watch::Receiver<()>,
-    resp: Rc<quorate_resp::Server>,
+    resp: Rc<quorate_resp::PerThreadServer>,
     etcd: Rc<quorate_etcd::Server>,
 ) {
     loop {
@@ -682,7 +682,7 @@ async fn follow_topology(
 /// Returns a task that waits until the node is sharded, and then tracks shard changes and runs the
 /// front threads. Returns `None` if the node does not support sharding.
 fn task_for_shards(env: &Env, node: &Config, fronts: &ProtocolServers) -> Option<Task> {
-    if node.sharding == Sharding::Unsupported {
+    if node.sharding == NodeShardingRole::Unsupported {
         return None;
     }
     let count = node.front_thread_count(env.tasks.usage().map(|usage| usage.cores));
@@ -777,15 +777,15 @@ fn settings(
     config: &Config,
     member: &NodeApiProxy,
     keep_alive: &TcpKeepAliveSetting,
-) -> Vec<Setting> {
+) -> Vec<ConfigParameter> {
     let port = config.client_addr.rsplit(':').next().unwrap_or_default();
     let host = config.client_addr.rsplit_once(':').map_or("", |(host, _)| host);
     let socket = config.unix_socket.as_ref().map(|path| path.display().to_string());
     let mut settings = vec![
-        Setting::fixed("bind", host),
-        Setting::fixed("dir", config.data_dir.display().to_string()),
-        Setting::fixed("port", port),
-        Setting::fixed("unixsocket", socket.unwrap_or_default()),
+        ConfigParameter::fixed("bind", host),
+        ConfigParameter::fixed("dir", config.data_dir.display().to_string()),
+        ConfigParameter::fixed("port", port),
+        ConfigParameter::fixed("unixsocket", socket.unwrap_or_default()),
         keep_alive.setting(),
     ];
     settings.extend(live_settings::in_config(member, config));

@@ -12,11 +12,11 @@ use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
 use tokio::sync::oneshot;
 
-use crate::delivery::PopDeliveryTracker;
-use crate::end::StopReason;
+use crate::delivery::BlockingReplyAckTracker;
+use crate::end::SharedStopReason;
 use crate::error::Error;
 use crate::plan::NodeStartConfig;
-use crate::requests::{CommandOrTransaction, Request, RequestSender};
+use crate::requests::{CommandOrTransaction, RequestSender, StoreRequest};
 
 /// The default timeout of an operation, including its retries.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,20 +26,20 @@ pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 /// The connection to the node's thread, shared by all handles.
 #[derive(Debug)]
-pub(crate) struct NodeLink {
+pub(crate) struct NodeThreadChannel {
     requests: RequestSender,
     /// The client ID in automatic idempotency keys. It is chosen randomly when the node starts, so
     /// that it is unique in the cluster.
     client: Bytes,
     sequence: AtomicU64,
-    ending: StopReason,
+    ending: SharedStopReason,
     /// True if the node uses an in-process network, where node names serve as addresses.
     by_name: bool,
 }
 
 /// The options that a `Store` handle applies to each of its requests.
 #[derive(Clone, Debug)]
-struct Options {
+struct StoreRequestOptions {
     consistency: Consistency,
     timeout: Duration,
     db: u8,
@@ -61,20 +61,20 @@ struct Options {
 /// sent may still take effect.
 #[derive(Clone, Debug)]
 pub struct Store {
-    link: Arc<NodeLink>,
-    options: Options,
+    link: Arc<NodeThreadChannel>,
+    options: StoreRequestOptions,
 }
 
 impl Store {
     pub(crate) fn new(
         requests: RequestSender,
         client: Bytes,
-        ending: StopReason,
+        ending: SharedStopReason,
         plan: &NodeStartConfig,
     ) -> Self {
         let (sequence, by_name) = (AtomicU64::new(0), plan.by_name);
-        let link = NodeLink { requests, client, sequence, ending, by_name };
-        let options = Options {
+        let link = NodeThreadChannel { requests, client, sequence, ending, by_name };
+        let options = StoreRequestOptions {
             consistency: Consistency::Configured,
             timeout: TIMEOUT,
             db: 0,
@@ -137,7 +137,7 @@ impl Store {
         self.with(|options| options.key = None)
     }
 
-    fn with(&self, change: impl FnOnce(&mut Options)) -> Self {
+    fn with(&self, change: impl FnOnce(&mut StoreRequestOptions)) -> Self {
         let mut clone = self.clone();
         change(&mut clone.options);
         clone
@@ -199,7 +199,7 @@ impl Store {
 
     /// Validates the database, command name and argument count, and builds a call from `args`.
     pub(crate) fn owned(&self, args: OwnedArgs) -> Result<OwnedCall, Error> {
-        let Options { db, consistency, .. } = self.options;
+        let StoreRequestOptions { db, consistency, .. } = self.options;
         if db >= DATABASES {
             let text = format!("database {db} is out of range; use 0 to {}", DATABASES - 1);
             return Err(Error::invalid(text));
@@ -241,13 +241,14 @@ impl Store {
         let reply = match &submission {
             CommandOrTransaction::Call(call) if consumes(&call.as_call()) => {
                 let (caller, receipt) =
-                    PopDeliveryTracker::new(Pop::of(call.db, call.spec, call.args.as_args()));
-                let reply =
-                    self.ask(|answer| Request::Consume(submission, caller, timeout, answer)).await;
+                    BlockingReplyAckTracker::new(Pop::of(call.db, call.spec, call.args.as_args()));
+                let reply = self
+                    .ask(|answer| StoreRequest::Consume(submission, caller, timeout, answer))
+                    .await;
                 receipt.confirm();
                 reply
             }
-            _ => self.ask(|answer| Request::Execute(submission, timeout, answer)).await,
+            _ => self.ask(|answer| StoreRequest::Execute(submission, timeout, answer)).await,
         }??;
         match reply {
             Reply::Error(error) => Err(Error::Rejected(error)),
@@ -267,7 +268,7 @@ impl Store {
 
     pub(crate) async fn ask<T>(
         &self,
-        request: impl FnOnce(oneshot::Sender<T>) -> Request,
+        request: impl FnOnce(oneshot::Sender<T>) -> StoreRequest,
     ) -> Result<T, Error> {
         let (sender, answer) = oneshot::channel();
         // If sending fails, the node stopped before receiving the request, so it had no effect.
@@ -300,7 +301,8 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Stopped`] if the node has stopped.
     pub async fn status(&self) -> Result<Status, Error> {
-        let answer = self.ask(|answer| Request::Await(Box::new(|_| true), Duration::ZERO, answer));
+        let answer =
+            self.ask(|answer| StoreRequest::Await(Box::new(|_| true), Duration::ZERO, answer));
         answer.await.map(|status| status.unwrap_or_else(|status| status)).map_err(not_changed)
     }
 
@@ -324,7 +326,8 @@ impl Store {
         condition: impl Fn(&Status) -> bool + Send + 'static,
     ) -> Result<Status, Error> {
         let timeout = self.options.timeout;
-        let answer = self.ask(|answer| Request::Await(Box::new(condition), timeout, answer)).await;
+        let answer =
+            self.ask(|answer| StoreRequest::Await(Box::new(condition), timeout, answer)).await;
         answer.map_err(not_changed)?.map_err(|status| match status.stopped {
             Some(reason) => Error::stopped(reason),
             None => Error::NotApplied {

@@ -145,7 +145,7 @@ impl Versioned {
     ) -> Result<T, Error> {
         let timeout = self.store.request_timeout();
         let request = |mut answer| {
-            requests::Request::Run(Box::new(move |local| {
+            requests::StoreRequest::Run(Box::new(move |local| {
                 Box::pin(async move {
                     let result =
                         requests::unless_cancelled(&mut answer, work(local, timeout)).await;

@@ -8,7 +8,7 @@ use std::rc::{Rc, Weak};
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::NodeId;
 use quorate_consensus::peers::{
-    AdmissionPolicy, ClusterId, ConnectionPurpose, DialError, Hello, NodeInfo, dial,
+    ClusterId, ConnectionPurpose, DialError, Hello, NodeInfo, PeerAdmissionPolicy, dial,
 };
 use tokio::sync::oneshot;
 
@@ -24,7 +24,7 @@ use crate::{join_memory, take_over};
 /// The callbacks through which the peer transport asks this node to validate handshakes.
 pub(crate) struct PeerAdmission(pub(crate) Weak<RefCell<Driver>>);
 
-impl AdmissionPolicy for PeerAdmission {
+impl PeerAdmissionPolicy for PeerAdmission {
     fn info(&self) -> NodeInfo {
         self.0
             .upgrade()

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::size;
 use quorate_consensus::NodeId;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use tokio::sync::watch;
 
 /// The name of the only setting that the node itself interprets.
@@ -151,7 +151,11 @@ impl ClusterSettings {
     }
 
     /// Reads the [`SETTINGS`] part of a health report of `from`.
-    pub(crate) fn receive(&mut self, from: NodeId, reader: &mut Reader) -> Result<(), DecodeError> {
+    pub(crate) fn receive(
+        &mut self,
+        from: NodeId,
+        reader: &mut WireReader,
+    ) -> Result<(), DecodeError> {
         let count = reader.count(1)?;
         if count > SETTINGS_MAX {
             return Err(DecodeError::Range);
@@ -223,7 +227,7 @@ mod tests {
             (4, member(6, None), None),
         ] {
             let part = report(&other).split_off(3);
-            own.receive(NodeId(node), &mut Reader::new(part.into())).unwrap();
+            own.receive(NodeId(node), &mut WireReader::new(part.into())).unwrap();
             assert_eq!(own.memory_limit(), expected);
         }
     }

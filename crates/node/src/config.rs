@@ -12,8 +12,8 @@ use quorate_api::load::Ledger;
 use quorate_api::traffic::Tap;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
-use quorate_consensus::peers::{Formats, Secret, Sharding};
-use quorate_consensus::{GroupId, Pace, Share};
+use quorate_consensus::peers::{Formats, NodeShardingRole, Secret};
+use quorate_consensus::{GroupId, Pace, ReplicaResourceShare};
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, EngineKind, MemoryFactory};
 
 use quorate_replica::Settings;
@@ -165,18 +165,18 @@ pub struct Config {
     /// Whether this member belongs to the root group or to a shard. Only the `quorate` binary runs
     /// shards.
     #[doc(hidden)]
-    pub sharding: Sharding,
+    pub sharding: NodeShardingRole,
     /// The shard split for which this member starts as a learner. Only used if its data directory
     /// is new.
     #[doc(hidden)]
     pub origin: Option<SplitOrigin>,
     /// This member's share of the resource limits of the process.
     #[doc(hidden)]
-    pub share: Share,
+    pub share: ReplicaResourceShare,
     /// A guard that counts this shard member when the process divides its resource limits, until
     /// the last clone is dropped.
     #[doc(hidden)]
-    pub counted: Option<Arc<quorate_replica::SharedLoad>>,
+    pub counted: Option<Arc<quorate_replica::ByteTotalContribution>>,
     /// A hook that starts this node's shard members instead of [`Node::start_async`](crate::Node).
     #[doc(hidden)]
     pub shard_starter: Option<Arc<dyn ShardStarter>>,
@@ -251,14 +251,15 @@ impl Config {
     /// Returns the log size that triggers a snapshot. A shard member uses only its share of
     /// [`Config::snapshot_log_bytes`].
     pub(crate) fn own_snapshot_log_bytes(&self) -> u64 {
-        let share = if self.sharding.shard() == 0 { Share::WHOLE } else { self.share };
+        let share =
+            if self.sharding.shard() == 0 { ReplicaResourceShare::WHOLE } else { self.share };
         share.of_u64(self.snapshot_log_bytes)
     }
 
     /// Reduces this member's resource limits to its share of a process that runs the root group and
     /// `shards` shard members.
     pub(crate) fn divide_limits(&mut self, shards: u16) {
-        self.share = Share::with_shards(shards);
+        self.share = ReplicaResourceShare::with_shards(shards);
         if let Some(part) = self.cellar.part(self.share.members()) {
             self.cellar = part;
         }
@@ -331,9 +332,9 @@ impl Config {
             backups_on_data_volume: Arc::default(),
             io_threads: 0,
             front_threads: None,
-            sharding: Sharding::Unsupported,
+            sharding: NodeShardingRole::Unsupported,
             origin: None,
-            share: Share::WHOLE,
+            share: ReplicaResourceShare::WHOLE,
             counted: None,
             shard_starter: None,
             tap: Tap::default(),

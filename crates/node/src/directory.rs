@@ -10,8 +10,8 @@ pub use crate::open::{clear_away, clear_engine, stand};
 pub use quorate_replica::describe::{entry as describe, logged};
 pub use quorate_replica::members::{DesiredRole, Member, Members};
 pub use quorate_replica::snapshots::{RestoredState, note_of, read_telling};
-pub use quorate_replica::split::SplitRecord;
-pub use quorate_replica::taken_over::OldCluster;
+pub use quorate_replica::split::LatestShardSplit;
+pub use quorate_replica::taken_over::TakenOverCluster;
 pub use quorate_replica::{ApplyError, StateMachine};
 
 /// The subdirectory in which `quorate recover` builds the new state. The state is complete once the

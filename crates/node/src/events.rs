@@ -13,10 +13,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_api::{AdminReply, Event, EventKind, EventPlace};
-use quorate_consensus::{CommittedEntry, Configuration, EntryBody, Index, NodeId};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, MembershipConfig, NodeId};
 use quorate_env::Mono;
-use quorate_replica::effects::DatabaseFlush;
-use quorate_replica::members::{DesiredRole, Member, Members, MetadataChange};
+use quorate_replica::effects::AppliedFlushOrSwap;
+use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member, Members};
 use quorate_replica::{ClusterState, Replica};
 use tokio::sync::oneshot;
 
@@ -190,8 +190,9 @@ impl Events {
     ) {
         if let EntryBody::Change { change, .. } = &entry.body
             && let Ok(
-                MetadataChange::Reason(node, reason) | MetadataChange::Forgotten(node, reason),
-            ) = MetadataChange::decode(change.context.clone())
+                ConfChangeMetadata::Reason(node, reason)
+                | ConfChangeMetadata::Forgotten(node, reason),
+            ) = ConfChangeMetadata::decode(change.context.clone())
         {
             let name = before.get(node).map_or("", |member| &member.name);
             self.tell(local, EventKind::PolicyStep, entry.index, name, reason);
@@ -213,7 +214,7 @@ impl Events {
 
     /// Emits an event for a FLUSHALL, FLUSHDB or SWAPDB. Above the rate limit, the event is
     /// delayed, and only the largest of the delayed flushes is reported.
-    pub(crate) fn tell_of_flush(&mut self, local: &LocalNode, flushed: DatabaseFlush) {
+    pub(crate) fn tell_of_flush(&mut self, local: &LocalNode, flushed: AppliedFlushOrSwap) {
         self.flushes.add(flushed, local.identity.shard);
         self.emit_due_flush(local, local.now());
     }
@@ -281,8 +282,8 @@ struct Difference {
 
 /// Compares two member tables and their Raft configurations, matching members by node ID.
 fn differences(
-    (before, voters_before): (&Members, &Configuration),
-    (after, voters_after): (&Members, &Configuration),
+    (before, voters_before): (&Members, &MembershipConfig),
+    (after, voters_after): (&Members, &MembershipConfig),
 ) -> Vec<Difference> {
     let mut found = Vec::new();
     let mut record = |kind, member: &Member, text: String| {
@@ -380,18 +381,18 @@ mod tests {
         Member { name: name.to_owned(), peer_addr: addr, ..Member::default() }
     }
 
-    fn state(rows: &[(u64, Member)], voters: &[u64]) -> (Members, Configuration) {
+    fn state(rows: &[(u64, Member)], voters: &[u64]) -> (Members, MembershipConfig) {
         let mut members = Members::default();
         for (node, member) in rows {
-            members.apply(&MetadataChange::Put(NodeId(*node), member.clone()));
+            members.apply(&ConfChangeMetadata::Put(NodeId(*node), member.clone()));
         }
         let voters = voters.iter().copied().map(NodeId).collect();
-        (members, Configuration { voters, ..Configuration::default() })
+        (members, MembershipConfig { voters, ..MembershipConfig::default() })
     }
 
     fn reported(
-        before: &(Members, Configuration),
-        after: &(Members, Configuration),
+        before: &(Members, MembershipConfig),
+        after: &(Members, MembershipConfig),
     ) -> Vec<String> {
         let found = differences((&before.0, &before.1), (&after.0, &after.1));
         found.into_iter().map(|one| format!("{} {}", one.kind.as_str(), one.member)).collect()

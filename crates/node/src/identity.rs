@@ -13,7 +13,7 @@ use std::path::Path;
 
 use quorate_api::shards::ShardId;
 use quorate_consensus::NodeId;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_consensus::peers::ClusterId;
 use quorate_engine::EngineKind;
 use quorate_env::disk::{DirLock, read_file, replace_file};
@@ -251,7 +251,7 @@ impl Identity {
         if crc32c::crc32c(&body) != sum {
             return Err(DecodeError::Range);
         }
-        let mut reader = Reader::new(body);
+        let mut reader = WireReader::new(body);
         let mut identity = Self {
             cluster: ClusterId(reader.varint()?),
             node: NodeId(reader.varint()?),

@@ -7,7 +7,9 @@
 use std::cell::RefCell;
 
 use quorate_api::{Error, size};
-use quorate_consensus::peers::{ConnectionPurpose, DialError, Hello, NodeInfo, Sharding, dial};
+use quorate_consensus::peers::{
+    ConnectionPurpose, DialError, Hello, NodeInfo, NodeShardingRole, dial,
+};
 
 use crate::driver::Driver;
 use crate::shards::has_placement;
@@ -47,7 +49,7 @@ impl MemoryCheck {
         let Driver { local, replica, health, .. } = driver;
         let members = replica.members();
         let is_new = info.cluster.0 == 0
-            && !matches!(info.sharding, Sharding::Split { .. })
+            && !matches!(info.sharding, NodeShardingRole::Split { .. })
             && members.by_name(&info.name).is_none_or(|(_, it)| it.instance != info.instance);
         let has_limit = info.max_memory_bytes != u64::MAX;
         if !is_new || !has_limit || local.is_shard() || !replica.is_leading() {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use quorate_api::limits::MEMBERS_MAX;
 use quorate_consensus::peers::{
-    ConnectionPurpose, DialError, Hello, NodeInfo, PASSING_REFUSAL, Welcome, all_addrs, dial,
+    ConnectionPurpose, DialError, HandshakeAcceptance, Hello, NodeInfo, PASSING_REFUSAL, all_addrs,
+    dial,
 };
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::Env;
@@ -294,7 +295,8 @@ fn finish_probes(node: &Node, addrs: &[String]) {
 
 /// Probes the node at `addr`. Returns true if that node belongs to this node's cluster.
 async fn probe(node: &Node, addr: &str) -> bool {
-    let Ok(Welcome { info, .. }) = node.peers.ask(addr, ConnectionPurpose::Probe).await else {
+    let Ok(HandshakeAcceptance { info, .. }) = node.peers.ask(addr, ConnectionPurpose::Probe).await
+    else {
         node.with(|driver| driver.health.split_brain.record_failed_probe(&driver.replica, addr));
         return false;
     };

@@ -1,7 +1,7 @@
 //! Holds this node's environment, configuration and identity, which all components use.
 
 use quorate_api::backup::History;
-use quorate_consensus::peers::{NodeInfo, Sharding};
+use quorate_consensus::peers::{NodeInfo, NodeShardingRole};
 use quorate_consensus::{Group, NodeId};
 use quorate_env::disk::DirLock;
 use quorate_env::{Env, Mono};
@@ -73,7 +73,7 @@ impl LocalNode {
             formats: self.config.formats,
             sharding: match self.identity.shards {
                 0 => self.config.sharding,
-                shards => Sharding::Root { shards },
+                shards => NodeShardingRole::Root { shards },
             },
         }
     }

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use quorate_env::Lane;
 use quorate_replica::snapshots::DiskUsage;
-use quorate_replica::{JobReport, JobRunner};
+use quorate_replica::{JobRunner, OpaqueJobResult};
 use tokio::sync::mpsc;
 
 use crate::identity::Identity;
@@ -14,7 +14,7 @@ use crate::identity::Identity;
 /// The result of a job that ran on a worker thread.
 pub(crate) enum Finished {
     /// The result of a job that the replica submitted.
-    Replica(JobReport),
+    Replica(OpaqueJobResult),
     IdentitySaved(Box<Identity>, io::Result<()>),
     /// The result of saving or clearing the verdict that this node's state has diverged.
     VerdictSaved(io::Result<()>),

@@ -22,7 +22,7 @@ use quorate_consensus::{
 };
 use quorate_env::Mono;
 use quorate_replica::frames::Frame;
-use quorate_replica::members::MetadataChange;
+use quorate_replica::members::ConfChangeMetadata;
 use quorate_replica::{ClusterState, FatalError, Replica};
 use tokio::sync::oneshot;
 
@@ -307,7 +307,10 @@ impl Membership {
         let change = if configuration.is_joint() {
             // Leave the joint configuration explicitly. After a leader change, raft-rs may never do
             // so automatically.
-            Some(ConfigurationChange { steps: Vec::new(), context: MetadataChange::None.encode() })
+            Some(ConfigurationChange {
+                steps: Vec::new(),
+                context: ConfChangeMetadata::None.encode(),
+            })
         } else {
             promotion(replica, gossip)
                 .or_else(|| self.addresses.new_address(local, replica))

@@ -20,11 +20,11 @@ use quorate_api::{
     AdminReply, AdminRequest, Api, Channels, Consistency, Error, Place, Session, Status,
 };
 use quorate_api::{OwnedCall, Topology};
-use quorate_consensus::peers::{AdmissionPolicy, ConnectionPurpose, Peers};
+use quorate_consensus::peers::{ConnectionPurpose, PeerAdmissionPolicy, Peers};
 use quorate_consensus::{Group, Index};
 use quorate_env::{Env, Stream};
 use quorate_replica::FatalError;
-use quorate_replica::observer::Observer;
+use quorate_replica::observer::SimulationObserver;
 use tokio::sync::oneshot;
 
 use crate::admission::{PeerAdmission, add_member};
@@ -87,7 +87,7 @@ impl Node {
     pub async fn start_async_observed(
         env: &Env,
         config: Config,
-        observer: Option<Rc<dyn Observer>>,
+        observer: Option<Rc<dyn SimulationObserver>>,
     ) -> Result<Self, StartError> {
         Self::from_opened(env, load::read(env, config).await?, observer)
     }
@@ -99,7 +99,7 @@ impl Node {
     pub fn start_observed(
         env: &Env,
         config: Config,
-        observer: Option<Rc<dyn Observer>>,
+        observer: Option<Rc<dyn SimulationObserver>>,
     ) -> Result<Self, StartError> {
         Self::from_opened(env, open::read(env, config)?, observer)
     }
@@ -107,14 +107,14 @@ impl Node {
     fn from_opened(
         env: &Env,
         opened: Opened,
-        observer: Option<Rc<dyn Observer>>,
+        observer: Option<Rc<dyn SimulationObserver>>,
     ) -> Result<Self, StartError> {
         let driver = Rc::new(RefCell::new(open::build(env, opened, observer)?));
         let (secret, pace) = {
             let driver = driver.borrow();
             (driver.local.config.secret.clone(), driver.local.config.pace)
         };
-        let admission: Rc<dyn AdmissionPolicy> = Rc::new(PeerAdmission(Rc::downgrade(&driver)));
+        let admission: Rc<dyn PeerAdmissionPolicy> = Rc::new(PeerAdmission(Rc::downgrade(&driver)));
         let inbox = driver.borrow().inbox.clone();
         let peers = Peers::new(env.clone(), secret, admission, inbox, pace);
         {

@@ -12,12 +12,12 @@ use quorate_api::shards::ShardId;
 use quorate_consensus::log::{Log, LogConfig, LogError, RecoveryReport};
 use quorate_consensus::peers::Inbox;
 use quorate_consensus::snapshot::{SnapshotError, SnapshotReader, SnapshotStore};
-use quorate_consensus::{Index, NodeId, PossiblyLostEntry, SnapshotMark};
+use quorate_consensus::{Index, NodeId, PossiblyLostEntry, SnapshotMetadata};
 use quorate_engine::{Engine, EngineError, EngineKind};
 use quorate_env::disk::DirLock;
 use quorate_env::{Env, Mono};
 use quorate_replica::divergence::{DivergenceVerdict, OUTVOTED};
-use quorate_replica::observer::Observer;
+use quorate_replica::observer::SimulationObserver;
 use quorate_replica::snapshots::{self, DiskUsage, RestoredState, SnapshotLoader};
 use quorate_replica::{
     ApplyError, Replica, ReplicaInit, StateMachine, WorkerThreads, fit_log, format,
@@ -183,7 +183,7 @@ pub(crate) fn open_directory(
 pub(crate) fn build(
     env: &Env,
     opened: Opened,
-    observer: Option<Rc<dyn Observer>>,
+    observer: Option<Rc<dyn SimulationObserver>>,
 ) -> Result<Driver, StartError> {
     let Opened { config, identity, lock, found, store, verdict, since, resident_bytes } = opened;
     let mut driver = assemble(env, config, (identity, lock), found, store, verdict)?;
@@ -354,7 +354,7 @@ pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<RestoredState, Engine
              {purged} up to {last}"
         )));
     };
-    let mark = SnapshotMark { index, term, configuration: machine.configuration().clone() };
+    let mark = SnapshotMetadata { index, term, configuration: machine.configuration().clone() };
     Ok(RestoredState { mark, keyspace: machine.into_keyspace(), bytes: 0 })
 }
 
@@ -450,7 +450,7 @@ pub fn clear_engine(env: &Env, config: &Config) -> Result<(), StartError> {
 fn machine(
     config: &Config,
     restored: Option<RestoredState>,
-) -> Result<(StateMachine, Option<SnapshotMark>), StartError> {
+) -> Result<(StateMachine, Option<SnapshotMetadata>), StartError> {
     let failed = |error: ApplyError| StartError::Snapshot(error.to_string());
     if let Some(RestoredState { mark, keyspace, .. }) = restored {
         return Ok((StateMachine::of(keyspace).map_err(failed)?, Some(mark)));

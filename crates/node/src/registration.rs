@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use quorate_consensus::NodeId;
-use quorate_consensus::peers::{ClusterId, Hello, Sharding};
+use quorate_consensus::peers::{ClusterId, Hello, NodeShardingRole};
 use quorate_env::{Lane, Mono, Tasks};
 use quorate_replica::divergence::DivergenceVerdict;
 use quorate_replica::{FatalError, Replica};
@@ -119,7 +119,10 @@ impl Registration {
     /// split itself creates the new shard's directory.
     pub(crate) fn follow_layout(&self, local: &mut LocalNode, replica: &Replica) {
         let is_new = replica.layout().is_some() && !local.identity.has_shards();
-        if is_new && local.identity.node.0 != 0 && local.config.sharding != Sharding::Unsupported {
+        if is_new
+            && local.identity.node.0 != 0
+            && local.config.sharding != NodeShardingRole::Unsupported
+        {
             local.identity.shards = 1;
             self.save(local, local.identity.clone());
             local.identity_changed.send_replace(());

@@ -23,7 +23,7 @@ use quorate_api::{AdminReply, AdminRequest, Api as _, Consistency, Error, Status
 use quorate_consensus::NodeId;
 use quorate_env::Env;
 use quorate_replica::members::DesiredRole;
-use quorate_replica::shards::ShardRecord;
+use quorate_replica::shards::GroupShardingRole;
 use quorate_replica::{FatalError, Replica};
 use tokio::sync::mpsc;
 
@@ -43,11 +43,11 @@ pub use crate::health::machines::Obstacles;
 pub use crate::zone_spread::ZoneSpread;
 pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
 pub use directories::{delete, finish_deleting, shards_in};
-pub use quorate_consensus::Share;
-pub use quorate_consensus::peers::{Sharding, named_shard};
+pub use quorate_consensus::ReplicaResourceShare;
+pub use quorate_consensus::peers::{NodeShardingRole, named_shard};
 pub use quorate_replica::NodeUsageCounters;
 pub use quorate_replica::shards::{Layout, RequestedSplitOutcome};
-pub use quorate_replica::split::Stage;
+pub use quorate_replica::split::ShardSplitPhase;
 pub use reports::{ArchiveRow, Row, Table};
 pub use splits::{LearnerReport, SplitReport};
 
@@ -159,7 +159,7 @@ impl Node {
     pub fn shards(&self) -> Option<u16> {
         let local = &self.driver.borrow().local;
         let is_known =
-            local.identity.cluster.0 != 0 || local.config.sharding == Sharding::Unsupported;
+            local.identity.cluster.0 != 0 || local.config.sharding == NodeShardingRole::Unsupported;
         is_known.then_some(local.identity.shards)
     }
 
@@ -192,7 +192,7 @@ impl Node {
         Config {
             counted,
             data_dir: directory_of(&config.data_dir, shard),
-            sharding: Sharding::Shard { shard: shard.0, root: local.identity.cluster },
+            sharding: NodeShardingRole::Shard { shard: shard.0, root: local.identity.cluster },
             // The shard member gets its seed addresses from the root group, in `follow_root`.
             entrance: JoinMode::Wait,
             seeds: Vec::new(),
@@ -418,7 +418,9 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), FatalEr
     // the shard since.
     let first_map = ShardMap::even(layout.initial_shards);
     let Some(owner) = first_map.owner(shard) else { return Ok(()) };
-    let Sharding::Shard { root: cluster, .. } = local.config.sharding else { return Ok(()) };
+    let NodeShardingRole::Shard { root: cluster, .. } = local.config.sharding else {
+        return Ok(());
+    };
     for (node, member) in members {
         if let Some((_, addr)) = root.others.iter().find(|(name, _)| *name == member.name) {
             membership.addresses.found_at(*node, String::new(), addr.clone());
@@ -430,7 +432,7 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), FatalEr
         // The root group's current format may be higher, but all initial members must create
         // identical states.
         format: layout.initial_format.unwrap_or(FIRST_FORMAT),
-        shards: Some(ShardRecord::Shard(owner.clone())),
+        shards: Some(GroupShardingRole::Shard(owner.clone())),
         presentation: None,
     };
     bootstrap_cluster(local, replica, &mut membership.addresses, first, *own)

@@ -4,8 +4,8 @@ use quorate_consensus::NodeId;
 use quorate_consensus::peers::ClusterId;
 use quorate_env::Mono;
 use quorate_replica::members::{DesiredRole, Member};
-use quorate_replica::presentation::{PRESENTATION_FORMAT, TopologySettings};
-use quorate_replica::shards::ShardRecord;
+use quorate_replica::presentation::{AdvertisedTopologySettings, PRESENTATION_FORMAT};
+use quorate_replica::shards::GroupShardingRole;
 use quorate_replica::{FatalError, Replica};
 
 use crate::config::JoinMode;
@@ -19,8 +19,8 @@ pub(crate) struct FirstState<'a> {
     pub(crate) cluster: ClusterId,
     pub(crate) members: &'a [(NodeId, Member)],
     pub(crate) format: u64,
-    pub(crate) shards: Option<ShardRecord>,
-    pub(crate) presentation: Option<TopologySettings>,
+    pub(crate) shards: Option<GroupShardingRole>,
+    pub(crate) presentation: Option<AdvertisedTopologySettings>,
 }
 
 impl<'a> FirstState<'a> {
@@ -32,7 +32,7 @@ impl<'a> FirstState<'a> {
         format: u64,
     ) -> Self {
         let shards = local.config.sharding.shards();
-        let shards = (shards != 0).then(|| ShardRecord::of_root(shards, members, format));
+        let shards = (shards != 0).then(|| GroupShardingRole::of_root(shards, members, format));
         // Several initial members must create identical states even if their settings differ, so
         // their first leader stores the presentation instead.
         let presentation = (members.len() == 1 && format >= PRESENTATION_FORMAT)

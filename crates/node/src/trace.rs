@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use quorate_api::{Api as _, Status};
 pub use quorate_consensus::observer::SentMessage;
-use quorate_consensus::observer::{AppendedEntry, CriticalPoint, GroupObserver};
+use quorate_consensus::observer::{AppendedEntry, FaultInjectionPoint, GroupObserver};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Clock;
 use quorate_keyspace::{Keyspace, Spent};
-use quorate_replica::observer::{AppliedEntryId, Observer};
+use quorate_replica::observer::{AppliedEntryId, SimulationObserver};
 
 use crate::Node;
 
@@ -125,10 +125,10 @@ impl GroupObserver for Recorder {
 
     fn voted(&self, _: NodeId, _: Term, _: NodeId) {}
     fn appended(&self, _: NodeId, _: AppendedEntry) {}
-    fn at(&self, _: NodeId, _: CriticalPoint) {}
+    fn at(&self, _: NodeId, _: FaultInjectionPoint) {}
 }
 
-impl Observer for Recorder {
+impl SimulationObserver for Recorder {
     fn stood(&self, _: NodeId, _: &Keyspace) {}
     fn leased(&self, _: NodeId) {}
     fn applied(&self, _: NodeId, _: AppliedEntryId, _: &Keyspace) {}

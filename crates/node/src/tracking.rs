@@ -18,7 +18,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use quorate_api::Error;
 use quorate_api::tracking::{Invalidation, Invalidations, TRACKED_BYTES_MAX, TrackingFigures};
-use quorate_consensus::Share;
+use quorate_consensus::ReplicaResourceShare;
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 use quorate_keyspace::{Change, KeyChange};
@@ -105,9 +105,9 @@ impl Tracking {
     /// Limits this member's tracking memory to `share` of the node's limits. A shard's prefix limit
     /// is not reduced: only the root group can reject a client's prefixes, so a shard must accept
     /// every prefix that a root group member has accepted, possibly under a larger share.
-    pub(crate) fn keep_to(&mut self, share: Share, is_shard: bool) {
+    pub(crate) fn keep_to(&mut self, share: ReplicaResourceShare, is_shard: bool) {
         self.table.bytes_max = share.of(TRACKED_BYTES_MAX);
-        self.prefixes.share = if is_shard { Share::WHOLE } else { share };
+        self.prefixes.share = if is_shard { ReplicaResourceShare::WHOLE } else { share };
     }
 
     fn register(&mut self, queue: Rc<Invalidations>) -> ClientId {

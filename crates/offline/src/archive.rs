@@ -17,7 +17,7 @@ pub use quorate_node::backup::EntryReader;
 use quorate_node::backup::{Unpacker, write_backup};
 pub use quorate_node::directory::logged;
 use quorate_node::directory::{ApplyError, StateMachine, factory_of};
-use quorate_node::shards::{Stage, cluster_of_shard};
+use quorate_node::shards::{ShardSplitPhase, cluster_of_shard};
 
 use crate::backup::{
     BackupError, ClusterId, Header, Progress, RestoreError, failed, sift, told, unusable,
@@ -105,14 +105,15 @@ impl Replay {
     /// The plan of a split, if its SPLIT is the last entry that was applied.
     pub fn just_split(&self) -> Option<&Split> {
         let record = self.machine.catalog().split()?;
-        let is_last = matches!(record.stage, Stage::Made { at, .. } if at == self.header.index);
+        let is_last =
+            matches!(record.stage, ShardSplitPhase::Made { at, .. } if at == self.header.index);
         is_last.then_some(&record.plan)
     }
 
     /// The number of the last split of this group, if it has kept the slots or has taken them back.
     pub fn given_up(&self) -> Option<u64> {
         let record = self.machine.catalog().split()?;
-        (record.stage == Stage::Cancelled).then_some(record.plan.number)
+        (record.stage == ShardSplitPhase::Cancelled).then_some(record.plan.number)
     }
 
     /// Makes this the state of the child after FORK, in the cluster whose root has the id `root`.

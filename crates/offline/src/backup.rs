@@ -18,7 +18,7 @@ use quorate_api::backup::archive::Point;
 use quorate_api::shards::{ShardId, ShardMap};
 pub use quorate_consensus::peers::ClusterId;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Configuration, Index, NodeId, SnapshotMark, Term};
+use quorate_consensus::{Index, MembershipConfig, NodeId, SnapshotMetadata, Term};
 use quorate_engine::{EngineError, Reader as _};
 use quorate_env::Env;
 use quorate_keyspace::Keyspace;
@@ -444,7 +444,7 @@ impl NewGroups<'_> {
         let shards = self.map.count();
         let (index, term) = (Index(self.first.index), Self::term_after(unpacker));
         let member = self.member(config);
-        let mark = SnapshotMark { index, term, configuration: Configuration::of_one(NODE) };
+        let mark = SnapshotMetadata { index, term, configuration: MembershipConfig::of_one(NODE) };
         let mut passage = Passage {
             shard: unpacker.shard(),
             map: self.map,

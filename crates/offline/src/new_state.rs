@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_consensus::SnapshotMark;
+use quorate_consensus::SnapshotMetadata;
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore, SnapshotWriter};
 use quorate_engine::{EngineError, EngineFactory, EngineKind, View};
 use quorate_env::Env;
@@ -17,7 +17,7 @@ pub(crate) const PIECE_BYTES: usize = 1024 * 1024;
 
 /// A state that is being written.
 pub(crate) struct NewState {
-    mark: SnapshotMark,
+    mark: SnapshotMetadata,
     target: Target,
 }
 
@@ -39,7 +39,7 @@ impl NewState {
         env: &Env,
         dir: &Path,
         factory: &dyn EngineFactory,
-        mark: SnapshotMark,
+        mark: SnapshotMetadata,
     ) -> Result<Self, RestoreError> {
         let target = if factory.kind() == EngineKind::Disk {
             Target::Engine(Box::new(Restore::new(factory.fresh(&dir.join(ENGINE_DIR))?)))
@@ -86,7 +86,7 @@ impl NewState {
     }
 }
 
-fn seal(mut keyspace: Keyspace, mark: &SnapshotMark) -> Result<(), RestoreError> {
+fn seal(mut keyspace: Keyspace, mark: &SnapshotMetadata) -> Result<(), RestoreError> {
     assert_eq!(keyspace.applied(), mark.index.0, "the state is of its mark's entry");
     Ok(keyspace.engine_mut().seal(&note_of(mark))?)
 }
@@ -100,7 +100,7 @@ pub(crate) fn store(
     env: &Env,
     dir: &Path,
     factory: &dyn EngineFactory,
-    mark: &SnapshotMark,
+    mark: &SnapshotMetadata,
     keyspace: Keyspace,
 ) -> Result<(), RestoreError> {
     match factory.kind() {
@@ -117,7 +117,7 @@ pub(crate) fn write(
     env: &Env,
     dir: &Path,
     factory: &dyn EngineFactory,
-    mark: SnapshotMark,
+    mark: SnapshotMetadata,
     view: Box<dyn View>,
     tell: &mut dyn FnMut(u64),
 ) -> Result<(), RestoreError> {

@@ -25,13 +25,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_consensus::log::{HardState, Log, LogConfig, RecoveryReport};
 use quorate_consensus::peers::ClusterId;
-use quorate_consensus::{Configuration, Index, NodeId, SnapshotMark, Term};
+use quorate_consensus::{Index, MembershipConfig, NodeId, SnapshotMetadata, Term};
 use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::disk::{DirLock, read_file};
 use quorate_env::overlay::Overlay;
 use quorate_node::directory::{
-    ENGINE_DIR, GROUP, Member, OldCluster, StateMachine, WORKSHOP, factory_of, is_recovering,
+    ENGINE_DIR, GROUP, Member, StateMachine, TakenOverCluster, WORKSHOP, factory_of, is_recovering,
 };
 use quorate_node::identity::{self, FILE, Identity};
 
@@ -157,7 +157,7 @@ pub type Tell<'a> = &'a mut dyn FnMut(Step);
 struct StoredState {
     identity: Identity,
     machine: StateMachine,
-    mark: SnapshotMark,
+    mark: SnapshotMetadata,
     hard_state: HardState,
     last: (Index, Term),
     in_doubt: bool,
@@ -342,7 +342,7 @@ impl StoredState {
         &self,
         env: &Env,
         workshop: &Path,
-        (mark, engine, shards): (&SnapshotMark, EngineKind, u16),
+        (mark, engine, shards): (&SnapshotMetadata, EngineKind, u16),
         tell: Tell<'_>,
     ) -> Result<(), RecoverError> {
         clear(env, workshop)?;
@@ -393,7 +393,7 @@ impl StoredState {
         cluster: ClusterId,
         takes_over: bool,
         now_ms: u64,
-    ) -> Result<SnapshotMark, RecoverError> {
+    ) -> Result<SnapshotMetadata, RecoverError> {
         let (index, term) = self.jump();
         let note = RecoveredFrom { cluster: self.identity.cluster, last: self.last, into: cluster };
         let catalog = self.machine.catalog();
@@ -401,7 +401,7 @@ impl StoredState {
             // This node's own address, too: the directory may be a copy, and its original may run.
             let addrs = catalog.members().iter().map(|(_, member)| member.peer_addr.clone());
             let addrs = addrs.filter(|addr| !addr.is_empty()).collect();
-            let old = OldCluster { cluster: self.identity.cluster, at_ms: now_ms, addrs };
+            let old = TakenOverCluster { cluster: self.identity.cluster, at_ms: now_ms, addrs };
             catalog.taken_over().continued(old, cluster)
         });
         // A removed node has lost its row. It tells its addresses as soon as it leads.
@@ -411,7 +411,7 @@ impl StoredState {
         let node = node.map_err(unusable)?.ok_or_else(|| {
             unusable("this node is not listed in the cluster membership that it has stored")
         })?;
-        Ok(SnapshotMark { index, term, configuration: Configuration::of_one(node) })
+        Ok(SnapshotMetadata { index, term, configuration: MembershipConfig::of_one(node) })
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use quorate_consensus::log::{Log, LogEntry};
 use quorate_consensus::snapshot::SnapshotStore;
-use quorate_consensus::{CommittedEntry, EntryBody, Group, Index, SnapshotMark, Term};
+use quorate_consensus::{CommittedEntry, EntryBody, Group, Index, SnapshotMetadata, Term};
 use quorate_engine::{EngineError, EngineKind, MemoryEngine, Reader as _};
 use quorate_env::Env;
 use quorate_node::directory::{
@@ -30,7 +30,7 @@ const READ_BYTES: u64 = 8 * 1024 * 1024;
 pub(crate) struct Kept {
     /// Where it lies.
     pub(crate) path: PathBuf,
-    pub(crate) mark: SnapshotMark,
+    pub(crate) mark: SnapshotMetadata,
     pub(crate) machine: StateMachine,
 }
 

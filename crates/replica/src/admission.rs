@@ -24,12 +24,12 @@ use quorate_api::load::Load;
 
 use self::sizing::WindowSizer;
 use self::turns::AdmissionQueue;
-pub(crate) use self::turns::FlowKey;
+pub(crate) use self::turns::UserConnectionKey;
 use self::window::AdmissionWindow;
 use crate::local::ReplicaContext;
 use crate::replica::Replica;
 use crate::rights::has_moved;
-use crate::session::Pipeline;
+use crate::session::SharedSessionState;
 
 /// A turn admits a session's writes until their cost reaches this amount.
 const TURN_COST: u64 = 16 * 1024;
@@ -105,7 +105,7 @@ impl Drop for AdmissionControl {
 
 impl Replica {
     /// Queues a session for a turn if only the window keeps its next write from starting.
-    pub(crate) fn await_turn(&mut self, pipeline: &Pipeline) {
+    pub(crate) fn await_turn(&mut self, pipeline: &SharedSessionState) {
         if let Some((flow, cost)) = pipeline.join_queue(&self.reads.views) {
             self.admission.turns.push(flow, cost, pipeline.clone());
             self.admission.window.set_contended(true);
@@ -158,7 +158,7 @@ impl Replica {
     }
 
     /// Implements [`quorate_api::Session::withdraw`].
-    pub fn withdraw(&mut self, pipeline: &Pipeline) {
+    pub fn withdraw(&mut self, pipeline: &SharedSessionState) {
         pipeline.mark_withdrawn();
         // Keep a lone session queued: it delays nobody, and its client may only have half-closed.
         if self.admission.turns.has_single_session() {

@@ -15,20 +15,20 @@ use std::ops::Range;
 
 use quorate_consensus::log::WriteCompletion;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{CommittedEntry, EntryBody, Index, LogFailed, SnapshotMark};
+use quorate_consensus::{CommittedEntry, EntryBody, FatalLogError, Index, SnapshotMetadata};
 use quorate_engine::Background;
 use quorate_env::Mono;
 
 use crate::apply::addressees::ReplyRecipients;
 use crate::apply::error::ApplyError;
 use crate::apply::long_entries::{LongEntryResult, apply_on_lane};
-use crate::apply::machine::{ApplyOutput, ClusterState, ReplyOwner, ReplySink, StateMachine};
+use crate::apply::machine::{ApplyOutput, ClusterState, ReplyDestination, ReplySink, StateMachine};
 use crate::apply::queue::{ApplyQueue, bytes_of};
-use crate::effects::{self, Effect, FatalError, KeyChanges};
+use crate::effects::{self, FatalError, KeyChanges, NodeEffect};
 use crate::entry;
-use crate::entry::EntryCost;
+use crate::entry::ApplyDurationClass;
 use crate::local::ReplicaContext;
-use crate::observer::{AppliedEntryId, Observer};
+use crate::observer::{AppliedEntryId, SimulationObserver};
 use crate::replica::Replica;
 
 /// How many steps of freeing memory run between two reads of the clock.
@@ -62,7 +62,7 @@ impl Replica {
 
     /// Removes the next action that the node must perform. After the last action, the node calls
     /// [`Replica::proceed`].
-    pub fn next_effect(&mut self) -> Option<Effect> {
+    pub fn next_effect(&mut self) -> Option<NodeEffect> {
         self.local.effects.next()
     }
 
@@ -149,7 +149,7 @@ impl Replica {
             if entry.index <= self.told_to && !is_long {
                 self.judge_slots_of_entry(bytes);
             }
-            if !is_long && cost != EntryCost::Short && !planted::is(Planted::NoBudget) {
+            if !is_long && cost != ApplyDurationClass::Short && !planted::is(Planted::NoBudget) {
                 // Buffer the replies, because clients would receive them twice if the entry is
                 // rolled back.
                 let mut answers = std::mem::take(&mut self.apply_queue.answers);
@@ -228,7 +228,6 @@ impl Replica {
         // Housekeeping comes last in its entry, so it is timed from the last answer.
         let mut cleaned_since = cleanup.are_at(entry.index).then_some(began);
         let mut addressees = ReplyRecipients::new(own, writes, entry);
-        let index = entry.index.0;
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
         let (mut changes, mut views) = (None, Vec::new());
         let applied = by(machine, &mut |owner, told| {
@@ -240,11 +239,11 @@ impl Replica {
                 _ => addressees.next(owner),
             };
             match (owner, told) {
-                (ReplyOwner::Ticket(id), ApplyOutput::Answer(it)) => attempted.push((id, it)),
+                (ReplyDestination::Ticket(id), ApplyOutput::Answer(it)) => attempted.push((id, it)),
                 (_, ApplyOutput::Answer(answer)) => {
                     if let Some(waiter) = waiter {
                         reads.served += u64::from(waiter.is_placed());
-                        released.extend(waiter.answer(answer, index));
+                        released.extend(waiter.answer(answer, entry.index.0));
                     }
                 }
                 (_, ApplyOutput::Everywhere(reply)) => {
@@ -256,7 +255,7 @@ impl Replica {
                 (_, ApplyOutput::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
                 _ => unreachable!("it is no answer"),
             }
-            if let ReplyOwner::Origin { node, .. } = owner
+            if let ReplyDestination::Origin { node, .. } = owner
                 && (was_leading && node != own)
             {
                 links.owe_commit(node, entry.index);
@@ -271,7 +270,8 @@ impl Replica {
             self.reads.deferred.start_placed(&self.local, waiter, *view);
         }
         self.durability.entry_applied(entry, self.local.machine.last_records);
-        addressees.messages.into_iter().for_each(|it| self.local.effects.push(Effect::Publish(it)));
+        let effects = &mut self.local.effects;
+        addressees.messages.into_iter().for_each(|it| effects.push(NodeEffect::Publish(it)));
         self.writes.origins.add(self.local.leader(), addressees.direct_writes);
         self.writes.refuse_overtaken(&mut self.local, addressees.overtaken);
         self.tickets.entry_applied(&mut self.local, entry, attempted, waiting);
@@ -300,7 +300,7 @@ impl Replica {
     #[inline(never)]
     fn show_applied(
         &self,
-        to: &dyn Observer,
+        to: &dyn SimulationObserver,
         entry: &CommittedEntry,
         before: Option<&ClusterState>,
     ) {
@@ -335,7 +335,7 @@ impl Replica {
         });
         if !changes.is_empty() {
             let changed = KeyChanges { index: self.applied(), changes, authors };
-            self.local.effects.push(Effect::Changed(Box::new(changed)));
+            self.local.effects.push(NodeEffect::Changed(Box::new(changed)));
         }
     }
 
@@ -379,13 +379,13 @@ impl Replica {
         let is_awaited = self.awaited.is_some_and(|index| index <= entry.index);
         if before.is_some() || entry.body == EntryBody::Empty || is_awaited || leads {
             let applied = effects::AppliedEntry { entry: entry.clone(), before, leads };
-            self.local.effects.pause_for(Effect::Applied(Box::new(applied)));
+            self.local.effects.pause_for(NodeEffect::Applied(Box::new(applied)));
         }
         Ok(())
     }
 
     /// Atomically replaces the state with the snapshot that Raft has accepted.
-    fn install(&mut self, mark: &SnapshotMark) -> Result<(), FatalError> {
+    fn install(&mut self, mark: &SnapshotMetadata) -> Result<(), FatalError> {
         let mut machine = StateMachine::of(self.receiver.take_accepted(&self.local, mark)?)
             .map_err(|error| FatalError(format!("the snapshot's state can't be used: {error}")))?;
         (machine.writes, machine.entries) = (self.local.machine.writes, self.local.machine.entries);
@@ -411,7 +411,7 @@ impl Replica {
         self.tickets.snapshot_installed(&mut self.local);
         self.follow_split(self.catalog().split().is_some())?;
         self.spread_changes(Vec::new());
-        self.local.effects.pause_for(Effect::Installed(Box::new((before, mark.clone()))));
+        self.local.effects.pause_for(NodeEffect::Installed(Box::new((before, mark.clone()))));
         Ok(())
     }
 
@@ -455,7 +455,7 @@ fn stop_for_entry(entry: &CommittedEntry, error: &ApplyError) -> FatalError {
     FatalError(format!("entry {} can't be applied: {error}", entry.index.0))
 }
 
-fn stop_for_log(failed: &LogFailed) -> FatalError {
+fn stop_for_log(failed: &FatalLogError) -> FatalError {
     FatalError(format!(
         "{failed}. Fix the disk, then restart the node: it recovers the data that was synced to \
          disk"

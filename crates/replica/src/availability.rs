@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use quorate_api::Error;
-use quorate_consensus::{CampaignBlocker, Group, GroupRole, Index, NodeId};
+use quorate_consensus::{Group, GroupRole, Index, NoCampaignReason, NodeId};
 use quorate_env::Mono;
 
 /// How long a peer's rejection counts as recent. A rejected node reconnects much sooner.
 const LATELY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(crate) struct Availability {
+pub(crate) struct ServingReadinessState {
     /// Describes what this node is waiting for until it joins a cluster.
     pub(crate) waits_for: String,
     /// Why the node has closed this replica to clients, although it is a member.
@@ -36,10 +36,10 @@ pub(crate) struct Availability {
     /// Ticks of the current outage in which stalled disks explained the missing leader.
     stalled_ticks: u32,
     /// Why this node starts no election, although it reaches a majority.
-    held_back: Option<CampaignBlocker>,
+    held_back: Option<NoCampaignReason>,
 }
 
-impl Availability {
+impl ServingReadinessState {
     pub(crate) fn new(waits_for: String, now: Mono) -> Self {
         Self { waits_for, led_at: now, ..Self::default() }
     }
@@ -90,13 +90,13 @@ impl Availability {
     }
 }
 
-fn explain(cause: CampaignBlocker) -> &'static str {
+fn explain(cause: NoCampaignReason) -> &'static str {
     match cause {
-        CampaignBlocker::InDoubt => {
+        NoCampaignReason::InDoubt => {
             "no leader is known, and this node does not start an election because it may have \
              lost the end of its log. Start all other voters"
         }
-        CampaignBlocker::MayNotLead => {
+        NoCampaignReason::MayNotLead => {
             "no leader is known, and this node does not start an election because no majority of \
              the voters has reported a wall clock close to its own. Correct the clocks, or start \
              the missing voters"

@@ -4,22 +4,22 @@
 use std::rc::Rc;
 
 use quorate_consensus::log::{HardState, Log, LogBatch, SubmitError};
-use quorate_consensus::{Group, GroupId, GroupStart, Index, NodeId, SnapshotMark, Term};
+use quorate_consensus::{Group, GroupId, GroupStartParams, Index, NodeId, SnapshotMetadata, Term};
 use quorate_env::Mono;
 
 use crate::effects::FatalError;
 use crate::members::Member;
-use crate::observer::Observer;
-use crate::presentation::TopologySettings;
+use crate::observer::SimulationObserver;
+use crate::presentation::AdvertisedTopologySettings;
 use crate::replica::Replica;
-use crate::shards::ShardRecord;
+use crate::shards::GroupShardingRole;
 
 /// Resets `log` to continue after `mark`, unless it contains that entry. This is needed after a
 /// crash between the arrival of a snapshot and the reset of the log.
 ///
 /// # Errors
 /// [`SubmitError`].
-pub fn fit_log(log: &mut Log, group: GroupId, mark: &SnapshotMark) -> Result<(), SubmitError> {
+pub fn fit_log(log: &mut Log, group: GroupId, mark: &SnapshotMetadata) -> Result<(), SubmitError> {
     let (first, last) = (log.first_index(group), log.last_index(group));
     let known = log.term(group, mark.index);
     let fits = mark.index.next() >= first && mark.index <= last && known == Some(mark.term);
@@ -40,13 +40,13 @@ impl Replica {
         &mut self,
         initial_members: &[(NodeId, Member)],
         format: u64,
-        shards: Option<ShardRecord>,
-        presentation: Option<TopologySettings>,
+        shards: Option<GroupShardingRole>,
+        presentation: Option<AdvertisedTopologySettings>,
     ) -> Result<(), String> {
         let made = self.local.machine.bootstrap(initial_members, format, shards, presentation);
         made.map_err(|error| error.to_string())?;
         let configuration = self.local.machine.configuration().clone();
-        let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
+        let mark = SnapshotMetadata { index: Index(1), term: Term(1), configuration };
         self.durability.save_first(&mut self.local, &mark)?;
         fit_log(&mut self.local.log.borrow_mut(), self.local.id, &mark)
             .map_err(|error| error.to_string())?;
@@ -67,7 +67,7 @@ impl Replica {
     /// The log can't be used.
     pub fn join(&mut self, seed: u64, since: Mono) -> Result<(), FatalError> {
         let (hard_state, doubt) = self.found_state;
-        let start = GroupStart {
+        let start = GroupStartParams {
             group: self.local.id,
             node: self.local.node,
             pace: self.local.settings.pace,
@@ -83,7 +83,7 @@ impl Replica {
         let group = Group::start(&start, Rc::clone(&self.local.log));
         let group = self.local.group.insert(group.map_err(|error| FatalError(error.to_string()))?);
         if let Some(observer) = &self.local.observer {
-            group.observe(Rc::<dyn Observer>::clone(observer));
+            group.observe(Rc::<dyn SimulationObserver>::clone(observer));
             let machine = &self.local.machine;
             observer.has_catalog(self.local.node, machine.catalog(), machine.configuration());
             observer.stood(self.local.node, machine.keyspace());

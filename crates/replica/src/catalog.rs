@@ -11,43 +11,45 @@ use std::sync::Arc;
 
 use quorate_api::namespace::Namespaces;
 use quorate_api::shards::ShardMap;
-use quorate_consensus::codec::Reader;
+use quorate_consensus::codec::WireReader;
 use quorate_consensus::{Index, NodeId};
 use quorate_engine::EngineError;
 use quorate_keyspace::Keyspace;
 
 use crate::apply::error::ApplyError;
 use crate::format;
-use crate::members::{self, Members, MetadataChange};
-use crate::presentation::{self, PRESENTATION_FORMAT, TopologySettings};
-use crate::shards::{self, Layout, Ownership, ShardRecord};
-use crate::split::{self, SplitRecord};
+use crate::members::{self, ConfChangeMetadata, Members};
+use crate::presentation::{self, AdvertisedTopologySettings, PRESENTATION_FORMAT};
+use crate::shards::{self, GroupShardingRole, Layout, Ownership};
+use crate::split::{self, LatestShardSplit};
 use crate::taken_over::{self, ReplacedClusters};
 
 /// A group's replicated metadata: its members, cluster format, shards and past take-overs.
 #[derive(Clone, Debug)]
-pub struct Catalog {
-    shards: Option<ShardRecord>,
-    split: Option<Arc<SplitRecord>>,
+pub struct ReplicatedGroupMetadata {
+    shards: Option<GroupShardingRole>,
+    split: Option<Arc<LatestShardSplit>>,
     forked_at: Index,
     members: Members,
     format: u64,
-    presentation: Option<TopologySettings>,
+    presentation: Option<AdvertisedTopologySettings>,
     taken_over: ReplacedClusters,
 }
 
-impl Catalog {
+impl ReplicatedGroupMetadata {
     /// Reads the catalog from the system records. The defaults are no members and format 1.
     pub(crate) fn load(keyspace: &Keyspace) -> Result<Self, ApplyError> {
         let wrong = |name: &'static str| move |error| ApplyError::Record(name, error);
-        let shards = keyspace.system_get(shards::RECORD)?.map(ShardRecord::decode).transpose();
-        let split = keyspace.system_get(split::RECORD)?.map(SplitRecord::decode).transpose();
+        let shards =
+            keyspace.system_get(shards::RECORD)?.map(GroupShardingRole::decode).transpose();
+        let split = keyspace.system_get(split::RECORD)?.map(LatestShardSplit::decode).transpose();
         let members = keyspace.system_get(members::RECORD)?.map(Members::decode).transpose();
         let format = keyspace.system_get(format::RECORD)?.map(format::decode).transpose();
         let old =
             keyspace.system_get(taken_over::RECORD)?.map(ReplacedClusters::decode).transpose();
-        let forked = keyspace.system_get(split::FORKED)?.map(|it| Reader::new(it).varint());
-        let presentation = keyspace.system_get(presentation::RECORD)?.map(TopologySettings::decode);
+        let forked = keyspace.system_get(split::FORKED)?.map(|it| WireReader::new(it).varint());
+        let presentation =
+            keyspace.system_get(presentation::RECORD)?.map(AdvertisedTopologySettings::decode);
         Ok(Self {
             presentation: presentation.transpose().map_err(wrong("presentation"))?,
             forked_at: Index(forked.transpose().map_err(wrong("forked"))?.unwrap_or(0)),
@@ -61,7 +63,7 @@ impl Catalog {
 
     /// The shard layout, if this is the root group of a sharded cluster.
     pub fn layout(&self) -> Option<&Arc<Layout>> {
-        if let Some(ShardRecord::Root(layout)) = &self.shards { Some(layout) } else { None }
+        if let Some(GroupShardingRole::Root(layout)) = &self.shards { Some(layout) } else { None }
     }
 
     /// The map from slots to shards, if this is the root group of a sharded cluster.
@@ -71,14 +73,18 @@ impl Catalog {
 
     /// The slots and the namespace that this group owns, if it is a shard.
     pub fn ownership(&self) -> Option<&Ownership> {
-        if let Some(ShardRecord::Shard(ownership)) = &self.shards { Some(ownership) } else { None }
+        if let Some(GroupShardingRole::Shard(ownership)) = &self.shards {
+            Some(ownership)
+        } else {
+            None
+        }
     }
 
     /// The namespace table against which the calls of scripts are checked, in a sharded cluster.
     pub(crate) fn namespaces(&self) -> Option<&Arc<Namespaces>> {
         match self.shards.as_ref()? {
-            ShardRecord::Root(layout) => Some(layout.map.namespaces()),
-            ShardRecord::Shard(owner) => Some(&owner.namespaces),
+            GroupShardingRole::Root(layout) => Some(layout.map.namespaces()),
+            GroupShardingRole::Shard(owner) => Some(&owner.namespaces),
         }
     }
 
@@ -86,7 +92,7 @@ impl Catalog {
     pub(crate) fn set_shards(
         &mut self,
         keyspace: &mut Keyspace,
-        record: ShardRecord,
+        record: GroupShardingRole,
     ) -> Result<(), EngineError> {
         keyspace.system_put(shards::RECORD, self.shards.insert(record).encode())?;
         self.share_ownership(keyspace);
@@ -109,7 +115,7 @@ impl Catalog {
     }
 
     /// Returns how the cluster presents itself to Redis clients, if that has been stored.
-    pub fn presentation(&self) -> Option<TopologySettings> {
+    pub fn presentation(&self) -> Option<AdvertisedTopologySettings> {
         self.presentation
     }
 
@@ -118,7 +124,7 @@ impl Catalog {
     pub(crate) fn store_presentation(
         &mut self,
         keyspace: &mut Keyspace,
-        presentation: TopologySettings,
+        presentation: AdvertisedTopologySettings,
     ) -> Result<(), EngineError> {
         self.raise_format(keyspace, PRESENTATION_FORMAT)?;
         let stored = self.presentation.get_or_insert(presentation);
@@ -138,7 +144,7 @@ impl Catalog {
     ) -> Result<(), EngineError> {
         self.members = self.members.of_new_cluster();
         for (node, member) in initial_members {
-            self.members.apply(&MetadataChange::Put(*node, member.clone()));
+            self.members.apply(&ConfChangeMetadata::Put(*node, member.clone()));
         }
         self.save_members(keyspace)
     }
@@ -147,9 +153,9 @@ impl Catalog {
     pub(crate) fn apply(
         &mut self,
         keyspace: &mut Keyspace,
-        note: &MetadataChange,
+        note: &ConfChangeMetadata,
     ) -> Result<(), EngineError> {
-        if let MetadataChange::OfSplit(step) = note {
+        if let ConfChangeMetadata::OfSplit(step) = note {
             self.take_step(keyspace, step)?;
         }
         self.members.apply(note);
@@ -158,12 +164,12 @@ impl Catalog {
         }
         self.save_members(keyspace)?;
         match note {
-            MetadataChange::Format(format) => self.raise_format(keyspace, *format),
-            MetadataChange::Presentation(presentation) => {
+            ConfChangeMetadata::Format(format) => self.raise_format(keyspace, *format),
+            ConfChangeMetadata::Presentation(presentation) => {
                 self.store_presentation(keyspace, *presentation)
             }
-            MetadataChange::Layout(layout) if self.is_next(layout) => {
-                self.set_shards(keyspace, ShardRecord::Root(Arc::clone(layout)))
+            ConfChangeMetadata::Layout(layout) if self.is_next(layout) => {
+                self.set_shards(keyspace, GroupShardingRole::Root(Arc::clone(layout)))
             }
             _ => Ok(()),
         }

@@ -16,11 +16,11 @@ use quorate_script::sha1_hex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) use self::history::example;
-pub use self::history::{CrossSlotHistory, CrossSlotKind};
+pub use self::history::{CrossSlotHistory, ObservedCrossSlotCommand};
 use crate::entry::{Part, PartDecoder};
 use crate::replica::Replica;
-use crate::scripts::code::CodeRef;
-use crate::session::Pipeline;
+use crate::scripts::code::LuaCodeRef;
+use crate::session::SharedSessionState;
 
 /// Sampling checks this many requests of each kind, and then one in `JUDGED_EVERY`. That interval
 /// is prime so that it does not align with a client's request pattern.
@@ -131,9 +131,9 @@ fn watched_keys(watches: &[Watch]) -> impl Iterator<Item = &[u8]> {
 
 /// The name of a script (its SHA-1) or function, for display to operators.
 pub(crate) fn name_of_script(spec: &Spec, args: Args<'_>) -> String {
-    match CodeRef::of(spec, args) {
-        Some(CodeRef::Text(body)) => format!("script {}", sha1_hex(body).escape_ascii()),
-        Some(CodeRef::Sha(sha)) => format!("script {}", sha.escape_ascii()).to_lowercase(),
+    match LuaCodeRef::of(spec, args) {
+        Some(LuaCodeRef::Text(body)) => format!("script {}", sha1_hex(body).escape_ascii()),
+        Some(LuaCodeRef::Sha(sha)) => format!("script {}", sha.escape_ascii()).to_lowercase(),
         _ => format!("function {}", args.at(1).escape_ascii()),
     }
 }
@@ -170,8 +170,12 @@ impl Replica {
 
     /// Records a command that crosses slots. Scripts are skipped, and checked when they run.
     #[inline(never)]
-    pub(crate) fn judge_slots(&self, pipeline: &Pipeline, &Call { db, spec, args, .. }: &Call<'_>) {
-        if CodeRef::of(spec, args).is_none()
+    pub(crate) fn judge_slots(
+        &self,
+        pipeline: &SharedSessionState,
+        &Call { db, spec, args, .. }: &Call<'_>,
+    ) {
+        if LuaCodeRef::of(spec, args).is_none()
             && self.is_without_shards()
             && self.scripts.shared.cross_slots.judge(spec.id, || scope::refuses(db, spec, args))
         {
@@ -179,7 +183,7 @@ impl Replica {
         }
     }
 
-    pub(crate) fn judge_slots_of(&self, pipeline: &Pipeline, transaction: &Transaction) {
+    pub(crate) fn judge_slots_of(&self, pipeline: &SharedSessionState, transaction: &Transaction) {
         let Transaction { calls, watches, .. } = transaction;
         let calls = calls.iter().map(|call| (call.db, call.spec, call.args.as_args()));
         let is_refused = || scope::refuses_together(calls.clone(), watches);
@@ -198,7 +202,7 @@ impl Replica {
     #[cold]
     fn record_cross_slot(
         &self,
-        pipeline: &Pipeline,
+        pipeline: &SharedSessionState,
         id: CommandId,
         keys: impl Iterator<Item: AsRef<[u8]>>,
     ) {

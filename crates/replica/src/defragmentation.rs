@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_env::Mono;
 
 use crate::local::ReplicaContext;
-use crate::memory_share::MemoryShare;
+use crate::memory_share::ReplicaMemoryBudget;
 use crate::replica::Replica;
 
 /// The bytes that one tick copies.
@@ -22,7 +22,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub(crate) struct Defragmentation {
+pub(crate) struct DefragmentationScheduler {
     /// The key at which the current defragmentation pass resumes.
     next: Option<Vec<u8>>,
     look_at: Mono,
@@ -38,7 +38,7 @@ impl Replica {
     }
 }
 
-impl Defragmentation {
+impl DefragmentationScheduler {
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
         let now = on.now();
         if let Some(from) = self.next.take() {
@@ -47,7 +47,8 @@ impl Defragmentation {
         } else if now >= self.look_at && !on.keyspace().may_be_cold() {
             self.look_at = now + PAUSE_MIN;
             if let Some(usage) = on.env.tasks.usage() {
-                let others_bytes = on.memory_share.as_ref().map_or(0, MemoryShare::others_memory);
+                let others_bytes =
+                    on.memory_share.as_ref().map_or(0, ReplicaMemoryBudget::others_memory);
                 let engine_bytes = on.keyspace().engine().stats().memory_bytes + others_bytes;
                 self.judge(usage.resident_bytes, engine_bytes, on.machine_memory_bytes());
             }
@@ -77,7 +78,7 @@ mod tests {
     #[test]
     fn passes_begin_when_the_waste_has_grown_and_become_rare_if_it_stays() {
         const MIB: u64 = 1024 * 1024;
-        let mut part = Defragmentation::default();
+        let mut part = DefragmentationScheduler::default();
         let mut pause_after = |resident: u64, engine: u64| {
             part.judge(resident * MIB, engine * MIB, 800 * MIB);
             part.next.take().map(|_| part.pause.as_secs())
@@ -93,7 +94,8 @@ mod tests {
 
     #[test]
     fn waste_that_the_first_look_finds_after_a_restart_counts() {
-        let mut part = Defragmentation { besides_bytes: Some(10 << 20), ..Default::default() };
+        let mut part =
+            DefragmentationScheduler { besides_bytes: Some(10 << 20), ..Default::default() };
         part.judge(230 << 20, 128 << 20, 128 << 20);
         assert!(part.next.is_some());
     }

@@ -10,7 +10,7 @@ use quorate_consensus::log::LogEntry;
 use quorate_consensus::{ConfigurationChange, Group, MemberChange, NodeId};
 
 use crate::entry::{Part, PartDecoder};
-use crate::members::MetadataChange;
+use crate::members::ConfChangeMetadata;
 
 /// The maximum number of commands shown per entry.
 const SHOWN_MAX: usize = 64;
@@ -35,7 +35,7 @@ fn by_id(node: NodeId) -> String {
 
 /// Describes a configuration change, including its change to the member table.
 fn change(change: &ConfigurationChange, name: impl Fn(NodeId) -> String) -> Option<String> {
-    let metadata = MetadataChange::decode(change.context.clone()).ok()?;
+    let metadata = ConfChangeMetadata::decode(change.context.clone()).ok()?;
     let mut clauses = Vec::new();
     for step in change.steps.iter().filter(|step| !is_redundant(step, &metadata)) {
         clauses.push(match step {
@@ -53,51 +53,54 @@ fn change(change: &ConfigurationChange, name: impl Fn(NodeId) -> String) -> Opti
 }
 
 /// Returns whether `step` adds nothing to the description of `metadata`.
-fn is_redundant(step: &MemberChange, metadata: &MetadataChange) -> bool {
+fn is_redundant(step: &MemberChange, metadata: &ConfChangeMetadata) -> bool {
     match (step, metadata) {
         // A change needs at least one step, so the leader promotes itself to carry the metadata.
         (
             MemberChange::Promote(_),
-            MetadataChange::Format(_)
-            | MetadataChange::Presentation(_)
-            | MetadataChange::Zone(..)
-            | MetadataChange::Policy(..)
-            | MetadataChange::Layout(_)
-            | MetadataChange::OfSplit(_),
+            ConfChangeMetadata::Format(_)
+            | ConfChangeMetadata::Presentation(_)
+            | ConfChangeMetadata::Zone(..)
+            | ConfChangeMetadata::Policy(..)
+            | ConfChangeMetadata::Layout(_)
+            | ConfChangeMetadata::OfSplit(_),
         ) => true,
-        (MemberChange::Remove(removed), MetadataChange::Gone(gone)) => removed == gone,
+        (MemberChange::Remove(removed), ConfChangeMetadata::Gone(gone)) => removed == gone,
         _ => false,
     }
 }
 
-fn metadata_change(metadata: MetadataChange, name: impl Fn(NodeId) -> String) -> Option<String> {
+fn metadata_change(
+    metadata: ConfChangeMetadata,
+    name: impl Fn(NodeId) -> String,
+) -> Option<String> {
     Some(match metadata {
-        MetadataChange::Put(node, member) => {
+        ConfChangeMetadata::Put(node, member) => {
             format!("node {node} is {} at {}", member.name, member.peer_addr)
         }
-        MetadataChange::Gone(node) => format!("{} is removed permanently", name(node)),
-        MetadataChange::Replace(old, new, member) => {
+        ConfChangeMetadata::Gone(node) => format!("{} is removed permanently", name(node)),
+        ConfChangeMetadata::Replace(old, new, member) => {
             format!("{} rejoins as node {new}, and was node {old}", member.name)
         }
-        MetadataChange::Succeed(old, new) => format!("{} replaces {}", name(new), name(old)),
-        MetadataChange::Format(format) => format!("the cluster writes format {format}"),
-        MetadataChange::Presentation(presentation) => format!(
+        ConfChangeMetadata::Succeed(old, new) => format!("{} replaces {}", name(new), name(old)),
+        ConfChangeMetadata::Format(format) => format!("the cluster writes format {format}"),
+        ConfChangeMetadata::Presentation(presentation) => format!(
             "the cluster writes format {}, with always-primary={} and cluster-direct-routing={}",
             crate::presentation::PRESENTATION_FORMAT,
             presentation.is_always_primary,
             presentation.has_direct_routing
         ),
-        MetadataChange::Zone(node, zone) => format!("{} is in zone {zone:?}", name(node)),
-        MetadataChange::Policy(Some(policy), _) => format!("the member policy is: {policy}"),
-        MetadataChange::Policy(None, _) => "the member policy is removed".to_owned(),
-        MetadataChange::Reason(_, reason) | MetadataChange::Forgotten(_, reason) => reason,
-        MetadataChange::Layout(layout) => format!(
+        ConfChangeMetadata::Zone(node, zone) => format!("{} is in zone {zone:?}", name(node)),
+        ConfChangeMetadata::Policy(Some(policy), _) => format!("the member policy is: {policy}"),
+        ConfChangeMetadata::Policy(None, _) => "the member policy is removed".to_owned(),
+        ConfChangeMetadata::Reason(_, reason) | ConfChangeMetadata::Forgotten(_, reason) => reason,
+        ConfChangeMetadata::Layout(layout) => format!(
             "the shard layout has version {} and {} shards",
             layout.version,
             layout.map.count()
         ),
-        MetadataChange::OfSplit(step) => step.describe(),
-        MetadataChange::None => return None,
+        ConfChangeMetadata::OfSplit(step) => step.describe(),
+        ConfChangeMetadata::None => return None,
     })
 }
 
@@ -156,7 +159,7 @@ fn words(parts: &PartDecoder<'_>, command: &crate::entry::Command) -> String {
 mod tests {
     use super::*;
 
-    fn text(steps: Vec<MemberChange>, metadata: &MetadataChange) -> String {
+    fn text(steps: Vec<MemberChange>, metadata: &ConfChangeMetadata) -> String {
         let configuration_change = ConfigurationChange { steps, context: metadata.encode() };
         change(&configuration_change, |node| format!("n{node}")).unwrap()
     }
@@ -164,17 +167,17 @@ mod tests {
     #[test]
     fn a_removal_names_the_member_once() {
         let (steps, gone) =
-            (vec![MemberChange::Remove(NodeId(4))], MetadataChange::Gone(NodeId(4)));
+            (vec![MemberChange::Remove(NodeId(4))], ConfChangeMetadata::Gone(NodeId(4)));
         assert_eq!(text(steps, &gone), "n4 is removed permanently");
     }
 
     #[test]
     fn a_promotion_is_omitted_if_it_only_carries_metadata() {
         let promotion = || vec![MemberChange::Promote(NodeId(2))];
-        let zone = MetadataChange::Zone(NodeId(3), "east".to_owned());
+        let zone = ConfChangeMetadata::Zone(NodeId(3), "east".to_owned());
         assert_eq!(text(promotion(), &zone), r#"n3 is in zone "east""#);
-        assert_eq!(text(promotion(), &MetadataChange::None), "n2 is a voter");
-        let replacement = MetadataChange::Succeed(NodeId(1), NodeId(2));
+        assert_eq!(text(promotion(), &ConfChangeMetadata::None), "n2 is a voter");
+        let replacement = ConfChangeMetadata::Succeed(NodeId(1), NodeId(2));
         assert_eq!(text(promotion(), &replacement), "n2 is a voter; n2 replaces n1");
     }
 }

@@ -17,16 +17,16 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::{Read, reads_only_named_keys};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::admission::demand::WriteDemand;
+use crate::admission::demand::WriteCostAndPriority;
 use crate::entry;
 use crate::propose::free_space::memory_refusal;
 use crate::replica::Replica;
 use crate::session::{
-    CommandKind, HeldCommand, Pipeline, ReadCost, ReleasedCommand, ReplyHandle, StartDecision,
-    bytes_of,
+    CommandAwaitingPredecessors, CommandKind, CommandStartDecision, ReadSizeClass, ReadyCommand,
+    ReplyHandle, SharedSessionState, bytes_of,
 };
-use crate::users::UserAndConditions;
-use crate::write::batch::ReadPlacement;
+use crate::users::UserAndAclPreconditions;
+use crate::write::batch::PipelinedReadOrder;
 use crate::write::staging;
 
 /// The maximum argument count of a read that runs while an entry is applied, if the read's keys may
@@ -43,7 +43,7 @@ const SEARCH_IN_LOG: &str = "FT.SEARCH, FT.INFO and FT._LIST are not supported i
 
 impl Replica {
     /// Accepts one command from a client.
-    pub fn submit(&mut self, pipeline: &Pipeline, call: &Call<'_>) {
+    pub fn submit(&mut self, pipeline: &SharedSessionState, call: &Call<'_>) {
         // The router of a sharded node sends its internal commands through a client session.
         if self.is_stale(pipeline, call.consistency)
             && !call.spec.asked_for(call.args).is_write()
@@ -54,13 +54,13 @@ impl Replica {
         self.submit_internal(pipeline, call);
     }
 
-    fn is_stale(&self, pipeline: &Pipeline, requested: Consistency) -> bool {
+    fn is_stale(&self, pipeline: &SharedSessionState, requested: Consistency) -> bool {
         matches!(self.consistency(pipeline, requested), Consistency::Stale { .. })
     }
 
     /// Accepts a command that the node itself issues. Unlike a client's stale read, the command
     /// does not subscribe this node to the leader's commit notifications.
-    pub fn submit_internal(&mut self, pipeline: &Pipeline, call: &Call<'_>) {
+    pub fn submit_internal(&mut self, pipeline: &SharedSessionState, call: &Call<'_>) {
         if let Some(refusal) = self.refusal(call.db, call.spec, call.args) {
             return pipeline.refuse(refusal);
         }
@@ -72,20 +72,22 @@ impl Replica {
             return;
         }
         let asked = call.spec.asked_for(call.args);
-        let mut demand = WriteDemand::default();
+        let mut demand = WriteCostAndPriority::default();
         let kind = if asked.is_write() {
-            demand = WriteDemand::of_command(asked, call.args);
+            demand = WriteCostAndPriority::of_command(asked, call.args);
             self.local.count_arguments(call.args.len());
             let is_staged = staging::may_be_staged(self.local.machine.keyspace_mut(), call);
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
         } else {
             let read_cost = match self.read_cost(call.spec, call.args, call.args.len()) {
-                ReadCost::Keys if pipeline.is_remaking() && self.is_large(call) => ReadCost::Alone,
-                ReadCost::Keys
+                ReadSizeClass::Keys if pipeline.is_remaking() && self.is_large(call) => {
+                    ReadSizeClass::Alone
+                }
+                ReadSizeClass::Keys
                     if pipeline.is_writing()
                         && self.may_read_many(call.db, call.spec, call.args) =>
                 {
-                    ReadCost::Wide
+                    ReadSizeClass::Wide
                 }
                 read_cost => read_cost,
             };
@@ -105,7 +107,7 @@ impl Replica {
     /// Exempts a blocking pop, or a command that puts a popped element back, from the ordinary
     /// write timeout. Returns false only if a planted bug has swallowed the command.
     #[inline(never)]
-    fn admit_pop(&mut self, pipeline: &Pipeline, call: &Call<'_>) -> bool {
+    fn admit_pop(&mut self, pipeline: &SharedSessionState, call: &Call<'_>) -> bool {
         let returns = is_return(call.spec.id);
         if returns && planted::is(Planted::ElementNotReturned) {
             pipeline.refuse(Ok(Reply::Ok));
@@ -121,7 +123,7 @@ impl Replica {
     }
 
     /// Accepts a transaction. A read-only transaction without watched keys is served as a read.
-    pub fn submit_transaction(&mut self, pipeline: &Pipeline, transaction: &Transaction) {
+    pub fn submit_transaction(&mut self, pipeline: &SharedSessionState, transaction: &Transaction) {
         let calls = &transaction.calls;
         let is_read = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_read();
         let reads = transaction.watches.is_empty() && calls.iter().all(is_read);
@@ -131,13 +133,13 @@ impl Replica {
                 self.reads.freshness.record_read();
             }
             let is_writing = pipeline.is_writing();
-            let read_cost = calls.iter().fold(ReadCost::Keys, |so_far, call| {
+            let read_cost = calls.iter().fold(ReadSizeClass::Keys, |so_far, call| {
                 let of_call = call.args.as_args();
                 match so_far.max(self.read_cost(call.spec, of_call, args)) {
-                    ReadCost::Keys
+                    ReadSizeClass::Keys
                         if is_writing && self.may_read_many(call.db, call.spec, of_call) =>
                     {
-                        ReadCost::Wide
+                        ReadSizeClass::Wide
                     }
                     read_cost => read_cost,
                 }
@@ -164,8 +166,11 @@ impl Replica {
         let mark = self.identify(pipeline);
         let name = transaction.idempotency.as_ref().filter(|_| kind.is_write());
         let put = |out: &mut Vec<u8>| entry::put_transaction(out, transaction);
-        let demand =
-            if reads { WriteDemand::default() } else { WriteDemand::of_transaction(transaction) };
+        let demand = if reads {
+            WriteCostAndPriority::default()
+        } else {
+            WriteCostAndPriority::of_transaction(transaction)
+        };
         self.take_in(pipeline, (kind, demand), calls.len() + 1, |out| {
             encode(out, &mark, name, put);
         });
@@ -174,8 +179,8 @@ impl Replica {
     /// Attributes the session's next command to its user, and returns the user ID and the
     /// conditions (ACL version and scope) to log with the command.
     #[inline]
-    fn identify(&mut self, pipeline: &Pipeline) -> UserAndConditions {
-        let mark = UserAndConditions::of(self.keyspace(), pipeline);
+    fn identify(&mut self, pipeline: &SharedSessionState) -> UserAndAclPreconditions {
+        let mark = UserAndAclPreconditions::of(self.keyspace(), pipeline);
         let acl_version = mark.conditions.acl_version;
         pipeline.identify(acl_version, || self.admission.user(&self.local, acl_version));
         mark
@@ -184,8 +189,8 @@ impl Replica {
     /// Starts a validated command, or holds it until the session's earlier commands allow it.
     fn take_in(
         &mut self,
-        pipeline: &Pipeline,
-        (kind, demand): (CommandKind, WriteDemand),
+        pipeline: &SharedSessionState,
+        (kind, demand): (CommandKind, WriteCostAndPriority),
         commands: usize,
         encode: impl Fn(&mut Vec<u8>),
     ) {
@@ -196,11 +201,11 @@ impl Replica {
             None => encode(out),
         };
         match pipeline.enter_with(kind, demand) {
-            StartDecision::Go(waiter) => self.route(waiter, commands, encode),
-            StartDecision::Hold(number) => {
+            CommandStartDecision::Go(waiter) => self.route(waiter, commands, encode),
+            CommandStartDecision::Hold(number) => {
                 let mut part = Vec::new();
                 encode(&mut part);
-                pipeline.hold(HeldCommand { number, kind, part, demand });
+                pipeline.hold(CommandAwaitingPredecessors { number, kind, part, demand });
                 if kind.is_write() {
                     self.release_writes(pipeline);
                     self.await_turn(pipeline);
@@ -217,8 +222,8 @@ impl Replica {
     #[cold]
     fn save_copy(
         &self,
-        pipeline: &Pipeline,
-        kind_and_demand: (CommandKind, WriteDemand),
+        pipeline: &SharedSessionState,
+        kind_and_demand: (CommandKind, WriteCostAndPriority),
         encode: &dyn Fn(&mut Vec<u8>),
     ) -> Rc<Vec<u8>> {
         let mut part = Vec::new();
@@ -229,10 +234,10 @@ impl Replica {
     }
 
     /// Starts a session's held writes and the reads between them, while admission control allows.
-    pub(crate) fn release_writes(&mut self, pipeline: &Pipeline) {
+    pub(crate) fn release_writes(&mut self, pipeline: &SharedSessionState) {
         while let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views) {
             self.execute(write);
-            reads.into_iter().for_each(|read| self.place_read(ReadPlacement::Before, read));
+            reads.into_iter().for_each(|read| self.place_read(PipelinedReadOrder::Before, read));
             self.go_on(pipeline);
         }
     }
@@ -240,20 +245,24 @@ impl Replica {
     /// Classifies a read by how much data it accesses. `count` is the argument count of the read or
     /// of its whole transaction. Named keys can be prefetched with an entry, but a scan can't be
     /// prefetched and is slow.
-    fn read_cost(&self, spec: &Spec, args: Args<'_>, count: usize) -> ReadCost {
+    fn read_cost(&self, spec: &Spec, args: Args<'_>, count: usize) -> ReadSizeClass {
         if count > entry::LONG_ARGS || spec.flags.has(Flags::TRIED) {
-            return ReadCost::Alone;
+            return ReadSizeClass::Alone;
         }
         let is_short = count <= PLACED_ARGS_MAX || !self.keyspace().may_be_cold();
-        if is_short && reads_only_named_keys(spec, args) { ReadCost::Keys } else { ReadCost::Wide }
+        if is_short && reads_only_named_keys(spec, args) {
+            ReadSizeClass::Keys
+        } else {
+            ReadSizeClass::Wide
+        }
     }
 
     /// Makes a wide read wait for earlier writes instead of taking a keyspace view between them, if
     /// the view could pin another version of a large value, or views already pin too much memory.
-    fn with_view(&self, pipeline: &Pipeline, read_cost: ReadCost) -> ReadCost {
-        let is_placed = read_cost == ReadCost::Wide && pipeline.is_writing();
+    fn with_view(&self, pipeline: &SharedSessionState, read_cost: ReadSizeClass) -> ReadSizeClass {
+        let is_placed = read_cost == ReadSizeClass::Wide && pipeline.is_writing();
         if is_placed && (pipeline.is_remaking() || self.holds_too_much()) {
-            ReadCost::Alone
+            ReadSizeClass::Alone
         } else {
             read_cost
         }
@@ -275,14 +284,14 @@ impl Replica {
     }
 
     /// Adds a read to the write batch, before or after the most recent write.
-    fn place_read(&mut self, side: ReadPlacement, (waiter, part): ReleasedCommand) {
+    fn place_read(&mut self, side: PipelinedReadOrder, (waiter, part): ReadyCommand) {
         self.keep_if_split_is_planned(&waiter, &part);
         let keyspace = Some(self.local.keyspace()).filter(|keyspace| keyspace.may_be_cold());
         self.writes.place(side, waiter, &part, keyspace);
     }
 
     /// Starts as many held commands of a session as possible. Returns true if any has started.
-    pub(crate) fn go_on(&mut self, pipeline: &Pipeline) -> bool {
+    pub(crate) fn go_on(&mut self, pipeline: &SharedSessionState) -> bool {
         let mut any = false;
         while let Some(released) = pipeline.release(self.writes.accepts_reads(), &self.reads.views)
         {
@@ -320,7 +329,7 @@ impl Replica {
         })
     }
 
-    fn consistency(&self, pipeline: &Pipeline, asked: Consistency) -> Consistency {
+    fn consistency(&self, pipeline: &SharedSessionState, asked: Consistency) -> Consistency {
         if asked == Consistency::Configured {
             pipeline.consistency().unwrap_or(self.settings.consistency)
         } else {
@@ -390,10 +399,10 @@ impl Replica {
     }
 
     /// Starts a command that its session no longer holds, or adds it to a write batch as a read.
-    fn execute_held(&mut self, released: ReleasedCommand) {
+    fn execute_held(&mut self, released: ReadyCommand) {
         let waiter = &released.0;
         if waiter.is_placed() {
-            return self.place_read(ReadPlacement::After, released);
+            return self.place_read(PipelinedReadOrder::After, released);
         }
         let (stopped, group) = (&self.availability.stopped, &self.group);
         let needs_leader = !matches!(waiter.kind(),
@@ -417,7 +426,7 @@ impl Replica {
         }
     }
 
-    fn execute(&mut self, (waiter, part): ReleasedCommand) {
+    fn execute(&mut self, (waiter, part): ReadyCommand) {
         self.keep_if_split_is_planned(&waiter, &part);
         let commands = if waiter.kind().is_write() { entry::commands_in(&part) } else { 0 };
         self.route(waiter, commands, |out| out.extend_from_slice(&part));
@@ -450,7 +459,7 @@ fn makes_values(spec: &Spec) -> bool {
 
 fn encode(
     out: &mut Vec<u8>,
-    mark: &UserAndConditions,
+    mark: &UserAndAclPreconditions,
     name: Option<&Idempotency>,
     put: impl FnOnce(&mut Vec<u8>),
 ) {

@@ -23,11 +23,11 @@ pub use self::state::{DivergenceVerdict, FRESH};
 use std::io;
 use std::time::Duration;
 
-use quorate_consensus::{Configuration, Index, NodeId};
+use quorate_consensus::{Index, MembershipConfig, NodeId};
 use quorate_env::Mono;
 
-use crate::divergence::state::{DISPUTED, StateReport};
-use crate::effects::Effect;
+use crate::divergence::state::{DISPUTED, MemberDigestReports};
+use crate::effects::NodeEffect;
 use crate::replica::Replica;
 
 /// How long a diverging node waits for missing reports before it declares a dispute.
@@ -143,12 +143,12 @@ impl Replica {
 
     /// Whether a majority of the voters has reported the same state at one entry, and ours differs
     /// there. A weaker rule could spread a minority's wrong state to all.
-    fn is_outvoted(&self, configuration: &Configuration) -> bool {
+    fn is_outvoted(&self, configuration: &MembershipConfig) -> bool {
         if self.divergence.since.is_none() {
             return false;
         }
         let (own, told) = (self.node, &self.divergence.told);
-        let majority = |says: &dyn Fn(&StateReport) -> bool| {
+        let majority = |says: &dyn Fn(&MemberDigestReports) -> bool| {
             configuration.has_quorum(|voter| voter != own && told.get(&voter).is_some_and(says))
         };
         let digests = told.values().flat_map(|told| &told.digests);
@@ -168,9 +168,9 @@ impl Replica {
         let by_digest = self.divergence.told.values().any(|told| told.agrees == Some(false));
         if verdict == DivergenceVerdict::Outvoted || by_digest {
             self.divergence.noting = Some(self.now());
-            self.local.effects.push(Effect::Note(Some(verdict)));
+            self.local.effects.push(NodeEffect::Note(Some(verdict)));
         }
-        self.local.effects.push(Effect::Stop(why.to_owned()));
+        self.local.effects.push(NodeEffect::Stop(why.to_owned()));
     }
 
     fn settle_dispute(&mut self) {
@@ -179,7 +179,7 @@ impl Replica {
             "a majority agrees with this node's state: it serves again"
         );
         self.divergence.disputed = false;
-        self.local.effects.push(Effect::Note(None));
+        self.local.effects.push(NodeEffect::Note(None));
     }
 
     /// When the node began to save its divergence verdict, if the write is still in progress.
@@ -199,7 +199,7 @@ impl Replica {
     /// Requests a new entry on each tick while this node's state is disputed after a restart. The
     /// members need new entries to compare their digests, even if no client writes.
     pub(crate) fn tick_dispute(&mut self) {
-        let is_open = |told: &StateReport| told.agrees.is_none();
+        let is_open = |told: &MemberDigestReports| told.agrees.is_none();
         let has_enough = self.machine.entries >= ENTRIES;
         if self.divergence.disputed && !has_enough && self.divergence.told.values().any(is_open) {
             self.local.want_timestamp(self.machine.keyspace().timestamp_ms() + 1);

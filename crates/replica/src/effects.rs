@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use quorate_api::Message;
 use quorate_api::audit::Sender;
-use quorate_consensus::{CommittedEntry, Index, SnapshotMark};
+use quorate_consensus::{CommittedEntry, Index, SnapshotMetadata};
 use quorate_engine::EngineError;
 use quorate_keyspace::{Change, Flush};
 
@@ -20,11 +20,11 @@ use crate::divergence::state::DivergenceVerdict;
 
 /// An action that the node must perform for its replica.
 #[derive(Debug)]
-pub enum Effect {
+pub enum NodeEffect {
     /// The replica has applied an entry that changed the members, or that the node waits for.
     Applied(Box<AppliedEntry>),
     /// A snapshot was installed. Holds the previous cluster state and the snapshot's log position.
-    Installed(Box<(ClusterState, SnapshotMark)>),
+    Installed(Box<(ClusterState, SnapshotMetadata)>),
     /// A received snapshot chunk of this many bytes was written or dropped, which frees buffer
     /// space for the next chunk.
     PieceTaken(usize),
@@ -33,7 +33,7 @@ pub enum Effect {
     /// Keys have changed.
     Changed(Box<KeyChanges>),
     /// FLUSHALL, FLUSHDB or SWAPDB was applied.
-    Flushed(Box<DatabaseFlush>),
+    Flushed(Box<AppliedFlushOrSwap>),
     /// A script has published a message.
     Publish(Message),
     /// Save this result of the divergence check, or delete the saved result if `None`.
@@ -55,7 +55,7 @@ pub struct AppliedEntry {
 
 /// Describes an applied FLUSHALL, FLUSHDB or SWAPDB.
 #[derive(Debug)]
-pub struct DatabaseFlush {
+pub struct AppliedFlushOrSwap {
     /// The index of the log entry.
     pub index: Index,
     /// The operation that was applied.
@@ -71,8 +71,9 @@ pub struct KeyChanges {
     pub index: Index,
     /// The changes, in their order.
     pub changes: Vec<Change>,
-    /// The revisions of commands whose sessions [sign their writes](crate::Pipeline::sign_writes),
-    /// in ascending order, each with the session's number.
+    /// The revisions of commands whose sessions [sign their
+    /// writes](crate::SharedSessionState::sign_writes), in ascending order, each with the session's
+    /// number.
     pub authors: Vec<(Range<u64>, u64)>,
 }
 
@@ -87,34 +88,34 @@ impl KeyChanges {
 
 /// The queue of effects that the node has not performed yet.
 #[derive(Debug, Default)]
-pub(crate) struct EffectQueue {
-    waiting: VecDeque<Effect>,
+pub(crate) struct NodeEffectQueue {
+    waiting: VecDeque<NodeEffect>,
     is_paused: bool,
 }
 
-impl EffectQueue {
-    pub(crate) fn push(&mut self, effect: Effect) {
+impl NodeEffectQueue {
+    pub(crate) fn push(&mut self, effect: NodeEffect) {
         self.waiting.push_back(effect);
     }
 
     /// Queues the flushes of an entry. Flushes up to `told_to` are replays after a restart, so they
     /// are skipped unless a client waits for them.
     #[inline]
-    pub(crate) fn push_flushes(&mut self, flushes: Vec<DatabaseFlush>, told_to: Index) {
+    pub(crate) fn push_flushes(&mut self, flushes: Vec<AppliedFlushOrSwap>, told_to: Index) {
         for flushed in flushes {
             if flushed.index > told_to || flushed.sender.is_some() {
-                self.push(Effect::Flushed(Box::new(flushed)));
+                self.push(NodeEffect::Flushed(Box::new(flushed)));
             }
         }
     }
 
     /// Pauses applying until the node has carried out `effect`.
-    pub(crate) fn pause_for(&mut self, effect: Effect) {
+    pub(crate) fn pause_for(&mut self, effect: NodeEffect) {
         self.push(effect);
         self.is_paused = true;
     }
 
-    pub(crate) fn next(&mut self) -> Option<Effect> {
+    pub(crate) fn next(&mut self) -> Option<NodeEffect> {
         self.waiting.pop_front()
     }
 

@@ -37,8 +37,8 @@ use quorate_keyspace::keyspace::EXPECTED_MAX;
 
 use quorate_keyspace::{Upcoming, reply_codec};
 
-pub(crate) use conditions::Preconditions;
-pub(crate) use cost::{EntryCost, LONG_ARGS, WorkEstimate, cost, is_long, mark};
+pub(crate) use conditions::AclPreconditions;
+pub(crate) use cost::{ApplyDurationClass, LONG_ARGS, WorkEstimate, cost, is_long, mark};
 
 /// The version of the entry encoding, stored in an entry's first byte.
 const FORMAT: u8 = 1;
@@ -65,7 +65,7 @@ const HOUSEKEEP_INDEXES: u8 = 10;
 /// The bytes are not an entry of this version: the replica can't apply it and must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed entry at byte {at}: {what}")]
-pub struct EntryError {
+pub struct EntryDecodeError {
     at: usize,
     what: &'static str,
 }
@@ -89,7 +89,7 @@ pub(crate) fn put_tried(out: &mut Vec<u8>, reply: &[u8], count: usize, calls: &[
 /// Appends a retry (*attempt*) of the blocked command that `ticket` identifies. `part` is that
 /// command as encoded by [`put_command`].
 pub(crate) fn put_attempt(out: &mut Vec<u8>, ticket: u64, part: &[u8]) {
-    let (conditions, part) = part.split_at(Preconditions::length_in(part));
+    let (conditions, part) = part.split_at(AclPreconditions::length_in(part));
     out.extend_from_slice(conditions);
     out.push(ATTEMPT);
     put_varint(out, ticket);
@@ -175,7 +175,7 @@ pub(crate) fn put_origin(out: &mut Vec<u8>, node: NodeId, forward: u64, parts: u
 
 /// The limits of one housekeeping step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CleanupLimits {
+pub(crate) struct ExpiryCleanupLimits {
     pub(crate) expire_max: usize,
     pub(crate) clear_max: usize,
     /// The limits for updating search indexes. Any such update requires cluster format 5.
@@ -183,7 +183,7 @@ pub(crate) struct CleanupLimits {
 }
 
 /// Appends a housekeeping step.
-pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: CleanupLimits) {
+pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: ExpiryCleanupLimits) {
     out.push(if limits.indexing.records_max > 0 { HOUSEKEEP_INDEXES } else { HOUSEKEEP });
     put_varint(out, limits.expire_max as u64);
     put_varint(out, limits.clear_max as u64);
@@ -246,7 +246,7 @@ pub(crate) enum Part {
     Transaction { watches: Vec<Watch>, commands: Vec<Command> },
     Once { client: Span, sequence: u64, fingerprint: u64 },
     Origin { node: NodeId, forward: u64, parts: u64 },
-    Housekeep(CleanupLimits),
+    Housekeep(ExpiryCleanupLimits),
     Tried { reply: Span, commands: Vec<Command> },
     Attempt { ticket: u64, command: Command },
 }
@@ -299,13 +299,13 @@ pub(crate) struct PartDecoder<'a> {
     /// The byte ranges of the arguments of the current part and of the parts in `ahead`.
     spans: Vec<Span>,
     /// Parts that are decoded but not yet returned, each with its preconditions and end offset.
-    ahead: VecDeque<(Part, Preconditions, usize)>,
+    ahead: VecDeque<(Part, AclPreconditions, usize)>,
     /// A decoding error, which is returned once all parts in `ahead` have been returned.
-    failed: Option<EntryError>,
+    failed: Option<EntryDecodeError>,
     /// The end of the last part that was returned.
     given: usize,
     /// The preconditions of the part that was returned last.
-    conditions: Preconditions,
+    conditions: AclPreconditions,
 }
 
 impl<'a> PartDecoder<'a> {
@@ -314,7 +314,7 @@ impl<'a> PartDecoder<'a> {
     pub(crate) fn of_entry(
         bytes: &'a [u8],
         spans: Vec<Span>,
-    ) -> Result<(u64, u64, Self), EntryError> {
+    ) -> Result<(u64, u64, Self), EntryDecodeError> {
         let mut parts = Self::bare(bytes, spans);
         if !matches!(parts.u8()?, FORMAT | FORMAT_LONG) {
             return Err(parts.wrong("unknown format"));
@@ -326,7 +326,7 @@ impl<'a> PartDecoder<'a> {
 
     /// Creates a decoder for parts that have no entry header, such as a forwarded batch.
     pub(crate) fn bare(bytes: &'a [u8], spans: Vec<Span>) -> Self {
-        let (ahead, conditions) = (VecDeque::new(), Preconditions::NONE);
+        let (ahead, conditions) = (VecDeque::new(), AclPreconditions::NONE);
         Self { bytes, at: 0, spans, ahead, failed: None, given: 0, conditions }
     }
 
@@ -346,7 +346,7 @@ impl<'a> PartDecoder<'a> {
     }
 
     /// Returns the preconditions that must hold for the current part to take effect.
-    pub(crate) fn conditions(&self) -> Preconditions {
+    pub(crate) fn conditions(&self) -> AclPreconditions {
         self.conditions
     }
 
@@ -355,12 +355,12 @@ impl<'a> PartDecoder<'a> {
         self.spans
     }
 
-    pub(crate) fn wrong(&self, what: &'static str) -> EntryError {
-        EntryError { at: self.at, what }
+    pub(crate) fn wrong(&self, what: &'static str) -> EntryDecodeError {
+        EntryDecodeError { at: self.at, what }
     }
 
     #[inline]
-    fn take(&mut self, len: usize) -> Result<&'a [u8], EntryError> {
+    fn take(&mut self, len: usize) -> Result<&'a [u8], EntryDecodeError> {
         let end = self.at.checked_add(len).ok_or_else(|| self.wrong("length"))?;
         let taken = self.bytes.get(self.at..end).ok_or_else(|| self.wrong("ends too early"))?;
         self.at = end;
@@ -368,19 +368,19 @@ impl<'a> PartDecoder<'a> {
     }
 
     #[inline]
-    fn u8(&mut self) -> Result<u8, EntryError> {
+    fn u8(&mut self) -> Result<u8, EntryDecodeError> {
         let byte = *self.bytes.get(self.at).ok_or_else(|| self.wrong("ends too early"))?;
         self.at += 1;
         Ok(byte)
     }
 
-    fn u64(&mut self) -> Result<u64, EntryError> {
+    fn u64(&mut self) -> Result<u64, EntryDecodeError> {
         let bytes = self.take(8)?;
         <[u8; 8]>::try_from(bytes).map(u64::from_le_bytes).map_err(|_| self.wrong("number"))
     }
 
     #[inline]
-    fn varint(&mut self) -> Result<u64, EntryError> {
+    fn varint(&mut self) -> Result<u64, EntryDecodeError> {
         match *self.bytes.get(self.at..).unwrap_or_default() {
             [short @ 0..0x80, ..] => {
                 self.at += 1;
@@ -395,7 +395,7 @@ impl<'a> PartDecoder<'a> {
     }
 
     #[inline(never)]
-    fn long_varint(&mut self) -> Result<u64, EntryError> {
+    fn long_varint(&mut self) -> Result<u64, EntryDecodeError> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.u8()?;
@@ -408,13 +408,13 @@ impl<'a> PartDecoder<'a> {
     }
 
     #[inline]
-    fn count(&mut self, max: usize) -> Result<usize, EntryError> {
+    fn count(&mut self, max: usize) -> Result<usize, EntryDecodeError> {
         let count = usize::try_from(self.varint()?).ok().filter(|count| *count <= max);
         count.ok_or_else(|| self.wrong("count over the limit"))
     }
 
     #[inline]
-    fn span(&mut self) -> Result<Span, EntryError> {
+    fn span(&mut self) -> Result<Span, EntryDecodeError> {
         let len = self.count(self.bytes.len())?;
         let start = self.at;
         self.take(len)?;
@@ -428,7 +428,7 @@ impl<'a> PartDecoder<'a> {
 
     /// Reads the head of a command: database, id, and number of arguments.
     #[inline]
-    fn command_head(&mut self) -> Result<(u8, &'static Spec, usize), EntryError> {
+    fn command_head(&mut self) -> Result<(u8, &'static Spec, usize), EntryDecodeError> {
         let db = self.u8()?;
         let id = self.take(2)?;
         let number = <[u8; 2]>::try_from(id).map_or(0, u16::from_le_bytes);
@@ -436,7 +436,7 @@ impl<'a> PartDecoder<'a> {
         Ok((db, spec, self.count(ARGS_MAX)?))
     }
 
-    fn command(&mut self) -> Result<Command, EntryError> {
+    fn command(&mut self) -> Result<Command, EntryDecodeError> {
         let (db, spec, count) = self.command_head()?;
         let first = self.spans.len();
         for _ in 0..count {
@@ -446,7 +446,7 @@ impl<'a> PartDecoder<'a> {
         Ok(Command { db, spec, first, count })
     }
 
-    fn transaction(&mut self) -> Result<Part, EntryError> {
+    fn transaction(&mut self) -> Result<Part, EntryDecodeError> {
         let watches = (0..self.count(WATCHES_MAX)?)
             .map(|_| {
                 let db = self.u8()?;
@@ -458,7 +458,7 @@ impl<'a> PartDecoder<'a> {
         Ok(Part::Transaction { watches, commands: self.commands(TRANSACTION_COMMANDS_MAX)? })
     }
 
-    fn commands(&mut self, max: usize) -> Result<Vec<Command>, EntryError> {
+    fn commands(&mut self, max: usize) -> Result<Vec<Command>, EntryDecodeError> {
         let count = self.count(max)?;
         let mut commands = Vec::with_capacity(count.min(EXPECTED_MAX));
         for _ in 0..count {
@@ -468,7 +468,7 @@ impl<'a> PartDecoder<'a> {
     }
 
     /// Returns the next part. [`PartDecoder::args`] can access its arguments until the next call.
-    pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
+    pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryDecodeError> {
         self.read_ahead();
         match self.ahead.pop_front() {
             Some((part, conditions, end)) => {
@@ -479,8 +479,8 @@ impl<'a> PartDecoder<'a> {
         }
     }
 
-    fn read(&mut self) -> Result<(Part, Preconditions), EntryError> {
-        let (mut kind, mut conditions) = (self.u8()?, Preconditions::NONE);
+    fn read(&mut self) -> Result<(Part, AclPreconditions), EntryDecodeError> {
+        let (mut kind, mut conditions) = (self.u8()?, AclPreconditions::NONE);
         if kind >= ACL_VERSION {
             (conditions, kind) = self.read_conditions(kind)?;
         }
@@ -497,7 +497,7 @@ impl<'a> PartDecoder<'a> {
                 forward: self.varint()?,
                 parts: self.varint()?,
             },
-            tag @ (HOUSEKEEP | HOUSEKEEP_INDEXES) => Part::Housekeep(CleanupLimits {
+            tag @ (HOUSEKEEP | HOUSEKEEP_INDEXES) => Part::Housekeep(ExpiryCleanupLimits {
                 expire_max: self.count(usize::MAX)?,
                 clear_max: self.count(usize::MAX)?,
                 indexing: match tag {
@@ -563,7 +563,7 @@ impl<'a> PartDecoder<'a> {
     }
 
     /// The reply of a [`Part::Tried`].
-    pub(crate) fn reply(&self, reply: Span) -> Result<Reply, EntryError> {
+    pub(crate) fn reply(&self, reply: Span) -> Result<Reply, EntryDecodeError> {
         reply_codec::decode(self.slice(reply)).ok_or_else(|| self.wrong("reply"))
     }
 }
@@ -588,7 +588,7 @@ pub(crate) fn commands_in(bytes: &[u8]) -> usize {
 
 /// Checks a peer's parts before they enter the log, because an entry that can't be applied would
 /// stop every replica. Returns the number of requests and their estimated work.
-pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, WorkEstimate), EntryError> {
+pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, WorkEstimate), EntryDecodeError> {
     let mut parts = PartDecoder::bare(bytes, Vec::new());
     let (mut answers, mut work) =
         (0, WorkEstimate { bytes: bytes.len(), ..WorkEstimate::default() });
@@ -625,7 +625,7 @@ pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, WorkEstimate), Ent
 }
 
 /// Checks a blocked command from a member, and returns it with the spans of its arguments.
-pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(PartDecoder<'_>, Command), EntryError> {
+pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(PartDecoder<'_>, Command), EntryDecodeError> {
     let mut parts = PartDecoder::bare(bytes, Vec::new());
     match parts.next()? {
         Some(Part::Command(command))
@@ -641,7 +641,7 @@ pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(PartDecoder<'_>, Command), 
 }
 
 /// Checks that a forwarded read is one read. A write would change only this replica.
-pub(crate) fn check_passed(bytes: &[u8]) -> Result<(), EntryError> {
+pub(crate) fn check_passed(bytes: &[u8]) -> Result<(), EntryDecodeError> {
     let mut parts = PartDecoder::bare(bytes, Vec::new());
     let reads =
         |command: &Command| command.fits() && command.spec.is_read() && command.db < DATABASES;

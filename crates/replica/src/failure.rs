@@ -1,7 +1,7 @@
 //! Encodes errors that one member sends to another: a tag for the kind, then the reason.
 
 use quorate_api::Error;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes};
 
 /// Appends `error` without its hint, because the receiver knows the members itself.
 pub fn encode(error: &Error, out: &mut Vec<u8>) {
@@ -19,7 +19,7 @@ pub fn encode(error: &Error, out: &mut Vec<u8>) {
 }
 
 /// Reads what [`encode`] wrote after `tag`.
-pub fn decode(tag: u8, reader: &mut Reader) -> Result<Error, DecodeError> {
+pub fn decode(tag: u8, reader: &mut WireReader) -> Result<Error, DecodeError> {
     Ok(match tag {
         10 => Error::not_applied(reader.text()?),
         11 => Error::unknown(reader.text()?),

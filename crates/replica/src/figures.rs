@@ -9,7 +9,7 @@ use quorate_consensus::{Group, GroupRole};
 
 use crate::replica::Replica;
 use crate::snapshots::PersistenceMode;
-use crate::timings::Timings;
+use crate::timings::CommitApplyHistograms;
 
 impl Replica {
     /// Returns a status with this replica's metrics. The node fills in the other fields.
@@ -91,7 +91,7 @@ impl Replica {
     }
 
     /// The write latencies since startup.
-    pub fn timings(&self) -> &Timings {
+    pub fn timings(&self) -> &CommitApplyHistograms {
         &self.timings
     }
 

@@ -10,7 +10,7 @@ use crate::effects::FatalError;
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
 use crate::replica::Replica;
-use crate::split::{SPLIT_NOTE, Stage};
+use crate::split::{SPLIT_NOTE, ShardSplitPhase};
 
 fn stop_for_fork(error: &GroupError) -> FatalError {
     FatalError(format!(
@@ -19,19 +19,19 @@ fn stop_for_fork(error: &GroupError) -> FatalError {
 }
 
 impl ReplicaContext {
-    fn stage(&self) -> Option<Stage> {
+    fn stage(&self) -> Option<ShardSplitPhase> {
         self.catalog().split().map(|record| record.stage)
     }
 
     /// True if the last applied entry is the SPLIT step, in which the parent gives up the slots.
     pub fn has_just_split(&self) -> bool {
-        matches!(self.stage(), Some(Stage::Made { at, .. }) if at == self.applied())
+        matches!(self.stage(), Some(ShardSplitPhase::Made { at, .. }) if at == self.applied())
     }
 
     /// The index after which the log is retained for a lagging split learner, if disk space allows.
     /// Every member retains the log, because any member may become the leader.
     pub(crate) fn kept_for_split(&self) -> Option<Index> {
-        let Some(Stage::Made { kept_after, .. }) = self.stage() else { return None };
+        let Some(ShardSplitPhase::Made { kept_after, .. }) = self.stage() else { return None };
         Some(kept_after)
     }
 
@@ -43,8 +43,8 @@ impl ReplicaContext {
             return is_known || self.members().get(to).is_some();
         }
         match self.stage() {
-            Some(Stage::Made { at, .. }) => index < at,
-            stage => stage == Some(Stage::Joining) && is_known,
+            Some(ShardSplitPhase::Made { at, .. }) => index < at,
+            stage => stage == Some(ShardSplitPhase::Joining) && is_known,
         }
     }
 

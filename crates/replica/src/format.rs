@@ -6,7 +6,7 @@
 //! leader raises it after the last member is upgraded. From then on an older binary refuses to
 //! start, and the members refuse its connections.
 
-use quorate_consensus::codec::{DecodeError, Reader, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_varint};
 use quorate_consensus::peers::Formats;
 
 /// The range of cluster formats that this version supports.
@@ -26,7 +26,7 @@ pub fn encode(format: u64) -> bytes::Bytes {
 
 /// Reads what [`encode`] wrote.
 pub fn decode(bytes: bytes::Bytes) -> Result<u64, DecodeError> {
-    let mut reader = Reader::new(bytes);
+    let mut reader = WireReader::new(bytes);
     let format = reader.varint()?;
     reader.end()?;
     Ok(format)

@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 use quorate_api::{Message, Topic, TopicKind};
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_consensus::{GroupId, Index, NodeId, Term};
 
-use crate::tickets::message::TicketMessage;
+use crate::tickets::message::BlockedCommandMessage;
 
 /// A message between members.
 #[allow(missing_docs, reason = "what each carries is said in its first line")]
@@ -66,7 +66,7 @@ pub enum Frame {
     /// earlier ones.
     Subscriptions { is_first: bool, counts: Bytes },
     /// A message about blocked commands, such as BLPOP.
-    Tickets { message: TicketMessage },
+    Tickets { message: BlockedCommandMessage },
     /// Asks the receiver to confirm when it has applied `index`, for an ACL change or a split.
     UsersAsk { index: Index },
     /// Confirms that the sender has applied the entry at `index`.
@@ -246,7 +246,7 @@ impl Frame {
 
     /// Reads what [`Frame::encode`] wrote.
     pub fn decode(bytes: Bytes) -> Result<(GroupId, Self), DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = WireReader::new(bytes);
         let tag = reader.u8()?;
         let group = GroupId(reader.varint()?);
         let frame = match tag {
@@ -288,7 +288,7 @@ impl Frame {
             }
             14 => Self::Subscriptions { is_first: reader.bool()?, counts: reader.rest() },
             15 => Self::Trying { number: reader.varint()? },
-            16 => Self::Tickets { message: TicketMessage::decode(&mut reader)? },
+            16 => Self::Tickets { message: BlockedCommandMessage::decode(&mut reader)? },
             17 => Self::UsersAsk { index: Index(reader.varint()?) },
             18 => Self::UsersHave { index: Index(reader.varint()?) },
             25 => Self::Ping { sent_ns: reader.varint()? },
@@ -317,7 +317,7 @@ impl Frame {
     }
 }
 
-fn read_health(reader: &mut Reader) -> Result<Frame, DecodeError> {
+fn read_health(reader: &mut WireReader) -> Result<Frame, DecodeError> {
     let wall_ms = reader.varint()?;
     let (index, digest) = (Index(reader.varint()?), reader.varint()?);
     Ok(Frame::Health {
@@ -333,7 +333,7 @@ fn read_health(reader: &mut Reader) -> Result<Frame, DecodeError> {
 }
 
 /// Reads the term at the end of a frame, or 0 if an earlier version has omitted it.
-fn read_last_term(reader: &mut Reader) -> Result<Term, DecodeError> {
+fn read_last_term(reader: &mut WireReader) -> Result<Term, DecodeError> {
     Ok(Term(if reader.left() == 0 { 0 } else { reader.varint()? }))
 }
 
@@ -352,7 +352,7 @@ pub fn put_topic(out: &mut Vec<u8>, topic: &Topic) {
 }
 
 /// Reads what [`put_topic`] wrote.
-pub fn read_topic(reader: &mut Reader) -> Result<Topic, DecodeError> {
+pub fn read_topic(reader: &mut WireReader) -> Result<Topic, DecodeError> {
     let kind = match reader.u8()? {
         1 => TopicKind::Channel,
         2 => TopicKind::Pattern,
@@ -389,7 +389,7 @@ mod tests {
             Frame::TransferAt { transfer: 1 << 60, offset: 1 << 40 },
             Frame::TimestampRequest { timestamp_ms: 1 << 40 },
             Frame::Removed,
-            Frame::Tickets { message: TicketMessage::Ask },
+            Frame::Tickets { message: BlockedCommandMessage::Ask },
             Frame::UsersAsk { index: Index(300) },
             Frame::UsersHave { index: Index(300) },
             Frame::Ping { sent_ns: 1 << 50 },

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_consensus::log::{LogEntry, LogError};
 use quorate_consensus::snapshot::{CompletedTransfer, SnapshotError};
-use quorate_consensus::{EntryFetch, Index, NodeId, SnapshotMark};
+use quorate_consensus::{EntryFetchRequest, Index, NodeId, SnapshotMetadata};
 use quorate_engine::EngineError;
 use quorate_env::Lane;
 use quorate_keyspace::{FetchedRecords, Planned, Usage, Victims};
@@ -13,15 +13,15 @@ use crate::apply::error::ApplyError;
 use crate::apply::long_entries::LongEntryResult;
 use crate::propose::trial::BuiltEntry;
 use crate::read::deferred::ReadJobResult;
-use crate::read::overtaking::WriteSet;
-use crate::scrub::HashPass;
+use crate::read::overtaking::UnappliedWriteKeys;
+use crate::scrub::KeyspaceHashScan;
 use crate::snapshots::file::RestoredState;
 use crate::snapshots::receiving::landing::ReceiveError;
 use crate::snapshots::source::{PieceReadError, SnapshotPiece};
 
 /// The reason why a worker thread fetches an entry's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FetchPurpose {
+pub(crate) enum KeyPrefetchReason {
     /// To prefetch the keys for an entry that will be applied later.
     Later,
     /// The entry is next to be applied, so the fetched records must be kept in memory.
@@ -29,8 +29,8 @@ pub(crate) enum FetchPurpose {
 }
 
 /// The result of a background job, which a worker thread sends to the replica.
-pub(crate) enum JobResult {
-    Made(SnapshotMark, Result<u64, SnapshotError>),
+pub(crate) enum BackgroundJobResult {
+    Made(SnapshotMetadata, Result<u64, SnapshotError>),
     Piece {
         transfer: u64,
         piece: Result<Option<SnapshotPiece>, PieceReadError>,
@@ -52,10 +52,10 @@ pub(crate) enum JobResult {
         restored: Result<(CompletedTransfer, Box<RestoredState>), ReceiveError>,
     },
     /// Old log entries that were read for a lagging follower.
-    Fetched(EntryFetch, Result<Vec<LogEntry>, LogError>),
+    Fetched(EntryFetchRequest, Result<Vec<LogEntry>, LogError>),
     EngineWorked,
     /// The fetched records that the entry at this index reads.
-    KeysRead(Index, FetchedRecords, FetchPurpose),
+    KeysRead(Index, FetchedRecords, KeyPrefetchReason),
     /// The replies of the batch of deferred reads with this number.
     Read(u64, Result<ReadJobResult, EngineError>),
     HousekeepingDue(Result<bool, EngineError>, FetchedRecords),
@@ -71,7 +71,7 @@ pub(crate) enum JobResult {
         fetched: FetchedRecords,
     },
     /// A sample of how cold the evictable keys are.
-    ColdnessSampled(Result<crate::memory_share::ColdnessHistogram, EngineError>),
+    ColdnessSampled(Result<crate::memory_share::EvictableBytesHistogram, EngineError>),
     /// The keys to evict.
     Victims(Result<Victims, EngineError>),
     /// The enlarged key usage table, and the old table that it was built from.
@@ -79,21 +79,21 @@ pub(crate) enum JobResult {
     /// A worker thread has applied a long entry.
     AppliedOnLane(Box<LongEntryResult>),
     /// The keys that the committed but unapplied entries write.
-    WriteSet(Result<Box<WriteSet>, EngineError>),
+    WriteSet(Result<Box<UnappliedWriteKeys>, EngineError>),
     /// The fetched source keys of a command that may have to be staged as many short writes.
     SourcesRead(u64, FetchedRecords),
     /// The plan for the staged object with this id.
     Planned(u64, Result<Planned, EngineError>),
     /// The scrub has hashed another chunk of the state. The flag is true if more remains.
-    ContentScrubbed(Box<HashPass>, Result<bool, EngineError>),
+    ContentScrubbed(Box<KeyspaceHashScan>, Result<bool, EngineError>),
     /// The scrub has reread these log entries.
     LogScrubbed(Result<Vec<LogEntry>, LogError>),
 }
 
 /// The result of a job, which the node passes to [`crate::Replica::take_report`].
-pub struct JobReport(pub(crate) JobResult);
+pub struct OpaqueJobResult(pub(crate) BackgroundJobResult);
 
-impl std::fmt::Debug for JobReport {
+impl std::fmt::Debug for OpaqueJobResult {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Report")
     }
@@ -101,7 +101,7 @@ impl std::fmt::Debug for JobReport {
 
 /// Runs jobs, and sends their results to the node's mailbox.
 #[derive(Clone)]
-pub struct JobRunner(Arc<dyn Fn(JobReport) + Send + Sync>);
+pub struct JobRunner(Arc<dyn Fn(OpaqueJobResult) + Send + Sync>);
 
 impl std::fmt::Debug for JobRunner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -111,18 +111,22 @@ impl std::fmt::Debug for JobRunner {
 
 impl JobRunner {
     /// Creates a job runner. Worker threads call `tell` with each result.
-    pub fn new(tell: Arc<dyn Fn(JobReport) + Send + Sync>) -> Self {
+    pub fn new(tell: Arc<dyn Fn(OpaqueJobResult) + Send + Sync>) -> Self {
         Self(tell)
     }
 
     /// Runs `job` on the worker thread `lane`, and sends its result to the node.
-    pub(crate) fn run(&self, lane: &dyn Lane, job: impl FnOnce() -> JobResult + Send + 'static) {
+    pub(crate) fn run(
+        &self,
+        lane: &dyn Lane,
+        job: impl FnOnce() -> BackgroundJobResult + Send + 'static,
+    ) {
         let jobs = self.clone();
         lane.submit(Box::new(move || jobs.tell(job())));
     }
 
     /// Sends the result of a job to the node. Called on a worker thread.
-    pub(crate) fn tell(&self, job: JobResult) {
-        (self.0)(JobReport(job));
+    pub(crate) fn tell(&self, job: BackgroundJobResult) {
+        (self.0)(OpaqueJobResult(job));
     }
 }

@@ -4,9 +4,9 @@
 //! `dispatch` routes commands, `write` batches writes into log entries, `apply` applies committed
 //! entries, and `read` serves reads from the state. A [`Replica`] does not access the identity file
 //! or other groups, and opens no connections. Its node supplies the log, the worker threads and the
-//! peer links, and the replica requests node-level work by returning an
-//! [`Effect`](effects::Effect). The scripts in `testscripts` drive replicas without a node, and
-//! serve as examples.
+//! peer links, and the replica requests node-level work by returning a
+//! [`NodeEffect`](effects::NodeEffect). The scripts in `testscripts` drive replicas without a node,
+//! and serve as examples.
 
 mod admission;
 mod apply;
@@ -59,21 +59,21 @@ mod write;
 
 pub use apply::error::ApplyError;
 pub use apply::machine::{ClusterState, StateMachine};
-pub use cross_slot::{CrossSlotHistory, CrossSlotKind};
+pub use cross_slot::{CrossSlotHistory, ObservedCrossSlotCommand};
 
 pub use beginning::fit_log;
-pub use catalog::Catalog;
+pub use catalog::ReplicatedGroupMetadata;
 pub use effects::FatalError;
-pub use jobs::{JobReport, JobRunner};
+pub use jobs::{JobRunner, OpaqueJobResult};
 pub use lanes::WorkerThreads;
-pub use links::{PayloadWriter, Transport};
+pub use links::{FramePayloadWriter, Transport};
 pub use listeners::{PubSubQueryFn, SubscriberCounts};
 pub use local::ReplicaContext;
-pub use memory_share::{MemoryPressure, NodeUsageCounters};
+pub use memory_share::{NodeMemoryUsage, NodeUsageCounters};
 pub use read::follow::BlockingStreamRead;
 pub use replica::{Replica, ReplicaInit};
-pub use scale::SharedLoad;
-pub use session::Pipeline;
+pub use scale::ByteTotalContribution;
+pub use session::SharedSessionState;
 pub use settings::Settings;
-pub use timestamp::ClockEvidence;
-pub use timings::Timings;
+pub use timestamp::PeerClockAgreement;
+pub use timings::CommitApplyHistograms;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A FIFO queue of [`QueuePosition`] numbers. Clones share the queue across threads.
+/// A FIFO queue of [`ExclusiveWorkTicket`] numbers. Clones share the queue across threads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExclusiveWorkQueue(Arc<Mutex<BTreeSet<u64>>>);
 
@@ -13,29 +13,29 @@ impl ExclusiveWorkQueue {
     }
 
     /// Joins the end of the queue.
-    pub(crate) fn join(&self) -> QueuePosition {
+    pub(crate) fn join(&self) -> ExclusiveWorkTicket {
         let mut numbers = self.lock();
         let number = numbers.last().map_or(0, |last| last + 1);
         numbers.insert(number);
-        QueuePosition { line: self.clone(), number }
+        ExclusiveWorkTicket { line: self.clone(), number }
     }
 }
 
 /// A position in the queue, held until it is dropped.
 #[derive(Debug)]
-pub(crate) struct QueuePosition {
+pub(crate) struct ExclusiveWorkTicket {
     line: ExclusiveWorkQueue,
     number: u64,
 }
 
-impl QueuePosition {
+impl ExclusiveWorkTicket {
     /// True if this position is first. It then stays first.
     pub(crate) fn is_first(&self) -> bool {
         self.line.lock().first() == Some(&self.number)
     }
 }
 
-impl Drop for QueuePosition {
+impl Drop for ExclusiveWorkTicket {
     fn drop(&mut self) {
         self.line.lock().remove(&self.number);
     }

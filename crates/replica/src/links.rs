@@ -30,14 +30,20 @@ pub trait Transport {
     ///
     /// Must: keep the order of the frames on one link, and return false only if the member will
     /// never get this one.
-    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: PayloadWriter<'_>) -> bool;
+    fn send(
+        &self,
+        to: NodeId,
+        link: LinkKind,
+        kind: FrameKind,
+        write: FramePayloadWriter<'_>,
+    ) -> bool;
     /// Like `send`, for a payload that ends with `tail`. An implementation need not copy `tail`.
     fn send_with_tail(
         &self,
         to: NodeId,
         link: LinkKind,
         kind: FrameKind,
-        write: PayloadWriter<'_>,
+        write: FramePayloadWriter<'_>,
         tail: Option<&bytes::Bytes>,
     ) -> bool {
         self.send(to, link, kind, &|out| {
@@ -52,10 +58,16 @@ pub trait Transport {
 }
 
 /// Appends the payload of a frame.
-pub type PayloadWriter<'a> = &'a dyn Fn(&mut Vec<u8>);
+pub type FramePayloadWriter<'a> = &'a dyn Fn(&mut Vec<u8>);
 
 impl Transport for Peers {
-    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: PayloadWriter<'_>) -> bool {
+    fn send(
+        &self,
+        to: NodeId,
+        link: LinkKind,
+        kind: FrameKind,
+        write: FramePayloadWriter<'_>,
+    ) -> bool {
         self.send(to, link, kind, write)
     }
 
@@ -64,7 +76,7 @@ impl Transport for Peers {
         to: NodeId,
         link: LinkKind,
         kind: FrameKind,
-        write: PayloadWriter<'_>,
+        write: FramePayloadWriter<'_>,
         tail: Option<&bytes::Bytes>,
     ) -> bool {
         self.send_with_tail(to, link, kind, write, tail)
@@ -117,7 +129,7 @@ impl PeerLinks {
         to: NodeId,
         link: LinkKind,
         kind: FrameKind,
-        write: PayloadWriter<'_>,
+        write: FramePayloadWriter<'_>,
     ) -> bool {
         self.transport.as_ref().is_some_and(|it| it.send(to, link, kind, write))
     }

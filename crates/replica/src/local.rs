@@ -14,30 +14,32 @@ use quorate_api::Error;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::{ClusterId, LinkKind};
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Configuration, Group, GroupId, GroupRole, Index, NodeId, SharedLog, Term};
+use quorate_consensus::{
+    Group, GroupId, GroupRole, Index, MembershipConfig, NodeId, SharedLog, Term,
+};
 use quorate_engine::Background;
 use quorate_env::{Env, Mono};
 use quorate_keyspace::{Counters, Keyspace, Spent};
 
 use crate::apply::machine::{HELD_BYTES_MAX, StateMachine};
-use crate::availability::Availability;
-use crate::effects::EffectQueue;
+use crate::availability::ServingReadinessState;
+use crate::effects::NodeEffectQueue;
 use crate::frames::Frame;
-use crate::jobs::{JobResult, JobRunner};
+use crate::jobs::{BackgroundJobResult, JobRunner};
 use crate::lanes::WorkerThreads;
 use crate::links::{COMMITTED_FORMAT, PeerLinks};
 use crate::listeners::SubscriberCounts;
 use crate::members::Members;
 use crate::memory_share::{
-    KeyspaceUsage, MemoryPressure, MemoryShare, NodeUsageCounters, RedisOrVersionedKeyPresence,
-    UsageAndLimit,
+    KeyspaceUsage, NodeMemoryUsage, NodeUsageCounters, RedisOrVersionedKeyPresence,
+    ReplicaMemoryBudget, UsageAndLimit,
 };
-use crate::observer::Observer;
-use crate::session::{Pipeline, ReplyHandle};
+use crate::observer::SimulationObserver;
+use crate::session::{ReplyHandle, SharedSessionState};
 use crate::settings::Settings;
 use crate::shards::Layout;
 use crate::snapshots::disk_share::DiskSpaceAllocator;
-use crate::taken_over::OldCluster;
+use crate::taken_over::TakenOverCluster;
 use crate::timestamp::TimestampClock;
 
 /// The reserve is the memory limit divided by this, and at least `RESERVE_BYTES_MIN`. A full disk
@@ -58,7 +60,7 @@ pub struct ReplicaContext {
     pub(crate) id: GroupId,
     pub(crate) env: Env,
     /// Set only in the simulator.
-    pub(crate) observer: Option<Rc<dyn Observer>>,
+    pub(crate) observer: Option<Rc<dyn SimulationObserver>>,
     pub(crate) settings: Settings,
     /// This node's member ID, or 0 if the node has not joined a cluster.
     pub(crate) node: NodeId,
@@ -84,7 +86,7 @@ pub struct ReplicaContext {
     /// The maximum bytes of old values that the keyspace views of pipelined reads may pin.
     pub(crate) views_bytes_max: u64,
     /// This replica's share of the node's memory. Only set in a sharded cluster.
-    pub(crate) memory_share: Option<MemoryShare>,
+    pub(crate) memory_share: Option<ReplicaMemoryBudget>,
     pub(crate) key_kinds: RedisOrVersionedKeyPresence,
     pub(crate) disk_share: DiskSpaceAllocator,
     pub(crate) log: SharedLog,
@@ -97,14 +99,14 @@ pub struct ReplicaContext {
     pub(crate) timestamp: TimestampClock,
     /// The highest timestamp that a read needs to have committed, or 0 if no read needs one.
     pub(crate) timestamp_wanted_ms: u64,
-    pub(crate) availability: Availability,
+    pub(crate) availability: ServingReadinessState,
     pub(crate) links: PeerLinks,
     /// The sessions whose held commands may now start.
-    pub(crate) released: Vec<Pipeline>,
+    pub(crate) released: Vec<SharedSessionState>,
     pub(crate) listeners: Rc<dyn SubscriberCounts>,
     pub(crate) jobs: JobRunner,
     pub(crate) lanes: Rc<WorkerThreads>,
-    pub(crate) effects: EffectQueue,
+    pub(crate) effects: NodeEffectQueue,
     /// Wakes the node's loop.
     pub(crate) waker: Option<Waker>,
 }
@@ -144,7 +146,7 @@ impl ReplicaContext {
     }
 
     /// The voters and learners, as of the applied state.
-    pub fn configuration(&self) -> &Configuration {
+    pub fn configuration(&self) -> &MembershipConfig {
         self.machine.configuration()
     }
 
@@ -283,7 +285,7 @@ impl ReplicaContext {
     }
 
     /// The old clusters that this cluster has replaced through a take-over.
-    pub fn old_clusters(&self) -> &[OldCluster] {
+    pub fn old_clusters(&self) -> &[TakenOverCluster] {
         self.machine.catalog().taken_over().by(self.cluster)
     }
 
@@ -374,7 +376,7 @@ impl ReplicaContext {
     }
 
     /// The group's replicated metadata: its members, cluster format and shard record.
-    pub fn catalog(&self) -> &crate::catalog::Catalog {
+    pub fn catalog(&self) -> &crate::catalog::ReplicatedGroupMetadata {
         self.machine.catalog()
     }
 
@@ -512,7 +514,10 @@ impl ReplicaContext {
     }
 
     /// Runs `job` on one of the reader threads.
-    pub(crate) fn read_elsewhere(&self, job: impl FnOnce() -> JobResult + Send + 'static) {
+    pub(crate) fn read_elsewhere(
+        &self,
+        job: impl FnOnce() -> BackgroundJobResult + Send + 'static,
+    ) {
         self.jobs.run(self.lanes.reader(), job);
     }
 
@@ -522,7 +527,7 @@ impl ReplicaContext {
         while let Some(work) = self.machine.background().and_then(Background::take_work) {
             self.jobs.run(lanes.lane_for(&work), move || {
                 work.run();
-                JobResult::EngineWorked
+                BackgroundJobResult::EngineWorked
             });
         }
     }
@@ -620,16 +625,16 @@ impl ReplicaContext {
 
     /// With shards: this node's memory pressure, for the leader. A replica without a state reports
     /// none, because a shard must not reject writes for a node on which it may never fit.
-    pub fn machine_load(&self) -> Option<MemoryPressure> {
-        self.memory_share.as_ref().filter(|_| !self.is_empty()).map(MemoryShare::load)
+    pub fn machine_load(&self) -> Option<NodeMemoryUsage> {
+        self.memory_share.as_ref().filter(|_| !self.is_empty()).map(ReplicaMemoryBudget::load)
     }
 
     /// True if the memory pressure differs enough from the last report, `told`, that the leader
     /// would admit or reject the wrong writes.
-    pub fn has_load_changed(&self, told: Option<MemoryPressure>) -> bool {
+    pub fn has_load_changed(&self, told: Option<NodeMemoryUsage>) -> bool {
         let (keyspace, load) = (self.keyspace(), self.machine_load());
         let (told, evicts) = (
-            told.unwrap_or(MemoryPressure::unknown(u64::MAX)),
+            told.unwrap_or(NodeMemoryUsage::unknown(u64::MAX)),
             keyspace.eviction_policy().evicts(),
         );
         load.is_some_and(|load| load.differs(told, keyspace.used_bytes(), evicts))

@@ -3,8 +3,8 @@
 //!
 //! The table is part of the replicated state (in the system space) and only configuration entries
 //! change it, so all members agree on it at every index. IDs are never reused. A name is reused
-//! only by a node that replaces the member with that name ([`MetadataChange::Replace`]), unless a
-//! member policy has released the name.
+//! only by a node that replaces the member with that name ([`ConfChangeMetadata::Replace`]), unless
+//! a member policy has released the name.
 
 pub mod policy;
 
@@ -14,12 +14,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::MemberPolicy;
 use quorate_consensus::NodeId;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 
 use self::policy::{put_policy, read_policy};
-use crate::presentation::TopologySettings;
+use crate::presentation::AdvertisedTopologySettings;
 use crate::shards::Layout;
-use crate::split::{self, Step};
+use crate::split::{self, SplitConfChange};
 
 /// The key of the system record that stores the member table.
 pub(crate) const RECORD: &[u8] = b"members";
@@ -66,7 +66,7 @@ pub struct Member {
 
 /// The metadata change that a configuration entry carries in addition to its change of voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MetadataChange {
+pub enum ConfChangeMetadata {
     /// A node has joined, or has new addresses.
     Put(NodeId, Member),
     /// A node has left permanently.
@@ -78,7 +78,7 @@ pub enum MetadataChange {
     /// The cluster uses this format from this entry on.
     Format(u64),
     /// Stores the presentation unless the cluster has one, and raises the format to at least 6.
-    Presentation(TopologySettings),
+    Presentation(AdvertisedTopologySettings),
     /// Sets a member's zone. An empty string clears the zone.
     Zone(NodeId, String),
     /// Sets or clears the member policy. The listed members become permanent learners.
@@ -90,7 +90,7 @@ pub enum MetadataChange {
     /// Replaces the root group's shard layout, if the new layout has the next version.
     Layout(Arc<Layout>),
     /// A step of a split.
-    OfSplit(Step),
+    OfSplit(SplitConfChange),
     /// Nothing but the voters has changed.
     None,
 }
@@ -143,11 +143,11 @@ fn put_texts(out: &mut Vec<u8>, texts: &BTreeMap<NodeId, String>) {
     }
 }
 
-fn read_texts(reader: &mut Reader) -> Result<BTreeMap<NodeId, String>, DecodeError> {
+fn read_texts(reader: &mut WireReader) -> Result<BTreeMap<NodeId, String>, DecodeError> {
     (0..reader.count(2)?).map(|_| Ok((NodeId(reader.varint()?), reader.text()?))).collect()
 }
 
-pub(crate) fn read_member(reader: &mut Reader) -> Result<Member, DecodeError> {
+pub(crate) fn read_member(reader: &mut WireReader) -> Result<Member, DecodeError> {
     let member = read_member_without_desired_role(reader)?;
     let desired_role = match reader.u8()? {
         0 => DesiredRole::Vote,
@@ -158,7 +158,7 @@ pub(crate) fn read_member(reader: &mut Reader) -> Result<Member, DecodeError> {
     Ok(Member { desired_role, ..member })
 }
 
-fn read_member_without_desired_role(reader: &mut Reader) -> Result<Member, DecodeError> {
+fn read_member_without_desired_role(reader: &mut WireReader) -> Result<Member, DecodeError> {
     Ok(Member {
         name: reader.text()?,
         instance: reader.varint()?,
@@ -168,7 +168,7 @@ fn read_member_without_desired_role(reader: &mut Reader) -> Result<Member, Decod
     })
 }
 
-impl MetadataChange {
+impl ConfChangeMetadata {
     /// Encodes this change as the context field of a Raft configuration entry.
     pub fn encode(&self) -> Bytes {
         let (tag, numbers, member): (u8, &[u64], _) = match self {
@@ -206,10 +206,10 @@ impl MetadataChange {
         out.into()
     }
 
-    /// Reads what [`MetadataChange::encode`] wrote.
+    /// Reads what [`ConfChangeMetadata::encode`] wrote.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let reader = &mut Reader::new(bytes);
-        let node = |reader: &mut Reader| reader.varint().map(NodeId);
+        let reader = &mut WireReader::new(bytes);
+        let node = |reader: &mut WireReader| reader.varint().map(NodeId);
         let note = match reader.u8()? {
             0 => Self::None,
             1 => Self::Put(node(reader)?, read_member_without_desired_role(reader)?),
@@ -231,8 +231,8 @@ impl MetadataChange {
             10 => Self::Reason(node(reader)?, reader.text()?),
             11 => Self::Forgotten(node(reader)?, reader.text()?),
             12 => Self::Layout(Layout::decode(reader.bytes()?)?),
-            split::NOTE => Self::OfSplit(Step::read(reader)?),
-            14 => Self::Presentation(TopologySettings::decode(reader.bytes()?)?),
+            split::NOTE => Self::OfSplit(SplitConfChange::read(reader)?),
+            14 => Self::Presentation(AdvertisedTopologySettings::decode(reader.bytes()?)?),
             other => return Err(DecodeError::Tag(other.into())),
         };
         reader.end()?;
@@ -350,21 +350,21 @@ impl Members {
     }
 
     /// Applies the change from a configuration entry to the table.
-    pub fn apply(&mut self, note: &MetadataChange) {
+    pub fn apply(&mut self, note: &ConfChangeMetadata) {
         match note {
-            MetadataChange::Put(node, member) => {
+            ConfChangeMetadata::Put(node, member) => {
                 let rows =
                     if self.is_forking(*node) { &mut self.forking } else { &mut self.present };
                 rows.insert(*node, member.clone());
             }
-            MetadataChange::Gone(node) => {
+            ConfChangeMetadata::Gone(node) => {
                 if let Some(member) = self.present.remove(node) {
                     self.gone.insert(*node, member.name);
                 }
                 self.zones.remove(node);
                 self.forking.remove(node);
             }
-            MetadataChange::Replace(old, new, member) => {
+            ConfChangeMetadata::Replace(old, new, member) => {
                 self.present.remove(old);
                 // The name passes to the new ID.
                 self.gone.insert(*old, String::new());
@@ -373,35 +373,35 @@ impl Members {
                     self.zones.insert(*new, zone);
                 }
             }
-            MetadataChange::Succeed(old, new) => {
-                self.apply(&MetadataChange::Gone(*old));
+            ConfChangeMetadata::Succeed(old, new) => {
+                self.apply(&ConfChangeMetadata::Gone(*old));
                 self.free_name(*old);
                 if let Some(member) = self.present.get_mut(new) {
                     member.desired_role = DesiredRole::Vote;
                 }
             }
-            MetadataChange::Zone(node, zone)
+            ConfChangeMetadata::Zone(node, zone)
                 if !zone.is_empty() && self.present.contains_key(node) =>
             {
                 self.zones.insert(*node, zone.clone());
             }
-            MetadataChange::Zone(node, _) => drop(self.zones.remove(node)),
-            MetadataChange::Policy(policy, learners) => {
+            ConfChangeMetadata::Zone(node, _) => drop(self.zones.remove(node)),
+            ConfChangeMetadata::Policy(policy, learners) => {
                 self.policy.clone_from(policy);
                 for (_, member) in self.present.iter_mut().filter(|it| learners.contains(it.0)) {
                     member.desired_role = DesiredRole::StaysLearner;
                 }
             }
-            MetadataChange::Forgotten(node, _) => {
-                self.apply(&MetadataChange::Gone(*node));
+            ConfChangeMetadata::Forgotten(node, _) => {
+                self.apply(&ConfChangeMetadata::Gone(*node));
                 self.free_name(*node);
             }
-            MetadataChange::Format(_)
-            | MetadataChange::Presentation(_)
-            | MetadataChange::Reason(..)
-            | MetadataChange::Layout(_)
-            | MetadataChange::OfSplit(_)
-            | MetadataChange::None => {}
+            ConfChangeMetadata::Format(_)
+            | ConfChangeMetadata::Presentation(_)
+            | ConfChangeMetadata::Reason(..)
+            | ConfChangeMetadata::Layout(_)
+            | ConfChangeMetadata::OfSplit(_)
+            | ConfChangeMetadata::None => {}
         }
     }
 
@@ -456,14 +456,14 @@ impl Members {
 
     /// Reads what [`Members::encode`] wrote.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = WireReader::new(bytes);
         let format = reader.u8()?;
         let read_row = match format {
             FORMAT | FORMAT_WITH_POLICY | FORMAT_WITH_SPLIT => read_member,
             FORMAT_WITHOUT_DESIRED_ROLE => read_member_without_desired_role,
             other => return Err(DecodeError::Tag(other.into())),
         };
-        let read_rows = |reader: &mut Reader| -> Result<BTreeMap<_, _>, DecodeError> {
+        let read_rows = |reader: &mut WireReader| -> Result<BTreeMap<_, _>, DecodeError> {
             (0..reader.count(5)?)
                 .map(|_| Ok((NodeId(reader.varint()?), read_row(reader)?)))
                 .collect()
@@ -500,9 +500,9 @@ mod tests {
     #[test]
     fn numbers_and_names_are_never_given_twice() {
         let mut members = Members::default();
-        members.apply(&MetadataChange::Put(NodeId(1), member("n1")));
-        members.apply(&MetadataChange::Put(NodeId(2), member("n2")));
-        members.apply(&MetadataChange::Gone(NodeId(2)));
+        members.apply(&ConfChangeMetadata::Put(NodeId(1), member("n1")));
+        members.apply(&ConfChangeMetadata::Put(NodeId(2), member("n2")));
+        members.apply(&ConfChangeMetadata::Gone(NodeId(2)));
         assert_eq!(members.next_node(), NodeId(3));
         assert!(members.name_was_used("n2"));
         assert!(members.has_left(NodeId(2)));
@@ -512,11 +512,11 @@ mod tests {
     #[test]
     fn a_table_that_forgets_its_leavers_stays_small_and_still_knows_their_numbers() {
         let mut members = Members::default();
-        members.apply(&MetadataChange::Put(NodeId(1), member("stays")));
+        members.apply(&ConfChangeMetadata::Put(NodeId(1), member("stays")));
         for node in (2..1000).map(NodeId) {
             assert_eq!(members.next_node(), node);
-            members.apply(&MetadataChange::Put(node, member("moves")));
-            members.apply(&MetadataChange::Gone(node));
+            members.apply(&ConfChangeMetadata::Put(node, member("moves")));
+            members.apply(&ConfChangeMetadata::Gone(node));
             members.forget_leavers();
         }
         let left = [0, 1, 2, 999, 1000].map(|node| members.has_left(NodeId(node)));
@@ -527,9 +527,9 @@ mod tests {
     #[test]
     fn the_bytes_of_the_table_are_fixed_and_come_back() {
         let mut members = Members::default();
-        members.apply(&MetadataChange::Put(NodeId(1), member("a")));
-        members.apply(&MetadataChange::Put(NodeId(2), member("b")));
-        members.apply(&MetadataChange::Gone(NodeId(2)));
+        members.apply(&ConfChangeMetadata::Put(NodeId(1), member("a")));
+        members.apply(&ConfChangeMetadata::Put(NodeId(2), member("b")));
+        members.apply(&ConfChangeMetadata::Gone(NodeId(2)));
         let bytes = members.encode();
         assert_eq!(bytes.as_ref(), [2, 1, 1, 1, b'a', 7, 1, b'p', 1, b'c', 0, 1, 2, 1, b'b']);
         assert_eq!(Members::decode(bytes), Ok(members.clone()));
@@ -540,10 +540,10 @@ mod tests {
     #[test]
     fn who_succeeds_another_takes_its_place() {
         let mut members = Members::default();
-        members.apply(&MetadataChange::Put(NodeId(1), member("a")));
+        members.apply(&ConfChangeMetadata::Put(NodeId(1), member("a")));
         let desired_role = DesiredRole::Replaces(NodeId(1));
-        members.apply(&MetadataChange::Put(NodeId(2), Member { desired_role, ..member("b") }));
-        members.apply(&MetadataChange::Succeed(NodeId(1), NodeId(2)));
+        members.apply(&ConfChangeMetadata::Put(NodeId(2), Member { desired_role, ..member("b") }));
+        members.apply(&ConfChangeMetadata::Succeed(NodeId(1), NodeId(2)));
         assert!(members.has_left(NodeId(1)) && members.name_was_used("a"));
         assert_eq!(members.get(NodeId(2)), Some(&member("b")));
     }
@@ -552,9 +552,9 @@ mod tests {
     fn a_recovered_cluster_has_one_member_and_gives_names_again_but_no_numbers() {
         let mut members = Members::default();
         for (node, name) in [(1, "a"), (2, "b"), (3, "c")] {
-            members.apply(&MetadataChange::Put(NodeId(node), member(name)));
+            members.apply(&ConfChangeMetadata::Put(NodeId(node), member(name)));
         }
-        members.apply(&MetadataChange::Gone(NodeId(3)));
+        members.apply(&ConfChangeMetadata::Gone(NodeId(3)));
         assert_eq!(members.recover((NodeId(2), &Member::default())), Some(NodeId(4)));
         assert_eq!(members.iter().map(|(node, _)| node).collect::<Vec<_>>(), [NodeId(4)]);
         assert!(!members.name_was_used("a") && !members.name_was_used("c"));
@@ -565,14 +565,14 @@ mod tests {
     #[test]
     fn the_learner_of_a_split_is_no_machine_and_its_number_is_not_given_again() {
         let mut parent = Members::default();
-        parent.apply(&MetadataChange::Put(NodeId(1), member("a")));
+        parent.apply(&ConfChangeMetadata::Put(NodeId(1), member("a")));
         parent.add_forking(NodeId(2), member("a"));
         let row = [1, b'a', 7, 1, b'p', 1, b'c', 0];
         assert_eq!(parent.encode(), [&[4, 1, 1][..], &row, &[0, 0, 0, 1, 2], &row, &[2]].concat());
         assert_eq!(Members::decode(parent.encode()), Ok(parent.clone()));
         let mut child = parent.clone();
         child.fork();
-        parent.apply(&MetadataChange::Gone(NodeId(2)));
+        parent.apply(&ConfChangeMetadata::Gone(NodeId(2)));
         for (table, own) in [(parent, 1), (child, 2)] {
             assert_eq!((table.find("a"), table.len()), (Some(NodeId(own)), 1));
             assert_eq!((table.next_node(), table.has_leavers()), (NodeId(3), false));
@@ -591,9 +591,9 @@ mod tests {
 
     fn under_a_policy() -> Members {
         let mut members = Members::default();
-        members.apply(&MetadataChange::Put(NodeId(1), member("a")));
-        members.apply(&MetadataChange::Zone(NodeId(1), "z".to_owned()));
-        members.apply(&MetadataChange::Policy(Some(policy()), Vec::new()));
+        members.apply(&ConfChangeMetadata::Put(NodeId(1), member("a")));
+        members.apply(&ConfChangeMetadata::Zone(NodeId(1), "z".to_owned()));
+        members.apply(&ConfChangeMetadata::Policy(Some(policy()), Vec::new()));
         members
     }
 
@@ -604,15 +604,15 @@ mod tests {
         let rest = b"\x01\x01\x01z\x01\x03\x64\x65\x01y\x02\x01y\x01z";
         assert_eq!(members.encode(), [&[3][..], table, rest].concat());
         assert_eq!(Members::decode(members.encode()), Ok(members.clone()));
-        members.apply(&MetadataChange::Zone(NodeId(1), String::new()));
-        members.apply(&MetadataChange::Policy(None, Vec::new()));
+        members.apply(&ConfChangeMetadata::Zone(NodeId(1), String::new()));
+        members.apply(&ConfChangeMetadata::Policy(None, Vec::new()));
         assert_eq!(members.encode(), [&[2][..], table].concat());
     }
 
     #[test]
     fn a_forgotten_member_frees_its_name_but_not_its_number() {
         let mut members = under_a_policy();
-        members.apply(&MetadataChange::Forgotten(NodeId(1), String::new()));
+        members.apply(&ConfChangeMetadata::Forgotten(NodeId(1), String::new()));
         assert!(members.has_left(NodeId(1)) && !members.name_was_used("a"));
         assert_eq!((members.next_node(), members.zone(NodeId(1))), (NodeId(2), ""));
     }
@@ -627,25 +627,25 @@ mod tests {
 
     #[test]
     fn a_note_comes_back_as_it_was_written() {
-        let replace = MetadataChange::Replace(NodeId(1), NodeId(5), member("y"));
+        let replace = ConfChangeMetadata::Replace(NodeId(1), NodeId(5), member("y"));
         let learner = Member { desired_role: DesiredRole::StaysLearner, ..member("x") };
         let heir = Member { desired_role: DesiredRole::Replaces(NodeId(300)), ..member("x") };
         for note in [
-            MetadataChange::None,
-            MetadataChange::Put(NodeId(3), member("x")),
-            MetadataChange::Put(NodeId(3), learner),
-            MetadataChange::Put(NodeId(3), heir),
-            MetadataChange::Gone(NodeId(4)),
+            ConfChangeMetadata::None,
+            ConfChangeMetadata::Put(NodeId(3), member("x")),
+            ConfChangeMetadata::Put(NodeId(3), learner),
+            ConfChangeMetadata::Put(NodeId(3), heir),
+            ConfChangeMetadata::Gone(NodeId(4)),
             replace,
-            MetadataChange::Succeed(NodeId(1), NodeId(2)),
-            MetadataChange::Format(9),
-            MetadataChange::Zone(NodeId(3), "a".to_owned()),
-            MetadataChange::Policy(Some(policy()), Vec::new()),
-            MetadataChange::Policy(None, vec![NodeId(4), NodeId(300)]),
-            MetadataChange::Reason(NodeId(3), "why".to_owned()),
-            MetadataChange::Forgotten(NodeId(3), "why".to_owned()),
+            ConfChangeMetadata::Succeed(NodeId(1), NodeId(2)),
+            ConfChangeMetadata::Format(9),
+            ConfChangeMetadata::Zone(NodeId(3), "a".to_owned()),
+            ConfChangeMetadata::Policy(Some(policy()), Vec::new()),
+            ConfChangeMetadata::Policy(None, vec![NodeId(4), NodeId(300)]),
+            ConfChangeMetadata::Reason(NodeId(3), "why".to_owned()),
+            ConfChangeMetadata::Forgotten(NodeId(3), "why".to_owned()),
         ] {
-            assert_eq!(MetadataChange::decode(note.encode()), Ok(note));
+            assert_eq!(ConfChangeMetadata::decode(note.encode()), Ok(note));
         }
     }
 }

@@ -19,16 +19,16 @@ mod versioned;
 
 use std::time::Duration;
 
-use quorate_consensus::Share;
+use quorate_consensus::ReplicaResourceShare;
 use quorate_env::Mono;
 
-use self::parts::{ClaimHandle, ClaimTable, ReplicaUsage};
-pub(crate) use self::profile::ColdnessHistogram;
-use self::sampling::SamplingState;
+use self::parts::{MemoryRequestHandle, MemoryRequestTable, ReplicaUsage};
+pub(crate) use self::profile::EvictableBytesHistogram;
+use self::sampling::EvictionSamplingState;
 pub(crate) use self::versioned::RedisOrVersionedKeyPresence;
 use crate::line::ExclusiveWorkQueue;
 use crate::local::reserve;
-use crate::scale::{SharedLoad, SharedSum};
+use crate::scale::{ByteTotalContribution, SharedByteTotal};
 use crate::snapshots::disk_share::DiskUsage;
 
 /// Two snapshots and a minimal log need twice the data size, plus the data size divided by this.
@@ -63,34 +63,34 @@ pub(crate) enum ReplicaFreshness {
 #[derive(Clone, Debug, Default)]
 pub struct NodeUsageCounters {
     /// The number of shard replicas, counted from before they open their directories until dropped.
-    shards: SharedSum,
+    shards: SharedByteTotal,
     /// The total data size, which counts against the memory limit.
-    data: SharedSum,
+    data: SharedByteTotal,
     /// With eviction: the share of the memory limit that each replica claims.
-    claims: ClaimTable,
+    claims: MemoryRequestTable,
     /// The memory of the engines.
-    memory: SharedSum,
+    memory: SharedByteTotal,
     /// The total size of the logs, snapshots and engine files.
-    files: SharedSum,
+    files: SharedByteTotal,
     /// The queue of commands that wait to be staged, because a node stages one at a time.
     pub(crate) staged: ExclusiveWorkQueue,
 }
 
 impl NodeUsageCounters {
     /// Counts one shard replica until the returned value is dropped.
-    pub fn count_member(&self) -> SharedLoad {
+    pub fn count_member(&self) -> ByteTotalContribution {
         self.shards.put(1)
     }
 
     /// Each replica's share of the limits that are divided equally.
-    pub fn share(&self) -> Share {
-        Share::with_shards(u16::try_from(self.shards.bytes()).unwrap_or(u16::MAX))
+    pub fn share(&self) -> ReplicaResourceShare {
+        ReplicaResourceShare::with_shards(u16::try_from(self.shards.bytes()).unwrap_or(u16::MAX))
     }
 }
 
 /// The memory use of a node, as seen by one of its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemoryPressure {
+pub struct NodeMemoryUsage {
     /// The node's limit on the data size.
     pub limit_bytes: u64,
     /// The data size of the node's other replicas.
@@ -101,7 +101,7 @@ pub struct MemoryPressure {
     pub shards: u64,
 }
 
-impl MemoryPressure {
+impl NodeMemoryUsage {
     /// The pressure of a node of which only the limit is known.
     pub fn unknown(limit_bytes: u64) -> Self {
         Self { limit_bytes, others_bytes: 0, part_bytes: limit_bytes, shards: 0 }
@@ -165,11 +165,11 @@ impl UsageAndLimit {
 
 /// One replica's share of its node's memory and disk space.
 #[derive(Debug)]
-pub(crate) struct MemoryShare {
+pub(crate) struct ReplicaMemoryBudget {
     pub(crate) neighbours: NodeUsageCounters,
-    data: SharedLoad,
-    part: ClaimHandle,
-    sampling: SamplingState,
+    data: ByteTotalContribution,
+    part: MemoryRequestHandle,
+    sampling: EvictionSamplingState,
     /// The size above which this replica evicts. Its write limit is lower until the others evict.
     pub(crate) eviction_bytes: u64,
     /// True for a shard that has no key to evict, while other shards can evict keys for it.
@@ -182,8 +182,8 @@ pub(crate) struct MemoryShare {
     /// reported. Shares are measured in memory bytes, from which the file size can differ widely.
     pub(crate) told_bytes: Option<u64>,
     is_root: bool,
-    memory: SharedLoad,
-    files: SharedLoad,
+    memory: ByteTotalContribution,
+    files: ByteTotalContribution,
     /// The size of all replicas' files plus the free disk space, at the last measurement.
     volume_bytes: Option<u64>,
     /// The bytes of this replica's first snapshot that have arrived.
@@ -203,17 +203,17 @@ pub(crate) struct MemoryShare {
     pub(crate) machine_bytes: u64,
     pub(crate) smallest_bytes: u64,
     /// The pressure of the fullest other node, with the smallest `part_bytes` of all other nodes.
-    fullest: MemoryPressure,
+    fullest: NodeMemoryUsage,
     /// The smallest per-shard limit of the other nodes, if each divides its memory equally.
     equal_part_bytes: u64,
 }
 
-impl MemoryShare {
+impl ReplicaMemoryBudget {
     pub(crate) fn new(neighbours: NodeUsageCounters, is_root: bool, limit_bytes: u64) -> Self {
         Self {
             data: neighbours.data.put(0),
             part: neighbours.claims.join(),
-            sampling: SamplingState::NotStarted,
+            sampling: EvictionSamplingState::NotStarted,
             eviction_bytes: limit_bytes,
             relies_on_neighbours: false,
             quota_bytes: None,
@@ -233,12 +233,13 @@ impl MemoryShare {
             kept_until: None,
             machine_bytes: limit_bytes,
             smallest_bytes: limit_bytes,
-            fullest: MemoryPressure::unknown(u64::MAX),
+            fullest: NodeMemoryUsage::unknown(u64::MAX),
             equal_part_bytes: u64::MAX,
         }
     }
 
-    /// Updates the replica's freshness and timers. Call on each tick, before [`MemoryShare::tell`].
+    /// Updates the replica's freshness and timers. Call on each tick, before
+    /// [`ReplicaMemoryBudget::tell`].
     pub(crate) fn on_tick(&mut self, now: Mono, standing: ReplicaFreshness) {
         self.standing = standing;
         self.returned_at = match standing {
@@ -283,8 +284,8 @@ impl MemoryShare {
     }
 
     /// Records the memory pressure that the group's other nodes have reported.
-    pub(crate) fn hear(&mut self, loads: impl Iterator<Item = MemoryPressure>) {
-        let mut fullest = MemoryPressure::unknown(u64::MAX);
+    pub(crate) fn hear(&mut self, loads: impl Iterator<Item = NodeMemoryUsage>) {
+        let mut fullest = NodeMemoryUsage::unknown(u64::MAX);
         let [mut part_bytes, mut equal_part_bytes] = [u64::MAX; 2];
         for load in loads {
             fullest = std::cmp::min_by_key(fullest, load, |it| it.room(false));
@@ -292,7 +293,7 @@ impl MemoryShare {
             equal_part_bytes = equal_part_bytes.min(load.equal_part());
         }
         (self.fullest, self.equal_part_bytes) =
-            (MemoryPressure { part_bytes, ..fullest }, equal_part_bytes);
+            (NodeMemoryUsage { part_bytes, ..fullest }, equal_part_bytes);
     }
 
     /// Publishes the size of this replica's files, and records the volume's `free_bytes`.
@@ -313,18 +314,18 @@ impl MemoryShare {
 
     /// This node's memory pressure. A lagging replica reports the whole limit as its share, because
     /// another replica may still claim memory for outdated data.
-    pub(crate) fn load(&self) -> MemoryPressure {
+    pub(crate) fn load(&self) -> NodeMemoryUsage {
         let part_bytes = if self.is_recent() { self.part() } else { self.machine_bytes };
-        MemoryPressure { part_bytes, ..self.load_without_eviction() }
+        NodeMemoryUsage { part_bytes, ..self.load_without_eviction() }
     }
 
-    fn load_without_eviction(&self) -> MemoryPressure {
+    fn load_without_eviction(&self) -> NodeMemoryUsage {
         let (others_bytes, shards) = (self.others_data(), self.neighbours.shards.bytes());
-        MemoryPressure { others_bytes, shards, ..MemoryPressure::unknown(self.machine_bytes) }
+        NodeMemoryUsage { others_bytes, shards, ..NodeMemoryUsage::unknown(self.machine_bytes) }
     }
 
     /// The pressure of the node that leaves this replica the least memory.
-    fn fullest(&self) -> MemoryPressure {
+    fn fullest(&self) -> NodeMemoryUsage {
         std::cmp::min_by_key(self.load_without_eviction(), self.fullest, |it| it.room(false))
     }
 
@@ -339,7 +340,7 @@ impl MemoryShare {
 
     /// The current maximum data size of this replica.
     pub(crate) fn limit(&self, evicts: bool) -> u64 {
-        let room = |load: MemoryPressure| u64::try_from(load.room(false)).unwrap_or(0);
+        let room = |load: NodeMemoryUsage| u64::try_from(load.room(false)).unwrap_or(0);
         if !evicts {
             return room(self.fullest()).max(1);
         }
@@ -358,7 +359,7 @@ impl MemoryShare {
     /// other replicas exceed their shares while they evict, so half of the reserve counts as free.
     pub(crate) fn take_limit(&mut self, evicts: bool, is_leading: bool) -> u64 {
         let (limit, before) = (self.limit(evicts), self.granted_bytes.take().unwrap_or(u64::MAX));
-        let fullest @ MemoryPressure { limit_bytes, shards, .. } = self.fullest();
+        let fullest @ NodeMemoryUsage { limit_bytes, shards, .. } = self.fullest();
         self.eviction_bytes = limit;
         self.relies_on_neighbours =
             evicts && !self.can_evict && !self.is_root && self.can_neighbours_evict();
@@ -389,7 +390,7 @@ impl MemoryShare {
     /// may fill that node's free memory concurrently, so each uses only an equal share of it at a
     /// time.
     pub(crate) fn level(&self, own_bytes: u64) -> UsageAndLimit {
-        let MemoryPressure { limit_bytes, others_bytes, shards, .. } = self.fullest();
+        let NodeMemoryUsage { limit_bytes, others_bytes, shards, .. } = self.fullest();
         let whole = UsageAndLimit::own(own_bytes.saturating_add(others_bytes), limit_bytes);
         UsageAndLimit { free: whole.free.div_ceil(shards.saturating_add(1)), ..whole }
     }

@@ -3,10 +3,10 @@
 
 use quorate_api::shards::ShardId;
 use quorate_consensus::observer::GroupObserver;
-use quorate_consensus::{Configuration, Index, NodeId, Term};
+use quorate_consensus::{Index, MembershipConfig, NodeId, Term};
 use quorate_keyspace::{Keyspace, Spent};
 
-pub use crate::catalog::Catalog;
+pub use crate::catalog::ReplicatedGroupMetadata;
 pub use crate::turn::TURN_MAX;
 
 /// Identifies an applied log entry.
@@ -23,9 +23,9 @@ pub struct AppliedEntryId {
 /// Receives events from the nodes of a simulation or demo.
 ///
 /// Must not change a node's state, because it is called in the middle of an event loop iteration.
-pub trait Observer: GroupObserver {
+pub trait SimulationObserver: GroupObserver {
     /// Reports the catalog and voters, possibly changed, of the state that the node reports next.
-    fn has_catalog(&self, _: NodeId, _: &Catalog, _: &Configuration) {}
+    fn has_catalog(&self, _: NodeId, _: &ReplicatedGroupMetadata, _: &MembershipConfig) {}
     /// `node` starts from this state, or has switched to it by installing a snapshot.
     fn stood(&self, node: NodeId, state: &Keyspace);
     /// `node` serves reads on its leader lease, without asking a quorum.

@@ -4,9 +4,9 @@
 //! that the defaults of a later version or deployment do not affect existing clients.
 
 use bytes::Bytes;
-use quorate_consensus::codec::{DecodeError, Reader};
+use quorate_consensus::codec::{DecodeError, WireReader};
 
-/// The first cluster format that stores the [`TopologySettings`].
+/// The first cluster format that stores the [`AdvertisedTopologySettings`].
 pub const PRESENTATION_FORMAT: u64 = 6;
 
 /// The key of the system record.
@@ -14,7 +14,7 @@ pub(crate) const RECORD: &[u8] = b"presentation";
 
 /// The values of the settings `always-primary` and `cluster-direct-routing`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TopologySettings {
+pub struct AdvertisedTopologySettings {
     /// True if followers report themselves as primaries.
     pub is_always_primary: bool,
     /// True if Redis Cluster clients see the leaders of the shards as masters.
@@ -25,7 +25,7 @@ pub struct TopologySettings {
     pub had_explicit_always_primary: bool,
 }
 
-impl TopologySettings {
+impl AdvertisedTopologySettings {
     pub(crate) fn encode(self) -> Bytes {
         let flags =
             [self.is_always_primary, self.has_direct_routing, self.had_explicit_always_primary];
@@ -33,7 +33,7 @@ impl TopologySettings {
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = WireReader::new(bytes);
         let is_always_primary = reader.bool()?;
         let has_direct_routing = reader.bool()?;
         let had_explicit_always_primary = reader.bool()?;
@@ -45,14 +45,16 @@ impl TopologySettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::MetadataChange;
+    use crate::members::ConfChangeMetadata;
 
     #[test]
     fn the_encoding_is_fixed() {
-        let presentation =
-            TopologySettings { is_always_primary: true, ..TopologySettings::default() };
-        let note = MetadataChange::Presentation(presentation);
+        let presentation = AdvertisedTopologySettings {
+            is_always_primary: true,
+            ..AdvertisedTopologySettings::default()
+        };
+        let note = ConfChangeMetadata::Presentation(presentation);
         assert_eq!(note.encode(), [14, 3, 1, 0, 0].as_slice());
-        assert_eq!(MetadataChange::decode(note.encode()), Ok(note));
+        assert_eq!(ConfChangeMetadata::decode(note.encode()), Ok(note));
     }
 }

@@ -8,16 +8,17 @@
 //! confirmed to be still waiting.
 //!
 //! The leader builds one entry at a time, and is in one of three states: *trial* while a
-//! [`trying::PendingTrial`] exists, *draft* while a [`draft::DraftEntry`] exists, and otherwise
-//! *idle*. An entry passes through a state without stopping if it has nothing to wait for.
+//! [`trying::PendingTrialExecution`] exists, *draft* while a [`draft::UnproposedEntry`] exists, and
+//! otherwise *idle*. An entry passes through a state without stopping if it has nothing to wait
+//! for.
 //!
 //! | from | event | to |
 //! | --- | --- | --- |
-//! | idle | no entry is needed, or the entry must wait ([`Readiness`]) | idle |
-//! | idle | [`EntryPlan::Direct`], and the entry retries no blocked command | idle, proposed |
-//! | idle | [`EntryPlan::Direct`], and the entry retries blocked commands | draft |
-//! | idle | [`EntryPlan::Trial`], with unapplied entries or no work budget left | idle |
-//! | idle | [`EntryPlan::Trial`] otherwise | trial |
+//! | idle | no entry is needed, or the entry must wait ([`ProposalReadiness`]) | idle |
+//! | idle | [`EntryBuildStrategy::Direct`], and the entry retries no blocked command | idle, proposed |
+//! | idle | [`EntryBuildStrategy::Direct`], and the entry retries blocked commands | draft |
+//! | idle | [`EntryBuildStrategy::Trial`], with unapplied entries or no work budget left | idle |
+//! | idle | [`EntryBuildStrategy::Trial`] otherwise | trial |
 //! | trial | the trial builds an entry | draft |
 //! | trial | the trial must be repeated | idle, requeued |
 //! | draft | all blocked clients are confirmed, and the log accepts the entry | idle, proposed |
@@ -41,29 +42,30 @@ use quorate_consensus::{Group, ProposeError};
 
 use self::carried::{BlockedCommandRetries, CARRIED_FORMAT};
 use self::decision::{
-    EntryDemand, EntryPlan, EntryScope, LeaderStatus, Prediction, QueuedCommands, Readiness,
-    SelectedRetries, TrialReason,
+    EntryBuildStrategy, EntryCommandSelection, LeaderStatus, NextEntryReasons,
+    PredictedEntryEffects, ProposalReadiness, QueuedCommands, SelectedBlockedRetries,
+    TrialExecutionReason,
 };
-use self::draft::DraftBuildMethod;
-use self::free_space::{FreeSpace, GrowthBounds};
-use self::trial::{BlockedClientsView, BuiltEntry, ServedClients};
+use self::draft::EntryBuildMethod;
+use self::free_space::{DataGrowthAllowance, EntryGrowthBounds};
+use self::trial::{BlockedClientsView, BuiltEntry, ServedBlockedClients};
 use self::trying::{TrialEntryInput, TrialResult};
-use crate::apply::machine::ReplyOwner;
+use crate::apply::machine::ReplyDestination;
 use crate::effects::FatalError;
-use crate::entry::{self, EntryCost, WorkEstimate};
+use crate::entry::{self, ApplyDurationClass, WorkEstimate};
 use crate::frames::ForwardRefusal;
 use crate::local::ReplicaContext;
 use crate::replica::Replica;
-use crate::tickets::queue::{ATTEMPTS_MAX, BlockedCommandQueue, RetryBatch};
+use crate::tickets::queue::{ATTEMPTS_MAX, BlockedCommandQueue, BlockedRetryBatch};
 use crate::tickets::waiting::BlockedCommandIndex;
 use crate::write::batch::PendingWrites;
-use crate::write::batch::lifecycle::WaitState;
-use crate::write::batch::{EntryBatches, LostBatch, ProposedEntry, RetainedBatch};
+use crate::write::batch::lifecycle::BatchTimeoutState;
+use crate::write::batch::{BatchKeptForRetry, LostBatchWaiters, NextEntryBatches, ProposedEntry};
 use crate::write::cleaning::indexing_step;
 use crate::write::writes::{FULL, answer_lost, refuse};
 
 /// The result of the eviction check that precedes each entry.
-enum EvictionOutcome {
+enum EvictionCheckOutcome {
     /// The leader may build the entry with the queued writes.
     Proceed,
     /// The writes must wait, and nothing was proposed.
@@ -73,13 +75,13 @@ enum EvictionOutcome {
 }
 
 /// Reads the facts for [`decision::readiness`] from a replica that is the leader.
-struct LeaderView<'a> {
+struct ReplicaLeaderStatus<'a> {
     replica: &'a Replica,
     group: &'a Group,
     is_applied: bool,
 }
 
-impl LeaderStatus for LeaderView<'_> {
+impl LeaderStatus for ReplicaLeaderStatus<'_> {
     #[inline]
     fn awaits_disk_space(&self) -> bool {
         self.replica.local.disk_share.is_sparing()
@@ -109,7 +111,8 @@ impl LeaderStatus for LeaderView<'_> {
 
     #[inline]
     fn exceeds_work_budget(&self) -> bool {
-        self.replica.is_turn_spent() && self.replica.writes.next_work().cost == EntryCost::Long
+        self.replica.is_turn_spent()
+            && self.replica.writes.next_work().cost == ApplyDurationClass::Long
     }
 
     #[inline]
@@ -138,9 +141,9 @@ impl Replica {
         }
         if self.keyspace().eviction_policy().evicts() {
             match self.evict_before_writes() {
-                EvictionOutcome::Proceed => {}
-                EvictionOutcome::Wait => return Ok(false),
-                EvictionOutcome::Proposed => return Ok(true),
+                EvictionCheckOutcome::Proceed => {}
+                EvictionCheckOutcome::Wait => return Ok(false),
+                EvictionCheckOutcome::Proposed => return Ok(true),
             }
         }
         let demand = self.entry_demand();
@@ -157,15 +160,15 @@ impl Replica {
         }
         let Some(group) = &self.local.group else { return Ok(false) };
         let is_applied = group.last().0 == self.applied();
-        let leader = LeaderView { replica: self, group, is_applied };
+        let leader = ReplicaLeaderStatus { replica: self, group, is_applied };
         let must_wait = match decision::readiness(demand, &leader) {
-            Readiness::AwaitDiskSpace
-            | Readiness::AwaitTrial
-            | Readiness::AwaitApply
-            | Readiness::AwaitNextIteration
-            | Readiness::AwaitLogWrite => true,
-            Readiness::GroupCommit => self.writes.waits_for_group_commit(&self.local, cx),
-            Readiness::Immediate => false,
+            ProposalReadiness::AwaitDiskSpace
+            | ProposalReadiness::AwaitTrial
+            | ProposalReadiness::AwaitApply
+            | ProposalReadiness::AwaitNextIteration
+            | ProposalReadiness::AwaitLogWrite => true,
+            ProposalReadiness::GroupCommit => self.writes.waits_for_group_commit(&self.local, cx),
+            ProposalReadiness::Immediate => false,
         };
         if must_wait {
             return Ok(false);
@@ -183,7 +186,7 @@ impl Replica {
 
     /// Schedules the retries of blocked commands that are due, and returns what needs an entry.
     #[inline]
-    fn entry_demand(&mut self) -> EntryDemand {
+    fn entry_demand(&mut self) -> NextEntryReasons {
         let timestamp = self.is_timestamp_wanted();
         let has_retries = self.is_leading()
             && self.tickets.queue.is_ready(self.local.keyspace())
@@ -200,7 +203,7 @@ impl Replica {
         let housekeeping = self.cleanup.is_wanted(&*self.local.env.clock)
             && (commands != QueuedCommands::None
                 || !self.writes.group_commit.expects_more_writes(&*self.local.env.clock));
-        EntryDemand { commands, housekeeping, timestamp }
+        NextEntryReasons { commands, housekeeping, timestamp }
     }
 
     /// Returns true if the queued writes get the next entry, because the previous entry rejected a
@@ -235,16 +238,19 @@ impl Replica {
         // Remember a deferred trial, so that `readiness` waits for the earlier entries instead of
         // repeating the prediction in every event loop iteration.
         let deferred = match &plan {
-            EntryPlan::Trial(reason) if !is_applied || self.is_turn_spent() => Some(reason),
-            EntryPlan::Trial(_) | EntryPlan::Direct(..) => None,
+            EntryBuildStrategy::Trial(reason) if !is_applied || self.is_turn_spent() => {
+                Some(reason)
+            }
+            EntryBuildStrategy::Trial(_) | EntryBuildStrategy::Direct(..) => None,
         };
         let queue = &mut self.tickets.queue;
-        queue.needs_trial = matches!(deferred, Some(TrialReason::UnpredictableRetries));
-        self.writes.needs_trial = matches!(deferred, Some(TrialReason::UnpredictableWrites));
-        if matches!(plan, EntryPlan::Trial(_)) {
+        queue.needs_trial = matches!(deferred, Some(TrialExecutionReason::UnpredictableRetries));
+        self.writes.needs_trial =
+            matches!(deferred, Some(TrialExecutionReason::UnpredictableWrites));
+        if matches!(plan, EntryBuildStrategy::Trial(_)) {
             debug_assert_eq!(
                 attempts.is_empty(),
-                scope == EntryScope::WithWrites,
+                scope == EntryCommandSelection::WithWrites,
                 "a trial begins with either retries or writes"
             );
             queue.give_back(&attempts);
@@ -253,23 +259,24 @@ impl Replica {
             }
             // Retry at most one blocked command. The trial finds the other blocked clients itself,
             // in the order in which they can be served.
-            attempts = queue.take_ready(usize::from(scope == EntryScope::RetriesOnly));
+            attempts = queue.take_ready(usize::from(scope == EntryCommandSelection::RetriesOnly));
         }
         queue.gives_way = false;
         self.eviction.note_entry();
         self.local.count_arguments(self.writes.next_work().args + attempts.work.args);
         let batches = match scope {
-            EntryScope::WithWrites => self.writes.take_next(),
-            EntryScope::RetriesOnly => None,
+            EntryCommandSelection::WithWrites => self.writes.take_next(),
+            EntryCommandSelection::RetriesOnly => None,
         };
         let taken = batches.unwrap_or_default().with_attempts(attempts);
         let known = match plan {
-            EntryPlan::Direct(_, Prediction { carried, bounds }) => {
+            EntryBuildStrategy::Direct(_, PredictedEntryEffects { carried, bounds }) => {
                 return Ok(self.build_directly(taken, carried, bounds, housekeeping));
             }
-            EntryPlan::Trial(TrialReason::Scripts { known }) => known,
-            EntryPlan::Trial(
-                TrialReason::UnpredictableWrites | TrialReason::UnpredictableRetries,
+            EntryBuildStrategy::Trial(TrialExecutionReason::Scripts { known }) => known,
+            EntryBuildStrategy::Trial(
+                TrialExecutionReason::UnpredictableWrites
+                | TrialExecutionReason::UnpredictableRetries,
             ) => None,
         };
         self.start_trial(taken, space, known, has_clients)
@@ -279,9 +286,9 @@ impl Replica {
     /// it retries blocked commands.
     fn build_directly(
         &mut self,
-        mut taken: EntryBatches,
+        mut taken: NextEntryBatches,
         carried: BlockedCommandRetries,
-        bounds: GrowthBounds,
+        bounds: EntryGrowthBounds,
         housekeeping: bool,
     ) -> bool {
         if taken.attempts.is_empty() && carried.tickets.is_empty() {
@@ -291,30 +298,34 @@ impl Replica {
             self.propose_entry(
                 taken,
                 BuiltEntry { entry, bounds, ..BuiltEntry::default() },
-                DraftBuildMethod::Arguments { housekeeping },
+                EntryBuildMethod::Arguments { housekeeping },
             );
             return true;
         }
         let mut entry = taken.encode(carried.work.cost);
         self.seal(&mut entry);
         let entry = carried.put_into(entry);
-        let served = ServedClients { carried: carried.tickets, ..ServedClients::default() };
+        let served =
+            ServedBlockedClients { carried: carried.tickets, ..ServedBlockedClients::default() };
         let made = BuiltEntry { entry, bounds, served, ..BuiltEntry::default() };
-        self.submit_draft(taken, made, DraftBuildMethod::Arguments { housekeeping })
+        self.submit_draft(taken, made, EntryBuildMethod::Arguments { housekeeping })
     }
 
     /// Starts the trial execution of `taken`. `has_clients` is true if it may unblock clients.
     fn start_trial(
         &mut self,
-        taken: EntryBatches,
-        space: FreeSpace,
-        known: Option<GrowthBounds>,
+        taken: NextEntryBatches,
+        space: DataGrowthAllowance,
+        known: Option<EntryGrowthBounds>,
         has_clients: bool,
     ) -> Result<bool, FatalError> {
         // Mark the entry's cost now, because the cost of retrying blocked commands depends on the
         // state, and the trial can't add this mark later.
-        let mut entry =
-            taken.encode(if has_clients { EntryCost::ByState } else { EntryCost::Short });
+        let mut entry = taken.encode(if has_clients {
+            ApplyDurationClass::ByState
+        } else {
+            ApplyDurationClass::Short
+        });
         self.seal(&mut entry);
         let queue = &self.tickets.queue;
         let clients = has_clients.then(|| BlockedClientsView {
@@ -331,7 +342,7 @@ impl Replica {
     pub(crate) fn end_trial(&mut self, outcome: TrialResult) -> Result<bool, FatalError> {
         let TrialResult { taken, made, is_killed } = outcome;
         if let Ok(Some(made)) = made {
-            return Ok(self.submit_draft(taken, made, DraftBuildMethod::Trial { is_killed }));
+            return Ok(self.submit_draft(taken, made, EntryBuildMethod::Trial { is_killed }));
         }
         self.requeue_unproposed(taken, is_killed);
         made.map(|_| false).map_err(|error| FatalError(error.to_string()))
@@ -350,7 +361,7 @@ impl Replica {
 
     /// Requeues batches that were certainly not proposed. If one of their scripts was killed,
     /// rejects the writes instead, because the script would restart here or on the next leader.
-    fn requeue_unproposed(&mut self, taken: EntryBatches, is_killed: bool) {
+    fn requeue_unproposed(&mut self, taken: NextEntryBatches, is_killed: bool) {
         self.tickets.queue.give_back(&taken.attempts);
         self.writes.restore_batches(taken);
         if is_killed {
@@ -360,21 +371,21 @@ impl Replica {
 
     /// Proposes an eviction entry if keys were selected for eviction, and decides whether the
     /// queued writes must wait. Runs before each entry, unless the policy is `noeviction`.
-    fn evict_before_writes(&mut self) -> EvictionOutcome {
+    fn evict_before_writes(&mut self) -> EvictionCheckOutcome {
         let (on, is_busy) = (&self.local, self.apply_queue.is_busy());
         let Some(holds) = self.eviction.holds_writes(on, &self.writes, &mut self.cleanup, is_busy)
         else {
-            return EvictionOutcome::Proceed;
+            return EvictionCheckOutcome::Proceed;
         };
         let housekeeping = self.cleanup.is_wanted(&*on.env.clock);
         // Housekeeping, and reads that need a timestamp, must not wait behind the held writes.
         if !(self.eviction.has_victims() || (holds && (housekeeping || on.is_timestamp_wanted()))) {
-            return if holds { EvictionOutcome::Wait } else { EvictionOutcome::Proceed };
+            return if holds { EvictionCheckOutcome::Wait } else { EvictionCheckOutcome::Proceed };
         }
-        let Some(group) = self.local.group.as_mut() else { return EvictionOutcome::Proceed };
+        let Some(group) = self.local.group.as_mut() else { return EvictionCheckOutcome::Proceed };
         match group.accepts(0) {
             // The disk is full, so the caller rejects the writes instead of holding them.
-            Err(ProposeError::Full) => EvictionOutcome::Proceed,
+            Err(ProposeError::Full) => EvictionCheckOutcome::Proceed,
             // Never propose during a trial execution, because the trial's entry must get the next
             // index.
             Ok(()) if !group.is_writing() && !self.scripts.is_trying() => {
@@ -382,13 +393,13 @@ impl Replica {
                 let mut entry = self.eviction.entry_of_victims(&self.local, next);
                 self.seal(&mut entry);
                 self.propose_entry(
-                    EntryBatches::default(),
+                    NextEntryBatches::default(),
                     BuiltEntry { entry, ..BuiltEntry::default() },
-                    DraftBuildMethod::Arguments { housekeeping },
+                    EntryBuildMethod::Arguments { housekeeping },
                 );
-                EvictionOutcome::Proposed
+                EvictionCheckOutcome::Proposed
             }
-            _ => EvictionOutcome::Wait,
+            _ => EvictionCheckOutcome::Wait,
         }
     }
 
@@ -400,17 +411,22 @@ impl Replica {
     }
 
     /// Proposes the entry `made`, which was built from the batches `taken` and has its timestamp.
-    fn propose_entry(&mut self, taken: EntryBatches, made: BuiltEntry, source: DraftBuildMethod) {
+    fn propose_entry(
+        &mut self,
+        taken: NextEntryBatches,
+        made: BuiltEntry,
+        source: EntryBuildMethod,
+    ) {
         assert!(!self.scripts.is_trying(), "an entry would change what the trial has read");
         let BuiltEntry { entry: mut bytes, messages, bounds, .. } = made;
-        let EntryBatches { attempts, mut batch, inbound } = taken;
+        let NextEntryBatches { attempts, mut batch, inbound } = taken;
         let waiters = std::mem::take(&mut batch.waiters);
         let placed = batch.placed.take();
         let Self { local: on, writes, cleanup, .. } = self;
         let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
         let since = on.now();
         if cleanup.go_with(bytes.len())
-            || matches!(source, DraftBuildMethod::Arguments { housekeeping: true })
+            || matches!(source, EntryBuildMethod::Arguments { housekeeping: true })
         {
             let mut round = cleanup.begin(next, since, on.keyspace().records_put());
             round.indexing = indexing_step(on, round.clear_max).unwrap_or_default();
@@ -420,24 +436,24 @@ impl Replica {
         if answers > 0 {
             writes.group_commit.reset();
         }
-        let ours = placed.clone().map(|placed| (ReplyOwner::Proposer, placed));
+        let ours = placed.clone().map(|placed| (ReplyDestination::Proposer, placed));
         self.apply_queue.fetch_early(on, next, &bytes, ours.as_slice());
         let Some(group) = &mut on.group else { return };
         match group.propose(bytes) {
             Ok((index, term)) => {
                 // A killed script must not start again on the next leader.
-                let is_killed = source == DraftBuildMethod::Trial { is_killed: true };
+                let is_killed = source == EntryBuildMethod::Trial { is_killed: true };
                 let proposed = ProposedEntry {
                     index,
                     term,
                     waiters,
                     placed,
-                    retained: if is_killed { None } else { RetainedBatch::new(batch, group) },
+                    retained: if is_killed { None } else { BatchKeptForRetry::new(batch, group) },
                     answers,
                     messages,
                     bounds,
                     since,
-                    wait: WaitState::Waiting,
+                    wait: BatchTimeoutState::Waiting,
                 };
                 writes.proposed.push_back(proposed);
             }
@@ -451,7 +467,11 @@ impl Replica {
                         (error.to_string(), ForwardRefusal::Busy)
                     }
                 };
-                answer_lost(on, [LostBatch { waiters, placed }], &Error::not_applied(reason));
+                answer_lost(
+                    on,
+                    [LostBatchWaiters { waiters, placed }],
+                    &Error::not_applied(reason),
+                );
                 refuse(on, inbound, why);
                 // A member applies a rejection to its whole batch, so any remainder of that batch
                 // that is still queued here must not execute.
@@ -463,15 +483,18 @@ impl Replica {
 
 /// Classifies the `attempts` that were just removed from `queue`.
 #[inline]
-fn selected_retries(queue: &BlockedCommandQueue, attempts: &RetryBatch) -> SelectedRetries {
+fn selected_retries(
+    queue: &BlockedCommandQueue,
+    attempts: &BlockedRetryBatch,
+) -> SelectedBlockedRetries {
     if attempts.is_empty() {
-        SelectedRetries::None
+        SelectedBlockedRetries::None
     } else if queue.has_left_clients {
-        SelectedRetries::Continued
+        SelectedBlockedRetries::Continued
     } else if queue.has_more() {
-        SelectedRetries::Partial
+        SelectedBlockedRetries::Partial
     } else {
-        SelectedRetries::All
+        SelectedBlockedRetries::All
     }
 }
 
@@ -480,11 +503,11 @@ fn selected_retries(queue: &BlockedCommandQueue, attempts: &RetryBatch) -> Selec
 fn predict(
     (on, writes): (&ReplicaContext, &PendingWrites),
     waiting: Option<&BlockedCommandIndex>,
-    space: FreeSpace,
-    attempts: &RetryBatch,
-    scope: EntryScope,
-) -> Option<Prediction> {
-    let with_writes = scope == EntryScope::WithWrites;
+    space: DataGrowthAllowance,
+    attempts: &BlockedRetryBatch,
+    scope: EntryCommandSelection,
+) -> Option<PredictedEntryEffects> {
+    let with_writes = scope == EntryCommandSelection::WithWrites;
     let mut carried = BlockedCommandRetries::default();
     if let Some(waiting) = waiting {
         let mut work = if with_writes { writes.next_work() } else { WorkEstimate::default() };
@@ -494,5 +517,5 @@ fn predict(
         carried = BlockedCommandRetries::of_plain_pushes(waiting, on.keyspace(), batches, work)?;
     }
     let bounds = space.bounds(on, writes, attempts, with_writes.then_some(&carried))?;
-    Some(Prediction { carried, bounds })
+    Some(PredictedEntryEffects { carried, bounds })
 }

@@ -33,7 +33,7 @@ use crate::read::outcome::outcome_of;
 use crate::read::reads::{ReadBatch, ReadQueues, ReadsAwaitingApply};
 use crate::rights;
 use crate::scripts::ScriptRuntime;
-use crate::session::{ReplyHandle, RetractedRead};
+use crate::session::{ReadToReexecute, ReplyHandle};
 
 /// A read that is ready to execute.
 struct ExecutableRead<'a> {
@@ -209,7 +209,7 @@ impl ReadQueues {
                 is_judged: false,
             });
         }
-        for RetractedRead { waiter, now_ms, part, answer } in later {
+        for ReadToReexecute { waiter, now_ms, part, answer } in later {
             on.free(Box::new(answer.0));
             self.park_read(on, ExecutableRead { waiter, part: &part, now_ms }, timestamp_ms);
         }

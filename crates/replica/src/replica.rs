@@ -3,7 +3,7 @@
 //!
 //! A replica has a member ID, a log, worker threads, and links to other members. It does not manage
 //! the links, and is unaware of the rest of the node. It returns work that concerns more than its
-//! own state to the node through an [`EffectQueue`]. The node inspects the replica through
+//! own state to the node through a [`NodeEffectQueue`]. The node inspects the replica through
 //! [`ReplicaContext`], and controls it through [`requests`].
 //!
 //! Components hold no reference to the replica, so a method's arguments show which other components
@@ -23,7 +23,7 @@ use quorate_consensus::log::HardState;
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::snapshot::SnapshotStore;
 use quorate_consensus::{
-    GroupId, GroupOutput, Index, NodeId, Pace, PossiblyLostEntry, SharedLog, SnapshotMark,
+    GroupId, GroupOutput, Index, NodeId, Pace, PossiblyLostEntry, SharedLog, SnapshotMetadata,
 };
 use quorate_env::Env;
 use quorate_keyspace::Spent;
@@ -31,17 +31,17 @@ use quorate_keyspace::Spent;
 use crate::admission::AdmissionControl;
 use crate::apply::machine::StateMachine;
 use crate::apply::queue::ApplyQueue;
-use crate::availability::Availability;
-use crate::defragmentation::Defragmentation;
+use crate::availability::ServingReadinessState;
+use crate::defragmentation::DefragmentationScheduler;
 use crate::divergence::state::{DivergenceDetector, DivergenceVerdict};
-use crate::effects::EffectQueue;
+use crate::effects::NodeEffectQueue;
 use crate::jobs::JobRunner;
 use crate::lanes::WorkerThreads;
 use crate::links::PeerLinks;
 use crate::listeners::SubscriberCounts;
 use crate::local::{MemberRemovalProgress, ReplicaContext};
 use crate::memory_share::RedisOrVersionedKeyPresence;
-use crate::propose::draft::DraftEntry;
+use crate::propose::draft::UnproposedEntry;
 use crate::propose::free_space::DataLimitTracker;
 use crate::read::reads::ReadQueues;
 use crate::scripts::ScriptRuntime;
@@ -54,12 +54,12 @@ use crate::snapshots::receiving::SnapshotReceiver;
 use crate::snapshots::sending::SnapshotSender;
 use crate::tickets::BlockedCommandTracker;
 use crate::timestamp::TimestampClock;
-use crate::timings::Timings;
+use crate::timings::CommitApplyHistograms;
 use crate::users::AclChangeTracker;
 use crate::write::batch::PendingWrites;
-use crate::write::cleaning::{CleanupScheduler, TimeBudget};
-use crate::write::eviction::Eviction;
-use crate::write::staging::StagingQueue;
+use crate::write::cleaning::{BackgroundWorkBudget, ExpiryCleanupScheduler};
+use crate::write::eviction::EvictionCoordinator;
+use crate::write::staging::MultiStepWriteQueue;
 
 /// This node's copy of one Raft group: its Raft instance, its state machine, and the components
 /// that move commands between them.
@@ -70,16 +70,16 @@ pub struct Replica {
     pub(crate) reads: ReadQueues,
     pub(crate) apply_queue: ApplyQueue,
     pub(crate) scripts: ScriptRuntime,
-    pub(crate) staging: StagingQueue,
+    pub(crate) staging: MultiStepWriteQueue,
     pub(crate) tickets: BlockedCommandTracker,
     /// The next entry, which the leader proposes once it has confirmed that the blocked clients
     /// served by that entry are still connected.
-    pub(crate) draft: Option<DraftEntry>,
-    pub(crate) cleanup: CleanupScheduler,
-    pub(crate) freeing: TimeBudget,
-    pub(crate) defragmentation: Defragmentation,
+    pub(crate) draft: Option<UnproposedEntry>,
+    pub(crate) cleanup: ExpiryCleanupScheduler,
+    pub(crate) freeing: BackgroundWorkBudget,
+    pub(crate) defragmentation: DefragmentationScheduler,
     pub(crate) limit: DataLimitTracker,
-    pub(crate) eviction: Eviction,
+    pub(crate) eviction: EvictionCoordinator,
     pub(crate) durability: PersistenceMode,
     pub(crate) sender: SnapshotSender,
     pub(crate) receiver: SnapshotReceiver,
@@ -87,7 +87,7 @@ pub struct Replica {
     pub(crate) scrub: Scrubber,
     pub(crate) users: AclChangeTracker,
     pub(crate) divergence: DivergenceDetector,
-    pub(crate) timings: Timings,
+    pub(crate) timings: CommitApplyHistograms,
     /// The output of Raft that the replica has not processed yet.
     pub(crate) out: GroupOutput,
     /// The last log index at startup. Entries up to this index may have been applied before the
@@ -103,7 +103,7 @@ pub struct Replica {
     pub(crate) is_needed_for_quorum: bool,
     /// The hard state at startup, and the highest entry that log recovery may have truncated.
     pub(crate) found_state: (HardState, Option<PossiblyLostEntry>),
-    pub(crate) found_snapshot: Option<SnapshotMark>,
+    pub(crate) found_snapshot: Option<SnapshotMetadata>,
 }
 
 impl Deref for Replica {
@@ -147,7 +147,7 @@ pub struct ReplicaInit {
     /// The state machine.
     pub machine: StateMachine,
     /// The log position of the state in `machine`, or `None` if that state is empty.
-    pub mark: Option<SnapshotMark>,
+    pub mark: Option<SnapshotMetadata>,
     /// Where snapshots are kept.
     pub store: SnapshotStore,
     /// The size of the newest snapshot file.
@@ -196,13 +196,13 @@ impl Replica {
             spent_before_swap: Spent::default(),
             timestamp: TimestampClock::default(),
             timestamp_wanted_ms: 0,
-            availability: Availability::new(start.waits_for, now),
+            availability: ServingReadinessState::new(start.waits_for, now),
             links: PeerLinks::new(id),
             released: Vec::new(),
             listeners: start.listeners,
             jobs,
             lanes,
-            effects: EffectQueue::default(),
+            effects: NodeEffectQueue::default(),
             waker: None,
         };
         Self {
@@ -212,13 +212,13 @@ impl Replica {
             reads: ReadQueues::default(),
             apply_queue: ApplyQueue::new(local.settings.share),
             scripts: ScriptRuntime::default(),
-            staging: StagingQueue::default(),
+            staging: MultiStepWriteQueue::default(),
             tickets: BlockedCommandTracker::new(&local.settings.buffers),
-            cleanup: CleanupScheduler::new(local.keyspace().may_be_cold()),
-            freeing: TimeBudget::for_freeing(),
-            defragmentation: Defragmentation::default(),
+            cleanup: ExpiryCleanupScheduler::new(local.keyspace().may_be_cold()),
+            freeing: BackgroundWorkBudget::for_freeing(),
+            defragmentation: DefragmentationScheduler::default(),
             limit: DataLimitTracker::default(),
-            eviction: Eviction::default(),
+            eviction: EvictionCoordinator::default(),
             durability,
             sender: SnapshotSender::default(),
             receiver: SnapshotReceiver::new(&local, start.store),
@@ -226,7 +226,7 @@ impl Replica {
             scrub: Scrubber::default(),
             users: AclChangeTracker::default(),
             divergence: DivergenceDetector::new(start.verdict),
-            timings: Timings::default(),
+            timings: CommitApplyHistograms::default(),
             out: GroupOutput::default(),
             told_to,
             awaited: None,

@@ -1,76 +1,84 @@
 //! Dispatches the results of worker thread jobs to the components that are waiting for them.
 
-use quorate_consensus::EntryFetch;
+use quorate_consensus::EntryFetchRequest;
 use quorate_consensus::log::{LogEntry, LogError};
 use quorate_consensus::peers::LinkKind;
 
-use crate::effects::{Effect, FatalError};
+use crate::effects::{FatalError, NodeEffect};
 use crate::frames::Frame;
-use crate::jobs::{JobReport, JobResult};
+use crate::jobs::{BackgroundJobResult, OpaqueJobResult};
 use crate::replica::Replica;
 
 impl Replica {
     /// Passes the result of a worker thread's job to the component that waits for it.
-    pub fn take_report(&mut self, JobReport(job): JobReport) -> Result<(), FatalError> {
+    pub fn take_report(&mut self, OpaqueJobResult(job): OpaqueJobResult) -> Result<(), FatalError> {
         let Self { local: on, writes, durability, scrub, .. } = self;
         match job {
-            JobResult::Made(mark, result) => {
+            BackgroundJobResult::Made(mark, result) => {
                 durability.files().map_or(Ok(()), |files| files.written(on, &mark, result))?;
             }
-            JobResult::Checked(index, checked) => {
+            BackgroundJobResult::Checked(index, checked) => {
                 if let Some(files) = durability.files() {
                     files.checked(on, index, checked);
                 }
             }
-            JobResult::Piece { transfer, piece } => {
+            BackgroundJobResult::Piece { transfer, piece } => {
                 self.sender.piece_read(on, durability, scrub, transfer, piece);
             }
-            JobResult::Received { from, transfer, restored } => {
+            BackgroundJobResult::Received { from, transfer, restored } => {
                 self.receiver.received(on, durability, (from, transfer), restored);
             }
-            JobResult::EngineWorked => self.engine_worked()?,
-            JobResult::KeysRead(index, fetched, purpose) => {
+            BackgroundJobResult::EngineWorked => self.engine_worked()?,
+            BackgroundJobResult::KeysRead(index, fetched, purpose) => {
                 self.apply_queue.keys_read(on, index, fetched, purpose);
             }
-            JobResult::Read(number, answered) => self.reads.came_back(on, number, answered?),
-            JobResult::HousekeepingDue(due, fetched) => {
+            BackgroundJobResult::Read(number, answered) => {
+                self.reads.came_back(on, number, answered?);
+            }
+            BackgroundJobResult::HousekeepingDue(due, fetched) => {
                 on.machine.keyspace_mut().admit(fetched);
                 self.cleanup.told(on, due?);
             }
-            JobResult::FetchedForTrial { number, fetched } => {
+            BackgroundJobResult::FetchedForTrial { number, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
                 if let Some(outcome) = self.scripts.fetched(on, number) {
                     self.end_trial(outcome)?;
                 }
             }
-            JobResult::Tried { number, made, fetched } => {
+            BackgroundJobResult::Tried { number, made, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
                 if let Some(outcome) = self.scripts.tried(on, number, *made) {
                     self.end_trial(outcome)?;
                 }
             }
-            JobResult::ColdnessSampled(profile) => on.coldness_sampled(profile?),
-            JobResult::Victims(chosen) => self.eviction.victims_chosen(on, chosen?),
-            JobResult::UsageGrown(grown, old) => self.eviction.usage_grown(on, *grown, old),
-            JobResult::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
-            JobResult::WriteSet(set) => self.reads.write_set_known(set?),
-            JobResult::SourcesRead(number, fetched) => {
+            BackgroundJobResult::ColdnessSampled(profile) => on.coldness_sampled(profile?),
+            BackgroundJobResult::Victims(chosen) => self.eviction.victims_chosen(on, chosen?),
+            BackgroundJobResult::UsageGrown(grown, old) => {
+                self.eviction.usage_grown(on, *grown, old);
+            }
+            BackgroundJobResult::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
+            BackgroundJobResult::WriteSet(set) => self.reads.write_set_known(set?),
+            BackgroundJobResult::SourcesRead(number, fetched) => {
                 self.staging.sources_read(on, writes, number, fetched);
             }
-            JobResult::Planned(object, plan) => self.staging.planned(on, writes, object, plan)?,
-            JobResult::ContentScrubbed(walk, more) => {
+            BackgroundJobResult::Planned(object, plan) => {
+                self.staging.planned(on, writes, object, plan)?;
+            }
+            BackgroundJobResult::ContentScrubbed(walk, more) => {
                 let is_complete = matches!(more, Ok(false));
                 scrub.content_scrubbed(on, walk, more);
                 if is_complete {
                     self.compare_content();
                 }
             }
-            JobResult::LogScrubbed(read) => scrub.log_scrubbed(on, durability, read),
-            JobResult::PieceTaken(bytes) => on.effects.push(Effect::PieceTaken(bytes)),
-            JobResult::TransferAt { to, transfer, offset } => {
+            BackgroundJobResult::LogScrubbed(read) => scrub.log_scrubbed(on, durability, read),
+            BackgroundJobResult::PieceTaken(bytes) => {
+                on.effects.push(NodeEffect::PieceTaken(bytes));
+            }
+            BackgroundJobResult::TransferAt { to, transfer, offset } => {
                 on.send_frame(to, LinkKind::Control, &Frame::TransferAt { transfer, offset });
             }
-            JobResult::Fetched(fetch, read) => self.fetched(fetch, read)?,
+            BackgroundJobResult::Fetched(fetch, read) => self.fetched(fetch, read)?,
         }
         Ok(())
     }
@@ -80,7 +88,7 @@ impl Replica {
     /// the state.
     fn fetched(
         &mut self,
-        fetch: EntryFetch,
+        fetch: EntryFetchRequest,
         read: Result<Vec<LogEntry>, LogError>,
     ) -> Result<(), FatalError> {
         let entries = read.or_else(|error| match error {
@@ -113,7 +121,7 @@ impl Replica {
             let reader = self.log.borrow().reader(self.id, fetch.low, fetch.high, fetch.bytes_max);
             match reader {
                 Ok(reader) => {
-                    let read = move || JobResult::Fetched(fetch, reader.read());
+                    let read = move || BackgroundJobResult::Fetched(fetch, reader.read());
                     self.jobs.run(&*self.lanes.old_entries, read);
                 }
                 Err(error) => {

@@ -8,7 +8,7 @@ use quorate_api::shards::ShardId;
 use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::Keyspace;
 
-use crate::catalog::Catalog;
+use crate::catalog::ReplicatedGroupMetadata;
 use crate::entry::{Command, Part, PartDecoder};
 
 /// Rejects a request if no user has the ACL version that it was checked against, or if it needs
@@ -16,7 +16,7 @@ use crate::entry::{Command, Part, PartDecoder};
 #[inline]
 pub(crate) fn check(
     keyspace: &Keyspace,
-    catalog: &Catalog,
+    catalog: &ReplicatedGroupMetadata,
     parts: &PartDecoder<'_>,
     part: &Part,
 ) -> Result<(), Error> {
@@ -29,7 +29,7 @@ pub(crate) fn check(
 /// Performs only the ownership test of [`check`].
 #[inline]
 pub(crate) fn check_ownership(
-    catalog: &Catalog,
+    catalog: &ReplicatedGroupMetadata,
     parts: &PartDecoder<'_>,
     part: &Part,
 ) -> Result<(), Error> {
@@ -44,7 +44,7 @@ pub(crate) fn check_ownership(
 ///
 /// The answer is false for a request with an idempotency key, which may have a stored reply, and
 /// for a request to a whole shard, which a replica also rejects while it lags behind the router.
-pub(crate) fn has_moved(catalog: &Catalog, encoded: &[u8]) -> bool {
+pub(crate) fn has_moved(catalog: &ReplicatedGroupMetadata, encoded: &[u8]) -> bool {
     let mut parts = PartDecoder::bare(encoded, Vec::new());
     let Ok(Some(part @ (Part::Command(_) | Part::Transaction { .. }))) = parts.next() else {
         return false;
@@ -57,7 +57,7 @@ pub(crate) fn has_moved(catalog: &Catalog, encoded: &[u8]) -> bool {
 /// Checks a request without a scope: its node had no router yet, or issued the request itself.
 #[inline(never)]
 fn check_without_scope(
-    catalog: &Catalog,
+    catalog: &ReplicatedGroupMetadata,
     parts: &PartDecoder<'_>,
     part: &Part,
 ) -> Result<(), Error> {
@@ -77,7 +77,7 @@ fn check_without_scope(
 /// Checks that this group owns the scope. Fails with an error, because a reply would be cached in
 /// the idempotency table.
 #[inline(never)]
-fn check_scope(catalog: &Catalog, full: FullScope) -> Result<(), Error> {
+fn check_scope(catalog: &ReplicatedGroupMetadata, full: FullScope) -> Result<(), Error> {
     let FullScope { scope, namespace, mut version } = full;
     if planted::is(Planted::OldVersionAccepted) {
         version = catalog.ownership().map_or(0, |owner| owner.version);

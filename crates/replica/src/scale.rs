@@ -3,30 +3,30 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The sum of all [`SharedLoad`]s. Clones share it across threads.
+/// The sum of all [`ByteTotalContribution`]s. Clones share it across threads.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SharedSum(Arc<AtomicU64>);
+pub(crate) struct SharedByteTotal(Arc<AtomicU64>);
 
-impl SharedSum {
+impl SharedByteTotal {
     pub(crate) fn bytes(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
     /// Adds `bytes` until the load is dropped.
-    pub(crate) fn put(&self, bytes: u64) -> SharedLoad {
+    pub(crate) fn put(&self, bytes: u64) -> ByteTotalContribution {
         self.0.fetch_add(bytes, Ordering::Relaxed);
-        SharedLoad { scale: self.clone(), bytes }
+        ByteTotalContribution { scale: self.clone(), bytes }
     }
 }
 
 /// One contribution to a shared byte count.
 #[derive(Debug)]
-pub struct SharedLoad {
-    scale: SharedSum,
+pub struct ByteTotalContribution {
+    scale: SharedByteTotal,
     bytes: u64,
 }
 
-impl SharedLoad {
+impl ByteTotalContribution {
     pub(crate) fn set(&mut self, bytes: u64) {
         // The sum wraps, too, so this subtracts if the load shrinks.
         let more = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
@@ -43,7 +43,7 @@ impl SharedLoad {
     }
 }
 
-impl Drop for SharedLoad {
+impl Drop for ByteTotalContribution {
     fn drop(&mut self) {
         self.set(0);
     }
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn a_load_counts_in_its_present_size_until_it_is_dropped() {
-        let scale = SharedSum::default();
+        let scale = SharedByteTotal::default();
         let (mut one, other) = (scale.put(10), scale.put(5));
         one.set(3);
         assert_eq!((scale.bytes(), one.others(), other.others()), (8, 5, 3));

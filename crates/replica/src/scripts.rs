@@ -22,7 +22,7 @@ use std::cell::Cell;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_script::{Interpreter, Limits};
 
-use crate::propose::trying::PendingTrial;
+use crate::propose::trying::PendingTrialExecution;
 use crate::scripts::node::SharedScriptState;
 use crate::settings::Settings;
 
@@ -34,7 +34,7 @@ pub(crate) struct ScriptRuntime {
     /// The event loop's Lua VM, created on first use.
     pub(crate) lua: Option<Interpreter>,
     pub(crate) shared: SharedScriptState,
-    pub(crate) trying: Option<PendingTrial>,
+    pub(crate) trying: Option<PendingTrialExecution>,
     pub(crate) next_number: u64,
     /// The number of trial executions that were moved to a worker thread.
     pub(crate) on_lane: u64,

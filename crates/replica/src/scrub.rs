@@ -24,7 +24,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::effects::FatalError;
 use crate::frames::Frame;
-use crate::jobs::JobResult;
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::snapshots::PersistenceMode;
 
@@ -35,14 +35,14 @@ const TOLD: Duration = Duration::from_secs(3600);
 const STEP_BYTES: usize = 1024 * 1024;
 
 /// An incremental pass that hashes all records in a keyspace view.
-pub(crate) struct HashPass {
+pub(crate) struct KeyspaceHashScan {
     index: Index,
     export: Export,
     hash: Xxh3Default,
     piece: Vec<u8>,
 }
 
-impl HashPass {
+impl KeyspaceHashScan {
     /// Hashes the next chunk. Returns true if more remains.
     fn step(&mut self) -> Result<bool, EngineError> {
         self.piece.clear();
@@ -58,7 +58,7 @@ enum ScrubStage {
     #[default]
     Idle,
     /// Hashing the records. `None` while a worker thread runs a step.
-    Content(Option<Box<HashPass>>),
+    Content(Option<Box<KeyspaceHashScan>>),
     /// Rereading the log from `next` up to, but excluding, `end`.
     Log { next: Index, end: Index, reading: bool },
 }
@@ -110,7 +110,7 @@ impl Scrubber {
         {
             return;
         }
-        self.stage = ScrubStage::Content(Some(Box::new(HashPass {
+        self.stage = ScrubStage::Content(Some(Box::new(KeyspaceHashScan {
             index: on.applied(),
             export: Export::new(keyspace.view()),
             hash: Xxh3Default::new(),
@@ -140,7 +140,7 @@ impl Scrubber {
                 let Some(mut walk) = walk.take() else { return };
                 let step = move || {
                     let more = walk.step();
-                    JobResult::ContentScrubbed(walk, more)
+                    BackgroundJobResult::ContentScrubbed(walk, more)
                 };
                 on.jobs.run(&*on.lanes.scrub, step);
             }
@@ -156,7 +156,7 @@ impl Scrubber {
                     return self.scrub_over(on, durability);
                 };
                 *reading = true;
-                let read = move || JobResult::LogScrubbed(reader.read());
+                let read = move || BackgroundJobResult::LogScrubbed(reader.read());
                 on.jobs.run(&*on.lanes.scrub, read);
             }
             ScrubStage::Log { .. } | ScrubStage::Idle => {}
@@ -175,7 +175,7 @@ impl Scrubber {
     pub(crate) fn content_scrubbed(
         &mut self,
         on: &ReplicaContext,
-        walk: Box<HashPass>,
+        walk: Box<KeyspaceHashScan>,
         more: Result<bool, EngineError>,
     ) {
         match more {

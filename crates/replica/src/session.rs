@@ -29,31 +29,31 @@ use quorate_api::{Answer, Consistency, Error, Reply};
 use quorate_consensus::planted::{self, Planted};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
-use self::executed::ExecutionTimes;
+use self::executed::SlowCommandTimes;
 pub(crate) use self::executed::Stopwatch;
 use self::permits::SessionAdmission;
 use self::pops::BlockingPopState;
-use self::read_order::ReadOrder;
-pub(crate) use self::read_order::RetractedRead;
+use self::read_order::ReadOrderTracker;
+pub(crate) use self::read_order::ReadToReexecute;
 use self::resubmission::ResubmitBuffer;
 use self::senders::ClientIdentityByCommand;
-pub(crate) use self::workers::JobConsumers;
+pub(crate) use self::workers::JobQueueConsumerTracker;
 use self::workers::OutageRetryState;
-use crate::admission::demand::WriteDemand;
+use crate::admission::demand::WriteCostAndPriority;
 use crate::admission::window::WritePermit;
-use crate::entry::Preconditions;
+use crate::entry::AclPreconditions;
 
 /// An encoded command that waits for earlier commands of its session.
 #[derive(Debug)]
-pub(crate) struct HeldCommand {
+pub(crate) struct CommandAwaitingPredecessors {
     pub(crate) number: u64,
     pub(crate) kind: CommandKind,
     pub(crate) part: Vec<u8>,
-    pub(crate) demand: WriteDemand,
+    pub(crate) demand: WriteCostAndPriority,
 }
 
 /// A held command that may now start, with its encoded bytes.
-pub(crate) type ReleasedCommand = (ReplyHandle, Vec<u8>);
+pub(crate) type ReadyCommand = (ReplyHandle, Vec<u8>);
 
 /// The most held reads that can join the batch of the next write. Each new write checks them all.
 const TAKEN_ALONG_MAX: usize = 256;
@@ -64,9 +64,9 @@ const VIEWS_MAX: usize = 256;
 
 /// Counts the wide reads that are placed between writes. Each such read holds one reference.
 #[derive(Debug, Default)]
-pub(crate) struct ReadViewCounter(Rc<()>);
+pub(crate) struct PipelinedWideReadCounter(Rc<()>);
 
-impl ReadViewCounter {
+impl PipelinedWideReadCounter {
     fn count(&self) -> usize {
         Rc::strong_count(&self.0) - 1
     }
@@ -82,12 +82,12 @@ pub(crate) enum CommandKind {
     Write,
     /// A large write that is split into many entries. Its session runs no other command meanwhile.
     Staged,
-    Read(Consistency, ReadCost),
+    Read(Consistency, ReadSizeClass),
 }
 
 /// How much data a read accesses, which determines whether it can run between pipelined writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ReadCost {
+pub(crate) enum ReadSizeClass {
     /// The read accesses named keys. Between writes, it runs while their entry is applied.
     Keys,
     /// The read accesses more data. Between writes, it runs on a worker thread, on a keyspace view.
@@ -102,16 +102,16 @@ impl CommandKind {
     }
 
     pub(crate) fn is_wide(self) -> bool {
-        matches!(self, Self::Read(_, ReadCost::Wide))
+        matches!(self, Self::Read(_, ReadSizeClass::Wide))
     }
 
     fn is_placeable(self) -> bool {
-        matches!(self, Self::Read(_, ReadCost::Keys | ReadCost::Wide))
+        matches!(self, Self::Read(_, ReadSizeClass::Keys | ReadSizeClass::Wide))
     }
 }
 
 /// A reply, and the memory that the buffer pool is charged for it.
-pub(crate) type ChargedReply = (Answer, Option<Box<Charge>>);
+pub(crate) type ReplyWithMemoryCharge = (Answer, Option<Box<Charge>>);
 
 /// Replies below this size are not charged to the buffer pool.
 pub(crate) const WEIGHED_BYTES_MIN: usize = 4 * 1024;
@@ -131,7 +131,7 @@ pub(crate) enum ReplyMemoryOwnership {
 #[derive(Debug, Default)]
 struct SessionState {
     /// The replies to the commands from number `base` on. `None` marks an unfinished command.
-    answers: VecDeque<Option<ChargedReply>>,
+    answers: VecDeque<Option<ReplyWithMemoryCharge>>,
     /// The buffer pool, if any, that is charged for replies until the connection takes them.
     pool: Option<Pool>,
     /// The session's account in `pool`, opened for the first large reply.
@@ -147,18 +147,19 @@ struct SessionState {
     is_staging: bool,
     /// The number of unfinished reads that are placed between writes.
     placed: usize,
-    /// One reference to the [`ReadViewCounter`] for each wide read that is placed between writes.
+    /// One reference to the [`PipelinedWideReadCounter`] for each wide read that is placed between
+    /// writes.
     views: Vec<Rc<()>>,
     /// The number of unfinished reads that are not placed between writes.
     reads: usize,
     /// How many of `reads` must not bypass unapplied entries (see [`crate::read::overtaking`]).
     held_back: usize,
-    read_order: ReadOrder,
+    read_order: ReadOrderTracker,
     /// One more than the command number of the last started write.
     last_begun: u64,
     /// One more than the command number of the last write that took effect, or may have.
     last_effect: u64,
-    held: VecDeque<HeldCommand>,
+    held: VecDeque<CommandAwaitingPredecessors>,
     waker: Option<Waker>,
     /// True once the session has ended, so no client will read its replies.
     is_abandoned: bool,
@@ -173,24 +174,24 @@ struct SessionState {
     scope: Option<FullScope>,
     signature: Option<u64>,
     senders: ClientIdentityByCommand,
-    executed: ExecutionTimes,
+    executed: SlowCommandTimes,
     kept: ResubmitBuffer,
 }
 
 /// A session's state, shared by its connection and its waiters.
 #[derive(Clone, Debug, Default)]
-pub struct Pipeline(Rc<RefCell<SessionState>>);
+pub struct SharedSessionState(Rc<RefCell<SessionState>>);
 
 /// Whether a newly submitted command may start.
 #[derive(Debug)]
-pub(crate) enum StartDecision {
+pub(crate) enum CommandStartDecision {
     /// Execute the command now.
     Go(ReplyHandle),
     /// Hold the command under this number until the session's earlier commands finish.
     Hold(u64),
 }
 
-impl Pipeline {
+impl SharedSessionState {
     /// Creates a pipeline that charges its `owned` replies to `pool`, so that a client which reads
     /// slowly can't fill the memory.
     pub(crate) fn weighing(pool: Pool, owned: ReplyMemoryOwnership) -> Self {
@@ -218,19 +219,25 @@ impl Pipeline {
     }
 
     /// Registers a new command that is exempt from admission control.
-    pub(crate) fn enter(&self, kind: CommandKind) -> StartDecision {
-        self.enter_with(kind, WriteDemand::default())
+    pub(crate) fn enter(&self, kind: CommandKind) -> CommandStartDecision {
+        self.enter_with(kind, WriteCostAndPriority::default())
     }
 
     /// Assigns the next number to a new command, and decides whether the command may start.
     #[inline]
-    pub(crate) fn enter_with(&self, kind: CommandKind, demand: WriteDemand) -> StartDecision {
+    pub(crate) fn enter_with(
+        &self,
+        kind: CommandKind,
+        demand: WriteCostAndPriority,
+    ) -> CommandStartDecision {
         let mut state = self.0.borrow_mut();
         let number = state.next_number();
         state.answers.push_back(None);
         match state.held.is_empty().then(|| state.begin(kind, demand, number)).flatten() {
-            Some(permit) => StartDecision::Go(ReplyHandle::new(self, number, kind, Some(permit))),
-            None => StartDecision::Hold(number),
+            Some(permit) => {
+                CommandStartDecision::Go(ReplyHandle::new(self, number, kind, Some(permit)))
+            }
+            None => CommandStartDecision::Hold(number),
         }
     }
 
@@ -245,7 +252,7 @@ impl Pipeline {
         }
     }
 
-    pub(crate) fn hold(&self, held: HeldCommand) {
+    pub(crate) fn hold(&self, held: CommandAwaitingPredecessors) {
         let state = &mut *self.0.borrow_mut();
         let may_overtake = planted::is(Planted::ReadOvertakesWaitingWrite) && !held.kind.is_write();
         if may_overtake && state.permits.is_queued() {
@@ -259,14 +266,14 @@ impl Pipeline {
     pub(crate) fn release(
         &self,
         takes_reads: bool,
-        views: &ReadViewCounter,
-    ) -> Option<ReleasedCommand> {
+        views: &PipelinedWideReadCounter,
+    ) -> Option<ReadyCommand> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
         if state.worker.is_paused() {
             return None;
         }
-        let HeldCommand { kind, number, demand, .. } = *next;
+        let CommandAwaitingPredecessors { kind, number, demand, .. } = *next;
         let fits = kind.is_placeable() && views.has_space_for(kind.is_wide().into());
         let permit = if fits && takes_reads && state.writes > 0 && !state.is_staging {
             state.place(kind, views);
@@ -274,7 +281,7 @@ impl Pipeline {
         } else {
             Some(state.begin(kind, demand, number)?)
         };
-        let HeldCommand { part, .. } = state.held.pop_front()?;
+        let CommandAwaitingPredecessors { part, .. } = state.held.pop_front()?;
         Some((ReplyHandle::new(self, number, kind, permit), part))
     }
 
@@ -282,11 +289,11 @@ impl Pipeline {
     /// front of that write.
     pub(crate) fn release_with_reads(
         &self,
-        views: &ReadViewCounter,
-    ) -> Option<(Vec<ReleasedCommand>, ReleasedCommand)> {
+        views: &PipelinedWideReadCounter,
+    ) -> Option<(Vec<ReadyCommand>, ReadyCommand)> {
         let mut state = self.0.borrow_mut();
         let count = state.next_write(views)?;
-        let HeldCommand { kind, number, demand, .. } = *state.held.get(count)?;
+        let CommandAwaitingPredecessors { kind, number, demand, .. } = *state.held.get(count)?;
         let permit = state.begin(kind, demand, number)?;
         let mut reads = Vec::with_capacity(count);
         for _ in 0..count {
@@ -294,7 +301,7 @@ impl Pipeline {
             state.place(read.kind, views);
             reads.push((ReplyHandle::new(self, read.number, read.kind, None), read.part));
         }
-        let HeldCommand { part, .. } = state.held.pop_front()?;
+        let CommandAwaitingPredecessors { part, .. } = state.held.pop_front()?;
         Some((reads, (ReplyHandle::new(self, number, kind, Some(permit)), part)))
     }
 
@@ -330,9 +337,9 @@ impl Pipeline {
     }
 
     /// The ACL version and scope that must still be valid when the next command executes.
-    pub(crate) fn conditions(&self) -> Preconditions {
+    pub(crate) fn conditions(&self) -> AclPreconditions {
         let SessionState { acl_version, scope, .. } = *self.0.borrow();
-        Preconditions { acl_version: acl_version.unwrap_or(AclVersion::TRUSTED), scope }
+        AclPreconditions { acl_version: acl_version.unwrap_or(AclVersion::TRUSTED), scope }
     }
 
     /// Attributes the session's subsequent commands to `sender`.
@@ -388,7 +395,7 @@ impl Pipeline {
     }
 
     /// Polls for the next reply, together with its charge to the buffer pool.
-    pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<ChargedReply> {
+    pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<ReplyWithMemoryCharge> {
         let mut state = self.0.borrow_mut();
         if let Some(Some(_)) = state.answers.front() {
             state.base += 1;
@@ -461,7 +468,7 @@ impl Pipeline {
 
 impl SessionState {
     /// Stores `error` as the answer to a command that the caller has removed from `self.held`.
-    fn fail_held(&mut self, held: &HeldCommand, error: Error) {
+    fn fail_held(&mut self, held: &CommandAwaitingPredecessors, error: Error) {
         let at = usize::try_from(held.number - self.base).unwrap_or(usize::MAX);
         let slot = self.answers.get_mut(at).expect("a held command awaits its answer");
         *slot = Some((Err(error), None));
@@ -474,7 +481,7 @@ impl SessionState {
 
     /// Charges a large reply to the buffer pool, or replaces it with an error if the pool is full.
     /// The reply to a write is never replaced, because the write has taken effect.
-    fn weigh(&self, waiter: &ReplyHandle, answer: Answer) -> ChargedReply {
+    fn weigh(&self, waiter: &ReplyHandle, answer: Answer) -> ReplyWithMemoryCharge {
         let Ok(reply) = &answer else { return (answer, None) };
         let Some(pool) = self.pool_of(waiter.kind, reply) else { return (answer, None) };
         let bytes = waiter.weight_of(reply);
@@ -517,7 +524,7 @@ impl SessionState {
     fn begin(
         &mut self,
         kind: CommandKind,
-        demand: WriteDemand,
+        demand: WriteCostAndPriority,
         number: u64,
     ) -> Option<WritePermit> {
         let blocked = match kind {
@@ -540,7 +547,7 @@ impl SessionState {
     }
 
     /// Counts a read as placed between writes.
-    fn place(&mut self, kind: CommandKind, views: &ReadViewCounter) {
+    fn place(&mut self, kind: CommandKind, views: &PipelinedWideReadCounter) {
         self.placed += 1;
         self.views.extend(kind.is_wide().then(|| Rc::clone(&views.0)));
     }
@@ -565,7 +572,7 @@ impl SessionState {
 /// command, so no code path can leave a client waiting.
 #[derive(Debug)]
 pub(crate) struct ReplyHandle {
-    pipeline: Pipeline,
+    pipeline: SharedSessionState,
     number: u64,
     kind: CommandKind,
     permit: WritePermit,
@@ -579,7 +586,7 @@ pub(crate) struct ReplyHandle {
 impl ReplyHandle {
     /// Creates the waiter of a started command. A read between writes has no `permit`.
     fn new(
-        pipeline: &Pipeline,
+        pipeline: &SharedSessionState,
         number: u64,
         kind: CommandKind,
         permit: Option<WritePermit>,
@@ -705,7 +712,7 @@ impl ReplyHandle {
     }
 
     /// Completes the command. Returns the pipeline if its held commands may continue.
-    pub(crate) fn answer(mut self, answer: Answer, index: u64) -> Option<Pipeline> {
+    pub(crate) fn answer(mut self, answer: Answer, index: u64) -> Option<SharedSessionState> {
         self.answered = true;
         let answer = match answer {
             // A read changes nothing, whatever happens to the writes around it.
@@ -741,7 +748,7 @@ impl ReplyHandle {
     /// Returns a placed read to the held commands, because its write batch will not execute it. The
     /// read then runs alone after the earlier writes. This fails if a later write of its session
     /// took effect or still may, because the read would see that write.
-    pub(crate) fn hold_again(mut self, part: Vec<u8>) -> Result<Pipeline, Self> {
+    pub(crate) fn hold_again(mut self, part: Vec<u8>) -> Result<SharedSessionState, Self> {
         let pipeline = self.pipeline.clone();
         let mut state = pipeline.0.borrow_mut();
         if !self.is_placed || state.is_overtaken(self.number) {
@@ -751,7 +758,15 @@ impl ReplyHandle {
         state.unplace(self.kind);
         let at = state.held.partition_point(|held| held.number < self.number);
         let (number, kind) = (self.number, self.kind);
-        state.held.insert(at, HeldCommand { number, kind, part, demand: WriteDemand::default() });
+        state.held.insert(
+            at,
+            CommandAwaitingPredecessors {
+                number,
+                kind,
+                part,
+                demand: WriteCostAndPriority::default(),
+            },
+        );
         drop(state);
         Ok(pipeline)
     }

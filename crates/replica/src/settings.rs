@@ -9,7 +9,7 @@ use quorate_api::load::Ledger;
 use quorate_api::settings::LiveSettings;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
-use quorate_consensus::{Pace, Share};
+use quorate_consensus::{Pace, ReplicaResourceShare};
 use quorate_engine::EngineFactory;
 
 /// The settings that a node passes to its replica at startup.
@@ -27,7 +27,7 @@ pub struct Settings {
     /// the whole process.
     pub live: LiveSettings,
     /// This replica's share of the other process-wide limits.
-    pub share: Share,
+    pub share: ReplicaResourceShare,
     /// Which keys are evicted beyond the memory limit. It takes effect when this replica leads.
     pub eviction_policy: EvictionPolicy,
     /// A snapshot is made when the log since the last one is larger than both this size and the

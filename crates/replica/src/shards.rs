@@ -13,7 +13,7 @@ use quorate_api::quota::Quotas;
 pub use quorate_api::shards::Ownership;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_consensus::NodeId;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 
 use crate::members::Member;
 
@@ -134,13 +134,13 @@ impl Layout {
     /// # Errors
     /// The bytes do not encode a valid layout.
     pub fn decode(bytes: Bytes) -> Result<Arc<Self>, DecodeError> {
-        match ShardRecord::decode(bytes)? {
-            ShardRecord::Root(layout) => Ok(layout),
-            ShardRecord::Shard(_) => Err(DecodeError::Tag(SHARD.into())),
+        match GroupShardingRole::decode(bytes)? {
+            GroupShardingRole::Root(layout) => Ok(layout),
+            GroupShardingRole::Shard(_) => Err(DecodeError::Tag(SHARD.into())),
         }
     }
 
-    fn read(reader: &mut Reader, has_namespaces: bool) -> Result<Self, DecodeError> {
+    fn read(reader: &mut WireReader, has_namespaces: bool) -> Result<Self, DecodeError> {
         let namespaces = if has_namespaces { reader.bytes()? } else { Bytes::new() };
         let wanted_prefixes = if has_namespaces { read_prefixes(reader)? } else { Vec::new() };
         let version = reader.varint()?;
@@ -183,14 +183,14 @@ impl Layout {
 
 /// The system record that identifies a group as the root group or as a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ShardRecord {
+pub enum GroupShardingRole {
     /// The group is the root group, with this layout.
     Root(Arc<Layout>),
     /// The group is a shard that owns these slots.
     Shard(Ownership),
 }
 
-impl ShardRecord {
+impl GroupShardingRole {
     /// Returns the record of a root group that is bootstrapped with `shards` in cluster `format`.
     pub fn of_root(shards: u16, initial_members: &[(NodeId, Member)], format: u64) -> Self {
         let bare = initial_members.iter().map(|(node, member)| {
@@ -233,7 +233,7 @@ impl ShardRecord {
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let reader = &mut Reader::new(bytes);
+        let reader = &mut WireReader::new(bytes);
         let record = match reader.u8()? {
             ROOT => Self::Root(Arc::new(Layout::read(reader, false)?)),
             ROOT_WITH_NAMESPACES => Self::Root(Arc::new(Layout::read(reader, true)?)),
@@ -276,7 +276,7 @@ fn put_quotas(out: &mut Vec<u8>, quotas: &Quotas) {
     }
 }
 
-fn read_quotas(reader: &mut Reader) -> Result<Quotas, DecodeError> {
+fn read_quotas(reader: &mut WireReader) -> Result<Quotas, DecodeError> {
     let mut quotas = Quotas::new();
     for _ in 0..reader.count(2)? {
         let namespace = NamespaceId::new(reader.u8()?.into()).ok_or(DecodeError::Range)?;
@@ -315,7 +315,7 @@ fn put_move(out: &mut Vec<u8>, Move { shard, from, to, reason, begun_in }: &Move
     put_varint(out, *begun_in);
 }
 
-fn read_move(reader: &mut Reader) -> Result<Move, DecodeError> {
+fn read_move(reader: &mut WireReader) -> Result<Move, DecodeError> {
     Ok(Move {
         shard: ShardId(read_u16(reader)?),
         from: Some(reader.text()?).filter(|name| !name.is_empty()),
@@ -325,11 +325,11 @@ fn read_move(reader: &mut Reader) -> Result<Move, DecodeError> {
     })
 }
 
-fn read_names(reader: &mut Reader) -> Result<Vec<String>, DecodeError> {
+fn read_names(reader: &mut WireReader) -> Result<Vec<String>, DecodeError> {
     (0..reader.count(1)?).map(|_| reader.text()).collect()
 }
 
-pub(crate) fn read_split(reader: &mut Reader) -> Result<Split, DecodeError> {
+pub(crate) fn read_split(reader: &mut WireReader) -> Result<Split, DecodeError> {
     let mut plan = Split {
         number: reader.varint()?,
         parent: ShardId(read_u16(reader)?),
@@ -347,28 +347,28 @@ pub(crate) fn read_split(reader: &mut Reader) -> Result<Split, DecodeError> {
     Ok(plan)
 }
 
-fn read_prefixes(reader: &mut Reader) -> Result<Vec<Prefix>, DecodeError> {
+fn read_prefixes(reader: &mut WireReader) -> Result<Vec<Prefix>, DecodeError> {
     Prefix::decode_all(&reader.bytes()?).ok_or(DecodeError::Range)
 }
 
-fn read_namespaces(reader: &mut Reader) -> Result<Arc<Namespaces>, DecodeError> {
+fn read_namespaces(reader: &mut WireReader) -> Result<Arc<Namespaces>, DecodeError> {
     Namespaces::decode(&reader.bytes()?).map(Arc::new).ok_or(DecodeError::Range)
 }
 
-fn read_u32(reader: &mut Reader) -> Result<u32, DecodeError> {
+fn read_u32(reader: &mut WireReader) -> Result<u32, DecodeError> {
     u32::try_from(reader.varint()?).map_err(|_| DecodeError::Range)
 }
 
-fn read_u16(reader: &mut Reader) -> Result<u16, DecodeError> {
+fn read_u16(reader: &mut WireReader) -> Result<u16, DecodeError> {
     u16::try_from(reader.varint()?).map_err(|_| DecodeError::Range)
 }
 
-fn read_slots(reader: &mut Reader) -> Result<Slots, DecodeError> {
+fn read_slots(reader: &mut WireReader) -> Result<Slots, DecodeError> {
     let ranges = (0..reader.count(2)?).map(|_| Ok(read_u16(reader)?..=read_u16(reader)?));
     Slots::new(ranges.collect::<Result<_, DecodeError>>()?).ok_or(DecodeError::Range)
 }
 
-fn read_member(reader: &mut Reader) -> Result<(NodeId, Member), DecodeError> {
+fn read_member(reader: &mut WireReader) -> Result<(NodeId, Member), DecodeError> {
     let node = NodeId(reader.varint()?);
     Ok((node, Member { name: reader.text()?, instance: reader.varint()?, ..Member::default() }))
 }
@@ -379,7 +379,7 @@ mod tests {
 
     #[test]
     fn only_a_root_that_is_bootstrapped_after_format_4_records_its_format() {
-        let [old, new] = [4, 5].map(|format| ShardRecord::of_root(2, &[], format).encode());
+        let [old, new] = [4, 5].map(|format| GroupShardingRole::of_root(2, &[], format).encode());
         assert_eq!(new, [&old[..], &[5]].concat());
         assert_eq!(Layout::decode(old).unwrap().initial_format, None);
         assert_eq!(Layout::decode(new).unwrap().initial_format, Some(5));
@@ -413,10 +413,10 @@ mod tests {
         let map = ShardMap::even(1);
         let plan = Split { number: 7, ..map.plan_namespace(&database(3)).unwrap() };
         let map = Arc::new(map.after(&plan).unwrap());
-        let parent = ShardRecord::Shard(map.owners()[0].clone());
+        let parent = GroupShardingRole::Shard(map.owners()[0].clone());
         let bytes = [&b"\x04\x01\x01\0\xff\x7f\x01\x13\x01"[..], &[0; 15], b"\x02\x03\0\x07"];
         assert_eq!(parent.encode(), bytes.concat());
-        assert_eq!(ShardRecord::decode(parent.encode()), Ok(parent));
+        assert_eq!(GroupShardingRole::decode(parent.encode()), Ok(parent));
 
         let split = Some(map.plan_namespace(&database(4)).unwrap());
         let layout = Layout { map, split, wanted_prefixes: database(4), ..Layout::default() };
@@ -427,13 +427,13 @@ mod tests {
     fn the_bytes_of_both_records_are_fixed_and_come_back() {
         let (name, peer_addr) = ("a".to_owned(), "not kept".to_owned());
         let member = Member { name, instance: 7, peer_addr, ..Member::default() };
-        let root = ShardRecord::of_root(2, &[(NodeId(1), member)], 4);
-        let shard = ShardRecord::Shard(ShardMap::even(2).owner(ShardId(2)).unwrap().clone());
+        let root = GroupShardingRole::of_root(2, &[(NodeId(1), member)], 4);
+        let shard = GroupShardingRole::Shard(ShardMap::even(2).owner(ShardId(2)).unwrap().clone());
         let of_root =
             b"\x01\x01\x02\x01\x00\xff\x3f\x01\x80\x40\xff\x7f\x01\x01\x01a\x07\0\0\0\0\x02\0\0";
         for (record, bytes) in [(root, &of_root[..]), (shard, b"\x02\x02\x01\x80\x40\xff\x7f")] {
             assert_eq!(record.encode(), bytes);
-            assert_eq!(ShardRecord::decode(record.encode()), Ok(record));
+            assert_eq!(GroupShardingRole::decode(record.encode()), Ok(record));
         }
     }
 }

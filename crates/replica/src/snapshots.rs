@@ -15,17 +15,17 @@ pub(crate) mod sending;
 pub(crate) mod source;
 mod window;
 
-use quorate_consensus::snapshot::{PieceSource, SnapshotStore};
-use quorate_consensus::{CommittedEntry, EntryBody, Index, SnapshotMark};
+use quorate_consensus::snapshot::{SnapshotPieceReader, SnapshotStore};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, SnapshotMetadata};
 use quorate_engine::Engine;
 
-use self::disk_share::StateSpaceNeeds;
+use self::disk_share::StateDiskRequirements;
 use self::file::write;
-use self::source::{SnapshotSource, ViewEncoder};
+use self::source::{SnapshotSource, StreamingSnapshotEncoder};
 use crate::apply::queue::ApplyQueue;
 use crate::effects::FatalError;
 use crate::local::ReplicaContext;
-use crate::snapshots::flushes::FlushScheduler;
+use crate::snapshots::flushes::EngineFlushScheduler;
 use crate::snapshots::making::SnapshotFileMaker;
 use crate::snapshots::sending::SnapshotSender;
 
@@ -39,9 +39,9 @@ const REPORTS_FORMAT: u64 = 3;
 /// The work of the entries since the last snapshot or flush, in records. A restart would have to
 /// repeat this work.
 #[derive(Default)]
-struct ReplayCost(u64);
+struct LogReplayCost(u64);
 
-impl ReplayCost {
+impl LogReplayCost {
     /// Converts the work to the size of an ordinary log that takes as long to replay. A few bytes
     /// of log can cause seconds of work.
     fn bytes(&self) -> u64 {
@@ -53,7 +53,7 @@ impl ReplayCost {
 /// How the state is persisted: in snapshot files, or by the engine's flushes. Fixed at startup.
 pub(crate) enum PersistenceMode {
     Files(SnapshotFileMaker),
-    Engine(FlushScheduler),
+    Engine(EngineFlushScheduler),
 }
 
 impl PersistenceMode {
@@ -62,7 +62,7 @@ impl PersistenceMode {
         if !engine.is_durable() {
             return Self::Files(SnapshotFileMaker::new(store, bytes));
         }
-        let mut flushes = FlushScheduler::default();
+        let mut flushes = EngineFlushScheduler::default();
         flushes.durable = Index(engine.durable_applied());
         Self::Engine(flushes)
     }
@@ -81,7 +81,7 @@ impl PersistenceMode {
     pub(crate) fn save_first(
         &self,
         on: &mut ReplicaContext,
-        mark: &SnapshotMark,
+        mark: &SnapshotMetadata,
     ) -> Result<(), String> {
         if let Self::Files(files) = self {
             write(&files.store, mark, &*on.keyspace().view()).map_err(|error| error.to_string())?;
@@ -122,8 +122,8 @@ impl PersistenceMode {
 
     pub(crate) fn divide_volume(&self, on: &mut ReplicaContext) {
         on.divide_volume(|stats, volume, log_min| match self {
-            Self::Files(files) => StateSpaceNeeds::in_files(stats, files.bytes, log_min),
-            Self::Engine(_) => StateSpaceNeeds::in_engine(stats, volume, log_min),
+            Self::Files(files) => StateDiskRequirements::in_files(stats, files.bytes, log_min),
+            Self::Engine(_) => StateDiskRequirements::in_engine(stats, volume, log_min),
         });
     }
 
@@ -155,10 +155,10 @@ impl PersistenceMode {
     fn source(
         &self,
         on: &ReplicaContext,
-        mark: SnapshotMark,
-    ) -> Result<(SnapshotSource, SnapshotMark), String> {
+        mark: SnapshotMetadata,
+    ) -> Result<(SnapshotSource, SnapshotMetadata), String> {
         if let Self::Files(files) = self {
-            let file = PieceSource::open(&files.store, mark.index);
+            let file = SnapshotPieceReader::open(&files.store, mark.index);
             return Ok((SnapshotSource::File(file.map_err(|error| error.to_string())?), mark));
         }
         let Some(present) = on.present_mark().filter(|present| present.index >= mark.index) else {
@@ -169,7 +169,11 @@ impl PersistenceMode {
             ));
         };
         Ok((
-            SnapshotSource::View(Box::new(ViewEncoder::new(on.id, on.keyspace(), &present))),
+            SnapshotSource::View(Box::new(StreamingSnapshotEncoder::new(
+                on.id,
+                on.keyspace(),
+                &present,
+            ))),
             present,
         ))
     }

@@ -9,7 +9,7 @@
 
 use bytes::Bytes;
 use quorate_api::shards::Split;
-use quorate_consensus::codec::{DecodeError, Reader, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_varint};
 use quorate_consensus::{Index, NodeId};
 
 use crate::members::{Member, put_member, read_member};
@@ -20,7 +20,7 @@ pub(crate) const RECORD: &[u8] = b"split";
 /// The key of the system record with the index of the FORK entry. Later splits preserve it.
 pub(crate) const FORKED: &[u8] = b"forked";
 
-/// The tag that identifies a [`Step`] in the context of a configuration entry.
+/// The tag that identifies a [`SplitConfChange`] in the context of a configuration entry.
 pub(crate) const NOTE: u8 = 13;
 const SPLIT: u8 = 3;
 /// The first bytes of the context of a SPLIT entry.
@@ -29,7 +29,7 @@ pub(crate) const SPLIT_NOTE: &[u8] = &[NOTE, SPLIT];
 /// One step of a split. Each step is a configuration change, so a leader proposes it only after
 /// applying the previous step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum SplitConfChange {
     /// Starts the split. The plan's nodes may now add their learners.
     Begin(Split),
     /// Adds the learner of one of the plan's nodes.
@@ -53,7 +53,7 @@ pub enum Step {
 
 /// The progress of a split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum ShardSplitPhase {
     /// The learners join, and catch up.
     Joining,
     /// The parent has given up the slots, but retains the log for lagging learners.
@@ -76,27 +76,30 @@ pub enum Stage {
 
 /// The most recent split in which a group took part.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SplitRecord {
+pub struct LatestShardSplit {
     /// The plan of the split.
     pub plan: Split,
     /// The progress of the split.
-    pub stage: Stage,
+    pub stage: ShardSplitPhase,
 }
 
-impl Step {
+impl SplitConfChange {
     /// The stage after this step at `index`, or `None` if the step is invalid in stage `before`.
-    pub fn after(&self, before: Option<Stage>, index: Index) -> Option<Stage> {
+    pub fn after(&self, before: Option<ShardSplitPhase>, index: Index) -> Option<ShardSplitPhase> {
         Some(match (self, before) {
-            (Self::Begin(_), before) if !before.is_some_and(Stage::is_open) => Stage::Joining,
-            (Self::Join(..), Some(Stage::Joining)) => Stage::Joining,
-            (Self::Split { kept_after, .. }, Some(Stage::Joining)) => {
-                Stage::Made { at: index, kept_after: *kept_after }
+            (Self::Begin(_), before) if !before.is_some_and(ShardSplitPhase::is_open) => {
+                ShardSplitPhase::Joining
             }
-            (Self::Cancel, Some(Stage::Joining)) | (Self::Adopt, Some(Stage::Made { .. })) => {
-                Stage::Cancelled
+            (Self::Join(..), Some(ShardSplitPhase::Joining)) => ShardSplitPhase::Joining,
+            (Self::Split { kept_after, .. }, Some(ShardSplitPhase::Joining)) => {
+                ShardSplitPhase::Made { at: index, kept_after: *kept_after }
             }
-            (Self::End, Some(Stage::Made { .. })) => Stage::Ended,
-            (Self::Fork, Some(Stage::Made { .. })) => Stage::Forked { at: index },
+            (Self::Cancel, Some(ShardSplitPhase::Joining))
+            | (Self::Adopt, Some(ShardSplitPhase::Made { .. })) => ShardSplitPhase::Cancelled,
+            (Self::End, Some(ShardSplitPhase::Made { .. })) => ShardSplitPhase::Ended,
+            (Self::Fork, Some(ShardSplitPhase::Made { .. })) => {
+                ShardSplitPhase::Forked { at: index }
+            }
             _ => return None,
         })
     }
@@ -124,7 +127,7 @@ impl Step {
         }
     }
 
-    pub(crate) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+    pub(crate) fn read(reader: &mut WireReader) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             1 => Self::Begin(read_split(reader)?),
             2 => Self::Join(NodeId(reader.varint()?), read_member(reader)?),
@@ -155,21 +158,21 @@ impl Step {
     }
 }
 
-impl Stage {
+impl ShardSplitPhase {
     /// True while the parent has another step to take.
     pub fn is_open(self) -> bool {
         matches!(self, Self::Joining | Self::Made { .. })
     }
 }
 
-impl SplitRecord {
+impl LatestShardSplit {
     pub(crate) fn encode(&self) -> Bytes {
         let (tag, indexes): (u8, &[Index]) = match self.stage {
-            Stage::Joining => (1, &[]),
-            Stage::Made { at, kept_after } => (2, &[at, kept_after]),
-            Stage::Ended => (3, &[]),
-            Stage::Cancelled => (4, &[]),
-            Stage::Forked { at } => (5, &[at]),
+            ShardSplitPhase::Joining => (1, &[]),
+            ShardSplitPhase::Made { at, kept_after } => (2, &[at, kept_after]),
+            ShardSplitPhase::Ended => (3, &[]),
+            ShardSplitPhase::Cancelled => (4, &[]),
+            ShardSplitPhase::Forked { at } => (5, &[at]),
         };
         let mut out = vec![tag];
         indexes.iter().for_each(|index| put_varint(&mut out, index.0));
@@ -178,14 +181,14 @@ impl SplitRecord {
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let reader = &mut Reader::new(bytes);
-        let index = |reader: &mut Reader| reader.varint().map(Index);
+        let reader = &mut WireReader::new(bytes);
+        let index = |reader: &mut WireReader| reader.varint().map(Index);
         let stage = match reader.u8()? {
-            1 => Stage::Joining,
-            2 => Stage::Made { at: index(reader)?, kept_after: index(reader)? },
-            3 => Stage::Ended,
-            4 => Stage::Cancelled,
-            5 => Stage::Forked { at: index(reader)? },
+            1 => ShardSplitPhase::Joining,
+            2 => ShardSplitPhase::Made { at: index(reader)?, kept_after: index(reader)? },
+            3 => ShardSplitPhase::Ended,
+            4 => ShardSplitPhase::Cancelled,
+            5 => ShardSplitPhase::Forked { at: index(reader)? },
             other => return Err(DecodeError::Tag(other.into())),
         };
         let record = Self { plan: read_split(reader)?, stage };
@@ -199,7 +202,7 @@ mod tests {
     use quorate_api::shards::{ShardId, Slots};
 
     use super::*;
-    use crate::members::MetadataChange;
+    use crate::members::ConfChangeMetadata;
 
     #[test]
     fn the_bytes_of_the_steps_and_of_the_record_are_fixed_and_come_back() {
@@ -215,28 +218,28 @@ mod tests {
         let of_plan = [9, 1, 2, 1, 5, 6, 1, 1, b'a'];
         let learner = Member { name: "a".to_owned(), instance: 7, ..Member::default() };
         for (step, bytes) in [
-            (Step::Begin(plan.clone()), [&[13, 1][..], &of_plan].concat()),
-            (Step::Join(NodeId(4), learner), vec![13, 2, 4, 1, b'a', 7, 0, 0, 0]),
-            (Step::Split { kept_after: Index(8), at_ms: 9 }, vec![13, 3, 8, 9]),
-            (Step::Fork, vec![13, 4]),
-            (Step::End, vec![13, 5]),
-            (Step::Cancel, vec![13, 6]),
-            (Step::Adopt, vec![13, 7]),
+            (SplitConfChange::Begin(plan.clone()), [&[13, 1][..], &of_plan].concat()),
+            (SplitConfChange::Join(NodeId(4), learner), vec![13, 2, 4, 1, b'a', 7, 0, 0, 0]),
+            (SplitConfChange::Split { kept_after: Index(8), at_ms: 9 }, vec![13, 3, 8, 9]),
+            (SplitConfChange::Fork, vec![13, 4]),
+            (SplitConfChange::End, vec![13, 5]),
+            (SplitConfChange::Cancel, vec![13, 6]),
+            (SplitConfChange::Adopt, vec![13, 7]),
         ] {
-            let note = MetadataChange::OfSplit(step);
+            let note = ConfChangeMetadata::OfSplit(step);
             assert_eq!(note.encode(), bytes);
-            assert_eq!(MetadataChange::decode(note.encode()), Ok(note));
+            assert_eq!(ConfChangeMetadata::decode(note.encode()), Ok(note));
         }
         for (stage, bytes) in [
-            (Stage::Joining, &[1][..]),
-            (Stage::Made { at: Index(9), kept_after: Index(8) }, &[2, 9, 8]),
-            (Stage::Ended, &[3]),
-            (Stage::Cancelled, &[4]),
-            (Stage::Forked { at: Index(10) }, &[5, 10]),
+            (ShardSplitPhase::Joining, &[1][..]),
+            (ShardSplitPhase::Made { at: Index(9), kept_after: Index(8) }, &[2, 9, 8]),
+            (ShardSplitPhase::Ended, &[3]),
+            (ShardSplitPhase::Cancelled, &[4]),
+            (ShardSplitPhase::Forked { at: Index(10) }, &[5, 10]),
         ] {
-            let record = SplitRecord { plan: plan.clone(), stage };
+            let record = LatestShardSplit { plan: plan.clone(), stage };
             assert_eq!(record.encode(), [bytes, &of_plan].concat());
-            assert_eq!(SplitRecord::decode(record.encode()), Ok(record));
+            assert_eq!(LatestShardSplit::decode(record.encode()), Ok(record));
         }
     }
 }

@@ -7,7 +7,7 @@
 //! clusters.
 
 use bytes::Bytes;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_consensus::peers::ClusterId;
 
 /// The key of the system record.
@@ -18,7 +18,7 @@ const CLUSTERS_MAX: usize = 8;
 
 /// A cluster that was taken over, and must stop serving clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OldCluster {
+pub struct TakenOverCluster {
     /// The old cluster's ID.
     pub cluster: ClusterId,
     /// When it was taken over, in Unix milliseconds.
@@ -32,19 +32,19 @@ pub struct OldCluster {
 pub struct ReplacedClusters {
     by: ClusterId,
     /// The old clusters, newest first.
-    clusters: Vec<OldCluster>,
+    clusters: Vec<TakenOverCluster>,
 }
 
 impl ReplacedClusters {
     /// The clusters that `cluster` has taken over.
-    pub fn by(&self, cluster: ClusterId) -> &[OldCluster] {
+    pub fn by(&self, cluster: ClusterId) -> &[TakenOverCluster] {
         if self.by == cluster { &self.clusters } else { &[] }
     }
 
     /// Returns the record for cluster `by`, which takes over `old`. It includes the clusters that
     /// `old` took over, because they may still come back.
     #[must_use]
-    pub fn continued(&self, old: OldCluster, by: ClusterId) -> Self {
+    pub fn continued(&self, old: TakenOverCluster, by: ClusterId) -> Self {
         let earlier = self.by(old.cluster).iter().cloned();
         Self { by, clusters: std::iter::once(old).chain(earlier).take(CLUSTERS_MAX).collect() }
     }
@@ -63,7 +63,7 @@ impl ReplacedClusters {
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = WireReader::new(bytes);
         let format = reader.u8()?;
         if format != FORMAT {
             return Err(DecodeError::Tag(format.into()));
@@ -72,7 +72,7 @@ impl ReplacedClusters {
         for _ in 0..reader.count(3)? {
             let (cluster, at_ms) = (ClusterId(reader.varint()?), reader.varint()?);
             let addrs = (0..reader.count(1)?).map(|_| reader.text()).collect::<Result<_, _>>()?;
-            record.clusters.push(OldCluster { cluster, at_ms, addrs });
+            record.clusters.push(TakenOverCluster { cluster, at_ms, addrs });
         }
         reader.end()?;
         Ok(record)
@@ -84,7 +84,8 @@ mod tests {
     use super::*;
 
     fn step(record: &ReplacedClusters, old: u64, by: u64) -> ReplacedClusters {
-        let old = OldCluster { cluster: ClusterId(old), at_ms: 100, addrs: vec!["a".to_owned()] };
+        let old =
+            TakenOverCluster { cluster: ClusterId(old), at_ms: 100, addrs: vec!["a".to_owned()] };
         record.continued(old, ClusterId(by))
     }
 

@@ -38,12 +38,12 @@ use quorate_api::buffers::{Consumer, Pool};
 use quorate_consensus::{CommittedEntry, EntryBody, Index, NodeId};
 
 use self::clients::BlockedClients;
-use self::message::TicketMessage;
+use self::message::BlockedCommandMessage;
 use self::queue::BlockedCommandQueue;
 use crate::apply::machine::is_nothing;
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
-use crate::session::{JobConsumers, ReplyHandle};
+use crate::session::{JobQueueConsumerTracker, ReplyHandle};
 
 /// The state of blocked commands, both on the client's node and on the leader.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ pub(crate) struct BlockedCommandTracker {
     /// On the leader: the blocked commands of all nodes.
     pub(crate) queue: BlockedCommandQueue,
     /// The clients of this node that are processing a popped element.
-    pub(crate) workers: Rc<JobConsumers>,
+    pub(crate) workers: Rc<JobQueueConsumerTracker>,
 }
 
 impl BlockedCommandTracker {
@@ -65,22 +65,33 @@ impl BlockedCommandTracker {
     }
 
     /// Handles a message about blocked commands from member `from`.
-    pub(crate) fn hear(&mut self, on: &mut ReplicaContext, from: NodeId, message: TicketMessage) {
+    pub(crate) fn hear(
+        &mut self,
+        on: &mut ReplicaContext,
+        from: NodeId,
+        message: BlockedCommandMessage,
+    ) {
         match message {
-            TicketMessage::Ask => self.call_for_tickets(on, from),
-            TicketMessage::Call { epoch, index } => self.called(on, from, epoch, index),
-            TicketMessage::HandIn { epoch, tickets } => {
+            BlockedCommandMessage::Ask => self.call_for_tickets(on, from),
+            BlockedCommandMessage::Call { epoch, index } => self.called(on, from, epoch, index),
+            BlockedCommandMessage::HandIn { epoch, tickets } => {
                 self.tickets_handed_in(on, from, epoch, tickets);
             }
-            TicketMessage::Back { epoch, ticket } => self.forget_ticket(on, from, epoch, ticket),
-            TicketMessage::Forgotten { ticket, index } => self.forgotten(on, ticket, index),
-            TicketMessage::Probe { epoch, ticket } => self.answer_probe(on, from, epoch, ticket),
-            TicketMessage::Present { epoch, ticket } => self.confirm(on, from, epoch, ticket),
+            BlockedCommandMessage::Back { epoch, ticket } => {
+                self.forget_ticket(on, from, epoch, ticket);
+            }
+            BlockedCommandMessage::Forgotten { ticket, index } => self.forgotten(on, ticket, index),
+            BlockedCommandMessage::Probe { epoch, ticket } => {
+                self.answer_probe(on, from, epoch, ticket);
+            }
+            BlockedCommandMessage::Present { epoch, ticket } => {
+                self.confirm(on, from, epoch, ticket);
+            }
         }
     }
 
     /// Sends `message` to a member, which may be this node. Returns false if the link is down.
-    fn say(&mut self, on: &mut ReplicaContext, to: NodeId, message: TicketMessage) -> bool {
+    fn say(&mut self, on: &mut ReplicaContext, to: NodeId, message: BlockedCommandMessage) -> bool {
         if to == on.node {
             self.hear(on, to, message);
             return true;
@@ -95,7 +106,7 @@ impl BlockedCommandTracker {
         on: &mut ReplicaContext,
         to: NodeId,
         index: Index,
-        message: TicketMessage,
+        message: BlockedCommandMessage,
     ) {
         if self.say(on, to, message) && to != on.node {
             on.links.owe_commit(to, index);

@@ -30,7 +30,7 @@ const LATELY: Duration = Duration::from_secs(5);
 
 /// The evidence that the wall clock is right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClockEvidence {
+pub enum PeerClockAgreement {
     /// A majority of several nodes agrees with this wall clock.
     Majority,
     /// There is no other node to compare with.
@@ -39,7 +39,7 @@ pub enum ClockEvidence {
     Contradiction,
 }
 
-impl ClockEvidence {
+impl PeerClockAgreement {
     /// How long a wall clock must have run steadily before it is trusted.
     fn trusts_after(self) -> Duration {
         match self {
@@ -52,7 +52,7 @@ impl ClockEvidence {
 
 /// A reading of the wall clock.
 #[derive(Clone, Copy, Debug)]
-struct WallReading {
+struct WallClockReading {
     wall_ms: u64,
     at: Mono,
     /// The time since which the wall clock has run without a jump.
@@ -67,21 +67,21 @@ pub(crate) struct TimestampClock {
     last_us: u64,
     read_at: Mono,
     /// The last wall clock reading that was close to the majority's clocks.
-    near: Option<WallReading>,
+    near: Option<WallClockReading>,
 }
 
 impl TimestampClock {
     /// Records a reading `wall_ms` of the wall clock that is near the clocks of a majority, or that
     /// nobody can prove wrong.
-    pub(crate) fn found_near(&mut self, wall_ms: u64, now: Mono, witness: ClockEvidence) {
-        let is_steady = |before: &WallReading| {
+    pub(crate) fn found_near(&mut self, wall_ms: u64, now: Mono, witness: PeerClockAgreement) {
+        let is_steady = |before: &WallClockReading| {
             let passed_ms = u64::try_from(now.since(before.at).as_millis()).unwrap_or(u64::MAX);
             let expected_ms = before.wall_ms.saturating_add(passed_ms);
             now.since(before.at) < LATELY && wall_ms.abs_diff(expected_ms) <= STEADY_MS
         };
         let steady_since = self.near.filter(is_steady).map_or(now, |before| before.steady_since);
         let is_trusted = now.since(steady_since) >= witness.trusts_after();
-        self.near = Some(WallReading { wall_ms, at: now, steady_since, is_trusted });
+        self.near = Some(WallClockReading { wall_ms, at: now, steady_since, is_trusted });
     }
 
     /// Starts a leader's term: `highest_ms` is the highest timestamp of its log.
@@ -117,7 +117,7 @@ impl TimestampClock {
 
     /// Returns this clock's time at `now`, or `None` if too little time has passed to advance it.
     fn at(&self, now: Mono, clock: &dyn Clock) -> Option<u64> {
-        let trusts = |found: WallReading| found.is_trusted && now.since(found.at) < LATELY;
+        let trusts = |found: WallClockReading| found.is_trusted && now.since(found.at) < LATELY;
         let faster = if self.near.is_some_and(trusts) { TRUSTED_PERCENT } else { SLEW_PERCENT };
         let (slowest, fastest) = followed(self.last_us, self.read_at, now, faster);
         let wall_us = clock.wall_ms().saturating_mul(1000);
@@ -201,7 +201,7 @@ mod tests {
             let hands = ManualClock::default();
             let mut timestamps = TimestampClock::default();
             set(&hands, 0, 1_000_000);
-            timestamps.found_near(1_000_000, hands.boottime(), ClockEvidence::Majority);
+            timestamps.found_near(1_000_000, hands.boottime(), PeerClockAgreement::Majority);
             set(&hands, 100, jumped_ms);
             timestamps.lead_from(0, &hands);
             let began_ms = timestamps.now_ms(&hands);
@@ -234,7 +234,7 @@ mod tests {
 
     /// Simulates a leader for `minutes`. Its wall clock is set ahead by `ahead_ms` at the start,
     /// and is read every second. Returns how far the wall clock is then ahead of the timestamps.
-    fn left_after(minutes: u64, ahead_ms: u64, witness: ClockEvidence) -> i64 {
+    fn left_after(minutes: u64, ahead_ms: u64, witness: PeerClockAgreement) -> i64 {
         let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&hands, 0, 1_000_000);
         timestamps.found_near(1_000_000, hands.boottime(), witness);
@@ -253,15 +253,15 @@ mod tests {
     #[test]
     fn a_wall_clock_that_was_set_by_mistake_and_put_right_soon_has_expired_little() {
         let (day, minutes) = (24 * HOUR_MS.cast_signed(), |ms: i64| ms / 60_000);
-        assert_eq!(minutes(day - left_after(9, 24 * HOUR_MS, ClockEvidence::Majority)), 0);
-        assert_eq!(minutes(day - left_after(59, 24 * HOUR_MS, ClockEvidence::Nobody)), 5);
+        assert_eq!(minutes(day - left_after(9, 24 * HOUR_MS, PeerClockAgreement::Majority)), 0);
+        assert_eq!(minutes(day - left_after(59, 24 * HOUR_MS, PeerClockAgreement::Nobody)), 5);
     }
 
     #[test]
     fn timestamps_find_back_when_the_machine_was_paused_with_its_clocks() {
-        assert_eq!(left_after(70, 8 * HOUR_MS, ClockEvidence::Majority), 0);
-        assert_eq!(left_after(120, 8 * HOUR_MS, ClockEvidence::Nobody), 0);
-        let left = left_after(120, 8 * HOUR_MS, ClockEvidence::Contradiction);
+        assert_eq!(left_after(70, 8 * HOUR_MS, PeerClockAgreement::Majority), 0);
+        assert_eq!(left_after(120, 8 * HOUR_MS, PeerClockAgreement::Nobody), 0);
+        let left = left_after(120, 8 * HOUR_MS, PeerClockAgreement::Contradiction);
         assert_eq!(left, 8 * HOUR_MS.cast_signed() - 12 * 60_000);
     }
 }

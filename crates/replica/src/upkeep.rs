@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_consensus::codec::Reader;
+use quorate_consensus::codec::WireReader;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, NodeId};
 use quorate_env::Mono;
 
-use crate::effects::{Effect, FatalError};
+use crate::effects::{FatalError, NodeEffect};
 use crate::frames::Frame;
 use crate::read::reads::ReceivedReadIndexRequest;
 use crate::replica::Replica;
@@ -93,7 +93,7 @@ impl Replica {
             leader = leader.map_or(0, |leader| leader.0),
             "role"
         );
-        self.local.effects.pause_for(Effect::RoleChanged);
+        self.local.effects.pause_for(NodeEffect::RoleChanged);
         self.reads.drop_rounds();
         self.reads.repeat_question(&self.local);
         if role != GroupRole::Leader {
@@ -128,7 +128,7 @@ impl Replica {
     /// Passes a Raft message from member `from` to this group.
     pub fn raft_frame(&mut self, from: NodeId, payload: Bytes) {
         let now = self.now();
-        let mut reader = Reader::new(payload);
+        let mut reader = WireReader::new(payload);
         let of_ours = reader.varint() == Ok(self.local.id.0);
         let Some(group) = self.local.group.as_mut().filter(|_| of_ours) else { return };
         self.writes.heard_at.insert(from, now);

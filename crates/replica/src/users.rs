@@ -14,31 +14,31 @@ use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::entry::Preconditions;
+use crate::entry::AclPreconditions;
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
-use crate::session::{Pipeline, ReplyHandle};
+use crate::session::{ReplyHandle, SharedSessionState};
 
 /// How long a change waits for reachable members to confirm that they have applied it.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
 
 /// The user ID and the conditions (ACL version and scope) that are logged with a command.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct UserAndConditions {
-    pub(crate) conditions: Preconditions,
+pub(crate) struct UserAndAclPreconditions {
+    pub(crate) conditions: AclPreconditions,
     /// The hash of the user name, or 0 for `default` and for users without a record.
     pub(crate) user: u64,
 }
 
-impl UserAndConditions {
+impl UserAndAclPreconditions {
     /// Returns the user ID and conditions for the pipeline's next command.
-    pub(crate) fn of(keyspace: &Keyspace, pipeline: &Pipeline) -> Self {
+    pub(crate) fn of(keyspace: &Keyspace, pipeline: &SharedSessionState) -> Self {
         let (users, conditions) = (keyspace.users(), pipeline.conditions());
         match conditions.acl_version {
             // While `default` has no record, its commands need no explicit ACL version.
             AclVersion::TRUSTED if !users.has_default() => {
                 let acl_version = AclVersion::IMPLIED;
-                Self { conditions: Preconditions { acl_version, ..conditions }, user: 0 }
+                Self { conditions: AclPreconditions { acl_version, ..conditions }, user: 0 }
             }
             AclVersion::IMPLIED | AclVersion::TRUSTED => Self { conditions, user: 0 },
             acl_version => {

@@ -26,7 +26,7 @@ use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Reply, Session, Transaction};
 use quorate_env::Stream;
 use quorate_resp::decode::{AuthStatus, Decoder};
-use quorate_resp::{Options, Server, serve};
+use quorate_resp::{Options, PerThreadServer, serve};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Returns a fake node that immediately responds to every command with `reply`.
@@ -155,7 +155,7 @@ fn seconds(work: impl FnOnce()) -> f64 {
 /// Serves `commands` commands, `pipeline` at a time, and returns nanoseconds per command.
 fn connection(command: &[&[u8]], reply: Reply, pipeline: usize, commands: usize) -> f64 {
     let env = support::env::fake(Arc::new(support::FakeClock::default()));
-    let server = Server::new(Rc::new(member(reply)), env, Options::default());
+    let server = PerThreadServer::new(Rc::new(member(reply)), env, Options::default());
     let bytes = encode(command).repeat(pipeline);
     let rounds = commands / pipeline;
     let stream = Box::new(ReplayStream { bytes, at: 0, rounds, paused: false });

@@ -38,7 +38,7 @@ impl From<Caller> for AuthUser {
 #[derive(Default)]
 pub(crate) struct AuthState {
     who: AuthUser,
-    /// The value of `Server::users_version` when the login was last checked.
+    /// The value of `PerThreadServer::users_version` when the login was last checked.
     seen: u64,
     /// Equals `seen` if the user is unrestricted, or 0 if every command needs an ACL check.
     free_at: u64,

@@ -8,14 +8,14 @@ use quorate_api::api::Administering;
 use quorate_api::{Answer, Args, CommandId, Error, ErrorCode, Reply, Spec};
 use quorate_env::clock::Sleep;
 
-use crate::calls::StatsIndex;
+use crate::calls::CommandStatsIndex;
 use crate::commands::admin;
 use crate::commands::sync::state::RdbTransferProgress;
 use crate::registry::UnblockMode;
 use crate::replies::CommandKind;
 use crate::session::Session;
-use crate::session::offloading::TranslationJob;
-use crate::session::tapping::MultiKeyWait;
+use crate::session::offloading::CommandRewriteJob;
+use crate::session::tapping::MultiKeyBlockingCommand;
 use crate::subscribing::SubscribeProgress;
 use crate::transaction::{ExecReplyMerger, QueuedTransaction};
 use crate::worker::{Job, Queueing};
@@ -44,7 +44,7 @@ fn killed(reply: &AdminReply) -> Reply {
 }
 
 /// The reason why a connection cannot execute its next command.
-pub(crate) enum BlockReason {
+pub(crate) enum StallReason {
     /// The connection is not blocked.
     No,
     /// The next command must wait for the replies to all earlier commands.
@@ -52,7 +52,7 @@ pub(crate) enum BlockReason {
     /// The connection moves to another thread once all earlier commands are answered.
     Moving,
     /// The worker thread is translating a large command into a command that the node implements.
-    Translating(TranslationJob),
+    Translating(CommandRewriteJob),
     /// EXEC is waiting while the worker thread translates the transaction's commands.
     TranslatingMulti(Job<QueuedTransaction>),
     /// The worker thread has too many jobs, so the connection is waiting for a permit to add one.
@@ -63,7 +63,7 @@ pub(crate) enum BlockReason {
     Waiting {
         /// Set if CLIENT UNBLOCK or the node has ended the command before its timeout.
         ended: Option<UnblockMode>,
-        multi_key: Option<Box<MultiKeyWait>>,
+        multi_key: Option<Box<MultiKeyBlockingCommand>>,
     },
     /// The next command must wait until the login has been rechecked after a read barrier.
     Confirmation,
@@ -105,63 +105,63 @@ impl Session {
             return true;
         }
         let (answer, muted): (Answer, bool) = match &mut self.blocked {
-            BlockReason::Translating(_)
-            | BlockReason::TranslatingMulti(_)
-            | BlockReason::Worker(_) => return self.poll_worker(cx),
-            BlockReason::Sync(_) => return self.poll_sync(cx),
-            BlockReason::Subscribing(_) => return self.go_on_subscribing(),
-            BlockReason::Confirmation if self.unconfirmed.is_none() => {
-                self.blocked = BlockReason::No;
+            StallReason::Translating(_)
+            | StallReason::TranslatingMulti(_)
+            | StallReason::Worker(_) => return self.poll_worker(cx),
+            StallReason::Sync(_) => return self.poll_sync(cx),
+            StallReason::Subscribing(_) => return self.go_on_subscribing(),
+            StallReason::Confirmation if self.unconfirmed.is_none() => {
+                self.blocked = StallReason::No;
                 return true;
             }
-            BlockReason::No | BlockReason::Confirmation | BlockReason::Moving => return false,
-            BlockReason::Answers => {
+            StallReason::No | StallReason::Confirmation | StallReason::Moving => return false,
+            StallReason::Answers => {
                 if !self.replies.all_answered() {
                     return false;
                 }
-                self.blocked = BlockReason::No;
+                self.blocked = StallReason::No;
                 return true;
             }
-            BlockReason::Login(wait) => {
+            StallReason::Login(wait) => {
                 if wait.as_mut().poll(cx).is_pending() {
                     return false;
                 }
-                self.blocked = BlockReason::No;
+                self.blocked = StallReason::No;
                 return true;
             }
-            BlockReason::Waiting { .. } => return self.poll_waiting(),
-            BlockReason::Pause(sleep) => {
+            StallReason::Waiting { .. } => return self.poll_waiting(),
+            StallReason::Pause(sleep) => {
                 let is_over = self.server.pause.get().is_none();
                 if !is_over && sleep.as_mut().poll(cx).is_pending() {
                     return false;
                 }
                 // The waiting command is checked again, because there may be another pause.
-                self.blocked = BlockReason::No;
+                self.blocked = StallReason::No;
                 self.profile.blocked.set(false);
                 return true;
             }
-            BlockReason::Sleep { sleep, muted } => {
+            StallReason::Sleep { sleep, muted } => {
                 if sleep.as_mut().poll(cx).is_pending() {
                     return false;
                 }
                 (Ok(Reply::Ok), *muted)
             }
-            BlockReason::Multi { administering, .. } => {
+            StallReason::Multi { administering, .. } => {
                 let Poll::Ready(result) = administering.as_mut().poll(cx) else { return false };
                 let counted = result.map(replicas);
                 self.finish_transaction(&counted);
                 return true;
             }
-            BlockReason::Kill { administering, muted } => {
+            StallReason::Kill { administering, muted } => {
                 let Poll::Ready(result) = administering.as_mut().poll(cx) else { return false };
                 (result.as_ref().map(killed).map_err(Clone::clone), *muted)
             }
-            BlockReason::Replicas { command, administering, muted, .. } => {
+            StallReason::Replicas { command, administering, muted, .. } => {
                 let Poll::Ready(result) = administering.as_mut().poll(cx) else { return false };
                 (result.map(|reply| admin::shaped(*command, replicas(reply))), *muted)
             }
         };
-        self.blocked = BlockReason::No;
+        self.blocked = StallReason::No;
         self.profile.blocked.set(false);
         self.profile.in_wait.set(false);
         if !muted {
@@ -179,7 +179,7 @@ impl Session {
         // before the command blocked.
         let must_close =
             self.server.is_draining() || !self.access.is_known() || self.misses_invalidations();
-        if let BlockReason::Waiting { ended: ended @ None, .. } = &mut self.blocked
+        if let StallReason::Waiting { ended: ended @ None, .. } = &mut self.blocked
             && waits
             && must_close
         {
@@ -197,17 +197,17 @@ impl Session {
             self.tap_blocked_command();
         }
         if !waits {
-            self.blocked = BlockReason::No;
+            self.blocked = StallReason::No;
         }
         !waits
     }
 
     /// Handles the node's response to a blocking command: sends the reply, or closes the
     /// connection.
-    pub(crate) fn end_waiting(&mut self, of: StatsIndex, due: CommandKind, answer: Answer) {
+    pub(crate) fn end_waiting(&mut self, of: CommandStatsIndex, due: CommandKind, answer: Answer) {
         self.meter.answered(of);
         let ended =
-            if let BlockReason::Waiting { ended, .. } = self.blocked { ended } else { None };
+            if let StallReason::Waiting { ended, .. } = self.blocked { ended } else { None };
         let popped = self.delivery.take_popped(&answer);
         match answer {
             // There is no leader, or the outcome is unknown. Workers of job queues exit when they
@@ -240,8 +240,8 @@ impl Session {
     /// Sends the EXEC reply of a transaction that contains WAIT, once the replicas are counted.
     fn finish_transaction(&mut self, counted: &Answer) {
         // Order matters: a DEBUG SLEEP in the transaction blocks the connection anew.
-        let BlockReason::Multi { answer, splice, muted, .. } =
-            std::mem::replace(&mut self.blocked, BlockReason::No)
+        let StallReason::Multi { answer, splice, muted, .. } =
+            std::mem::replace(&mut self.blocked, StallReason::No)
         else {
             return;
         };
@@ -265,7 +265,7 @@ impl Session {
             return Poll::Pending;
         }
         let listens = !self.subscriptions.counts().is_zero() || self.feed.is_some();
-        if listens || !matches!(self.blocked, BlockReason::No) || !self.replies.all_answered() {
+        if listens || !matches!(self.blocked, StallReason::No) || !self.replies.all_answered() {
             return Poll::Pending;
         }
         let clock = &self.server.env.clock;
@@ -289,20 +289,20 @@ impl Session {
 
     /// Returns whether a blocking command, such as BLPOP, is waiting for data.
     pub(crate) fn waits_for_element(&self) -> bool {
-        matches!(self.blocked, BlockReason::Waiting { .. }) && self.node.is_waiting()
+        matches!(self.blocked, StallReason::Waiting { .. }) && self.node.is_waiting()
     }
 
     /// True while CLIENT PAUSE holds a command back.
     pub(crate) fn is_held(&self) -> bool {
-        matches!(self.blocked, BlockReason::Pause(_))
+        matches!(self.blocked, StallReason::Pause(_))
     }
 
     /// Returns whether the blocked command should be abandoned once the client closes its socket.
     pub(crate) fn is_blocked_forever(&self) -> bool {
         match self.blocked {
-            BlockReason::Replicas { forever, .. } => forever,
+            StallReason::Replicas { forever, .. } => forever,
             // An element that arrived now would be popped and never delivered.
-            BlockReason::Waiting { .. } => self.node.is_waiting(),
+            StallReason::Waiting { .. } => self.node.is_waiting(),
             _ => false,
         }
     }

@@ -19,7 +19,7 @@ const COMMAND_OVERHEAD_BYTES: usize = 192;
 
 /// How strongly the pool restricts a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum MemoryPressure {
+enum BufferPoolPressure {
     None,
     /// A client that reads slowly is paused rather than buffered.
     PoolBusy,
@@ -29,7 +29,7 @@ enum MemoryPressure {
 }
 
 /// Consecutive submitted commands that await responses.
-struct CommandGroup {
+struct InFlightCommandBytes {
     /// The sequence number of the last command.
     last: u64,
     bytes: usize,
@@ -45,7 +45,7 @@ pub(crate) struct BufferAccounting {
     submitted: usize,
     /// The memory that the node holds for `groups`, including all copies.
     submitted_memory: usize,
-    groups: VecDeque<CommandGroup>,
+    groups: VecDeque<InFlightCommandBytes>,
     /// The size of the submitted commands that are not in `groups` yet.
     open_group: usize,
     unsent: usize,
@@ -53,7 +53,7 @@ pub(crate) struct BufferAccounting {
     output_reserved: usize,
     /// The highest pressure during this poll of the connection. It is reset only between polls,
     /// because nothing would wake a paused connection if the pressure dropped unnoticed.
-    pressure: MemoryPressure,
+    pressure: BufferPoolPressure,
     /// The connection has requested more memory from the pool during this poll.
     has_waited: bool,
     /// The connection has had to wait for memory since a group of commands last completed.
@@ -71,7 +71,7 @@ impl BufferAccounting {
             open_group: 0,
             unsent: 0,
             output_reserved: 0,
-            pressure: MemoryPressure::None,
+            pressure: BufferPoolPressure::None,
             has_waited: false,
             was_queued: false,
         }
@@ -103,16 +103,16 @@ impl BufferAccounting {
 
     #[inline]
     fn is_above_share(&self) -> bool {
-        self.pressure == MemoryPressure::AboveShare
+        self.pressure == BufferPoolPressure::AboveShare
     }
 
     /// Returns whether the client must read some of `unsent` bytes before more are added.
     #[inline]
     pub(crate) fn is_too_much_unsent(&self, unsent: usize) -> bool {
         let unsent_max = match self.pressure {
-            MemoryPressure::None => return false,
-            MemoryPressure::PoolBusy => OUTPUT_BYTES_PAUSE,
-            MemoryPressure::AboveShare => UNREAD_BYTES_FREE,
+            BufferPoolPressure::None => return false,
+            BufferPoolPressure::PoolBusy => OUTPUT_BYTES_PAUSE,
+            BufferPoolPressure::AboveShare => UNREAD_BYTES_FREE,
         };
         unsent >= unsent_max.max(self.output_reserved)
     }
@@ -143,7 +143,7 @@ impl BufferAccounting {
             let (bytes, copies) = (std::mem::take(&mut self.open_group), copies());
             self.submitted += bytes;
             self.submitted_memory += copies * bytes;
-            self.groups.push_back(CommandGroup { last: number, bytes, copies });
+            self.groups.push_back(InFlightCommandBytes { last: number, bytes, copies });
             self.update();
         }
     }
@@ -210,8 +210,8 @@ impl BufferAccounting {
 
     #[inline]
     pub(crate) fn begin_turn(&mut self) {
-        if self.pressure != MemoryPressure::None {
-            self.pressure = MemoryPressure::None;
+        if self.pressure != BufferPoolPressure::None {
+            self.pressure = BufferPoolPressure::None;
             self.update();
         }
     }
@@ -241,14 +241,14 @@ impl BufferAccounting {
         }
     }
 
-    fn current_pressure(&self) -> MemoryPressure {
+    fn current_pressure(&self) -> BufferPoolPressure {
         let pool = self.account().pool();
         if self.charge.is_overdrawn() || self.account().must_pause() {
-            MemoryPressure::AboveShare
+            BufferPoolPressure::AboveShare
         } else if pool.used() > pool.limit() / (BUFFER_POOL_BYTES_MAX / UNREAD_BYTES_EASY) {
-            MemoryPressure::PoolBusy
+            BufferPoolPressure::PoolBusy
         } else {
-            MemoryPressure::None
+            BufferPoolPressure::None
         }
     }
 }

@@ -18,14 +18,14 @@ use crate::commands::subcommands::{self, SUBCOMMANDS, Subcommand};
 
 /// The index of a command in the statistics. Subcommands are counted separately, as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct StatsIndex(usize);
+pub(crate) struct CommandStatsIndex(usize);
 
 /// Returns the highest command ID plus one, which is the index of the first subcommand.
 fn commands() -> usize {
     command::all().map(|spec| spec.id as usize + 1).max().unwrap_or_default()
 }
 
-impl StatsIndex {
+impl CommandStatsIndex {
     /// Excludes a command from the statistics, because it is counted elsewhere.
     pub(crate) const NONE: Self = Self(usize::MAX);
 
@@ -148,28 +148,28 @@ fn add(counter: &Cell<u64>, count: u64) {
 impl CommandStatsTable {
     /// Counts a call that the front-end or the node executes.
     #[inline]
-    pub(crate) fn begin(&self, of: StatsIndex) {
+    pub(crate) fn begin(&self, of: CommandStatsIndex) {
         if let Some(tally) = self.0.get(of.0) {
             add(&tally.calls, 1);
         }
     }
 
     /// Subtracts a call that was counted but not executed.
-    pub(crate) fn take_back(&self, of: StatsIndex) {
+    pub(crate) fn take_back(&self, of: CommandStatsIndex) {
         if let Some(tally) = self.0.get(of.0) {
             tally.take_back(1);
         }
     }
 
     /// Counts a call that was refused before it was executed.
-    pub(crate) fn reject(&self, of: StatsIndex) {
+    pub(crate) fn reject(&self, of: CommandStatsIndex) {
         if let Some(tally) = self.0.get(of.0) {
             add(&tally.rejected, 1);
         }
     }
 
     /// Counts a call that was executed and returned an error.
-    pub(crate) fn fail(&self, of: StatsIndex) {
+    pub(crate) fn fail(&self, of: CommandStatsIndex) {
         if let Some(tally) = self.0.get(of.0) {
             add(&tally.failed, 1);
         }
@@ -186,7 +186,12 @@ impl CommandStatsTable {
         }
     }
 
-    fn took(&self, of: StatsIndex, BatchTime { share, whole }: BatchTime, calls: u32) {
+    fn took(
+        &self,
+        of: CommandStatsIndex,
+        CommandBatchDuration { share, whole }: CommandBatchDuration,
+        calls: u32,
+    ) {
         if let Some(tally) = self.0.get(of.0) {
             tally.time.set(tally.time.get().saturating_add(share.saturating_mul(calls)));
             tally.latencies.get_or_init(Histogram::default).add(whole, calls.into());
@@ -196,9 +201,9 @@ impl CommandStatsTable {
     /// Returns the name and statistics of each command that has been called.
     pub(crate) fn all(&self) -> impl Iterator<Item = (String, &CommandStats)> {
         let rows = |spec: &'static Spec| {
-            let own = (spec.name.to_ascii_lowercase(), StatsIndex::command(spec));
-            let more =
-                subcommands::of(spec.id).map(|row| (row.full_name(), StatsIndex::subcommand(row)));
+            let own = (spec.name.to_ascii_lowercase(), CommandStatsIndex::command(spec));
+            let more = subcommands::of(spec.id)
+                .map(|row| (row.full_name(), CommandStatsIndex::subcommand(row)));
             std::iter::once(own).chain(more)
         };
         let tallies =
@@ -245,7 +250,7 @@ impl CommandStatsTable {
 
 /// The duration of a batch of commands that completed together, and one call's share of it.
 #[derive(Clone, Copy, Debug)]
-struct BatchTime {
+struct CommandBatchDuration {
     share: Duration,
     whole: Duration,
 }
@@ -253,7 +258,7 @@ struct BatchTime {
 /// The calls of one command that have completed since the last `LatencyMeter::read`.
 #[derive(Debug)]
 struct CompletedCalls {
-    of: StatsIndex,
+    of: CommandStatsIndex,
     calls: u32,
     /// The number of commands per call: the transaction's length for EXEC, and otherwise 1.
     commands: u32,
@@ -288,13 +293,13 @@ impl LatencyMeter {
 
     /// Records that a command has completed.
     #[inline]
-    pub(crate) fn answered(&mut self, of: StatsIndex) {
+    pub(crate) fn answered(&mut self, of: CommandStatsIndex) {
         self.commands = self.commands.saturating_add(1);
         self.add(of, 1);
     }
 
     /// Records that an EXEC has completed. The caller records its `commands` separately.
-    pub(crate) fn answered_transaction(&mut self, of: StatsIndex, commands: u32) {
+    pub(crate) fn answered_transaction(&mut self, of: CommandStatsIndex, commands: u32) {
         if commands == 0 {
             return self.answered(of);
         }
@@ -302,7 +307,7 @@ impl LatencyMeter {
     }
 
     #[inline]
-    fn add(&mut self, of: StatsIndex, commands: u32) {
+    fn add(&mut self, of: CommandStatsIndex, commands: u32) {
         let known = self.answered.iter_mut().find(|it| it.of == of && it.commands == commands);
         match known {
             Some(answered) => answered.calls = answered.calls.saturating_add(1),
@@ -316,7 +321,11 @@ impl LatencyMeter {
         let time = self.since.map_or(Duration::ZERO, |since| now.since(since));
         let each = time / self.commands.max(1);
         for CompletedCalls { of, calls: count, commands } in self.answered.drain(..) {
-            calls.took(of, BatchTime { share: each.saturating_mul(commands), whole: time }, count);
+            calls.took(
+                of,
+                CommandBatchDuration { share: each.saturating_mul(commands), whole: time },
+                count,
+            );
         }
         if self.commands > 0 || is_idle {
             self.since = (!is_idle).then_some(now);
@@ -335,8 +344,8 @@ mod tests {
         Mono(Duration::from_micros(us))
     }
 
-    fn of(id: Id) -> StatsIndex {
-        StatsIndex::command(command::spec(id))
+    fn of(id: Id) -> CommandStatsIndex {
+        CommandStatsIndex::command(command::spec(id))
     }
 
     fn shown(calls: &CommandStatsTable) -> Vec<String> {

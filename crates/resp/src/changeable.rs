@@ -7,8 +7,8 @@ use quorate_api::settings::{
 };
 
 use crate::atomic::ThreadSafeCell;
-use crate::options::ValidChange;
-use crate::server::Server;
+use crate::options::ValidatedSettingChange;
+use crate::server::PerThreadServer;
 use crate::settings::KEY_EVENTS;
 
 /// A numeric setting that the front-end stores itself.
@@ -19,9 +19,9 @@ pub(crate) struct NumericSetting<'a> {
 }
 
 /// A validated change. Calling it applies the change.
-pub(crate) type PendingChange<'a> = Box<dyn FnOnce() + 'a>;
+pub(crate) type ApplyConfigChangeFn<'a> = Box<dyn FnOnce() + 'a>;
 
-impl Server {
+impl PerThreadServer {
     pub(crate) fn own(&self) -> [NumericSetting<'_>; 4] {
         let own = |definition: &'static Definition, value| NumericSetting {
             name: definition.config_name(),
@@ -59,7 +59,7 @@ impl Server {
         self.validate(name, value).map(|apply| apply())
     }
 
-    /// Checks the value of one setting like [`Server::set`], but changes nothing.
+    /// Checks the value of one setting like [`PerThreadServer::set`], but changes nothing.
     ///
     /// # Errors
     /// Returns Redis' error text if the value is invalid.
@@ -86,7 +86,8 @@ impl Server {
         Ok(())
     }
 
-    /// Changes the connection limit to a value that [`Server::check_connections_max`] has accepted.
+    /// Changes the connection limit to a value that [`PerThreadServer::check_connections_max`] has
+    /// accepted.
     pub fn set_connections_max(&self, connections: usize) {
         self.store(&MAX_CONNECTIONS, &self.connections_max, connections);
     }
@@ -96,7 +97,7 @@ impl Server {
         &'a self,
         name: &'a str,
         value: &str,
-    ) -> Result<PendingChange<'a>, String> {
+    ) -> Result<ApplyConfigChangeFn<'a>, String> {
         if let Some(own) = self.own().into_iter().find(|own| own.name == name) {
             let number = usize::try_from(own.definition.parse_config(value)?).unwrap_or(usize::MAX);
             if own.definition.name == MAX_CONNECTIONS.name {
@@ -111,7 +112,7 @@ impl Server {
         // There is nothing to do: a fixed setting only gets here with its current value, and a
         // cluster-wide setting is changed through the Raft log.
         let Some(change) = change else { return Ok(Box::new(|| ())) };
-        let ValidChange { value, apply } = change(value)?;
+        let ValidatedSettingChange { value, apply } = change(value)?;
         Ok(Box::new(move || {
             apply();
             let mut settings = self.settings.borrow_mut();

@@ -19,7 +19,7 @@ use quorate_env::Mono;
 
 use self::unconfirmed::{ReadBarrierState, UnconfirmedLogin};
 use crate::access::AuthUser;
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 use crate::commands::config;
 use crate::session::Session;
 use crate::words::is;
@@ -96,7 +96,7 @@ impl Session {
             ReadBarrierState::Idle(_) => login.barrier = ReadBarrierState::Wanted,
             ReadBarrierState::Wanted | ReadBarrierState::Running(_) => {}
         }
-        self.blocked = BlockReason::Confirmation;
+        self.blocked = StallReason::Confirmation;
         Poll::Pending
     }
 
@@ -151,8 +151,8 @@ impl Session {
             cx.waker().wake_by_ref();
             return false;
         }
-        if matches!(self.blocked, BlockReason::Confirmation) {
-            self.blocked = BlockReason::No;
+        if matches!(self.blocked, StallReason::Confirmation) {
+            self.blocked = StallReason::No;
         }
         match result {
             Err(error) => login.barrier = ReadBarrierState::Failed(error),

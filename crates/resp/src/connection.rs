@@ -24,12 +24,12 @@ use quorate_env::Stream;
 use quorate_env::clock::Sleep;
 use tokio::io::AsyncWrite;
 
-use self::departure::DisconnectTracker;
+use self::departure::HalfClosedClientTracker;
 use self::memory::ReadAheadState;
 use crate::decode::{DecodeResult, Decoder};
 use crate::input::InputBuffer;
 use crate::registry::ClientInfo;
-use crate::server::Server;
+use crate::server::PerThreadServer;
 use crate::session::{DispatchResult, Session};
 use crate::stats;
 use crate::{audited_writes, error};
@@ -52,7 +52,7 @@ const LINGER_TIME: Duration = Duration::from_secs(5);
 
 /// An open connection.
 pub(crate) struct Connection {
-    server: Rc<Server>,
+    server: Rc<PerThreadServer>,
     stream: Box<dyn Stream>,
     pub(crate) session: Session,
     input: InputBuffer,
@@ -67,7 +67,7 @@ pub(crate) struct Connection {
     /// The last read from the socket has found no data.
     is_drained: bool,
     read_ahead: ReadAheadState,
-    departure: Option<Box<DisconnectTracker>>,
+    departure: Option<Box<HalfClosedClientTracker>>,
     /// Fires when it is time to check again whether the client is reading its replies.
     alarm: Option<Sleep>,
     /// Set after the write side is shut down. Limits the wait for the client to close its side.
@@ -100,7 +100,7 @@ impl PollBudget {
 
 impl Connection {
     pub(crate) fn new(
-        server: Rc<Server>,
+        server: Rc<PerThreadServer>,
         profile: Arc<ClientInfo>,
         stream: Box<dyn Stream>,
     ) -> Self {

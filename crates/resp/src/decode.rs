@@ -11,8 +11,8 @@ use quorate_api::limits::{
 };
 
 use crate::inline;
-use refused::DiscardProgress;
 pub use refused::ExceededLimit;
+use refused::OversizedCommandDiscard;
 
 mod refused;
 
@@ -118,7 +118,7 @@ pub struct Decoder {
     /// The arguments of the last inline command, unquoted.
     line: Vec<u8>,
     /// Set while the decoder skips the rest of an oversized command.
-    refused: Option<DiscardProgress>,
+    refused: Option<OversizedCommandDiscard>,
 }
 
 /// The result of parsing the number in a `*` or `$` header.

@@ -21,7 +21,7 @@ use quorate_env::peer::{PeerState, PeerWatch};
 use quorate_env::{Mono, Stream};
 
 use crate::registry::ClientInfo;
-use crate::server::Server;
+use crate::server::PerThreadServer;
 use crate::session::Session;
 
 /// If a reply takes longer than this, a client that has finished sending counts as disconnected.
@@ -45,7 +45,7 @@ impl Recipient for ClientInfo {
 
 /// What a connection must do before its next write to the socket.
 #[derive(Default)]
-enum SocketCheckStep {
+enum PreWriteSocketCheck {
     #[default]
     Nothing,
     /// A blocking command was submitted, so other threads need access to the socket's state.
@@ -60,23 +60,23 @@ enum SocketCheckStep {
 
 /// The state of a connection's blocking pops.
 #[derive(Default)]
-pub(crate) struct PopDeliveryState {
+pub(crate) struct BlockingPopDeliveryState {
     undelivered: Undelivered,
     submitted_at: Mono,
-    step: SocketCheckStep,
+    step: PreWriteSocketCheck,
     /// The client has finished sending, but has proved that it still reads.
     is_half_closed: bool,
 }
 
-impl PopDeliveryState {
+impl BlockingPopDeliveryState {
     /// Returns whether the output may be written without a check.
     pub(crate) fn is_idle(&self) -> bool {
-        matches!(self.step, SocketCheckStep::Nothing)
+        matches!(self.step, PreWriteSocketCheck::Nothing)
     }
 
     /// Returns whether later commands must wait, because the pop before them may still be undone.
     pub(crate) fn holds_commands(&self) -> bool {
-        !matches!(self.step, SocketCheckStep::Nothing | SocketCheckStep::WatchSocket)
+        !matches!(self.step, PreWriteSocketCheck::Nothing | PreWriteSocketCheck::WatchSocket)
     }
 
     /// Ends the outstanding pop, and returns the elements in its `answer`.
@@ -96,7 +96,7 @@ impl Session {
         self.delivery.undelivered.outstanding =
             Pop::of(self.db, spec, args).filter(|_| !self.muted);
         self.delivery.submitted_at = self.server.env.clock.now();
-        self.delivery.step = SocketCheckStep::WatchSocket;
+        self.delivery.step = PreWriteSocketCheck::WatchSocket;
     }
 
     /// Keeps the `popped` elements until the reply that was just appended is written. If an error
@@ -108,7 +108,7 @@ impl Session {
         self.replies.output.mark_popped(popped);
         let waited = self.server.env.clock.now().since(self.delivery.submitted_at);
         let may_be_half_closed = !self.profile.in_wait.get() && waited < HALF_CLOSED_WAIT_MAX;
-        self.delivery.step = SocketCheckStep::CheckSocket { may_be_half_closed };
+        self.delivery.step = PreWriteSocketCheck::CheckSocket { may_be_half_closed };
     }
 
     /// Makes the pops with unwritten replies final if the next command may depend on them. After
@@ -143,33 +143,34 @@ impl Session {
         &mut self,
         cx: &mut Context<'_>,
         stream: &mut Box<dyn Stream>,
-    ) -> Poll<io::Result<SocketCheckStep>> {
+    ) -> Poll<io::Result<PreWriteSocketCheck>> {
         let socket = self.profile.socket.get_or_init(|| PeerWatch::attach(stream));
-        if matches!(self.delivery.step, SocketCheckStep::WatchSocket) {
-            return Poll::Ready(Ok(SocketCheckStep::Nothing));
+        if matches!(self.delivery.step, PreWriteSocketCheck::WatchSocket) {
+            return Poll::Ready(Ok(PreWriteSocketCheck::Nothing));
         }
         Poll::Ready(match (socket.state(), &mut self.delivery.step) {
-            (PeerState::Open, _) => Ok(SocketCheckStep::Nothing),
+            (PeerState::Open, _) => Ok(PreWriteSocketCheck::Nothing),
             (PeerState::Finished, _) if self.delivery.is_half_closed => {
-                Ok(SocketCheckStep::Nothing)
+                Ok(PreWriteSocketCheck::Nothing)
             }
-            (PeerState::Finished, SocketCheckStep::CheckSocket { may_be_half_closed: true }) => {
-                Ok(SocketCheckStep::SendByte(0))
-            }
-            (PeerState::Finished, SocketCheckStep::SendByte(TEST_BYTES)) => {
+            (
+                PeerState::Finished,
+                PreWriteSocketCheck::CheckSocket { may_be_half_closed: true },
+            ) => Ok(PreWriteSocketCheck::SendByte(0)),
+            (PeerState::Finished, PreWriteSocketCheck::SendByte(TEST_BYTES)) => {
                 self.delivery.is_half_closed = true;
-                Ok(SocketCheckStep::Nothing)
+                Ok(PreWriteSocketCheck::Nothing)
             }
-            (PeerState::Finished, SocketCheckStep::SendByte(sent)) => {
+            (PeerState::Finished, PreWriteSocketCheck::SendByte(sent)) => {
                 ready!(self.replies.output.poll_send_byte(cx, stream))?;
-                Ok(SocketCheckStep::AwaitReset(
+                Ok(PreWriteSocketCheck::AwaitReset(
                     *sent + 1,
                     self.server.env.clock.sleep(RESET_TIMEOUT),
                 ))
             }
-            (PeerState::Finished, SocketCheckStep::AwaitReset(sent, timeout)) => {
+            (PeerState::Finished, PreWriteSocketCheck::AwaitReset(sent, timeout)) => {
                 ready!(timeout.as_mut().poll(cx));
-                Ok(SocketCheckStep::SendByte(*sent))
+                Ok(PreWriteSocketCheck::SendByte(*sent))
             }
             (PeerState::Finished | PeerState::Reset, _) => Err(io::ErrorKind::BrokenPipe.into()),
         })
@@ -206,7 +207,7 @@ impl Session {
     }
 }
 
-impl Server {
+impl PerThreadServer {
     /// Closes all connections without flushing replies, so undelivered elements return to their
     /// keys.
     pub fn disconnect_all(&self) {

@@ -12,8 +12,8 @@ use quorate_env::Mono;
 use crate::access::AuthState;
 use crate::atomic::ThreadSafeCell;
 use crate::diagnostics::REDACTED;
-use crate::diagnostics::sight::{HIDDEN_ADDR, SensitiveInfo, ViewPermissions};
-use crate::server::Server;
+use crate::diagnostics::sight::{DiagnosticsViewPermissions, HIDDEN_ADDR, SensitiveDataCategory};
+use crate::server::PerThreadServer;
 
 /// The default number of ACL LOG entries, as in Redis.
 const ROWS_MAX: usize = 128;
@@ -76,15 +76,17 @@ pub(crate) struct Denial {
 }
 
 impl Denial {
-    fn shows_object(&self, reader: &AuthState, sight: ViewPermissions) -> bool {
+    fn shows_object(&self, reader: &AuthState, sight: DiagnosticsViewPermissions) -> bool {
         match self.reason {
             DenialReason::Auth | DenialReason::Command => true,
-            DenialReason::Key if self.is_versioned => sight.has(SensitiveInfo::VersionedKeys),
+            DenialReason::Key if self.is_versioned => {
+                sight.has(SensitiveDataCategory::VersionedKeys)
+            }
             DenialReason::Key => {
-                sight.has(SensitiveInfo::KeyNames) || reader.may_know(&self.object)
+                sight.has(SensitiveDataCategory::KeyNames) || reader.may_know(&self.object)
             }
             DenialReason::Channel => {
-                sight.has(SensitiveInfo::ChannelNames) || reader.may_reach(&self.object)
+                sight.has(SensitiveDataCategory::ChannelNames) || reader.may_reach(&self.object)
             }
         }
     }
@@ -171,7 +173,7 @@ impl AclLog {
 
     /// Builds the ACL LOG reply from the newest `count` rows, redacting names hidden from `reader`.
     pub(crate) fn tell(&self, count: usize, now: Mono, reader: &AuthState) -> Reply {
-        let (sight, own) = (ViewPermissions::of(reader), reader.name());
+        let (sight, own) = (DiagnosticsViewPermissions::of(reader), reader.name());
         let name = |name: &Bytes, is_shown| Reply::bulk(if is_shown { name } else { REDACTED });
         let field = |name: &str, value: Reply| (Reply::bulk(name.as_bytes()), value);
         let text = |text: &str| Reply::bulk(text.as_bytes());
@@ -179,7 +181,7 @@ impl AclLog {
         let one = |row: &AclLogEntry| {
             let last = &row.last;
             let is_own = last.user == own;
-            let client = match sight.has(SensitiveInfo::Clients) {
+            let client = match sight.has(SensitiveDataCategory::Clients) {
                 true => sight.client_line(last.client.clone(), &own),
                 false => format!("addr={HIDDEN_ADDR}"),
             };
@@ -188,7 +190,10 @@ impl AclLog {
                 field("reason", text(last.reason.word())),
                 field("context", text(last.context)),
                 field("object", name(&last.object, is_own || last.shows_object(reader, sight))),
-                field("username", name(&last.user, is_own || sight.has(SensitiveInfo::Users))),
+                field(
+                    "username",
+                    name(&last.user, is_own || sight.has(SensitiveDataCategory::Users)),
+                ),
                 field("age-seconds", Reply::Double(now.since(last.at).as_secs_f64())),
                 field("client-info", text(&client)),
                 field("entry-id", Reply::Int(row.id)),
@@ -200,7 +205,7 @@ impl AclLog {
     }
 }
 
-impl Server {
+impl PerThreadServer {
     /// Adds a denial of another front-end to ACL LOG. `record` is its line for the audit log.
     pub fn note_denial(&self, record: Record) {
         let Some(Actor { protocol, addr, user }) = record.actor else { return };

@@ -20,7 +20,7 @@ use self::monitors::MonitorRegistry;
 use self::slow_log::SlowLog;
 use self::spikes::LatencyMonitor;
 use crate::atomic::ThreadSafeCell;
-use crate::options::Setting;
+use crate::options::ConfigParameter;
 use crate::words::is;
 
 /// The text that replaces a secret in diagnostic output.
@@ -50,7 +50,7 @@ impl Diagnostics {
     }
 
     /// Creates the diagnostics, and the CONFIG settings that control them.
-    pub(crate) fn new() -> (Arc<Self>, [Setting; 3]) {
+    pub(crate) fn new() -> (Arc<Self>, [ConfigParameter; 3]) {
         let diagnostics = Arc::new(Self::default());
         let setting = |name, default: i64, least: i64, set: fn(&Self, Option<u64>)| {
             let diagnostics = Arc::clone(&diagnostics);
@@ -70,7 +70,7 @@ impl Diagnostics {
                 }
                 Err(_) => Err("argument couldn't be parsed into an integer".to_owned()),
             };
-            Setting::changeable(name, default.to_string(), parse, set)
+            ConfigParameter::changeable(name, default.to_string(), parse, set)
         };
         let settings = [
             setting(SLOWLOG_LOG_SLOWER_THAN.name, 10_000, -1, |it, us| {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_api::{Args, CommandId as Id, Consistency, Spec};
 
 use crate::registry::{ClientInfo, UnblockMode};
-use crate::server::Server;
+use crate::server::PerThreadServer;
 use crate::session::Session;
 use crate::words::is;
 
@@ -27,7 +27,7 @@ const DIRECTIONS: [&str; 9] = [
     "SLOTS",
 ];
 
-impl Server {
+impl PerThreadServer {
     /// Publishes Sentinel events for changes in this node's Raft group, or disconnects clients if
     /// the node is partitioned. Call this after each change, and repeatedly during a partition.
     pub fn topology_changed(&self) {

@@ -6,7 +6,7 @@ use quorate_api::command::Flags;
 use quorate_api::figures::Kind;
 use quorate_api::{CommandId, Figures, Histogram, Spec};
 
-use crate::server::Server;
+use crate::server::PerThreadServer;
 use crate::{family, stats};
 
 /// Returns the `family` label. Blocking commands get their own, as they would skew the latency.
@@ -21,7 +21,7 @@ fn code_of(word: &str) -> &str {
     if stats::is_built_in(word) { word } else { "other" }
 }
 
-impl Server {
+impl PerThreadServer {
     /// Adds the Redis front-end's metrics to `figures`.
     pub fn describe(&self, figures: &mut Figures) {
         let stats = self.stats();

@@ -1,9 +1,9 @@
 //! Serves the busy connections of a sharded node on several *front threads*
 //! (`docs/design/shards.md`).
 //!
-//! Each front thread has its own [`Server`], which executes only data commands. A connection starts
-//! on the main thread, and [`placement`] decides when the connection moves. The connection's task
-//! on the main thread waits until the connection returns or closes.
+//! Each front thread has its own [`PerThreadServer`], which executes only data commands. A
+//! connection starts on the main thread, and [`placement`] decides when the connection moves. The
+//! connection's task on the main thread waits until the connection returns or closes.
 //!
 //! The threads share the client registry, the diagnostics and the memory limits. State that every
 //! command uses is private to each thread, and [`sharing`] keeps that state up to date.
@@ -25,17 +25,17 @@ use quorate_env::Env;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::sharing::MainThreadSnapshot;
-use crate::connection::moving::DetachedConnection;
+use crate::connection::moving::MigratingConnection;
 use crate::connection::{Connection, ExitReason};
 use crate::options::Options;
-use crate::server::{CrossThreadState, Server, ThreadRole};
+use crate::server::{CrossThreadState, PerThreadServer, ThreadRole};
 use crate::{audited_writes, stats};
 
 /// How often a front thread adds its counters to the node's statistics.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The part of [`quorate_api::Api`] that is available on a front thread.
-pub trait FrontThreadApi {
+pub trait ConnectionThreadApi {
     /// Opens a session for data commands and transactions.
     fn open(&self) -> Box<dyn Session>;
     /// Frees a large value on another thread.
@@ -43,17 +43,17 @@ pub trait FrontThreadApi {
 }
 
 /// A connection for a front thread, and the channel on which the connection returns.
-type ConnectionHandoff = (Box<DetachedConnection>, oneshot::Sender<Box<DetachedConnection>>);
+type ConnectionHandoff = (Box<MigratingConnection>, oneshot::Sender<Box<MigratingConnection>>);
 
 /// The main thread's handle to a front thread.
-pub(crate) struct FrontThreadHandle {
+pub(crate) struct ConnectionThreadHandle {
     /// Sends connections to the thread. The queue holds at most one entry per open connection.
     arrivals: mpsc::UnboundedSender<ConnectionHandoff>,
     pub(crate) connections: Cell<usize>,
 }
 
 /// Everything that a front thread needs from the main thread's server.
-pub struct FrontThreadContext {
+pub struct ConnectionThreadContext {
     arrivals: mpsc::UnboundedReceiver<ConnectionHandoff>,
     controls: watch::Receiver<MainThreadSnapshot>,
     shared: Arc<CrossThreadState>,
@@ -64,31 +64,32 @@ pub struct FrontThreadContext {
     consistency: Consistency,
 }
 
-impl std::fmt::Debug for FrontThreadContext {
+impl std::fmt::Debug for ConnectionThreadContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Front")
     }
 }
 
-impl Server {
+impl PerThreadServer {
     /// Tells the server that the node has shards and has loaded its data.
     pub fn set_sharded(&self) {
         // `is_loading` also subscribes to changes of ACL users, which the front threads need.
         self.is_sharded.set(!self.is_loading());
     }
 
-    /// Adds a front thread. `start` must spawn a thread that calls [`FrontThreadContext::run`].
+    /// Adds a front thread. `start` must spawn a thread that calls
+    /// [`ConnectionThreadContext::run`].
     ///
     /// # Errors
     /// Returns the error of `start`. The server then continues without that thread.
     pub fn add_front<E>(
         &self,
-        start: impl FnOnce(FrontThreadContext) -> Result<(), E>,
+        start: impl FnOnce(ConnectionThreadContext) -> Result<(), E>,
     ) -> Result<(), E> {
         let (sender, arrivals) = mpsc::unbounded_channel();
         let mut controls = self.shared.controls.subscribe();
         controls.mark_changed();
-        start(FrontThreadContext {
+        start(ConnectionThreadContext {
             arrivals,
             controls,
             shared: Arc::clone(&self.shared),
@@ -98,7 +99,7 @@ impl Server {
             tap: self.tap.clone(),
             consistency: self.consistency,
         })?;
-        let handle = FrontThreadHandle { arrivals: sender, connections: Cell::new(0) };
+        let handle = ConnectionThreadHandle { arrivals: sender, connections: Cell::new(0) };
         self.fronts.borrow_mut().push(Rc::new(handle));
         Ok(())
     }
@@ -107,8 +108,8 @@ impl Server {
     /// connection returns. Returns `None` if the connection has closed on the front thread.
     pub(crate) async fn serve_on_front(
         &self,
-        connection: Box<DetachedConnection>,
-    ) -> Option<Box<DetachedConnection>> {
+        connection: Box<MigratingConnection>,
+    ) -> Option<Box<MigratingConnection>> {
         let front = self.fronts.borrow().iter().min_by_key(|it| it.connections.get()).cloned();
         let Some(front) = front else { return Some(connection) };
         let (sender, returned) = oneshot::channel();
@@ -127,10 +128,10 @@ impl Server {
     }
 }
 
-impl FrontThreadContext {
+impl ConnectionThreadContext {
     /// Serves connections on the calling thread until the main thread's server is dropped. Calls
     /// `connect` when the first connection arrives, so that an unused thread costs nothing.
-    pub async fn run(self, env: Env, connect: impl FnOnce() -> Box<dyn FrontThreadApi>) {
+    pub async fn run(self, env: Env, connect: impl FnOnce() -> Box<dyn ConnectionThreadApi>) {
         let Self { mut arrivals, controls, shared, is_unlocked, password, audit, tap, consistency } =
             self;
         let Some(arrival) = arrivals.recv().await else { return };
@@ -141,7 +142,8 @@ impl FrontThreadContext {
             changes: RefCell::new(controls),
             controls: RefCell::default(),
         };
-        let server = Server::on_thread(thread, shared, String::new(), env.clone(), options);
+        let server =
+            PerThreadServer::on_thread(thread, shared, String::new(), env.clone(), options);
         server.set_sharded();
         env.tasks.spawn(Box::pin(serve(Rc::clone(&server), arrival)));
         let accepting = async {
@@ -160,7 +162,7 @@ impl FrontThreadContext {
 }
 
 /// Serves a connection on a front thread until the connection closes or must return.
-async fn serve(server: Rc<Server>, (detached, main_thread): ConnectionHandoff) {
+async fn serve(server: Rc<PerThreadServer>, (detached, main_thread): ConnectionHandoff) {
     let node = audited_writes::open(&server, &detached.profile);
     let mut connection = Connection::attach(Rc::clone(&server), *detached, node);
     let end = poll_fn(|cx| connection.poll(cx)).await;

@@ -10,36 +10,36 @@ use std::task::{Context, Poll};
 use quorate_env::Stream;
 use tokio::io::AsyncReadExt;
 
-use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
+use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, PerThreadServer};
 
 /// A read into less space than this is not worth a system call.
 const FREE_BYTES_MIN: usize = 4 * 1024;
 
 /// Bytes received and not yet consumed.
 pub(crate) struct InputBuffer {
-    server: Rc<Server>,
+    server: Rc<PerThreadServer>,
     bytes: Vec<u8>,
     /// Where the unread bytes begin.
     start: usize,
 }
 
 /// The [`InputBuffer`] of a connection that is moving to another thread.
-pub(crate) struct DetachedInput {
+pub(crate) struct MigratingInputBuffer {
     bytes: Vec<u8>,
     start: usize,
 }
 
 impl InputBuffer {
-    pub(crate) fn new(server: Rc<Server>) -> Self {
+    pub(crate) fn new(server: Rc<PerThreadServer>) -> Self {
         Self { server, bytes: Vec::new(), start: 0 }
     }
 
-    pub(crate) fn detach(self) -> DetachedInput {
-        DetachedInput { bytes: self.bytes, start: self.start }
+    pub(crate) fn detach(self) -> MigratingInputBuffer {
+        MigratingInputBuffer { bytes: self.bytes, start: self.start }
     }
 
-    pub(crate) fn attach(server: Rc<Server>, detached: DetachedInput) -> Self {
-        let DetachedInput { bytes, start } = detached;
+    pub(crate) fn attach(server: Rc<PerThreadServer>, detached: MigratingInputBuffer) -> Self {
+        let MigratingInputBuffer { bytes, start } = detached;
         Self { server, bytes, start }
     }
 

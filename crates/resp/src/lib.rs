@@ -1,8 +1,8 @@
 //! Implements the Redis protocol front-end, and a Redis client.
 //!
-//! [`Server`] and [`serve()`] serve a node's clients through [`quorate_api::Api`]. [`Client`] is
-//! the client side. This crate does not depend on how values are stored, on consensus, or on how
-//! sockets are opened.
+//! [`PerThreadServer`] and [`serve()`] serve a node's clients through [`quorate_api::Api`].
+//! [`Client`] is the client side. This crate does not depend on how values are stored, on
+//! consensus, or on how sockets are opened.
 //!
 //! A command passes through these modules: `connection` reads it, `decode` locates its arguments,
 //! `session` executes it locally or submits it to the node, `replies` keeps the replies in order,
@@ -57,10 +57,10 @@ use quorate_env::worker;
 pub use client::{Client, ClientError};
 pub use diagnostics::secrets_from;
 pub use documentation::commands_markdown;
-pub use fronts::{FrontThreadApi, FrontThreadContext};
+pub use fronts::{ConnectionThreadApi, ConnectionThreadContext};
 pub use inline::words_of;
-pub use options::{Options, Setting};
+pub use options::{ConfigParameter, Options};
 pub use serve::{serve, serve_caller, turn_away};
-pub use server::Server;
+pub use server::PerThreadServer;
 pub use stats::Stats;
 pub use value::Value;

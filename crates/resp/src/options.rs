@@ -14,10 +14,10 @@ use quorate_env::net::Certificate;
 
 /// Validates a setting's new value without changing anything. An error describes the valid values
 /// (`argument must be a memory value`).
-pub(crate) type ValidateFn = Rc<dyn Fn(&str) -> Result<ValidChange, String>>;
+pub(crate) type ValidateSettingFn = Rc<dyn Fn(&str) -> Result<ValidatedSettingChange, String>>;
 
 /// A validated change of one setting, which can no longer fail.
-pub(crate) struct ValidChange {
+pub(crate) struct ValidatedSettingChange {
     /// The new value, as CONFIG GET will show it.
     pub(crate) value: String,
     pub(crate) apply: Box<dyn FnOnce()>,
@@ -31,18 +31,18 @@ pub type CertificateProvider = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
 
 /// One parameter of CONFIG.
 #[derive(Clone)]
-pub struct Setting {
+pub struct ConfigParameter {
     /// The setting's name, in lower case.
     pub name: String,
     /// The setting's initial value, or the value of the last CONFIG SET.
     pub(crate) value: String,
     /// The function that CONFIG SET calls, or `None` if only a restart changes the setting.
-    pub(crate) change: Option<ValidateFn>,
+    pub(crate) change: Option<ValidateSettingFn>,
     /// Reads the value from the component that holds it.
     read: Option<Rc<dyn Fn() -> String>>,
 }
 
-impl Setting {
+impl ConfigParameter {
     /// A setting that only a restart changes.
     pub fn fixed(name: impl Into<String>, value: impl Into<String>) -> Self {
         Self { name: name.into(), value: value.into(), change: None, read: None }
@@ -57,9 +57,12 @@ impl Setting {
         apply: impl Fn(T) + 'static,
     ) -> Self {
         let apply = Rc::new(apply);
-        let validate = move |text: &str| -> Result<ValidChange, String> {
+        let validate = move |text: &str| -> Result<ValidatedSettingChange, String> {
             let (parsed, apply) = (parse(text)?, Rc::clone(&apply));
-            Ok(ValidChange { value: parsed.to_string(), apply: Box::new(move || apply(parsed)) })
+            Ok(ValidatedSettingChange {
+                value: parsed.to_string(),
+                apply: Box::new(move || apply(parsed)),
+            })
         };
         Self { change: Some(Rc::new(validate)), ..Self::fixed(name, value) }
     }
@@ -76,13 +79,13 @@ impl Setting {
     }
 }
 
-impl fmt::Debug for Setting {
+impl fmt::Debug for ConfigParameter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}={}", self.name, self.value)
     }
 }
 
-/// The options of a [`crate::Server`].
+/// The options of a [`crate::PerThreadServer`].
 #[derive(Clone)]
 pub struct Options {
     /// The password of the `default` user, or `None` if that user needs no password.
@@ -103,7 +106,7 @@ pub struct Options {
     pub raise_file_limit: Option<RaiseFileLimit>,
     /// Additional settings for CONFIG, such as `port`, `bind`, `dir` and `maxmemory`. Each replaces
     /// any built-in setting of the same name.
-    pub settings: Vec<Setting>,
+    pub settings: Vec<ConfigParameter>,
     /// Additional fields for the Server section of INFO, such as `executable` and `config_file`.
     pub facts: Vec<(String, String)>,
     /// The node's default consistency level for reads.

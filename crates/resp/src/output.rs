@@ -14,8 +14,8 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_env::Stream;
 use tokio::io::AsyncWrite;
 
-use crate::large::LargeReply;
-use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
+use crate::large::IncrementalReplyEncoder;
+use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, PerThreadServer};
 
 /// A buffer of this size is queued, and a new buffer is started. A single growing buffer would need
 /// up to twice the memory, and keep all of it until the last byte is sent.
@@ -39,7 +39,7 @@ enum OutputChunk {
     Shared(Bytes),
     /// A reply that is encoded when it reaches the front of the queue, and its estimated remaining
     /// size.
-    Large(Box<LargeReply>, usize),
+    Large(Box<IncrementalReplyEncoder>, usize),
     /// Marks the end of the reply that contains these elements. While the marker is queued, the
     /// client cannot have received the whole reply.
     Popped(Box<Popped>),
@@ -78,7 +78,7 @@ impl Drop for OutputBuffer {
 
 /// The unsent output of one connection, in order.
 pub(crate) struct OutputBuffer {
-    server: Rc<Server>,
+    server: Rc<PerThreadServer>,
     /// The queued pieces, which are sent before `last`.
     full: VecDeque<OutputChunk>,
     /// The total length of the pieces in `full`.
@@ -94,14 +94,14 @@ pub(crate) struct OutputBuffer {
 }
 
 /// The [`OutputBuffer`] of a connection that is moving to another thread.
-pub(crate) struct DetachedOutput {
+pub(crate) struct MigratingOutputBuffer {
     full: VecDeque<OutputChunk>,
     last: Vec<u8>,
     sent: usize,
 }
 
 impl OutputBuffer {
-    pub(crate) fn new(server: Rc<Server>) -> Self {
+    pub(crate) fn new(server: Rc<PerThreadServer>) -> Self {
         Self {
             server,
             full: VecDeque::new(),
@@ -113,13 +113,13 @@ impl OutputBuffer {
         }
     }
 
-    pub(crate) fn detach(mut self) -> DetachedOutput {
+    pub(crate) fn detach(mut self) -> MigratingOutputBuffer {
         let full = std::mem::take(&mut self.full);
-        DetachedOutput { full, last: std::mem::take(&mut self.last), sent: self.sent }
+        MigratingOutputBuffer { full, last: std::mem::take(&mut self.last), sent: self.sent }
     }
 
-    pub(crate) fn attach(server: Rc<Server>, detached: DetachedOutput) -> Self {
-        let DetachedOutput { full, last, sent } = detached;
+    pub(crate) fn attach(server: Rc<PerThreadServer>, detached: MigratingOutputBuffer) -> Self {
+        let MigratingOutputBuffer { full, last, sent } = detached;
         let full_bytes = full.iter().map(OutputChunk::len).sum();
         let full_capacity = full.iter().map(OutputChunk::capacity).sum();
         let markers = full.iter().filter(|piece| matches!(piece, OutputChunk::Popped(_))).count();
@@ -174,7 +174,7 @@ impl OutputBuffer {
     }
 
     /// Appends a reply of `bytes` at most, to be encoded as the client reads it.
-    pub(crate) fn put_large(&mut self, reply: LargeReply, bytes: usize) {
+    pub(crate) fn put_large(&mut self, reply: IncrementalReplyEncoder, bytes: usize) {
         if !self.last.is_empty() {
             self.begin_piece();
         }

@@ -18,12 +18,12 @@ use quorate_api::{Answer, Error, Message, OwnedCall, Reply};
 use quorate_env::Stream;
 
 use crate::buffers::BufferAccounting;
-use crate::calls::StatsIndex;
+use crate::calls::CommandStatsIndex;
 use crate::commands::acl::set_user::PendingSetUser;
 use crate::encode::{self, Protocol};
-use crate::large::{LargeReply, MapEncoding};
-use crate::output::{DetachedOutput, OutputBuffer};
-use crate::server::Server;
+use crate::large::{IncrementalReplyEncoder, MapEncoding};
+use crate::output::{MigratingOutputBuffer, OutputBuffer};
+use crate::server::PerThreadServer;
 use crate::subscriptions::Subscriptions;
 use crate::transaction::ExecReplyMerger;
 use crate::translated::ReplyConversion;
@@ -52,45 +52,45 @@ impl CommandKind {
 
 /// How the connection handles a pending response from the node.
 #[derive(Debug)]
-pub(crate) enum PendingResponse {
+pub(crate) enum PendingResponseHandling {
     /// The response is sent to the client.
-    Sent(StatsIndex, CommandKind),
+    Sent(CommandStatsIndex, CommandKind),
     /// The response is discarded because of CLIENT REPLY.
-    Dropped(StatsIndex),
+    Dropped(CommandStatsIndex),
     /// The response to WATCH: the revision of each key, then of the state read. The client gets OK.
     Revisions { db: u8, keys: Vec<Bytes>, muted: bool },
     /// The response to a FLUSHDB, FLUSHALL or SWAPDB that was wrapped in a transaction for WATCH.
-    Flush { of: StatsIndex, call: OwnedCall, muted: bool },
+    Flush { of: CommandStatsIndex, call: OwnedCall, muted: bool },
     /// The response to a blocking command.
-    Waiting { of: StatsIndex, due: CommandKind, muted: bool },
+    Waiting { of: CommandStatsIndex, due: CommandKind, muted: bool },
     /// The response to a translated command, which `finish` converts into the client's reply.
-    Translated { of: StatsIndex, finish: ReplyConversion, due: CommandKind, muted: bool },
+    Translated { of: CommandStatsIndex, finish: ReplyConversion, due: CommandKind, muted: bool },
     /// The response to one attempt of an ACL SETUSER.
-    User { of: StatsIndex, request: Box<PendingSetUser>, muted: bool },
+    User { of: CommandStatsIndex, request: Box<PendingSetUser>, muted: bool },
     /// The response to ACL DELUSER or a cluster-wide CONFIG SET, which completes the audit
     /// `record`.
-    Change { of: StatsIndex, record: OpenRecord, muted: bool },
-    /// The response to a check of some watched keys of the next [`PendingResponse::Multi`].
+    Change { of: CommandStatsIndex, record: OpenRecord, muted: bool },
+    /// The response to a check of some watched keys of the next [`PendingResponseHandling::Multi`].
     WatchCheck,
     /// The response to a transaction, into which the replies of local commands are merged.
     Multi { splice: ExecReplyMerger, due: CommandKind, muted: bool },
 }
 
 /// A deferred PUBLISH or SPUBLISH: the command, its message, and whether its reply is muted.
-type DeferredPublish = (StatsIndex, Message, bool);
+type DeferredPublish = (CommandStatsIndex, Message, bool);
 
 /// A future reply (to PUBLISH or CLIENT KILL, for example), its command, and whether it is muted.
-type DeferredReply = (Telling, StatsIndex, bool);
+type DeferredReply = (Telling, CommandStatsIndex, bool);
 
 enum ReplySlot {
     /// Consecutive pending responses to one kind of command that are simply sent, and their count.
-    Sent(StatsIndex, CommandKind, usize),
+    Sent(CommandStatsIndex, CommandKind, usize),
     /// A pending response from the node that needs further processing.
-    Other(PendingResponse),
+    Other(PendingResponseHandling),
     /// Encoded replies of the front-end.
     Local(Vec<u8>),
     /// A large reply of the front-end, and about how many bytes it has.
-    Large(Box<LargeReply>, usize),
+    Large(Box<IncrementalReplyEncoder>, usize),
     /// A message that is published when all earlier commands are answered.
     Message(Box<DeferredPublish>),
     /// A reply that a future produces, outside the connection's session with the node.
@@ -115,7 +115,7 @@ pub(crate) enum NextReplyKind {
 
 /// A connection's pending and unsent replies, in command order.
 pub(crate) struct ReplyQueue {
-    server: Rc<Server>,
+    server: Rc<PerThreadServer>,
     pub(crate) protocol: Protocol,
     slots: VecDeque<ReplySlot>,
     /// The sum of the [weights](CommandKind::count) of the pending responses.
@@ -135,7 +135,7 @@ pub(crate) struct ReplyQueue {
 }
 
 impl ReplyQueue {
-    pub(crate) fn new(server: Rc<Server>) -> Self {
+    pub(crate) fn new(server: Rc<PerThreadServer>) -> Self {
         Self {
             buffers: BufferAccounting::new(&server.shared.pool),
             output: OutputBuffer::new(Rc::clone(&server)),
@@ -152,13 +152,13 @@ impl ReplyQueue {
     }
 
     /// Returns the unsent output, for a move to another thread.
-    pub(crate) fn detach(self) -> (DetachedOutput, BufferAccounting) {
+    pub(crate) fn detach(self) -> (MigratingOutputBuffer, BufferAccounting) {
         assert!(self.all_answered(), "a connection moves only between requests");
         (self.output.detach(), self.buffers)
     }
 
     /// Takes over the unsent output from the connection's previous thread.
-    pub(crate) fn attach(&mut self, (output, buffers): (DetachedOutput, BufferAccounting)) {
+    pub(crate) fn attach(&mut self, (output, buffers): (MigratingOutputBuffer, BufferAccounting)) {
         self.buffers = buffers;
         self.output = OutputBuffer::attach(Rc::clone(&self.server), output);
         self.weigh();
@@ -218,7 +218,7 @@ impl ReplyQueue {
 
     /// Queues a slot for a response from the node that is sent to the client when it arrives.
     #[inline]
-    pub(crate) fn await_answer(&mut self, of: StatsIndex, due: CommandKind) {
+    pub(crate) fn await_answer(&mut self, of: CommandStatsIndex, due: CommandKind) {
         self.asked += 1;
         self.awaited += due.count();
         match self.slots.back_mut() {
@@ -229,7 +229,7 @@ impl ReplyQueue {
     }
 
     /// Queues a slot for a response from the node that is handled as `awaited` specifies.
-    pub(crate) fn await_other(&mut self, awaited: PendingResponse) {
+    pub(crate) fn await_other(&mut self, awaited: PendingResponseHandling) {
         self.asked += 1;
         self.awaited += 1;
         self.slots.push_back(ReplySlot::Other(awaited));
@@ -245,7 +245,7 @@ impl ReplyQueue {
         if self.slots.is_empty() {
             return self.put_large(reply, MapEncoding::AsItIs, bytes);
         }
-        let reply = LargeReply::new(self.protocol, reply, MapEncoding::AsItIs);
+        let reply = IncrementalReplyEncoder::new(self.protocol, reply, MapEncoding::AsItIs);
         self.slots.push_back(ReplySlot::Large(Box::new(reply), bytes));
         self.slot_bytes += bytes;
         self.weigh();
@@ -336,7 +336,7 @@ impl ReplyQueue {
     }
 
     /// Returns how the next response must be handled, or `None` if it needs no special handling.
-    pub(crate) fn next_other(&mut self) -> Option<&mut PendingResponse> {
+    pub(crate) fn next_other(&mut self) -> Option<&mut PendingResponseHandling> {
         if let Some(ReplySlot::Other(awaited)) = self.slots.front_mut() {
             Some(awaited)
         } else {
@@ -349,13 +349,13 @@ impl ReplyQueue {
     /// # Panics
     /// Panics if the first slot is not waiting for the node: see [`ReplyQueue::next`].
     #[inline]
-    pub(crate) fn take_awaited(&mut self) -> PendingResponse {
+    pub(crate) fn take_awaited(&mut self) -> PendingResponseHandling {
         self.taken += 1;
         match self.slots.front_mut() {
             Some(ReplySlot::Sent(of, due, count)) if *count > 1 => {
                 *count -= 1;
                 self.awaited -= due.count();
-                return PendingResponse::Sent(*of, *due);
+                return PendingResponseHandling::Sent(*of, *due);
             }
             _ => {}
         }
@@ -366,14 +366,14 @@ impl ReplyQueue {
             }
             Some(ReplySlot::Sent(of, due, _)) => {
                 self.awaited -= due.count();
-                PendingResponse::Sent(of, due)
+                PendingResponseHandling::Sent(of, due)
             }
             _ => unreachable!("an answer that nobody awaits"),
         }
     }
 
     /// Queues a message, to be published when all earlier commands are answered.
-    pub(crate) fn hold_message(&mut self, of: StatsIndex, message: Message, muted: bool) {
+    pub(crate) fn hold_message(&mut self, of: CommandStatsIndex, message: Message, muted: bool) {
         self.slot_bytes += message.weight();
         self.slots.push_back(ReplySlot::Message(Box::new((of, message, muted))));
         self.weigh();
@@ -401,7 +401,10 @@ impl ReplyQueue {
 
     /// Polls the future at the front of the queue. Returns `Pending` if the first slot has no
     /// future.
-    pub(crate) fn poll_told(&mut self, cx: &mut Context<'_>) -> Poll<(Answer, StatsIndex, bool)> {
+    pub(crate) fn poll_told(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<(Answer, CommandStatsIndex, bool)> {
         let Some(ReplySlot::Told((telling, of, muted))) = self.slots.front_mut() else {
             return Poll::Pending;
         };
@@ -426,7 +429,7 @@ impl ReplyQueue {
 
     /// Appends a reply of `bytes` at most, to be encoded as the client reads it.
     pub(crate) fn put_large(&mut self, reply: Reply, shape: MapEncoding, bytes: usize) {
-        let reply = LargeReply::new(self.protocol, reply, shape);
+        let reply = IncrementalReplyEncoder::new(self.protocol, reply, shape);
         self.output.put_large(reply, bytes);
         self.weigh();
     }

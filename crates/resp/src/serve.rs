@@ -14,19 +14,19 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::connection::{Connection, ExitReason};
 use crate::encode::{self, Protocol};
-use crate::server::Server;
+use crate::server::PerThreadServer;
 use crate::stats;
 
 /// A refused client has this long to stop writing and read the reason.
 const GOODBYE_TIME: Duration = Duration::from_secs(1);
 
 /// Keeps a connection in the registry, whichever thread serves the connection.
-struct RegistrationGuard<'a> {
-    server: &'a Server,
+struct ClientRegistryGuard<'a> {
+    server: &'a PerThreadServer,
     id: u64,
 }
 
-impl Drop for RegistrationGuard<'_> {
+impl Drop for ClientRegistryGuard<'_> {
     fn drop(&mut self) {
         self.server.shared.registry.leave(self.id);
         self.server.strangers.leave(self.id);
@@ -34,15 +34,18 @@ impl Drop for RegistrationGuard<'_> {
     }
 }
 
-fn open(server: &Rc<Server>, stream: Box<dyn Stream>) -> (Connection, RegistrationGuard<'_>) {
+fn open(
+    server: &Rc<PerThreadServer>,
+    stream: Box<dyn Stream>,
+) -> (Connection, ClientRegistryGuard<'_>) {
     let now = server.env.clock.now();
     let profile = server.shared.registry.enter(stream.peer_addr(), stream.local_addr(), now);
-    let registration = RegistrationGuard { server, id: profile.id };
+    let registration = ClientRegistryGuard { server, id: profile.id };
     (Connection::new(Rc::clone(server), profile, stream), registration)
 }
 
 /// Serves one connection until either side closes it.
-pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
+pub async fn serve(server: Rc<PerThreadServer>, stream: Box<dyn Stream>) {
     if let Some(refusal) = server.refusal() {
         return say_goodbye(&server, stream, &refusal).await;
     }
@@ -60,7 +63,7 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
 
 /// Serves the in-process connection that executes an HTTP request's commands. The connection uses
 /// RESP3 and is logged in as `caller`. The connection limit has already counted the HTTP client.
-pub async fn serve_caller(server: Rc<Server>, stream: Box<dyn Stream>, caller: Caller) {
+pub async fn serve_caller(server: Rc<PerThreadServer>, stream: Box<dyn Stream>, caller: Caller) {
     let (mut connection, _registration) = open(&server, stream);
     let session = &mut connection.session;
     session.profile.is_http.set(true);
@@ -72,13 +75,13 @@ pub async fn serve_caller(server: Rc<Server>, stream: Box<dyn Stream>, caller: C
 }
 
 /// Tells a client that there are too many connections, and closes.
-pub async fn turn_away(server: Rc<Server>, stream: Box<dyn Stream>) {
+pub async fn turn_away(server: Rc<PerThreadServer>, stream: Box<dyn Stream>) {
     let refusal = server.refusal().unwrap_or_else(|| server.too_many());
     say_goodbye(&server, stream, &refusal).await;
 }
 
 /// Sends `answer` to a refused client, and closes the connection.
-async fn say_goodbye(server: &Server, mut stream: Box<dyn Stream>, answer: &Answer) {
+async fn say_goodbye(server: &PerThreadServer, mut stream: Box<dyn Stream>, answer: &Answer) {
     let mut late = server.env.clock.sleep(GOODBYE_TIME);
     let mut leaving = pin!(async {
         let mut buffer = server.take_buffer();

@@ -24,8 +24,8 @@ use crate::denials::AclLog;
 use crate::diagnostics::Diagnostics;
 use crate::diagnostics::hot_keys::HotKeySampler;
 use crate::fronts::sharing::MainThreadSnapshot;
-use crate::fronts::{FrontThreadApi, FrontThreadHandle};
-use crate::options::{CertificateProvider, Options, RaiseFileLimit, Setting};
+use crate::fronts::{ConnectionThreadApi, ConnectionThreadHandle};
+use crate::options::{CertificateProvider, ConfigParameter, Options, RaiseFileLimit};
 use crate::registry::ClientRegistry;
 pub use crate::serve::{serve, turn_away};
 use crate::settings;
@@ -59,24 +59,25 @@ pub(crate) struct CrossThreadState {
     pub(crate) front_counters: Mutex<Counters>,
 }
 
-/// The thread on which a [`Server`] runs, with that thread's access to the node.
+/// The thread on which a [`PerThreadServer`] runs, with that thread's access to the node.
 pub(crate) enum ThreadRole {
     Main(Rc<dyn Api>),
     Front {
-        api: Box<dyn FrontThreadApi>,
+        api: Box<dyn ConnectionThreadApi>,
         changes: RefCell<watch::Receiver<MainThreadSnapshot>>,
         /// The last value from `changes` that this thread has applied.
         controls: RefCell<MainThreadSnapshot>,
     },
 }
 
-/// The state that the connections of one thread share. Connections hold it as `Rc<Server>`.
-pub struct Server {
+/// The state that the connections of one thread share. Connections hold it as
+/// `Rc<PerThreadServer>`.
+pub struct PerThreadServer {
     pub(crate) thread: ThreadRole,
     pub(crate) shared: Arc<CrossThreadState>,
     pub(crate) is_sharded: Cell<bool>,
     /// The front threads to which the main thread sends busy connections.
-    pub(crate) fronts: RefCell<Vec<Rc<FrontThreadHandle>>>,
+    pub(crate) fronts: RefCell<Vec<Rc<ConnectionThreadHandle>>>,
     /// The number of moves to or from a front thread.
     pub(crate) moves: Cell<u64>,
     /// The node's pub/sub service, cached once the node has loaded its data.
@@ -102,7 +103,7 @@ pub struct Server {
     /// The Raft group's topology as of the last published Sentinel events.
     pub(crate) announced: RefCell<Option<Group>>,
     /// Whether clients are disconnected because the node is partitioned and its group has other
-    /// nodes. Updated by [`Server::topology_changed`].
+    /// nodes. Updated by [`PerThreadServer::topology_changed`].
     pub(crate) lets_go: Cell<bool>,
     pub(crate) facts: Vec<(String, String)>,
     pub(crate) certificates: Option<CertificateProvider>,
@@ -110,7 +111,7 @@ pub struct Server {
     pub(crate) run_id: String,
     /// The start time in Unix milliseconds.
     pub(crate) started_ms: u64,
-    pub(crate) settings: RefCell<Vec<Setting>>,
+    pub(crate) settings: RefCell<Vec<ConfigParameter>>,
     pub(crate) connections_max: ThreadSafeCell<usize>,
     pub(crate) raise_file_limit: Option<RaiseFileLimit>,
     /// The setting `tracking-table-max-keys`.
@@ -126,7 +127,7 @@ pub struct Server {
     spare_buffers: RefCell<Vec<Vec<u8>>>,
 }
 
-impl std::fmt::Debug for Server {
+impl std::fmt::Debug for PerThreadServer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Server")
             .field("connections", &self.shared.registry.len())
@@ -142,7 +143,7 @@ pub(crate) fn random_id(env: &Env) -> String {
     id
 }
 
-impl Server {
+impl PerThreadServer {
     /// Creates the main thread's Redis server for the node behind `api`.
     pub fn new(api: Rc<dyn Api>, env: Env, options: Options) -> Rc<Self> {
         let mut settings = settings::built_in(&options);
@@ -281,7 +282,7 @@ impl Server {
         if self.is_cluster_mode { "cluster" } else { "standalone" }
     }
 
-    /// Returns true once [`Server::drain`] has begun a graceful shutdown.
+    /// Returns true once [`PerThreadServer::drain`] has begun a graceful shutdown.
     pub(crate) fn is_draining(&self) -> bool {
         self.draining.get()
     }

@@ -18,19 +18,19 @@ use quorate_api::{Answer, Consistency};
 use quorate_env::clock::Sleep;
 
 use crate::access::AuthState;
-use crate::blocked::BlockReason;
-use crate::calls::{LatencyMeter, StatsIndex};
+use crate::blocked::StallReason;
+use crate::calls::{CommandStatsIndex, LatencyMeter};
 use crate::commands::sync::state::SyncOptions;
 use crate::confirmation::unconfirmed::UnconfirmedLogin;
 use crate::decode::AuthStatus;
-use crate::delivery::PopDeliveryState;
+use crate::delivery::BlockingPopDeliveryState;
 use crate::diagnostics::monitors::MonitorFeed;
 use crate::diagnostics::unanswered::InFlightCommands;
 use crate::encode::Protocol;
 use crate::fronts::placement::ThreadMigrationHeuristic;
 use crate::registry::ClientInfo;
 use crate::replies::ReplyQueue;
-use crate::server::Server;
+use crate::server::PerThreadServer;
 use crate::subscriptions::Subscriptions;
 use crate::tracking::{LastRequestKind, TrackingState};
 use crate::transaction::QueuedTransaction;
@@ -64,7 +64,7 @@ pub(crate) enum DispatchResult {
 
 /// One connection's state, apart from its socket and buffers.
 pub(crate) struct Session {
-    pub(crate) server: Rc<Server>,
+    pub(crate) server: Rc<PerThreadServer>,
     pub(crate) profile: Arc<ClientInfo>,
     pub(crate) node: Box<dyn quorate_api::Session>,
     pub(crate) replies: ReplyQueue,
@@ -85,7 +85,7 @@ pub(crate) struct Session {
     /// Whether CLIENT REPLY suppresses the reply to the current command.
     pub(crate) muted: bool,
     /// The command that is being executed, until it gets a reply or its dispatch ends.
-    pub(crate) under_way: Option<StatsIndex>,
+    pub(crate) under_way: Option<CommandStatsIndex>,
     pub(crate) meter: LatencyMeter,
     unanswered: InFlightCommands,
     /// The MONITOR lines that are queued for this client, or `None` if the client is not a monitor.
@@ -109,8 +109,8 @@ pub(crate) struct Session {
     pub(crate) consistency: Option<Consistency>,
     pub(crate) sync_options: SyncOptions,
     /// Why no command may be executed at the moment.
-    pub(crate) blocked: BlockReason,
-    pub(crate) delivery: PopDeliveryState,
+    pub(crate) blocked: StallReason,
+    pub(crate) delivery: BlockingPopDeliveryState,
     /// The connection executes no more commands, and closes after sending the pending replies.
     pub(crate) ending: bool,
     /// The timer for the idle timeout, and the limit in seconds for which it was set.
@@ -120,7 +120,7 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn new(
-        server: Rc<Server>,
+        server: Rc<PerThreadServer>,
         profile: Arc<ClientInfo>,
         certified_names: Vec<String>,
         node: Box<dyn quorate_api::Session>,
@@ -153,8 +153,8 @@ impl Session {
             has_more_answers: false,
             consistency: None,
             sync_options: SyncOptions::default(),
-            blocked: BlockReason::No,
-            delivery: PopDeliveryState::default(),
+            blocked: StallReason::No,
+            delivery: BlockingPopDeliveryState::default(),
             ending: false,
             idle_alarm: None,
             placement: ThreadMigrationHeuristic::default(),
@@ -170,7 +170,7 @@ impl Session {
 
     /// True when the next command may be executed.
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(self.blocked, BlockReason::No)
+        matches!(self.blocked, StallReason::No)
             && !self.ending
             && !self.delivery.holds_commands()
             && !self.replies.is_full()

@@ -8,7 +8,7 @@ use quorate_api::EvictionSettings;
 use quorate_api::limits::{DATABASES, VALUE_BYTES_MAX};
 use quorate_api::settings::NOTIFY_KEYSPACE_EVENTS;
 
-use crate::options::{Options, Setting};
+use crate::options::{ConfigParameter, Options};
 
 /// A cluster-wide setting that the Raft log replicates, like the [`EvictionSettings`].
 pub(crate) const KEY_EVENTS: &str = NOTIFY_KEYSPACE_EVENTS.name;
@@ -52,15 +52,21 @@ const ENCODINGS: &str =
 const SHARED: &str = "it is the same for all nodes and versions";
 
 /// Returns the built-in settings that have no change function, with their initial values.
-pub(crate) fn built_in(options: &Options) -> Vec<Setting> {
+pub(crate) fn built_in(options: &Options) -> Vec<ConfigParameter> {
     let shared = [
-        Setting::fixed("cluster-enabled", if options.is_cluster_mode { "yes" } else { "no" }),
-        Setting::fixed("databases", DATABASES.to_string()),
-        Setting::fixed("proto-max-bulk-len", VALUE_BYTES_MAX.to_string()),
+        ConfigParameter::fixed(
+            "cluster-enabled",
+            if options.is_cluster_mode { "yes" } else { "no" },
+        ),
+        ConfigParameter::fixed("databases", DATABASES.to_string()),
+        ConfigParameter::fixed("proto-max-bulk-len", VALUE_BYTES_MAX.to_string()),
     ];
-    let fixed = FIXED.iter().map(|(name, value, _)| Setting::fixed(*name, *value));
+    let fixed = FIXED.iter().map(|(name, value, _)| ConfigParameter::fixed(*name, *value));
     let eviction = EvictionSettings::default().pairs();
-    fixed.chain(shared).chain(eviction.map(|(name, value)| Setting::fixed(name, value))).collect()
+    fixed
+        .chain(shared)
+        .chain(eviction.map(|(name, value)| ConfigParameter::fixed(name, value)))
+        .collect()
 }
 
 /// Returns the reason why CONFIG SET cannot change the fixed setting `name`.

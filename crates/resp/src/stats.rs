@@ -14,7 +14,7 @@ const ERROR_KINDS_MAX: usize = 128;
 /// The maximum length of an error's first word for it to count as an error code.
 const ERROR_WORD_BYTES_MAX: usize = 31;
 
-/// The counters of one [`crate::Server`], since start or CONFIG RESETSTAT.
+/// The counters of one [`crate::PerThreadServer`], since start or CONFIG RESETSTAT.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Connections open now.

@@ -7,8 +7,8 @@
 use bytes::Bytes;
 use quorate_api::{Answer, Args, OwnedArgs, Reply, Spec, Topic, TopicKind};
 
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::session::{Session, TURN_COPIES_MAX};
 use crate::subscriptions::put_confirmation;
 
@@ -83,8 +83,8 @@ impl Session {
         if self.has_said_much() {
             return false;
         }
-        if let BlockReason::Subscribing(command) =
-            std::mem::replace(&mut self.blocked, BlockReason::No)
+        if let StallReason::Subscribing(command) =
+            std::mem::replace(&mut self.blocked, StallReason::No)
             && !self.ending
         {
             self.step(command);
@@ -98,7 +98,7 @@ impl Session {
         if self.server.channels().is_busy() {
             self.copies = TURN_COPIES_MAX;
             if !(2..=FEW_TOPICS).contains(&command.args.as_args().len()) {
-                self.blocked = BlockReason::Subscribing(command);
+                self.blocked = StallReason::Subscribing(command);
                 return;
             }
         }
@@ -113,11 +113,11 @@ impl Session {
             SubscriptionAction::Undo(_) => self.undo_topics(&mut command),
         };
         if !is_done {
-            self.blocked = BlockReason::Subscribing(command);
+            self.blocked = StallReason::Subscribing(command);
             return;
         }
         self.profile.subscriptions.set(self.subscriptions.counts());
-        let of = StatsIndex::command(command.spec);
+        let of = CommandStatsIndex::command(command.spec);
         if let SubscriptionAction::Undo(refusal) = &command.direction {
             return self.answer_late(of, refusal);
         }

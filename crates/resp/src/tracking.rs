@@ -14,7 +14,7 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
 use quorate_api::{Args, CommandId, Reply, Spec, acl};
 
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 use crate::encode::{self, Protocol, put_bulk, put_header, put_integer};
 use crate::registry::ClientInfo;
 use crate::session::Session;
@@ -49,7 +49,7 @@ pub(crate) struct TrackingOptions {
 
 /// The state of CLIENT CACHING.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CachingChoice {
+pub(crate) enum ClientCachingState {
     Unsaid,
     /// CLIENT CACHING was received, and applies to the next command or transaction.
     Said,
@@ -72,7 +72,7 @@ pub(crate) struct TrackingState {
     pub(crate) queue: Rc<Invalidations>,
     pub(crate) options: TrackingOptions,
     pub(crate) prefixes: BTreeSet<Bytes>,
-    pub(crate) caching: CachingChoice,
+    pub(crate) caching: ClientCachingState,
 }
 
 /// A read whose keys are registered for invalidation, and which is about to be submitted.
@@ -84,8 +84,8 @@ impl TrackingState {
     fn wants_read(&self) -> bool {
         match self.options.mode {
             TrackingMode::Default | TrackingMode::Broadcast => true,
-            TrackingMode::OptIn => self.caching != CachingChoice::Unsaid,
-            TrackingMode::OptOut => self.caching == CachingChoice::Unsaid,
+            TrackingMode::OptIn => self.caching != ClientCachingState::Unsaid,
+            TrackingMode::OptOut => self.caching == ClientCachingState::Unsaid,
         }
     }
 
@@ -176,19 +176,19 @@ impl Session {
     /// Clears a CLIENT CACHING choice that has been used. Called before each command.
     pub(crate) fn forget_used_caching(&mut self) {
         if let Some(tracking) =
-            self.tracking.as_mut().filter(|it| it.caching == CachingChoice::Used)
+            self.tracking.as_mut().filter(|it| it.caching == ClientCachingState::Used)
         {
-            tracking.caching = CachingChoice::Unsaid;
+            tracking.caching = ClientCachingState::Unsaid;
         }
     }
 
     /// Marks a pending CLIENT CACHING choice as used. Called after each command except CLIENT.
     pub(crate) fn use_caching(&mut self) {
         if let Some(tracking) =
-            self.tracking.as_mut().filter(|it| it.caching == CachingChoice::Said)
+            self.tracking.as_mut().filter(|it| it.caching == ClientCachingState::Said)
             && self.multi.is_none()
         {
-            tracking.caching = CachingChoice::Used;
+            tracking.caching = ClientCachingState::Used;
         }
     }
 
@@ -221,7 +221,7 @@ impl Session {
         queue.wake(waker);
         // Order matters: the node has answered this transaction, but its reply is not in the output
         // yet.
-        if matches!(self.blocked, BlockReason::Multi { .. }) {
+        if matches!(self.blocked, StallReason::Multi { .. }) {
             return;
         }
         let target = redirect.and_then(|id| self.server.shared.registry.get(id));

@@ -6,19 +6,19 @@ use quorate_api::scope::is_cross_slot;
 use quorate_api::{Answer, Args, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Spec};
 use quorate_api::{Transaction, Watch, command, command::Flags};
 
-use crate::calls::StatsIndex;
+use crate::calls::CommandStatsIndex;
 use crate::error;
-use crate::translated::{self, LcsBudget, ReplyConversion, Translation};
+use crate::translated::{self, LcsBudget, ReplyConversion, RewrittenCommand};
 use crate::words::{database, is_about_node};
 
 /// A command queued by MULTI.
 #[derive(Debug)]
 pub(crate) struct QueuedCommand {
     pub(crate) spec: &'static Spec,
-    pub(crate) of: StatsIndex,
+    pub(crate) of: CommandStatsIndex,
     pub(crate) args: OwnedArgs,
     /// Set by [`QueuedTransaction::translate`] if the command needs translation.
-    translation: Option<Box<Result<Translation, Reply>>>,
+    translation: Option<Box<Result<RewrittenCommand, Reply>>>,
 }
 
 /// The transaction between MULTI and EXEC.
@@ -72,7 +72,7 @@ impl QueuedTransaction {
     pub(crate) fn queue(
         &mut self,
         spec: &'static Spec,
-        of: StatsIndex,
+        of: CommandStatsIndex,
         args: Args<'_>,
         watched_bytes: usize,
     ) -> Result<(), Reply> {
@@ -142,29 +142,29 @@ impl QueuedTransaction {
             let consistency = Consistency::Configured;
             let call = |spec, args| OwnedCall { spec, db, args, consistency, idempotency: None };
             let by = if let Some(denied) = denial(spec, args.as_args()) {
-                ReplySource::Nobody(denied)
+                ExecReplySource::Nobody(denied)
             } else if has_scripts && let Some(script) = publishing_script(spec, args.as_args()) {
                 calls.push(call(command::spec(CommandId::Eval), script));
                 // The node counts the commands that scripts call, so do not count this PUBLISH
                 // twice.
-                of = StatsIndex::NONE;
-                ReplySource::Node
+                of = CommandStatsIndex::NONE;
+                ExecReplySource::Node
             } else if let Some(translation) = translation {
                 match *translation {
-                    Ok(Translation { spec, args, finish }) => {
+                    Ok(RewrittenCommand { spec, args, finish }) => {
                         calls.push(call(spec, args));
-                        ReplySource::Translation(finish)
+                        ExecReplySource::Translation(finish)
                     }
-                    Err(reply) => ReplySource::Nobody(reply),
+                    Err(reply) => ExecReplySource::Nobody(reply),
                 }
             } else if (spec.is_read() || spec.is_write()) && !is_about_node(spec, args.as_args()) {
                 calls.push(call(spec, args));
-                ReplySource::Node
+                ExecReplySource::Node
             } else {
                 if spec.id == CommandId::Select {
                     db = database(args.as_args().at(1)).unwrap_or(db);
                 }
-                ReplySource::Connection(spec, args)
+                ExecReplySource::Connection(spec, args)
             };
             parts.push(ExecReplySlot { of, by });
         }
@@ -185,13 +185,13 @@ fn publishing_script(spec: &Spec, args: Args<'_>) -> Option<OwnedArgs> {
 /// reply.
 #[derive(Debug)]
 struct ExecReplySlot {
-    of: StatsIndex,
-    by: ReplySource,
+    of: CommandStatsIndex,
+    by: ExecReplySource,
 }
 
 /// The source of the reply to one command of a transaction.
 #[derive(Debug)]
-enum ReplySource {
+enum ExecReplySource {
     Node,
     /// The node executes a translated command, and `ReplyConversion` converts the node's reply.
     Translation(ReplyConversion),
@@ -200,7 +200,7 @@ enum ReplySource {
     Nobody(Reply),
 }
 
-impl ReplySource {
+impl ExecReplySource {
     /// Returns whether the node's response contains a reply for this command.
     fn is_node(&self) -> bool {
         matches!(self, Self::Node | Self::Translation(_))
@@ -216,22 +216,22 @@ pub(crate) struct ExecReplyMerger {
 impl ExecReplyMerger {
     /// Returns whether all replies come unchanged from the node, so that nothing must be merged.
     pub(crate) fn is_remote(&self) -> bool {
-        self.parts.iter().all(|part| matches!(part.by, ReplySource::Node))
+        self.parts.iter().all(|part| matches!(part.by, ExecReplySource::Node))
     }
 
     /// Returns whether converting one of the node's replies may be expensive.
     pub(crate) fn has_work(&self) -> bool {
-        self.parts
-            .iter()
-            .any(|part| matches!(&part.by, ReplySource::Translation(finish) if finish.is_work()))
+        self.parts.iter().any(
+            |part| matches!(&part.by, ExecReplySource::Translation(finish) if finish.is_work()),
+        )
     }
 
     /// Takes the conversion for each of the node's replies. The caller must apply the conversions.
     pub(crate) fn take_finishes(&mut self) -> Vec<ReplyConversion> {
         let take = |part: &mut ExecReplySlot| match &mut part.by {
-            ReplySource::Node => Some(ReplyConversion::Plain),
-            ReplySource::Translation(finish) => Some(finish.take()),
-            ReplySource::Connection(..) | ReplySource::Nobody(_) => None,
+            ExecReplySource::Node => Some(ReplyConversion::Plain),
+            ExecReplySource::Translation(finish) => Some(finish.take()),
+            ExecReplySource::Connection(..) | ExecReplySource::Nobody(_) => None,
         };
         self.parts.iter_mut().filter_map(take).collect()
     }
@@ -242,11 +242,11 @@ impl ExecReplyMerger {
         let is_wait = |spec: &Spec| matches!(spec.id, CommandId::Wait | CommandId::Waitaof);
         self.parts
             .iter()
-            .any(|it| matches!(&it.by, ReplySource::Connection(spec, _) if is_wait(spec)))
+            .any(|it| matches!(&it.by, ExecReplySource::Connection(spec, _) if is_wait(spec)))
     }
 
     /// Returns each command's index in the statistics.
-    pub(crate) fn counted(&self) -> impl Iterator<Item = StatsIndex> {
+    pub(crate) fn counted(&self) -> impl Iterator<Item = CommandStatsIndex> {
         self.parts.iter().map(|part| part.of)
     }
 
@@ -279,12 +279,12 @@ impl ExecReplyMerger {
         let mut replies = replies.into_iter();
         let mut budget = LcsBudget::default();
         let spliced = self.parts.iter().enumerate().map(|(at, part)| match &part.by {
-            ReplySource::Node => replies.next().unwrap_or(Reply::Nil),
-            ReplySource::Translation(finish) => {
+            ExecReplySource::Node => replies.next().unwrap_or(Reply::Nil),
+            ExecReplySource::Translation(finish) => {
                 finish.reply(replies.next().unwrap_or(Reply::Nil), &mut budget)
             }
-            ReplySource::Connection(spec, args) => local(at, spec, args.as_args()),
-            ReplySource::Nobody(reply) => reply.clone(),
+            ExecReplySource::Connection(spec, args) => local(at, spec, args.as_args()),
+            ExecReplySource::Nobody(reply) => reply.clone(),
         });
         Ok(Reply::Array(spliced.collect()))
     }

@@ -20,7 +20,7 @@ const UNPACKED_PER_BYTE_MAX: usize = 88;
 
 /// The command to submit to the node, and the conversion to apply to the node's reply.
 #[derive(Debug)]
-pub(crate) struct Translation {
+pub(crate) struct RewrittenCommand {
     pub(crate) spec: &'static Spec,
     pub(crate) args: OwnedArgs,
     pub(crate) finish: ReplyConversion,
@@ -76,7 +76,7 @@ pub(crate) fn translate(
     spec: &Spec,
     args: Args<'_>,
     format: impl Fn() -> u64,
-) -> Result<Translation, Reply> {
+) -> Result<RewrittenCommand, Reply> {
     match spec.id {
         CommandId::Import => import::translate(args),
         CommandId::Lcs => lcs::translate(args),

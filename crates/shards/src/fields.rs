@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_api::Consistency;
-use quorate_node::shards::links::{DecodeError, Reader, put_varint};
+use quorate_node::shards::links::{DecodeError, WireReader, put_varint};
 
 pub(crate) fn put_list<I>(out: &mut Vec<u8>, items: I, mut put: impl FnMut(&mut Vec<u8>, I::Item))
 where
@@ -18,8 +18,8 @@ where
 /// Decodes a list that is prefixed with its length. The length is untrusted, so memory is allocated
 /// only for items that have been decoded.
 pub(crate) fn read_list<T>(
-    reader: &mut Reader,
-    mut read: impl FnMut(&mut Reader) -> Result<T, DecodeError>,
+    reader: &mut WireReader,
+    mut read: impl FnMut(&mut WireReader) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
     (0..reader.count(1)?).map(|_| read(reader)).collect()
 }
@@ -29,8 +29,8 @@ pub(crate) fn put_option<T>(out: &mut Vec<u8>, item: Option<T>, put: impl FnMut(
 }
 
 pub(crate) fn read_option<T>(
-    reader: &mut Reader,
-    read: impl FnOnce(&mut Reader) -> Result<T, DecodeError>,
+    reader: &mut WireReader,
+    read: impl FnOnce(&mut WireReader) -> Result<T, DecodeError>,
 ) -> Result<Option<T>, DecodeError> {
     reader.bool()?.then(|| read(reader)).transpose()
 }
@@ -40,18 +40,18 @@ pub(crate) fn put_time(out: &mut Vec<u8>, time: Duration) {
     put_varint(out, u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
 }
 
-pub(crate) fn read_time(reader: &mut Reader) -> Result<Duration, DecodeError> {
+pub(crate) fn read_time(reader: &mut WireReader) -> Result<Duration, DecodeError> {
     reader.varint().map(Duration::from_micros)
 }
 
-pub(crate) fn read_size<T: TryFrom<u64>>(reader: &mut Reader) -> Result<T, DecodeError> {
+pub(crate) fn read_size<T: TryFrom<u64>>(reader: &mut WireReader) -> Result<T, DecodeError> {
     T::try_from(reader.varint()?).map_err(|_| DecodeError::Range)
 }
 
 /// Decodes a string and returns the matching entry of `words`. Returns `"unknown"` for any other
 /// string, which a peer with a newer version may send.
 pub(crate) fn read_word(
-    reader: &mut Reader,
+    reader: &mut WireReader,
     words: &[&'static str],
 ) -> Result<&'static str, DecodeError> {
     let text = reader.bytes()?;
@@ -70,7 +70,7 @@ pub(crate) fn put_consistency(out: &mut Vec<u8>, consistency: Consistency) {
     }
 }
 
-pub(crate) fn read_consistency(reader: &mut Reader) -> Result<Consistency, DecodeError> {
+pub(crate) fn read_consistency(reader: &mut WireReader) -> Result<Consistency, DecodeError> {
     Ok(match reader.u8()? {
         0 => Consistency::Configured,
         1 => Consistency::Linearizable,

@@ -20,8 +20,8 @@ use quorate_api::{
 use quorate_engine::EngineKind;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream};
-use quorate_node::observer::Observer;
-use quorate_node::shards::Sharding;
+use quorate_node::observer::SimulationObserver;
+use quorate_node::shards::NodeShardingRole;
 use quorate_node::{Config, JoinMode, Node, StartError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -92,10 +92,10 @@ fn config(spec: &NodeSpec) -> Config {
         cluster::JoinMode::Waits => JoinMode::Wait,
     };
     config.sharding = match (spec.shards, &config.entrance) {
-        (0, _) if spec.may_grow => Sharding::None,
-        (0, _) => Sharding::Unsupported,
-        (shards, JoinMode::Bootstrap | JoinMode::Expect(_)) => Sharding::Root { shards },
-        (_, JoinMode::Join(_) | JoinMode::Wait) => Sharding::None,
+        (0, _) if spec.may_grow => NodeShardingRole::None,
+        (0, _) => NodeShardingRole::Unsupported,
+        (shards, JoinMode::Bootstrap | JoinMode::Expect(_)) => NodeShardingRole::Root { shards },
+        (_, JoinMode::Join(_) | JoinMode::Wait) => NodeShardingRole::None,
     };
     config
 }
@@ -103,9 +103,9 @@ fn config(spec: &NodeSpec) -> Config {
 /// Runs until the node stops for good; then the process ends.
 async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
     let env = spec.env.clone();
-    let may_have_shards = config.sharding != Sharding::Unsupported;
+    let may_have_shards = config.sharding != NodeShardingRole::Unsupported;
     let process = may_have_shards.then(|| Process::begin(&spec, &mut config));
-    let observer: Rc<dyn Observer> = Rc::new(match process {
+    let observer: Rc<dyn SimulationObserver> = Rc::new(match process {
         Some(_) => Seat::of_group(spec.host, ShardId::ROOT, spec.shards, &spec.watch),
         None => Seat::new(spec.host, &spec.watch),
     });

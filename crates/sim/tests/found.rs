@@ -11,8 +11,8 @@ use std::time::Duration;
 use quorate_consensus::log::{HardState, Log, LogConfig};
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
 use quorate_consensus::{
-    Configuration, ConfigurationChange, Group, GroupId, GroupOutput, GroupRole, GroupStart, Index,
-    MemberChange, NodeId, OutgoingMessage, Pace, SnapshotMark, Term,
+    ConfigurationChange, Group, GroupId, GroupOutput, GroupRole, GroupStartParams, Index,
+    MemberChange, MembershipConfig, NodeId, OutgoingMessage, Pace, SnapshotMetadata, Term,
 };
 use quorate_env::tasks::Task;
 use quorate_env::{Env, OpenMode};
@@ -27,8 +27,8 @@ fn lived(main: impl FnOnce(Env) -> Task) -> Ending {
     world.take_ending().expect("it has ended").1
 }
 
-fn voters(count: u64) -> Configuration {
-    Configuration { voters: (1..=count).map(NodeId).collect(), ..Configuration::default() }
+fn voters(count: u64) -> MembershipConfig {
+    MembershipConfig { voters: (1..=count).map(NodeId).collect(), ..MembershipConfig::default() }
 }
 
 /// Seed 1253 of the first campaign: because of the flipped bit, the node thought that a newer
@@ -40,7 +40,8 @@ fn flipped_bit_in_the_format_of_a_snapshot_is_damage() {
             let dir = Path::new("/snapshots");
             let store =
                 SnapshotStore::open(env.disk.clone(), dir, GroupId(1)).expect("a new directory");
-            let mark = SnapshotMark { index: Index(50), term: Term(3), configuration: voters(3) };
+            let mark =
+                SnapshotMetadata { index: Index(50), term: Term(3), configuration: voters(3) };
             let mut writer = store.writer(&mark).expect("there is space");
             writer.write(b"state").expect("there is space");
             writer.finish().expect("there is space");
@@ -81,13 +82,14 @@ fn member_that_got_a_snapshot_and_nothing_else_can_ask_for_votes() {
             let log =
                 Log::open(&env, Path::new("/log"), LogConfig::default()).expect("a new log").0;
             let log = Rc::new(RefCell::new(log));
-            let start = GroupStart {
+            let start = GroupStartParams {
                 hard_state: HardState { term: Term(3), ..HardState::default() },
                 ..first_start(&env, 2)
             };
             let mut group = Group::start(&start, log).expect("an empty log fits");
             let mut out = GroupOutput::default();
-            let mark = SnapshotMark { index: Index(50), term: Term(3), configuration: voters(3) };
+            let mark =
+                SnapshotMetadata { index: Index(50), term: Term(3), configuration: voters(3) };
             // The member has been running for a while.
             settle(&mut group, &mut out).await;
             assert!(group.offer_snapshot(NodeId(1), Term(3), &mark));
@@ -112,8 +114,8 @@ fn member_that_got_a_snapshot_and_nothing_else_can_ask_for_votes() {
 }
 
 /// One of three voters with a new log.
-fn first_start(env: &Env, number: u64) -> GroupStart {
-    GroupStart {
+fn first_start(env: &Env, number: u64) -> GroupStartParams {
+    GroupStartParams {
         group: GroupId(1),
         node: NodeId(number),
         pace: Pace::default(),

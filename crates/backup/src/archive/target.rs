@@ -13,7 +13,7 @@ use quorate_api::command::Routing;
 use quorate_api::scope::Scope;
 use quorate_api::shards::ShardId;
 use quorate_offline::archive::LogEntry;
-use quorate_offline::archive::logged::{self, LoggedWrite, RequestKind};
+use quorate_offline::archive::logged::{self, EnclosingRequestKind, LoggedWrite};
 
 use super::{ArchiveError, Entries, Found, Group};
 use crate::Destination;
@@ -146,11 +146,15 @@ impl Divided {
     fn of(write: &LoggedWrite<'_>) -> Option<Self> {
         let is_spread = matches!(write.scope, Some(Scope::Slots { .. }));
         match write.within {
-            RequestKind::Nothing if !write.is_continuation() => Self::of_command(write, is_spread),
-            RequestKind::Transaction if is_spread && write.spec.is_cache_write() => {
+            EnclosingRequestKind::Nothing if !write.is_continuation() => {
+                Self::of_command(write, is_spread)
+            }
+            EnclosingRequestKind::Transaction if is_spread && write.spec.is_cache_write() => {
                 Some(Self::CacheWrite(write.db))
             }
-            RequestKind::Nothing | RequestKind::Transaction | RequestKind::Script => None,
+            EnclosingRequestKind::Nothing
+            | EnclosingRequestKind::Transaction
+            | EnclosingRequestKind::Script => None,
         }
     }
 
@@ -322,7 +326,7 @@ mod tests {
                 db: 0,
                 spec,
                 args: words.as_args(),
-                within: RequestKind::Nothing,
+                within: EnclosingRequestKind::Nothing,
                 scope: None,
             };
             assert_eq!(Divided::of(&write).is_some(), is_target);
@@ -335,22 +339,47 @@ mod tests {
         let broadcast = |name, subject| Some(Divided::Broadcast(name, subject));
         let index = Subject::Index(b"x".into());
         for (name, within, scope, expected) in [
-            ("FLUSHALL", RequestKind::Nothing, shard, broadcast("FLUSHALL", Subject::AllShards)),
-            ("FLUSHDB", RequestKind::Nothing, shard, broadcast("FLUSHDB", Subject::Database(3))),
-            ("FLUSHDB", RequestKind::Nothing, Scope::Databases, None),
-            ("FLUSHDB", RequestKind::Nothing, Scope::Whole, None),
-            ("FT.DROPINDEX", RequestKind::Nothing, Scope::Whole, broadcast("FT.DROPINDEX", index)),
-            ("DEL", RequestKind::Nothing, Scope::Whole, Some(Divided::ByKeys(3))),
-            ("DEL", RequestKind::Script, Scope::slot(1), None),
-            ("MSET", RequestKind::Nothing, Scope::slot(1), Some(Divided::CacheWrite(3))),
-            ("MSET", RequestKind::Nothing, Scope::Whole, None),
-            ("SET", RequestKind::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
-            ("SET", RequestKind::Nothing, Scope::slot(1), None),
-            ("UNLINK", RequestKind::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
-            ("INCR", RequestKind::Transaction, Scope::slot(1), None),
+            (
+                "FLUSHALL",
+                EnclosingRequestKind::Nothing,
+                shard,
+                broadcast("FLUSHALL", Subject::AllShards),
+            ),
+            (
+                "FLUSHDB",
+                EnclosingRequestKind::Nothing,
+                shard,
+                broadcast("FLUSHDB", Subject::Database(3)),
+            ),
+            ("FLUSHDB", EnclosingRequestKind::Nothing, Scope::Databases, None),
+            ("FLUSHDB", EnclosingRequestKind::Nothing, Scope::Whole, None),
+            (
+                "FT.DROPINDEX",
+                EnclosingRequestKind::Nothing,
+                Scope::Whole,
+                broadcast("FT.DROPINDEX", index),
+            ),
+            ("DEL", EnclosingRequestKind::Nothing, Scope::Whole, Some(Divided::ByKeys(3))),
+            ("DEL", EnclosingRequestKind::Script, Scope::slot(1), None),
+            ("MSET", EnclosingRequestKind::Nothing, Scope::slot(1), Some(Divided::CacheWrite(3))),
+            ("MSET", EnclosingRequestKind::Nothing, Scope::Whole, None),
+            (
+                "SET",
+                EnclosingRequestKind::Transaction,
+                Scope::slot(1),
+                Some(Divided::CacheWrite(3)),
+            ),
+            ("SET", EnclosingRequestKind::Nothing, Scope::slot(1), None),
+            (
+                "UNLINK",
+                EnclosingRequestKind::Transaction,
+                Scope::slot(1),
+                Some(Divided::CacheWrite(3)),
+            ),
+            ("INCR", EnclosingRequestKind::Transaction, Scope::slot(1), None),
             (
                 "SCRIPT.FLUSH",
-                RequestKind::Nothing,
+                EnclosingRequestKind::Nothing,
                 shard,
                 broadcast("SCRIPT.FLUSH", Subject::AllGroups),
             ),

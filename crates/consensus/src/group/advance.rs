@@ -6,19 +6,20 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
 
 use super::{
-    CommittedEntry, ENTRY_OVERHEAD, EntryBody, Group, GroupOutput, HeldMessages, OutgoingMessage,
+    CommittedEntry, ENTRY_OVERHEAD, EntryBody, Group, GroupOutput, MessagesAwaitingFsync,
+    OutgoingMessage,
 };
-use crate::configuration::{Configuration, ConfigurationChange, MemberChange};
-use crate::log::{HardState, Log, LogBatch, LogEntry, WriteCompletion, WriteTicket};
-use crate::observer::{AppendedEntry, CriticalPoint, GroupObserver};
+use crate::configuration::{ConfigurationChange, MemberChange, MembershipConfig};
+use crate::log::{HardState, Log, LogBatch, LogEntry, LogWriteId, WriteCompletion};
+use crate::observer::{AppendedEntry, FaultInjectionPoint, GroupObserver};
 use crate::planted::{self, Planted};
-use crate::tail::SnapshotMark;
+use crate::tail::SnapshotMetadata;
 use crate::{Index, NodeId, Term, message};
 
 /// A fatal error: the log can't be written or read, so the node must stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the log can't be used: {0}")]
-pub struct LogFailed(pub String);
+pub struct FatalLogError(pub String);
 
 /// Whether a log write contains Raft entries.
 #[derive(Clone, Copy)]
@@ -30,7 +31,7 @@ impl Group {
     ///
     /// # Errors
     /// The log rejects a read or write that raft-rs already relies on: the node must stop.
-    pub fn advance(&mut self, out: &mut GroupOutput) -> Result<bool, LogFailed> {
+    pub fn advance(&mut self, out: &mut GroupOutput) -> Result<bool, FatalLogError> {
         if self.early_order.is_some() {
             self.follow_order();
         }
@@ -63,11 +64,11 @@ impl Group {
     }
 
     /// Loads the next committed entries to apply if they are not in memory, as after a restart.
-    fn prepare_committed(&mut self) -> Result<(), LogFailed> {
+    fn prepare_committed(&mut self) -> Result<(), FatalLogError> {
         let log = &self.raw.raft.raft_log;
         let (low, high) = (log.applied + 1, log.committed.min(log.persisted) + 1);
         let prepared = if low < high { self.raw.mut_store().prepare(low, high) } else { Ok(()) };
-        prepared.map_err(|error| LogFailed(format!("committed entries can't be read: {error}")))
+        prepared.map_err(|error| FatalLogError(format!("committed entries can't be read: {error}")))
     }
 
     /// Submits the snapshot position, entries and hard state in `ready` to the log. Returns the
@@ -76,15 +77,15 @@ impl Group {
         &mut self,
         ready: &mut Ready,
         out: &mut GroupOutput,
-    ) -> Result<(Option<WriteTicket>, LogWriteHasEntries), LogFailed> {
+    ) -> Result<(Option<LogWriteId>, LogWriteHasEntries), FatalLogError> {
         let mut batch =
             LogBatch { group: self.group, sync: ready.must_sync(), ..LogBatch::default() };
         if !ready.snapshot().is_empty() {
             let metadata = ready.snapshot().get_metadata();
-            let mark = SnapshotMark {
+            let mark = SnapshotMetadata {
                 index: Index(metadata.index),
                 term: Term(metadata.term),
-                configuration: Configuration::from_raft(metadata.get_conf_state()),
+                configuration: MembershipConfig::from_raft(metadata.get_conf_state()),
             };
             batch.reset_to = Some((mark.index, mark.term));
             self.raw.mut_store().reset(&mark);
@@ -121,7 +122,7 @@ impl Group {
     /// Submits `batch`, and splits it if it is too large for the log, as when a follower catches
     /// up. The hard state goes in the last piece, so that the commit index is never ahead of the
     /// entries.
-    fn submit_in_pieces(&mut self, mut batch: LogBatch) -> Result<WriteTicket, LogFailed> {
+    fn submit_in_pieces(&mut self, mut batch: LogBatch) -> Result<LogWriteId, FatalLogError> {
         let most = self.log.borrow().batch_bytes_max() / 2;
         let size = |entry: &LogEntry| (entry.data.len() + ENTRY_OVERHEAD) as u64;
         while batch.entries.len() > 1 && batch.entries.iter().map(size).sum::<u64>() > most {
@@ -140,16 +141,16 @@ impl Group {
         self.submit(batch)
     }
 
-    fn submit(&mut self, batch: LogBatch) -> Result<WriteTicket, LogFailed> {
+    fn submit(&mut self, batch: LogBatch) -> Result<LogWriteId, FatalLogError> {
         let submit = if self.may_block_for(&batch) { Log::submit_here } else { Log::submit };
-        submit(&mut self.log.borrow_mut(), batch).map_err(|error| LogFailed(error.to_string()))
+        submit(&mut self.log.borrow_mut(), batch).map_err(|error| FatalLogError(error.to_string()))
     }
 
     /// Delays a follower's messages until the state that they acknowledge is durable.
     fn hold_back(
         &mut self,
         ready: &mut Ready,
-        ticket: Option<WriteTicket>,
+        ticket: Option<LogWriteId>,
         entries: LogWriteHasEntries,
         out: &mut GroupOutput,
     ) {
@@ -171,7 +172,13 @@ impl Group {
             self.send(message, out);
         }
         let term = self.term();
-        self.waiting.push_back(HeldMessages { ticket, number, term, entries: entries.0, messages });
+        self.waiting.push_back(MessagesAwaitingFsync {
+            ticket,
+            number,
+            term,
+            entries: entries.0,
+            messages,
+        });
     }
 
     /// Handles a completed log write, and sends the messages that waited for it. The log's owner
@@ -183,9 +190,9 @@ impl Group {
         &mut self,
         done: &WriteCompletion,
         out: &mut GroupOutput,
-    ) -> Result<(), LogFailed> {
+    ) -> Result<(), FatalLogError> {
         if let Err(failure) = &done.result {
-            return Err(LogFailed(failure.to_string()));
+            return Err(FatalLogError(failure.to_string()));
         }
         while self.waiting.front().is_some_and(|waiting| waiting.ticket <= done.ticket) {
             let Some(waiting) = self.waiting.pop_front() else { break };
@@ -216,10 +223,10 @@ impl Group {
         match message.get_msg_type() {
             MessageType::MsgSnapshot => {
                 let metadata = message.get_snapshot().get_metadata();
-                let mark = SnapshotMark {
+                let mark = SnapshotMetadata {
                     index: Index(metadata.index),
                     term: Term(metadata.term),
-                    configuration: Configuration::from_raft(metadata.get_conf_state()),
+                    configuration: MembershipConfig::from_raft(metadata.get_conf_state()),
                 };
                 out.send_snapshot.push((to, mark));
             }
@@ -230,7 +237,7 @@ impl Group {
                 if message::travels(kind) {
                     self.show_sent(&message);
                     if kind == MessageType::MsgTimeoutNow {
-                        self.show(CriticalPoint::HandsOver);
+                        self.show(FaultInjectionPoint::HandsOver);
                     }
                     let bulk = kind == MessageType::MsgAppend;
                     let may_wait = bulk && self.is_spare(to);
@@ -240,7 +247,11 @@ impl Group {
         }
     }
 
-    fn hand_out(&mut self, entries: Vec<Entry>, out: &mut GroupOutput) -> Result<(), LogFailed> {
+    fn hand_out(
+        &mut self,
+        entries: Vec<Entry>,
+        out: &mut GroupOutput,
+    ) -> Result<(), FatalLogError> {
         let Some(last) = entries.last().map(|entry| entry.index) else { return Ok(()) };
         for entry in entries {
             let body = self.body(&entry)?;
@@ -266,7 +277,7 @@ impl Group {
         Ok(())
     }
 
-    fn body(&mut self, entry: &Entry) -> Result<EntryBody, LogFailed> {
+    fn body(&mut self, entry: &Entry) -> Result<EntryBody, FatalLogError> {
         if entry.get_entry_type() == EntryType::EntryNormal {
             let empty = entry.data.is_empty();
             return Ok(if empty {
@@ -275,7 +286,7 @@ impl Group {
                 EntryBody::Normal(entry.data.clone())
             });
         }
-        let damaged = |error| LogFailed(format!("entry {}: {error}", entry.index));
+        let damaged = |error| FatalLogError(format!("entry {}: {error}", entry.index));
         let change =
             ConfigurationChange::decode(Bytes::copy_from_slice(&entry.context)).map_err(damaged)?;
         if change.is_fork() {
@@ -294,7 +305,7 @@ impl Group {
             }
         };
         self.step_down_when_gone();
-        let configuration = Configuration::from_raft(&state);
+        let configuration = MembershipConfig::from_raft(&state);
         self.raw.mut_store().set_configuration(configuration.clone());
         Ok(EntryBody::Change { change, configuration })
     }
@@ -311,12 +322,12 @@ impl Group {
 
     /// Applies all `steps` at a single log entry, so that the membership changes directly from the
     /// old to the new configuration, without joint consensus.
-    pub(super) fn jump(&mut self, steps: &[MemberChange]) -> Configuration {
+    pub(super) fn jump(&mut self, steps: &[MemberChange]) -> MembershipConfig {
         let mut configuration = self.raw.store().configuration().clone();
         for step in steps {
             let single = ConfigurationChange { steps: vec![*step], context: Bytes::new() };
             if let Ok(state) = self.raw.apply_conf_change(&single.to_raft()) {
-                configuration = Configuration::from_raft(&state);
+                configuration = MembershipConfig::from_raft(&state);
             }
         }
         self.raw.mut_store().set_configuration(configuration.clone());
@@ -357,7 +368,7 @@ impl Group {
         }
     }
 
-    pub(super) fn show(&self, moment: CriticalPoint) {
+    pub(super) fn show(&self, moment: FaultInjectionPoint) {
         if let Some(observer) = &self.observer {
             observer.at(self.node, moment);
         }
@@ -376,7 +387,7 @@ impl Group {
         observer.voted(self.node, Term(message.term), candidate);
     }
 
-    fn settle_doubt(&mut self) -> Result<(), LogFailed> {
+    fn settle_doubt(&mut self) -> Result<(), FatalLogError> {
         if self.guard.doubt().is_none() {
             return Ok(());
         }

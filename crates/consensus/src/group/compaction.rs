@@ -4,16 +4,16 @@ use raft::GetEntriesContext;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 
 use super::Group;
-use super::advance::LogFailed;
+use super::advance::FatalLogError;
 use crate::configuration::ConfigurationChange;
 use crate::log::{LogBatch, LogEntry};
-use crate::observer::CriticalPoint;
-use crate::tail::SnapshotMark;
+use crate::observer::FaultInjectionPoint;
+use crate::tail::SnapshotMetadata;
 use crate::{Index, NodeId, Term, message};
 
 /// A request to read older entries from disk on another thread, for a follower that is behind.
 #[derive(Debug)]
-pub struct EntryFetch {
+pub struct EntryFetchRequest {
     /// The index of the first entry to read.
     pub low: Index,
     /// The index after the last entry to read.
@@ -30,12 +30,12 @@ impl Group {
     }
 
     /// The newest snapshot file.
-    pub fn snapshot(&self) -> Option<&SnapshotMark> {
+    pub fn snapshot(&self) -> Option<&SnapshotMetadata> {
         self.raw.store().snapshot.as_ref()
     }
 
     /// Records that a new snapshot file is durable and can be sent to followers.
-    pub fn snapshot_made(&mut self, mark: SnapshotMark) {
+    pub fn snapshot_made(&mut self, mark: SnapshotMetadata) {
         let store = self.raw.mut_store();
         store.snapshot = Some(mark);
         // Discard the requests that arrived while the file was written. They would trigger a second
@@ -51,7 +51,7 @@ impl Group {
     ///
     /// # Errors
     /// The log can't be written: the node must stop.
-    pub fn compact(&mut self, index: Index) -> Result<(), LogFailed> {
+    pub fn compact(&mut self, index: Index) -> Result<(), FatalLogError> {
         // If raft-rs ignored a received snapshot because the log has its entries, that snapshot is
         // ahead of the applied state. Keep the unapplied entries, or raft-rs would skip them.
         let index = index.min(Index(self.raw.raft.raft_log.applied));
@@ -62,13 +62,13 @@ impl Group {
         let purge = Some((index, term));
         let batch = LogBatch { group: self.group, purge, ..LogBatch::default() };
         let mut log = self.log.borrow_mut();
-        log.submit(batch).map_err(|error| LogFailed(error.to_string()))?;
+        log.submit(batch).map_err(|error| FatalLogError(error.to_string()))?;
         // The log deletes segments only after the purge is durable. Flush now, because on a full
         // disk no later write would do so.
         log.flush();
         drop(log);
         self.raw.mut_store().purge(index.0, term.0);
-        self.show(CriticalPoint::CutsLog);
+        self.show(FaultInjectionPoint::CutsLog);
         Ok(())
     }
 
@@ -94,7 +94,7 @@ impl Group {
     /// Offers raft-rs a complete, durable snapshot from the leader of `term`. Returns true if it is
     /// accepted, in which case [`super::GroupOutput::install`] follows. raft-rs ignores the
     /// snapshot if the log has caught up or another leader was elected in the meantime.
-    pub fn offer_snapshot(&mut self, from: NodeId, term: Term, mark: &SnapshotMark) -> bool {
+    pub fn offer_snapshot(&mut self, from: NodeId, term: Term, mark: &SnapshotMetadata) -> bool {
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
         metadata.index = mark.index.0;
@@ -118,13 +118,13 @@ impl Group {
     /// link `is_busy`. raft-rs sends an append for each heartbeat response even if its window is
     /// full. On a slow link, appends would pile up until some are dropped, and then all would be
     /// resent.
-    pub fn take_fetches(&mut self, is_busy: impl Fn(NodeId) -> bool) -> Vec<EntryFetch> {
+    pub fn take_fetches(&mut self, is_busy: impl Fn(NodeId) -> bool) -> Vec<EntryFetchRequest> {
         let fetches = self.raw.store().take_fetches(|low| {
             let mut waiting =
                 self.raw.raft.prs().iter().filter(|(_, it)| it.next_idx == low).peekable();
             waiting.peek().is_none() || waiting.any(|(node, _)| !is_busy(NodeId(*node)))
         });
-        let ours = fetches.into_iter().map(|fetch| EntryFetch {
+        let ours = fetches.into_iter().map(|fetch| EntryFetchRequest {
             low: Index(fetch.low),
             high: Index(fetch.high),
             bytes_max: fetch.bytes_max,
@@ -134,7 +134,7 @@ impl Group {
     }
 
     /// Passes the result of `fetch` to raft-rs. Empty `entries` mean that the read failed.
-    pub fn fetched(&mut self, fetch: EntryFetch, entries: &[LogEntry]) {
+    pub fn fetched(&mut self, fetch: EntryFetchRequest, entries: &[LogEntry]) {
         let decoded: Result<Vec<_>, _> = entries.iter().map(message::from_log).collect();
         if self.raw.store().offer_fetched(fetch.low.0, decoded.unwrap_or_default()) {
             self.raw.on_entries_fetched(fetch.context);

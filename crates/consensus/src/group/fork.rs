@@ -20,7 +20,7 @@ use raft::INVALID_ID;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::{Group, GroupError};
-use crate::configuration::{Configuration, ConfigurationChange, MemberChange};
+use crate::configuration::{ConfigurationChange, MemberChange, MembershipConfig};
 use crate::log::LogEntry;
 use crate::planted::{self, Planted};
 use crate::{Index, Term, message};
@@ -45,7 +45,7 @@ pub(super) fn is_fork_between(earlier: u64, later: u64) -> bool {
 
 /// The state of a learner in a shard split, until it has applied the FORK entry.
 #[derive(Debug)]
-pub(super) struct PendingShardFork {
+pub(super) struct SplitLearnerState {
     /// The context prefix that identifies the SPLIT entry.
     split: Bytes,
     /// The index and term of each SPLIT entry seen so far. Each leader proposes at most one.
@@ -54,7 +54,7 @@ pub(super) struct PendingShardFork {
     early_vote: Option<Message>,
 }
 
-impl PendingShardFork {
+impl SplitLearnerState {
     fn note(&mut self, entry: &Entry) {
         let is_split = |change: ConfigurationChange| change.context.starts_with(&self.split);
         if entry.get_entry_type() != EntryType::EntryNormal
@@ -72,7 +72,7 @@ impl Group {
     /// # Errors
     /// The log can't be read.
     pub fn await_fork(&mut self, split: Bytes) -> Result<(), GroupError> {
-        let mut fork = PendingShardFork { split, seen: BTreeSet::new(), early_vote: None };
+        let mut fork = SplitLearnerState { split, seen: BTreeSet::new(), early_vote: None };
         let (last, term) = self.last();
         if last >= self.first() {
             for entry in self.log.borrow().entries(self.group, last, last.next(), u64::MAX)? {
@@ -147,7 +147,7 @@ impl Group {
     }
 
     /// Switches from the parent's members to the child's.
-    pub(super) fn apply_fork(&mut self, change: &ConfigurationChange) -> Configuration {
+    pub(super) fn apply_fork(&mut self, change: &ConfigurationChange) -> MembershipConfig {
         let before = self.configuration();
         let voters = before.after(change).voters;
         let parents = before.members().into_iter().filter(|node| !voters.contains(node));

@@ -32,7 +32,7 @@ pub struct PossiblyLostEntry {
 
 /// The reason why a member does not request votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CampaignBlocker {
+pub enum NoCampaignReason {
     /// Recovery truncated log entries that the member may have acknowledged.
     InDoubt,
     /// The group's owner has not allowed campaigns: see [`super::Group::set_may_lead`].
@@ -107,9 +107,9 @@ impl ElectionGuard {
         self.held_back().is_none()
     }
 
-    pub(super) fn held_back(&self) -> Option<CampaignBlocker> {
-        let in_doubt = self.doubt.map(|_| CampaignBlocker::InDoubt);
-        in_doubt.or((!self.may_lead).then_some(CampaignBlocker::MayNotLead))
+    pub(super) fn held_back(&self) -> Option<NoCampaignReason> {
+        let in_doubt = self.doubt.map(|_| NoCampaignReason::InDoubt);
+        in_doubt.or((!self.may_lead).then_some(NoCampaignReason::MayNotLead))
     }
 
     /// Records the last log entry that the member `from` has reported in its handshake.

@@ -3,10 +3,10 @@
 
 use raft::ProgressState;
 
-use super::{CampaignBlocker, Group, GroupRole, ProposeError};
-use crate::configuration::{Configuration, ConfigurationChange};
+use super::{Group, GroupRole, NoCampaignReason, ProposeError};
+use crate::configuration::{ConfigurationChange, MembershipConfig};
 use crate::message::kind;
-use crate::observer::CriticalPoint;
+use crate::observer::FaultInjectionPoint;
 use crate::{Index, NodeId, Term};
 
 /// A member's replication progress and liveness, as the leader sees them.
@@ -27,7 +27,7 @@ pub struct ReplicationProgress {
 
 impl Group {
     /// The group's current membership.
-    pub fn configuration(&self) -> Configuration {
+    pub fn configuration(&self) -> MembershipConfig {
         self.raw.store().configuration().clone()
     }
 
@@ -53,7 +53,7 @@ impl Group {
         self.raw
             .propose_conf_change(change.encode().to_vec(), change.to_raft())
             .map_err(|_| ProposeError::Busy)?;
-        self.show(CriticalPoint::ChangesMembers);
+        self.show(FaultInjectionPoint::ChangesMembers);
         Ok(place)
     }
 
@@ -149,7 +149,7 @@ impl Group {
     }
 
     /// Returns why this member requests no votes although its election timeout has expired.
-    pub fn held_back(&self) -> Option<CampaignBlocker> {
+    pub fn held_back(&self) -> Option<NoCampaignReason> {
         self.guard.held_back().filter(|_| self.role() == GroupRole::Candidate)
     }
 

@@ -15,8 +15,8 @@ use quorate_env::Mono;
 use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::{Group, GroupOutput, GroupRole};
-use crate::configuration::Configuration;
-use crate::observer::CriticalPoint;
+use crate::configuration::MembershipConfig;
+use crate::observer::FaultInjectionPoint;
 use crate::planted::{self, Planted};
 use crate::{Index, NodeId, Term};
 
@@ -39,7 +39,7 @@ impl ReadQuorumSelector {
         number: u64,
         own: NodeId,
         askers: &[NodeId],
-        configuration: &Configuration,
+        configuration: &MembershipConfig,
     ) {
         self.only = None;
         if number.is_multiple_of(ASK_ALL_ROUNDS) {
@@ -80,7 +80,7 @@ impl ReadQuorumSelector {
 
 /// A heartbeat round that confirms leadership for reads, and that awaits a quorum's responses.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReadRound {
+pub(super) struct ReadHeartbeatRound {
     number: u64,
     term: Term,
     sent: Mono,
@@ -122,9 +122,9 @@ impl Group {
         self.next_round += 1;
         let configuration = self.raw.store().configuration();
         self.asking.choose(number, self.node, askers, configuration);
-        self.rounds.push_back(ReadRound { number, term: self.term(), sent: now });
+        self.rounds.push_back(ReadHeartbeatRound { number, term: self.term(), sent: now });
         self.raw.read_index(number.to_be_bytes().to_vec());
-        self.show(CriticalPoint::AsksQuorum);
+        self.show(FaultInjectionPoint::AsksQuorum);
         Some(number)
     }
 
@@ -139,7 +139,7 @@ impl Group {
         let number = self.next_round;
         self.next_round += 1;
         self.asking.only = None;
-        self.rounds.push_back(ReadRound { number, term: self.term(), sent: now });
+        self.rounds.push_back(ReadHeartbeatRound { number, term: self.term(), sent: now });
         let data = number.to_be_bytes().to_vec().into();
         let mut request = Message::default();
         request.set_msg_type(MessageType::MsgReadIndex);
@@ -178,7 +178,7 @@ impl Group {
             self.rounds.pop_front();
             if round.number == number && round.term == self.term() {
                 let round = if planted::is(Planted::LeaseFromReceiveTimes) {
-                    ReadRound { sent: planted::noted_time(), ..round }
+                    ReadHeartbeatRound { sent: planted::noted_time(), ..round }
                 } else {
                     round
                 };
@@ -200,7 +200,7 @@ impl Group {
         }
         self.followers.heartbeat_answered(NodeId(message.from));
         let number = <[u8; 8]>::try_from(&message.context[..]).map(u64::from_be_bytes);
-        let waits = |round: &ReadRound| number.is_ok_and(|number| round.number <= number);
+        let waits = |round: &ReadHeartbeatRound| number.is_ok_and(|number| round.number <= number);
         if self.rounds.front().is_some_and(waits) {
             self.asking.answered(NodeId(message.from));
         }

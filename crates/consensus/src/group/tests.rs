@@ -38,12 +38,12 @@ fn started_in(world: &World, node: NodeId, seed: u64, later: Duration) -> Group 
         LogBatch { group: GROUP, entries: vec![entry], sync: true, ..LogBatch::default() },
     );
     let voters = (1..=3).map(NodeId).collect();
-    let start = GroupStart {
+    let start = GroupStartParams {
         group: GROUP,
         node,
         pace: Pace::default(),
         hard_state: HardState { term: Term(1), vote: NodeId(0), commit: Index(1) },
-        configuration: Configuration { voters, ..Configuration::default() },
+        configuration: MembershipConfig { voters, ..MembershipConfig::default() },
         applied: Index(0),
         snapshot: None,
         doubt: None,
@@ -137,14 +137,14 @@ fn a_member_that_has_two_changes_in_its_log_goes_by_the_first_whatever_commit_in
     let (mut log, _) = World::new().open().unwrap();
     let entries = vec![promote(1, 4), promote(2, 5)];
     write(&mut log, LogBatch { group: GROUP, entries, sync: true, ..LogBatch::default() });
-    let start = GroupStart {
+    let start = GroupStartParams {
         group: GROUP,
         node: NodeId(3),
         pace: Pace::default(),
         hard_state: HardState { term: Term(1), vote: NodeId(1), commit: Index(0) },
-        configuration: Configuration {
+        configuration: MembershipConfig {
             voters: (1..=3).map(NodeId).collect(),
-            ..Configuration::default()
+            ..MembershipConfig::default()
         },
         applied: Index(0),
         snapshot: None,
@@ -216,12 +216,12 @@ fn an_applied_membership_change_is_still_committed_after_a_crash_of_an_idle_memb
 
 #[test]
 fn who_offers_a_snapshot_hears_whether_it_will_be_installed() {
-    let mark = |index: u64, term: u64| SnapshotMark {
+    let mark = |index: u64, term: u64| SnapshotMetadata {
         index: Index(index),
         term: Term(term),
-        configuration: Configuration {
+        configuration: MembershipConfig {
             voters: (1..=3).map(NodeId).collect(),
-            ..Configuration::default()
+            ..MembershipConfig::default()
         },
     };
     let mut group = started(1, Duration::ZERO);
@@ -239,9 +239,9 @@ fn a_request_for_a_snapshot_ends_when_one_is_made_and_comes_again_if_that_does_n
     let mut group = started(1, Duration::ZERO);
     let is_refused = |group: &Group, to| raft::Storage::snapshot(group.raw.store(), 0, to).is_err();
     let voters = (1..=3).map(NodeId).collect();
-    let configuration = Configuration { voters, ..Configuration::default() };
+    let configuration = MembershipConfig { voters, ..MembershipConfig::default() };
     assert!(is_refused(&group, 2));
-    group.snapshot_made(SnapshotMark { index: Index(1), term: Term(1), configuration });
+    group.snapshot_made(SnapshotMetadata { index: Index(1), term: Term(1), configuration });
     assert!(!is_refused(&group, 2));
     assert!(!group.take_snapshot_wanted());
     assert!(is_refused(&group, 4), "it was added after the snapshot");

@@ -20,7 +20,7 @@ const FILE: &str = "ballast";
 
 /// Whether the ballast file currently reserves disk space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BallastState {
+pub(super) enum EmergencySpaceState {
     /// The ballast file does not exist yet. The disk may have been full from the start.
     Missing,
     /// The ballast file occupies its reserved disk space.
@@ -30,35 +30,38 @@ pub(super) enum BallastState {
 }
 
 /// A file that reserves disk space, which the log frees when a write fails on a full disk.
-pub(super) struct Ballast {
+pub(super) struct EmergencySpaceFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     bytes: u64,
-    pub(super) state: BallastState,
+    pub(super) state: EmergencySpaceState,
 }
 
-impl Ballast {
+impl EmergencySpaceFile {
     /// Determines the state of the ballast file in `dir`. `bytes` is the space that it should
     /// reserve.
     pub(super) fn find(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> io::Result<Self> {
         let path = dir.join(FILE);
         let state = match disk.exists(&path)? {
-            false => BallastState::Missing,
-            true if disk.open(&path, OpenMode::Read)?.is_empty()? => BallastState::Empty,
-            true => BallastState::Full,
+            false => EmergencySpaceState::Missing,
+            true if disk.open(&path, OpenMode::Read)?.is_empty()? => EmergencySpaceState::Empty,
+            true => EmergencySpaceState::Full,
         };
         Ok(Self { disk, path, bytes, state })
     }
 
     /// Creates or refills the ballast file. On failure, the file's state is unchanged.
     pub(super) fn fill(&mut self) -> io::Result<()> {
-        let mode =
-            if self.state == BallastState::Missing { OpenMode::CreateNew } else { OpenMode::Write };
+        let mode = if self.state == EmergencySpaceState::Missing {
+            OpenMode::CreateNew
+        } else {
+            OpenMode::Write
+        };
         let file = self.disk.open(&self.path, mode)?;
         let filled = file.reserve(self.bytes).and_then(|()| file.sync_all());
         if filled.is_ok() {
-            self.state = BallastState::Full;
-        } else if self.state == BallastState::Missing {
+            self.state = EmergencySpaceState::Full;
+        } else if self.state == EmergencySpaceState::Missing {
             drop(file);
             self.disk.remove(&self.path)?;
         }
@@ -71,7 +74,7 @@ impl Ballast {
         file.set_len(0)?;
         // Some file systems free the blocks only after an fsync.
         file.sync_all()?;
-        self.state = BallastState::Empty;
+        self.state = EmergencySpaceState::Empty;
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use super::segment::{self, OpenSegment, SegmentDescriptor};
 
 /// Why a segment wasn't created.
 #[derive(Debug)]
-pub(super) enum CreateError {
+pub(super) enum SegmentCreateError {
     /// The disk is full, or too many files are open. No data is lost, and the caller can retry.
     Later(io::Error),
     /// An fsync or a write has failed, so the log must be closed.
@@ -55,14 +55,14 @@ impl UnfinishedSegment {
         disk: &dyn Disk,
         dir: &Path,
         name: SegmentDescriptor,
-    ) -> Result<Self, CreateError> {
+    ) -> Result<Self, SegmentCreateError> {
         let path = segment::path(dir, name.id);
-        let file = disk.open(&path, OpenMode::CreateNew).map_err(CreateError::Later)?;
+        let file = disk.open(&path, OpenMode::CreateNew).map_err(SegmentCreateError::Later)?;
         let reserved = file.begin_allocation(name.bytes.into());
         let draft = Self { segment: OpenSegment { name, path, file }, filled_bytes: 0 };
         match reserved {
             Ok(()) => Ok(draft),
-            Err(error) => Err(draft.give_up(disk, CreateError::Later(error))),
+            Err(error) => Err(draft.give_up(disk, SegmentCreateError::Later(error))),
         }
     }
 
@@ -76,10 +76,10 @@ impl UnfinishedSegment {
         disk: &dyn Disk,
         dir: &Path,
         filled_bytes: u32,
-    ) -> Result<ZeroFillOutcome, CreateError> {
+    ) -> Result<ZeroFillOutcome, SegmentCreateError> {
         let zeros = self.filled_bytes.into()..filled_bytes.into();
         if let Err(error) = self.segment.file.continue_allocation(zeros) {
-            return Err(self.give_up(disk, CreateError::Later(error)));
+            return Err(self.give_up(disk, SegmentCreateError::Later(error)));
         }
         self.filled_bytes = filled_bytes;
         if filled_bytes < self.segment.name.bytes {
@@ -91,24 +91,24 @@ impl UnfinishedSegment {
         }
     }
 
-    fn complete(&self, disk: &dyn Disk, dir: &Path) -> Result<(), CreateError> {
+    fn complete(&self, disk: &dyn Disk, dir: &Path) -> Result<(), SegmentCreateError> {
         let OpenSegment { name, path, file } = &self.segment;
         match file.write_at(&[io::IoSlice::new(&name.header())], 0) {
-            Err(error) if is_full(&error) => return Err(CreateError::Later(error)),
-            other => other.at("write segment", path).map_err(CreateError::Failed)?,
+            Err(error) if is_full(&error) => return Err(SegmentCreateError::Later(error)),
+            other => other.at("write segment", path).map_err(SegmentCreateError::Failed)?,
         }
-        file.sync_all().at("sync segment", path).map_err(CreateError::Failed)?;
+        file.sync_all().at("sync segment", path).map_err(SegmentCreateError::Failed)?;
         match disk.sync_dir(dir) {
-            Err(error) if is_short_of_files(&error) => Err(CreateError::Later(error)),
-            other => other.at("sync directory", dir).map_err(CreateError::Failed),
+            Err(error) if is_short_of_files(&error) => Err(SegmentCreateError::Later(error)),
+            other => other.at("sync directory", dir).map_err(SegmentCreateError::Failed),
         }
     }
 
     /// Removes the unfinished file to free its space, unless the device has failed. Returns
     /// `error`.
-    fn give_up(self, disk: &dyn Disk, error: CreateError) -> CreateError {
+    fn give_up(self, disk: &dyn Disk, error: SegmentCreateError) -> SegmentCreateError {
         drop(self.segment.file);
-        if let CreateError::Later(_) = error {
+        if let SegmentCreateError::Later(_) = error {
             // If the removal fails, recovery removes the file at the next start.
             disk.remove(&self.segment.path).unwrap_or_default();
         }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use quorate_env::disk::is_short_of_files;
 use quorate_env::{Disk, DiskFile, Rng};
 
-use super::ballast::{self, Ballast};
-use super::draft::{CreateError, UnfinishedSegment, ZeroFillOutcome, ZeroFillProgress};
+use super::ballast::{self, EmergencySpaceFile};
+use super::draft::{SegmentCreateError, UnfinishedSegment, ZeroFillOutcome, ZeroFillProgress};
 use super::error::{IoErrorContext, LogError};
 use super::manifest::{MANIFEST, Manifest, SEGMENTS_MAX};
 use super::segment::{self, OpenSegment, SegmentDescriptor};
@@ -22,7 +22,7 @@ pub(super) struct SegmentFileWorker {
     manifest: Manifest,
     file: Box<dyn DiskFile>,
     next_id: u64,
-    ballast: Ballast,
+    ballast: EmergencySpaceFile,
     /// The next segment, while it is only partly filled with zeros.
     draft: Option<UnfinishedSegment>,
     /// The last attempt to create a segment failed because too many files are open.
@@ -39,7 +39,7 @@ impl std::fmt::Debug for SegmentFileWorker {
 
 /// The file changes that the file worker makes in one job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct FileChanges {
+pub(super) struct SegmentFileJob {
     /// The ids and end offsets of segments to seal, because the log no longer appends to them.
     pub(super) seal: Vec<(u64, u32)>,
     /// The ids of the segments to remove.
@@ -51,12 +51,12 @@ pub(super) struct FileChanges {
     /// The id of an unused spare segment that is too small, and that the new segment replaces.
     pub(super) replaces: Option<u64>,
     /// Whether to refill or empty the ballast file.
-    pub(super) ballast: Option<BallastAction>,
+    pub(super) ballast: Option<EmergencySpaceAction>,
 }
 
 /// An operation on the ballast file, which reserves disk space for emergencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BallastAction {
+pub(super) enum EmergencySpaceAction {
     /// Create or refill the ballast file, if the disk has space.
     Fill,
     /// Truncate the ballast file to free its space.
@@ -71,7 +71,7 @@ impl SegmentFileWorker {
         manifest: Manifest,
         file: Box<dyn DiskFile>,
         next_id: u64,
-        ballast: Ballast,
+        ballast: EmergencySpaceFile,
     ) -> Self {
         let (disk, rng) = (Arc::clone(&env.disk), Arc::clone(&env.rng));
         Self {
@@ -88,7 +88,7 @@ impl SegmentFileWorker {
     }
 
     /// Returns whether the ballast file currently reserves disk space.
-    pub(super) fn ballast(&self) -> ballast::BallastState {
+    pub(super) fn ballast(&self) -> ballast::EmergencySpaceState {
         self.ballast.state
     }
 
@@ -115,30 +115,33 @@ impl SegmentFileWorker {
     /// A write or an fsync has failed. The disk's content is unknown until the next recovery.
     pub(super) fn revise(
         &mut self,
-        revision: &FileChanges,
+        revision: &SegmentFileJob,
     ) -> Result<Option<OpenSegment>, LogError> {
         // Empty the ballast file first, because a log write is waiting for its space.
-        if revision.ballast == Some(BallastAction::Empty) {
-            self.handle_ballast(BallastAction::Empty);
+        if revision.ballast == Some(EmergencySpaceAction::Empty) {
+            self.handle_ballast(EmergencySpaceAction::Empty);
         }
         let created = self.revise_segments(revision)?;
-        if revision.ballast == Some(BallastAction::Fill) {
-            self.handle_ballast(BallastAction::Fill);
+        if revision.ballast == Some(EmergencySpaceAction::Fill) {
+            self.handle_ballast(EmergencySpaceAction::Fill);
         }
         Ok(created)
     }
 
-    fn handle_ballast(&mut self, handling: BallastAction) {
+    fn handle_ballast(&mut self, handling: EmergencySpaceAction) {
         let handled = match handling {
-            BallastAction::Fill => self.ballast.fill(),
-            BallastAction::Empty => self.ballast.empty(),
+            EmergencySpaceAction::Fill => self.ballast.fill(),
+            EmergencySpaceAction::Empty => self.ballast.empty(),
         };
         if let Err(error) = handled {
             tracing::debug!(%error, ?handling, "the log's ballast stays as it is");
         }
     }
 
-    fn revise_segments(&mut self, revision: &FileChanges) -> Result<Option<OpenSegment>, LogError> {
+    fn revise_segments(
+        &mut self,
+        revision: &SegmentFileJob,
+    ) -> Result<Option<OpenSegment>, LogError> {
         if !revision.seal.is_empty() || !revision.remove.is_empty() {
             self.seal(&revision.seal);
             self.manifest.segments.retain(|segment| !revision.remove.contains(&segment.id));
@@ -183,18 +186,18 @@ impl SegmentFileWorker {
         };
         let stepped = draft.and_then(|it| it.step(&*self.disk, &self.dir, progress.filled_bytes));
         self.short_of_files =
-            matches!(&stepped, Err(CreateError::Later(error)) if is_short_of_files(error));
+            matches!(&stepped, Err(SegmentCreateError::Later(error)) if is_short_of_files(error));
         match stepped {
             Ok(ZeroFillOutcome::Whole(created)) => Ok(Some(created)),
             Ok(ZeroFillOutcome::Draft(draft)) => {
                 self.draft = Some(draft);
                 Ok(None)
             }
-            Err(CreateError::Later(error)) => {
+            Err(SegmentCreateError::Later(error)) => {
                 tracing::warn!(%error, "no new log segment yet; trying again later");
                 Ok(None)
             }
-            Err(CreateError::Failed(error)) => Err(error),
+            Err(SegmentCreateError::Failed(error)) => Err(error),
         }
     }
 
@@ -225,10 +228,10 @@ impl SegmentFileWorker {
     fn store(&mut self) -> Result<(), LogError> {
         let path = self.dir.join(MANIFEST);
         let stored = self.manifest.store(&*self.file, &path);
-        if self.ballast.state == ballast::BallastState::Full
+        if self.ballast.state == ballast::EmergencySpaceState::Full
             && stored.as_ref().is_err_and(LogError::is_full)
         {
-            self.handle_ballast(BallastAction::Empty);
+            self.handle_ballast(EmergencySpaceAction::Empty);
             return self.manifest.store(&*self.file, &path);
         }
         stored

@@ -41,7 +41,7 @@ impl IndexedEntry {
 
 /// The in-memory state and entry positions of one Raft group.
 #[derive(Debug)]
-pub(super) struct GroupIndex {
+pub(super) struct GroupEntryIndex {
     /// The state after all submitted batches.
     pub(super) state: GroupMetadata,
     /// The state after all batches that have been assigned a position in a segment.
@@ -52,14 +52,14 @@ pub(super) struct GroupIndex {
     bytes_end: u64,
 }
 
-impl Default for GroupIndex {
+impl Default for GroupEntryIndex {
     fn default() -> Self {
         let (state, placed) = (GroupMetadata::default(), GroupMetadata::default());
         Self { state, placed, first: Index(1), slots: VecDeque::new(), bytes_end: 0 }
     }
 }
 
-impl GroupIndex {
+impl GroupEntryIndex {
     /// Returns the index of the first entry, or of the next entry if there are no entries.
     pub(super) fn first(&self) -> Index {
         self.first

@@ -20,20 +20,20 @@ use quorate_env::{Clock, Disk, Env, Lane, Mono};
 use tokio::sync::oneshot;
 
 use self::pace::LastIoTimes;
-use self::space::NextSegmentAction;
+use self::space::SegmentPreallocationDecision;
 use super::ballast;
 use super::batch::LogBatch;
 use super::draft::ZeroFillProgress;
 use super::encoder::END_BYTES;
 use super::error::{LogError, SubmitError, WriteFailure};
-use super::files::{FileChanges, SegmentFileWorker};
-use super::index::{GroupIndex, LiveEntryCountUpdater};
-use super::latency::LatencyHistory;
+use super::files::{SegmentFileJob, SegmentFileWorker};
+use super::index::{GroupEntryIndex, LiveEntryCountUpdater};
+use super::latency::RecentWriteLatencies;
 use super::record::{Position, SaltedPosition, record_bytes};
 use super::segment::{OpenSegment, SegmentDescriptor, Segments};
 use super::state::STATE_BYTES;
 use super::writer::{WriteJob, WriteOutcome, Writer};
-use super::{LogConfig, WriteCompletion, WriteTicket};
+use super::{LogConfig, LogWriteId, WriteCompletion};
 use crate::id::GroupId;
 
 /// Once this many bytes are queued, the batches are written even if none has `sync: true`.
@@ -47,9 +47,9 @@ const HERE_USUAL_TIME: Duration = Duration::from_millis(5);
 /// After a write this slow, only the worker thread writes until that sample leaves the history.
 const HERE_WORST_TIME: Duration = Duration::from_millis(100);
 
-type GroupIndexes = BTreeMap<GroupId, GroupIndex>;
-type WriterReply = (Box<Writer>, WriteOutcome);
-type FileWorkerReply = (Box<SegmentFileWorker>, Result<Option<OpenSegment>, LogError>);
+type EntryIndexByGroup = BTreeMap<GroupId, GroupEntryIndex>;
+type FinishedWrite = (Box<Writer>, WriteOutcome);
+type FinishedFileJob = (Box<SegmentFileWorker>, Result<Option<OpenSegment>, LogError>);
 
 /// Holds the log writer while it is idle, or the channel on which a busy writer returns.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ enum WriterState {
     /// The writer can accept a job.
     Idle(Box<Writer>),
     /// The writer is executing a job, and returns on this channel with the result.
-    Busy(oneshot::Receiver<WriterReply>),
+    Busy(oneshot::Receiver<FinishedWrite>),
     /// The job has failed because the disk is full, and will be retried at the given time.
     Refused(Box<Writer>, Box<WriteJob>, Mono),
     /// The writer is unavailable, because a failure has closed the log.
@@ -70,14 +70,14 @@ enum FileWorkerState {
     /// The file worker can accept a job.
     Idle(Box<SegmentFileWorker>),
     /// The file worker is executing a job, and returns on this channel with the result.
-    Busy(oneshot::Receiver<FileWorkerReply>, SpareSegmentRequest),
+    Busy(oneshot::Receiver<FinishedFileJob>, SegmentCreationStatus),
     /// The file worker is unavailable, because a failure has closed the log.
     Gone,
 }
 
 /// Whether the file worker's current job includes creating a segment.
 #[derive(Debug)]
-enum SpareSegmentRequest {
+enum SegmentCreationStatus {
     Nothing,
     /// The job creates a segment, or zero-fills a part of it. The value is the existing spare if
     /// that is too small; the new segment is then created in one step and replaces it.
@@ -125,7 +125,7 @@ pub(super) struct WriteQueue {
     /// True if the last attempt to create a segment failed because too many files are open, not
     /// because the disk is full.
     short_of_files: bool,
-    ballast: ballast::BallastState,
+    ballast: ballast::EmergencySpaceState,
     /// The earliest time for the next attempt to refill the ballast file.
     ballast_retry: Option<Mono>,
     /// The size of records that fit into no existing segment, and that the next segment must hold.
@@ -135,7 +135,7 @@ pub(super) struct WriteQueue {
     bytes_max: u64,
     /// The ids and end offsets of finished segments that the manifest does not yet list as sealed.
     seals: Vec<(u64, u32)>,
-    batches: VecDeque<(WriteTicket, LogBatch, u64)>,
+    batches: VecDeque<(LogWriteId, LogBatch, u64)>,
     queued_bytes: u64,
     /// The number of queued batches with `sync: true`.
     awaited: usize,
@@ -143,15 +143,15 @@ pub(super) struct WriteQueue {
     /// The bytes that `grant` has reserved for proposals since the last submission or poll.
     granted: u64,
     /// The tickets of the batches in the write that is in progress.
-    writing: Vec<WriteTicket>,
+    writing: Vec<LogWriteId>,
     /// When the write in progress began.
     writing_since: Option<Mono>,
     done: VecDeque<WriteCompletion>,
-    last_ticket: WriteTicket,
-    settled: WriteTicket,
-    latency: LatencyHistory,
+    last_ticket: LogWriteId,
+    settled: LogWriteId,
+    latency: RecentWriteLatencies,
     /// The durations of whole writes, including the handoff to the worker thread and back.
-    writes: LatencyHistory,
+    writes: RecentWriteLatencies,
 }
 
 impl std::fmt::Debug for WriteQueue {
@@ -208,10 +208,10 @@ impl WriteQueue {
             writing: Vec::new(),
             writing_since: None,
             done: VecDeque::new(),
-            last_ticket: WriteTicket(0),
-            settled: WriteTicket(0),
-            latency: LatencyHistory::default(),
-            writes: LatencyHistory::default(),
+            last_ticket: LogWriteId(0),
+            settled: LogWriteId(0),
+            latency: RecentWriteLatencies::default(),
+            writes: RecentWriteLatencies::default(),
         }
     }
 
@@ -220,7 +220,7 @@ impl WriteQueue {
         self.durable
     }
 
-    pub(super) fn next_ticket(&mut self) -> WriteTicket {
+    pub(super) fn next_ticket(&mut self) -> LogWriteId {
         self.last_ticket.0 += 1;
         self.last_ticket
     }
@@ -235,7 +235,7 @@ impl WriteQueue {
     }
 
     /// Queues a batch that the caller has already validated.
-    pub(super) fn push(&mut self, ticket: WriteTicket, batch: LogBatch, bytes: u64) {
+    pub(super) fn push(&mut self, ticket: LogWriteId, batch: LogBatch, bytes: u64) {
         self.granted = 0;
         self.awaited += usize::from(batch.sync);
         self.queued_bytes += bytes;
@@ -271,7 +271,7 @@ impl WriteQueue {
     }
 
     /// Collects the results of finished jobs and starts new jobs. Returns false if nothing changed.
-    pub(super) fn step(&mut self, groups: &mut GroupIndexes) -> bool {
+    pub(super) fn step(&mut self, groups: &mut EntryIndexByGroup) -> bool {
         self.poll_writer() | self.poll_files() | self.write(groups) | self.keep(groups.len() + 1)
     }
 
@@ -317,7 +317,7 @@ impl WriteQueue {
             Poll::Pending => return false,
             Poll::Ready(answer) => answer,
         };
-        let asked = std::mem::replace(asked, SpareSegmentRequest::Nothing);
+        let asked = std::mem::replace(asked, SegmentCreationStatus::Nothing);
         match answer {
             Some((files, Ok(created))) => {
                 self.short_of_files = files.is_short_of_files();
@@ -344,10 +344,10 @@ impl WriteQueue {
 
     /// Processes the result of a file worker job: a new segment becomes the spare, and a failed
     /// creation schedules a retry.
-    fn take_spare(&mut self, created: Option<OpenSegment>, asked: SpareSegmentRequest) {
+    fn take_spare(&mut self, created: Option<OpenSegment>, asked: SegmentCreationStatus) {
         // A job that was not asked for a segment must not count as a failed creation, even if the
         // log has used up the spare in the meantime.
-        let SpareSegmentRequest::Segment(outgrown) = asked else { return };
+        let SegmentCreationStatus::Segment(outgrown) = asked else { return };
         if self.draft.is_some() {
             self.activity.filled_at = self.clock.now();
             return;
@@ -366,7 +366,7 @@ impl WriteQueue {
     }
 
     /// Starts the next write, or retries one that hit a full disk. Returns true if a write started.
-    fn write(&mut self, groups: &mut GroupIndexes) -> bool {
+    fn write(&mut self, groups: &mut EntryIndexByGroup) -> bool {
         if self.failure.is_some() {
             return false;
         }
@@ -404,7 +404,7 @@ impl WriteQueue {
         if is_short { self.write_lane.run_here(write) } else { self.write_lane.submit(write) }
     }
 
-    fn next_job(&mut self, groups: &mut GroupIndexes) -> Option<Box<WriteJob>> {
+    fn next_job(&mut self, groups: &mut EntryIndexByGroup) -> Option<Box<WriteJob>> {
         if self.awaited == 0 && !self.flush && self.queued_bytes < LAZY_BYTES_MAX {
             return None;
         }
@@ -444,7 +444,7 @@ impl WriteQueue {
 
     /// Assigns positions at the end of the log to the records of a batch, in the order of
     /// [`super::encoder::Encoder::batch`].
-    fn place(&mut self, groups: &mut GroupIndexes, ticket: WriteTicket, batch: &LogBatch) {
+    fn place(&mut self, groups: &mut EntryIndexByGroup, ticket: LogWriteId, batch: &LogBatch) {
         let before = self.tail.at.offset;
         let end = u64::from(before) + batch.bytes();
         if batch.reset_to.is_some() {
@@ -477,17 +477,17 @@ impl WriteQueue {
         let is_gentle = self.keep_gentle_part(&mut remove);
         let due = self.spare_retry.is_none_or(|retry| self.clock.now() >= retry);
         let next = self.next_segment(&remove, groups);
-        if next == NextSegmentAction::IsThere {
+        if next == SegmentPreallocationDecision::IsThere {
             (self.wanted, self.spare_retry) = (0, self.spare_retry.filter(|_| !due));
         }
         let create = match next {
-            NextSegmentAction::Continue(draft) => self.next_step(draft),
-            NextSegmentAction::Make(bytes) if due || !remove.is_empty() => {
+            SegmentPreallocationDecision::Continue(draft) => self.next_step(draft),
+            SegmentPreallocationDecision::Make(bytes) if due || !remove.is_empty() => {
                 self.next_step(ZeroFillProgress { bytes, filled_bytes: 0 })
             }
-            NextSegmentAction::Make(_)
-            | NextSegmentAction::IsThere
-            | NextSegmentAction::IsTooMuch => None,
+            SegmentPreallocationDecision::Make(_)
+            | SegmentPreallocationDecision::IsThere
+            | SegmentPreallocationDecision::IsTooMuch => None,
         };
         let ballast = self.ballast_needs();
         if remove.is_empty() && create.is_none() && ballast.is_none() {
@@ -507,18 +507,18 @@ impl WriteQueue {
             if self.draft.is_none() {
                 self.wanted = 0;
             }
-            SpareSegmentRequest::Segment(self.spare.take())
+            SegmentCreationStatus::Segment(self.spare.take())
         } else {
-            SpareSegmentRequest::Nothing
+            SegmentCreationStatus::Nothing
         };
         let replaces = match &asked {
-            SpareSegmentRequest::Segment(outgrown) => {
+            SegmentCreationStatus::Segment(outgrown) => {
                 outgrown.as_ref().map(|outgrown| outgrown.name.id)
             }
-            SpareSegmentRequest::Nothing => None,
+            SegmentCreationStatus::Nothing => None,
         };
         let seal = std::mem::take(&mut self.seals);
-        let revision = FileChanges { seal, remove, is_gentle, create, replaces, ballast };
+        let revision = SegmentFileJob { seal, remove, is_gentle, create, replaces, ballast };
         let (sender, receiver) = oneshot::channel();
         self.files = FileWorkerState::Busy(receiver, asked);
         self.files_lane.submit(Box::new(move || {

@@ -35,21 +35,21 @@ impl EntryLocation {
 }
 
 /// A prepared read, which can be done on any thread.
-pub struct LogReader {
+pub struct PreparedLogRead {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     pub(super) group: GroupId,
     pub(super) wanted: Vec<EntryLocation>,
 }
 
-impl std::fmt::Debug for LogReader {
+impl std::fmt::Debug for PreparedLogRead {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (group, entries) = (self.group, self.wanted.len());
-        f.debug_struct("LogReader").field("group", &group).field("entries", &entries).finish()
+        f.debug_struct("PreparedLogRead").field("group", &group).field("entries", &entries).finish()
     }
 }
 
-impl LogReader {
+impl PreparedLogRead {
     /// Reads and checks the entries. Blocks.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 //!
 //! 1. The manifest lists the segments. Sealed segments must be valid up to their recorded end. For
 //!    the others, [`classify_end`] determines whether the end is clean, torn, in doubt or damaged.
-//! 2. [`Replay`] turns the records into one index and one state per group.
+//! 2. [`ReplayedLogState`] turns the records into one index and one state per group.
 //! 3. Records after the highest durable mark may exist only in the page cache (after kill -9, or
 //!    after a failed fsync whose pages count as clean), so reading them proves nothing. Recovery
 //!    copies them to a new segment, fsyncs it, and reads it back, because the only other copy is
@@ -19,18 +19,18 @@ use std::sync::Arc;
 use quorate_env::disk::{self, DirLock};
 use quorate_env::{Disk, DiskFile, Env, OpenMode};
 
-use super::ballast::Ballast;
+use super::ballast::EmergencySpaceFile;
 use super::encoder::{END_BYTES, Encoder};
 use super::error::{IoErrorContext, LogError};
 use super::files::SegmentFileWorker;
 use super::index::LiveEntryCountUpdater;
 use super::manifest::{MANIFEST, Manifest};
-use super::reader::{EntryLocation, LogReader};
+use super::reader::{EntryLocation, PreparedLogRead};
 use super::record::{HEADER_BYTES, Position, RecordKind, record_bytes};
-use super::replay::Replay;
+use super::replay::ReplayedLogState;
 use super::segment::{self, OpenSegment, SEGMENT_HEADER_BYTES, SegmentDescriptor, read_header};
 use super::state::STATE_BYTES;
-use super::torn_write::{TailVerdict, TruncationReason, classify_end};
+use super::torn_write::{SegmentTailStatus, TruncationReason, classify_end};
 use super::walk::SegmentScan;
 use super::{LogConfig, TailTruncation};
 use crate::exact::read_exact;
@@ -46,7 +46,7 @@ const FIRST_PART: u64 = 4;
 /// The state of a recovered log that is ready for writes.
 #[derive(Debug)]
 pub(super) struct RecoveredLog {
-    pub(super) replay: Replay,
+    pub(super) replay: ReplayedLogState,
     pub(super) files: SegmentFileWorker,
     /// The segment to append to. `tail` is the offset of the next write in that segment.
     pub(super) active: OpenSegment,
@@ -79,13 +79,13 @@ pub(super) fn open(env: &Env, dir: &Path, config: &LogConfig) -> Result<Recovere
     check_unnamed(disk, dir, &manifest, &ids)?;
     let path = dir.join(MANIFEST);
     let file = disk.open(&path, OpenMode::Write).at("open manifest", &path)?;
-    let ballast = Ballast::find(Arc::clone(&env.disk), dir, config.reserve_bytes);
+    let ballast = EmergencySpaceFile::find(Arc::clone(&env.disk), dir, config.reserve_bytes);
     let ballast = ballast.at("look for the ballast file, which reserves disk space", dir)?;
     let named = manifest.segments.iter().map(|segment| segment.id);
     let next_id = named.chain(ids).max().unwrap_or(0).saturating_add(1);
     let (sealed, open) =
         manifest.segments.iter().copied().partition(|name: &SegmentDescriptor| name.end.is_some());
-    let mut recovery = Recovery {
+    let mut recovery = LogRecoveryState {
         env,
         dir,
         config,
@@ -94,7 +94,7 @@ pub(super) fn open(env: &Env, dir: &Path, config: &LogConfig) -> Result<Recovere
         walks: Vec::new(),
         durable: Position::default(),
         cuts: Vec::new(),
-        replay: Replay::default(),
+        replay: ReplayedLogState::default(),
         buffer: Vec::new(),
         files: SegmentFileWorker::new(env, dir.to_owned(), manifest, file, next_id, ballast),
     };
@@ -125,7 +125,7 @@ fn check_unnamed(
     Ok(())
 }
 
-struct Recovery<'a> {
+struct LogRecoveryState<'a> {
     env: &'a Env,
     dir: &'a Path,
     config: &'a LogConfig,
@@ -136,13 +136,13 @@ struct Recovery<'a> {
     /// Everything before this position is certainly durable.
     durable: Position,
     cuts: Vec<TailTruncation>,
-    replay: Replay,
+    replay: ReplayedLogState,
     files: SegmentFileWorker,
     /// The read buffer, which is reused for each segment.
     buffer: Vec<u8>,
 }
 
-impl Recovery<'_> {
+impl LogRecoveryState<'_> {
     fn path(&self, id: u64) -> PathBuf {
         segment::path(self.dir, id)
     }
@@ -204,11 +204,11 @@ impl Recovery<'_> {
             .map_err(|(offset, what)| LogError::damage(&self.path(name.id), offset, what))
     }
 
-    fn note(&mut self, walk: &SegmentScan, verdict: &TailVerdict) {
+    fn note(&mut self, walk: &SegmentScan, verdict: &SegmentTailStatus) {
         let reason = match verdict {
-            TailVerdict::Clean => return,
-            TailVerdict::Torn => TruncationReason::Torn,
-            TailVerdict::InDoubt(lost) => {
+            SegmentTailStatus::Clean => return,
+            SegmentTailStatus::Torn => TruncationReason::Torn,
+            SegmentTailStatus::InDoubt(lost) => {
                 self.replay.doubt(lost);
                 TruncationReason::InDoubt
             }
@@ -351,7 +351,7 @@ impl Recovery<'_> {
         wanted: Vec<EntryLocation>,
     ) -> Result<(), LogError> {
         let (disk, dir) = (Arc::clone(&self.env.disk), self.dir.to_owned());
-        let entries = LogReader { disk, dir, group: id, wanted }.read()?;
+        let entries = PreparedLogRead { disk, dir, group: id, wanted }.read()?;
         let Some(group) = self.replay.groups.get_mut(&id) else { return Ok(()) };
         for entry in &entries {
             let mut sink = LiveEntryCountUpdater { segments: &mut self.replay.segments, batch: 0 };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::index::{GroupIndex, LiveEntryCountUpdater};
+use super::index::{GroupEntryIndex, LiveEntryCountUpdater};
 use super::record::{Position, RecordKind};
 use super::segment::Segments;
 use super::state::PossibleEntryLoss;
@@ -11,14 +11,14 @@ use super::walk::{ScannedRecord, SegmentScan};
 use crate::id::{GroupId, NodeId};
 
 #[derive(Debug, Default)]
-pub(super) struct Replay {
+pub(super) struct ReplayedLogState {
     /// The state and index of each group, rebuilt from the records replayed so far.
-    pub(super) groups: BTreeMap<GroupId, GroupIndex>,
+    pub(super) groups: BTreeMap<GroupId, GroupEntryIndex>,
     /// Each segment's count of live entries. The caller inserts a segment before replaying it.
     pub(super) segments: Segments,
 }
 
-impl Replay {
+impl ReplayedLogState {
     /// Replays all records of a segment. If a record contradicts earlier records, returns its
     /// offset and the reason.
     pub(super) fn walk(&mut self, walk: &SegmentScan) -> Result<(), (u32, &'static str)> {

@@ -120,7 +120,7 @@ impl std::fmt::Debug for OpenSegment {
 
 /// The in-memory metadata that determines when a segment can be removed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SegmentLiveness {
+pub(super) struct SegmentLiveEntries {
     /// The segment's id, salt and size.
     pub(super) name: SegmentDescriptor,
     /// The number of entries in the segment that are still part of some group's log.
@@ -130,7 +130,7 @@ pub(super) struct SegmentLiveness {
     pub(super) dead_since: u64,
 }
 
-impl SegmentLiveness {
+impl SegmentLiveEntries {
     /// Creates the metadata of a segment that has no live entries yet.
     pub(super) fn new(name: SegmentDescriptor) -> Self {
         Self { name, live: 0, dead_since: 0 }
@@ -139,12 +139,12 @@ impl SegmentLiveness {
 
 /// All segments that contain records or soon will.
 #[derive(Debug, Default)]
-pub(super) struct Segments(pub(super) BTreeMap<u64, SegmentLiveness>);
+pub(super) struct Segments(pub(super) BTreeMap<u64, SegmentLiveEntries>);
 
 impl Segments {
     /// Adds a segment.
     pub(super) fn insert(&mut self, name: SegmentDescriptor) {
-        self.0.insert(name.id, SegmentLiveness::new(name));
+        self.0.insert(name.id, SegmentLiveEntries::new(name));
     }
 
     /// Returns the id, salt and size of segment `id`.
@@ -173,7 +173,7 @@ impl Segments {
     /// removed, because removing a later segment would resurrect the older entries that it has
     /// replaced.
     pub(super) fn dead_prefix(&self, durable: Position, settled: u64) -> Vec<u64> {
-        let dead = |segment: &&SegmentLiveness| {
+        let dead = |segment: &&SegmentLiveEntries| {
             segment.live == 0 && segment.dead_since <= settled && segment.name.id < durable.segment
         };
         self.0.values().take_while(dead).map(|segment| segment.name.id).collect()

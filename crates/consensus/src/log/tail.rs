@@ -15,7 +15,7 @@ const BLOCKS_MAX: usize = 256;
 
 /// A cached copy of the log's last, partly written disk block.
 #[derive(Debug)]
-pub(super) struct LastBlock {
+pub(super) struct TailBlockCache {
     /// The file offset at which the last successful write ended, or `None` if it is unknown.
     end: Option<u64>,
     /// The content of the last block, up to the offset `end`.
@@ -23,7 +23,7 @@ pub(super) struct LastBlock {
     blocks: Blocks,
 }
 
-impl LastBlock {
+impl TailBlockCache {
     /// Creates an empty cache. The first write loads the last block from the file.
     pub(super) fn new() -> Self {
         Self { end: None, last: Vec::with_capacity(BLOCK_BYTES), blocks: Blocks::new(BLOCKS_MAX) }
@@ -109,7 +109,7 @@ mod tests {
         let file = disk.open(Path::new("d/log"), OpenMode::CreateNew).unwrap();
         file.write_at(&[IoSlice::new(b"header")], 0).unwrap();
         let mut expected = b"header".to_vec();
-        let mut tail = LastBlock::new();
+        let mut tail = TailBlockCache::new();
         let block = BLOCK_BYTES;
         for (byte, len) in (1..).zip([1, 0, 5, block - 12, block, 3, 2 * block, 300 * block, 7, 1])
         {

@@ -78,7 +78,7 @@ pub(super) struct TruncatedEntries {
 
 /// The classification of the end of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum TailVerdict {
+pub(super) enum SegmentTailStatus {
     /// The segment ends with a valid record, so nothing is truncated.
     Clean,
     /// An incomplete write is truncated. It was never fsynced, so no acknowledged entry is lost.
@@ -102,7 +102,7 @@ pub(super) struct LogCorruption {
 pub(super) fn classify_end(
     walks: &[SegmentScan],
     durable: Position,
-) -> Result<Vec<TailVerdict>, LogCorruption> {
+) -> Result<Vec<SegmentTailStatus>, LogCorruption> {
     let last = walks.iter().rposition(SegmentScan::has_content).unwrap_or(0);
     let mut verdicts = Vec::with_capacity(walks.len());
     for (i, walk) in walks.iter().enumerate() {
@@ -122,19 +122,19 @@ pub(super) fn classify_end(
 
 /// Classifies a segment that is followed by segments with records. The segment must end exactly at
 /// the durable mark of the first write in the next segment.
-fn followed(walk: &SegmentScan, later: &[SegmentScan]) -> Result<TailVerdict, LogCorruption> {
+fn followed(walk: &SegmentScan, later: &[SegmentScan]) -> Result<SegmentTailStatus, LogCorruption> {
     let at = Position { segment: walk.segment, offset: walk.stop };
     let named =
         later.iter().flat_map(SegmentScan::marks).filter(|mark| mark.segment == walk.segment).max();
     match named {
-        Some(mark) if mark == at => Ok(TailVerdict::Clean),
+        Some(mark) if mark == at => Ok(SegmentTailStatus::Clean),
         _ => Err(LogCorruption { at, what: "records are missing before the next segment" }),
     }
 }
 
-fn tail(walk: &SegmentScan, at: Position) -> Result<TailVerdict, LogCorruption> {
+fn tail(walk: &SegmentScan, at: Position) -> Result<SegmentTailStatus, LogCorruption> {
     let tail = &walk.tail;
-    let Some(nonzero_end) = tail.nonzero_end else { return Ok(TailVerdict::Clean) };
+    let Some(nonzero_end) = tail.nonzero_end else { return Ok(SegmentTailStatus::Clean) };
     let reach = match &tail.broken {
         Some(header) => header.end(at.offset),
         None => at.offset.checked_add(HEADER_BYTES),
@@ -143,10 +143,10 @@ fn tail(walk: &SegmentScan, at: Position) -> Result<TailVerdict, LogCorruption> 
     // The write is torn only if nothing follows the invalid record. An all-zero header with data
     // after it is not a torn write, because a write starts with its first byte.
     if tail.behind.is_empty() && stops_inside {
-        return Ok(TailVerdict::Torn);
+        return Ok(SegmentTailStatus::Torn);
     }
     if tail.lost_block {
-        return Ok(TailVerdict::InDoubt(lost(walk)));
+        return Ok(SegmentTailStatus::InDoubt(lost(walk)));
     }
     let what = match tail.behind.is_empty() {
         true => "a record is not valid, and this is not a torn write",

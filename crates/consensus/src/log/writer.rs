@@ -14,7 +14,7 @@ use super::error::{WriteFailure, is_full};
 use super::record::{Position, SaltedPosition};
 use super::segment::OpenSegment;
 use super::state::GroupMetadata;
-use super::tail::LastBlock;
+use super::tail::TailBlockCache;
 use crate::id::GroupId;
 
 /// Appends to the active segment. This value moves to a worker thread with each job, and moves back
@@ -24,7 +24,7 @@ pub(super) struct Writer {
     path: PathBuf,
     /// The segment's size.
     bytes: u32,
-    tail: LastBlock,
+    tail: TailBlockCache,
     clock: Arc<dyn Clock>,
     /// The directory lock, which excludes other processes for as long as this writer can write.
     _lock: Box<dyn DirLock>,
@@ -69,7 +69,7 @@ impl Writer {
     /// Creates a writer that appends to `segment`.
     pub(super) fn new(segment: OpenSegment, clock: Arc<dyn Clock>, lock: Box<dyn DirLock>) -> Self {
         let OpenSegment { path, file, name } = segment;
-        Self { file, path, bytes: name.bytes, tail: LastBlock::new(), clock, _lock: lock }
+        Self { file, path, bytes: name.bytes, tail: TailBlockCache::new(), clock, _lock: lock }
     }
 
     /// Encodes, writes and fsyncs the records of `job`.

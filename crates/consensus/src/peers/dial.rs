@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::nonce::Nonce;
 use super::secret::{ACCEPTOR, DIALLER};
-use super::{ConnectionPurpose, Hello, Secret, Welcome, encrypted};
+use super::{ConnectionPurpose, HandshakeAcceptance, Hello, Secret, encrypted};
 
 /// The maximum size of a handshake message.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 4096;
@@ -55,7 +55,7 @@ impl DialError {
 /// An outgoing connection whose handshake the peer has accepted.
 pub struct DialledConnection {
     /// The accepting node's information about itself.
-    pub welcome: Welcome,
+    pub welcome: HandshakeAcceptance,
     /// The stream to the peer, ready for the data that follows the handshake.
     pub stream: Box<dyn Stream>,
     /// Whether the connection is encrypted.
@@ -168,7 +168,7 @@ async fn shake(
     put_message(&mut stream, &said).await?;
     let HelloResponse { welcome: heard, offer, proof } =
         hear_welcome(env, secret, &mut stream, &said).await?;
-    let welcome = Welcome::decode(heard.clone()).map(|(welcome, _)| welcome);
+    let welcome = HandshakeAcceptance::decode(heard.clone()).map(|(welcome, _)| welcome);
     if let Some(why) = welcome.iter().find_map(|it| hello.info.sharding.mismatch(it.info.sharding))
     {
         return Err(DialError::Refused(why));
@@ -238,7 +238,7 @@ async fn hear_welcome(
 ) -> Result<HelloResponse, DialError> {
     let heard = async {
         let welcome = take_message(stream).await?;
-        let nonce = Welcome::decode(welcome.clone()).map(|(_, nonce)| nonce);
+        let nonce = HandshakeAcceptance::decode(welcome.clone()).map(|(_, nonce)| nonce);
         let offer = nonce.ok().and_then(|nonce| nonce.offer(secret, said));
         let proof = if offer.is_some() { Bytes::new() } else { take_message(stream).await? };
         Ok::<_, io::Error>(HelloResponse { welcome, offer, proof })

@@ -17,9 +17,9 @@
 //! acceptor -> dialler    the same, VERDICT
 //! ```
 //!
-//! In a sharded cluster, [`Sharding`] follows the nonce in both messages. Later versions may append
-//! more data, which this version ignores. (Versions up to 0.1.0 reject such a message as malformed.
-//! To reach them, resend the message without the additional data.)
+//! In a sharded cluster, [`NodeShardingRole`] follows the nonce in both messages. Later versions
+//! may append more data, which this version ignores. (Versions up to 0.1.0 reject such a message as
+//! malformed. To reach them, resend the message without the additional data.)
 //!
 //! Each proof is HMAC-SHA-256 with the cluster's secret. It covers a label that differs per side
 //! and all bytes exchanged so far, so that a proof can be neither replayed nor reflected. Nothing
@@ -30,8 +30,8 @@ use bytes::Bytes;
 use super::cluster_id::ClusterId;
 use super::node_info::{Formats, NodeInfo};
 use super::nonce::Nonce;
-use super::sharding::Sharding;
-use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
+use super::sharding::NodeShardingRole;
+use crate::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use crate::{Index, NodeId, Term};
 
 /// The format of handshake and frames. Members with another format are refused.
@@ -86,7 +86,7 @@ impl ConnectionPurpose {
         }
     }
 
-    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+    fn read(reader: &mut WireReader) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             1 => Self::Control,
             2 => Self::Bulk,
@@ -119,7 +119,7 @@ pub struct Hello {
 
 /// The accepting node's response to HELLO, which describes that node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Welcome {
+pub struct HandshakeAcceptance {
     /// The accepting node's information about itself.
     pub info: NodeInfo,
     /// The accepting node's wall clock, in Unix milliseconds.
@@ -146,7 +146,7 @@ fn put_info(out: &mut Vec<u8>, info: &NodeInfo) {
     put_varint(out, info.formats.highest);
 }
 
-fn read_info(reader: &mut Reader) -> Result<NodeInfo, DecodeError> {
+fn read_info(reader: &mut WireReader) -> Result<NodeInfo, DecodeError> {
     Ok(NodeInfo {
         cluster: ClusterId(reader.varint()?),
         node: NodeId(reader.varint()?),
@@ -164,7 +164,7 @@ fn read_info(reader: &mut Reader) -> Result<NodeInfo, DecodeError> {
         expect: reader.varint()?,
         pledge: ClusterId(reader.varint()?),
         formats: Formats { lowest: reader.varint()?, highest: reader.varint()? },
-        sharding: Sharding::None,
+        sharding: NodeShardingRole::None,
     })
 }
 
@@ -199,7 +199,7 @@ impl Hello {
     }
 
     pub(super) fn decode(bytes: Bytes) -> Result<(Self, Nonce), HelloError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = WireReader::new(bytes);
         let format = reader.varint()?;
         if format != WIRE_FORMAT {
             return Err(HelloError::Format(format));
@@ -210,12 +210,12 @@ impl Hello {
             Self { purpose, info, to: NodeId(reader.varint()?), to_instance: reader.varint()? };
         let nonce = Nonce::read(&mut reader)?;
         hello.info.run = nonce.run();
-        hello.info.sharding = Sharding::read(&mut reader)?;
+        hello.info.sharding = NodeShardingRole::read(&mut reader)?;
         Ok((hello, nonce))
     }
 }
 
-impl Welcome {
+impl HandshakeAcceptance {
     /// Encodes WELCOME. The authentication proof, which covers these bytes, is sent separately.
     pub(super) fn encode(&self, nonce: &Nonce) -> Vec<u8> {
         let mut out = Vec::with_capacity(160);
@@ -228,7 +228,7 @@ impl Welcome {
     }
 
     pub(super) fn decode(bytes: Bytes) -> Result<(Self, Nonce), HelloError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = WireReader::new(bytes);
         let format = reader.varint()?;
         if format != WIRE_FORMAT {
             return Err(HelloError::Format(format));
@@ -236,7 +236,7 @@ impl Welcome {
         let mut welcome = Self { info: read_info(&mut reader)?, wall_ms: reader.varint()? };
         let nonce = Nonce::read(&mut reader)?;
         welcome.info.run = nonce.run();
-        welcome.info.sharding = Sharding::read(&mut reader)?;
+        welcome.info.sharding = NodeShardingRole::read(&mut reader)?;
         Ok((welcome, nonce))
     }
 }
@@ -264,7 +264,7 @@ mod tests {
             expect: 3,
             pledge: ClusterId(u64::MAX),
             formats: Formats { lowest: 1, highest: 2 },
-            sharding: Sharding::Root { shards: 4 },
+            sharding: NodeShardingRole::Root { shards: 4 },
         };
         Hello { purpose: ConnectionPurpose::Bulk, info, to: NodeId(1), to_instance: 4 }
     }
@@ -273,8 +273,11 @@ mod tests {
     fn a_hello_and_a_welcome_come_back_as_they_were_said() {
         let nonce = Nonce::of(hello().info.run, [1, 2, 3, 4]);
         assert_eq!(Hello::decode(hello().encode(&nonce).into()), Ok((hello(), nonce)));
-        let welcome = Welcome { info: hello().info, wall_ms: 123_456 };
-        assert_eq!(Welcome::decode(welcome.encode(&nonce).into()), Ok((welcome, nonce)));
+        let welcome = HandshakeAcceptance { info: hello().info, wall_ms: 123_456 };
+        assert_eq!(
+            HandshakeAcceptance::decode(welcome.encode(&nonce).into()),
+            Ok((welcome, nonce))
+        );
     }
 
     #[test]
@@ -292,9 +295,9 @@ mod tests {
         let nonce = Nonce::of(hello().info.run, [0; 4]);
         let said = [&hello().encode(&nonce), &more[..]].concat();
         assert_eq!(Hello::decode(said.into()), Ok((hello(), nonce)));
-        let welcome = Welcome { info: hello().info, wall_ms: 123_456 };
+        let welcome = HandshakeAcceptance { info: hello().info, wall_ms: 123_456 };
         let said = [&welcome.encode(&nonce), &more[..]].concat();
-        assert_eq!(Welcome::decode(said.into()), Ok((welcome, nonce)));
+        assert_eq!(HandshakeAcceptance::decode(said.into()), Ok((welcome, nonce)));
     }
 
     #[test]
@@ -308,7 +311,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
             drop(Hello::decode(bytes.clone().into()));
-            drop(Welcome::decode(bytes.into()));
+            drop(HandshakeAcceptance::decode(bytes.into()));
         }
     }
 }

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 
 use super::{FrameKind, LinkKind};
-use crate::{NodeId, Share};
+use crate::{NodeId, ReplicaResourceShare};
 
 /// Connections are not read while more than this many bytes are queued.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -29,7 +29,7 @@ pub(super) enum TrafficKind {
 
 /// A received frame, or a change in the state of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum PeerEvent {
     /// A frame from a member.
     Frame {
         /// The sender.
@@ -47,7 +47,7 @@ pub enum Event {
 
 #[derive(Default)]
 struct InboxState {
-    events: VecDeque<Event>,
+    events: VecDeque<PeerEvent>,
     bytes: usize,
     snapshot_bytes: usize,
     reader: Option<Waker>,
@@ -55,7 +55,7 @@ struct InboxState {
     /// For each incoming link: the sender's process ID (`run`) and the newest connection's number.
     newest: BTreeMap<(NodeId, LinkKind), (u64, u64)>,
     connections: u64,
-    share: Share,
+    share: ReplicaResourceShare,
     bytes_max: usize,
     snapshot_bytes_max: usize,
 }
@@ -74,7 +74,7 @@ pub struct Inbox(Rc<RefCell<InboxState>>);
 
 impl Default for Inbox {
     fn default() -> Self {
-        Self::new(Share::WHOLE)
+        Self::new(ReplicaResourceShare::WHOLE)
     }
 }
 
@@ -86,33 +86,33 @@ impl std::fmt::Debug for Inbox {
 
 impl Inbox {
     /// Creates an empty inbox for a member with this `share` of the node's limits.
-    pub fn new(share: Share) -> Self {
+    pub fn new(share: ReplicaResourceShare) -> Self {
         let inbox = Self(Rc::default());
         inbox.keep_to(share);
         inbox
     }
 
     /// Resizes the inbox's limits to a new `share` of the node's limits.
-    pub fn keep_to(&self, share: Share) {
+    pub fn keep_to(&self, share: ReplicaResourceShare) {
         let mut state = self.0.borrow_mut();
         (state.share, state.bytes_max) = (share, share.of(WAITING_BYTES_MAX));
         state.snapshot_bytes_max = share.of(SNAPSHOT_BYTES_MAX);
         state.wake_writers();
     }
 
-    pub(super) fn share(&self) -> Share {
+    pub(super) fn share(&self) -> ReplicaResourceShare {
         self.0.borrow().share
     }
 
     /// Adds an event and wakes the owner.
-    pub(super) fn push(&self, event: Event) {
+    pub(super) fn push(&self, event: PeerEvent) {
         let mut state = self.0.borrow_mut();
         match &event {
-            Event::Frame { kind: FrameKind::Snapshot, payload, .. } => {
+            PeerEvent::Frame { kind: FrameKind::Snapshot, payload, .. } => {
                 state.snapshot_bytes += payload.len();
             }
-            Event::Frame { payload, .. } => state.bytes += payload.len(),
-            Event::Up(..) | Event::Down(..) => {}
+            PeerEvent::Frame { payload, .. } => state.bytes += payload.len(),
+            PeerEvent::Up(..) | PeerEvent::Down(..) => {}
         }
         state.events.push_back(event);
         if let Some(waker) = state.reader.take() {
@@ -151,11 +151,11 @@ impl Inbox {
 
     /// Removes the oldest event. A snapshot chunk counts against the limit until [`Inbox::settle`]
     /// is called for it.
-    pub fn pop(&self) -> Option<Event> {
+    pub fn pop(&self) -> Option<PeerEvent> {
         let mut state = self.0.borrow_mut();
         let event = state.events.pop_front()?;
         match &event {
-            Event::Frame { kind, payload, .. } if *kind != FrameKind::Snapshot => {
+            PeerEvent::Frame { kind, payload, .. } if *kind != FrameKind::Snapshot => {
                 state.bytes -= payload.len();
                 state.wake_writers();
             }
@@ -194,8 +194,8 @@ impl InboxState {
 mod tests {
     use super::*;
 
-    fn frame(kind: FrameKind, bytes: usize) -> Event {
-        Event::Frame { from: NodeId(1), kind, payload: Bytes::from(vec![0; bytes]) }
+    fn frame(kind: FrameKind, bytes: usize) -> PeerEvent {
+        PeerEvent::Frame { from: NodeId(1), kind, payload: Bytes::from(vec![0; bytes]) }
     }
 
     #[test]

@@ -20,8 +20,8 @@ use super::node_info::NodeInfo;
 use super::nonce::Nonce;
 use super::secret::{ACCEPTOR, DIALLER};
 use super::{
-    AdmissionPolicy, ConnectionPurpose, Event, FrameKind, Hello, Inbox, LinkKind, Secret, Welcome,
-    encrypted, frame,
+    ConnectionPurpose, FrameKind, HandshakeAcceptance, Hello, Inbox, LinkKind, PeerAdmissionPolicy,
+    PeerEvent, Secret, encrypted, frame,
 };
 
 /// The initial size of a connection's read buffer, and the minimum space reserved when it grows.
@@ -35,7 +35,7 @@ const READ_BYTES_MAX: usize = 1024 * 1024;
 pub async fn accept(
     env: &Env,
     secret: &Secret,
-    admission: &dyn AdmissionPolicy,
+    admission: &dyn PeerAdmissionPolicy,
     inbox: &Inbox,
     beat_every: Duration,
     stream: Box<dyn Stream>,
@@ -72,7 +72,7 @@ pub async fn accept(
 }
 
 /// Accepts a relay or shard connection only from this cluster, and only if it names this member.
-fn admit_relay(admission: &dyn AdmissionPolicy, hello: &Hello) -> Result<(), String> {
+fn admit_relay(admission: &dyn PeerAdmissionPolicy, hello: &Hello) -> Result<(), String> {
     let own = admission.info();
     if own.cluster.0 == 0 || (own.cluster, own.node) != (hello.info.cluster, hello.to) {
         return Err(format!("another node answers at its address: {}", own.name));
@@ -85,7 +85,7 @@ fn admit_relay(admission: &dyn AdmissionPolicy, hello: &Hello) -> Result<(), Str
 async fn shake(
     env: &Env,
     secret: &Secret,
-    admission: &dyn AdmissionPolicy,
+    admission: &dyn PeerAdmissionPolicy,
     mut stream: Box<dyn Stream>,
 ) -> io::Result<Option<(Hello, Box<dyn Stream>)>> {
     let mut magic = [0; PEER_MAGIC.len()];
@@ -138,7 +138,7 @@ async fn prove(
     mut stream: Box<dyn Stream>,
     (hello, nonce): (&[u8], Nonce),
 ) -> io::Result<Option<Box<dyn Stream>>> {
-    let welcome = Welcome { info, wall_ms: env.clock.wall_ms() };
+    let welcome = HandshakeAcceptance { info, wall_ms: env.clock.wall_ms() };
     let own = Nonce::draw(env, welcome.info.run);
     if let Some(shared) = &secret.accepted().find(|it| nonce.offer(it, b"").is_some()) {
         let ours = welcome.encode(&own.offering(shared, hello));
@@ -161,7 +161,7 @@ async fn prove(
 }
 
 pub(super) async fn read_frames(
-    admission: &dyn AdmissionPolicy,
+    admission: &dyn PeerAdmissionPolicy,
     inbox: &Inbox,
     hello: &Hello,
     beat: KeepaliveTimer,
@@ -185,7 +185,7 @@ pub(super) async fn read_frames(
                     if kind == FrameKind::Snapshot {
                         incoming.freight = TrafficKind::Snapshots;
                     }
-                    inbox.push(Event::Frame { from, kind, payload });
+                    inbox.push(PeerEvent::Frame { from, kind, payload });
                 }
                 Ok(None) => break,
                 Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
@@ -204,14 +204,14 @@ pub(super) async fn read_frames(
     }
 }
 
-/// A guard that registers an incoming connection with [`AdmissionPolicy`] until it is dropped.
+/// A guard that registers an incoming connection with [`PeerAdmissionPolicy`] until it is dropped.
 struct ConnectedPeerGuard<'a> {
-    admission: &'a dyn AdmissionPolicy,
+    admission: &'a dyn PeerAdmissionPolicy,
     info: &'a NodeInfo,
 }
 
 impl<'a> ConnectedPeerGuard<'a> {
-    fn of(admission: &'a dyn AdmissionPolicy, info: &'a NodeInfo) -> Self {
+    fn of(admission: &'a dyn PeerAdmissionPolicy, info: &'a NodeInfo) -> Self {
         admission.speaks(info, true);
         Self { admission, info }
     }

@@ -19,9 +19,10 @@ use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::outbox::Outbox;
 use super::sharding::PASSING_REFUSAL;
 use super::{
-    AdmissionPolicy, ConnectionPurpose, Event, FrameKind, Hello, Inbox, LinkKind, Secret, Welcome,
+    ConnectionPurpose, FrameKind, HandshakeAcceptance, Hello, Inbox, LinkKind, PeerAdmissionPolicy,
+    PeerEvent, Secret,
 };
-use crate::{NodeId, Share};
+use crate::{NodeId, ReplicaResourceShare};
 
 /// The most bytes that may be queued on one link. Further frames are dropped, and only Raft
 /// messages are sent again.
@@ -42,13 +43,13 @@ pub(super) struct LinkTarget {
 pub(super) struct LinkContext {
     pub(super) env: Env,
     pub(super) secret: Secret,
-    pub(super) admission: Rc<dyn AdmissionPolicy>,
+    pub(super) admission: Rc<dyn PeerAdmissionPolicy>,
     pub(super) inbox: Inbox,
     pub(super) beat_every: Duration,
 }
 
 /// A connection to one member for one kind of traffic, opened again whenever it breaks.
-pub(super) struct Link {
+pub(super) struct ReconnectingPeerLink {
     to: LinkTarget,
     queue: RefCell<Outbox>,
     /// The queue limit for Raft messages, which Raft retries. Other frames are not retried, so they
@@ -59,8 +60,8 @@ pub(super) struct Link {
     waker: RefCell<Option<Waker>>,
 }
 
-impl Link {
-    pub(super) fn new(to: LinkTarget, share: Share) -> Rc<Self> {
+impl ReconnectingPeerLink {
+    pub(super) fn new(to: LinkTarget, share: ReplicaResourceShare) -> Rc<Self> {
         Rc::new(Self {
             to,
             queue: RefCell::default(),
@@ -71,7 +72,7 @@ impl Link {
         })
     }
 
-    pub(super) fn keep_to(&self, share: Share) {
+    pub(super) fn keep_to(&self, share: ReplicaResourceShare) {
         self.raft_bytes_max.set(share.of(QUEUE_BYTES_MAX));
     }
 
@@ -118,7 +119,7 @@ impl Link {
 }
 
 /// Connects to the link's member and sends frames, and reconnects until the link is closed.
-pub(super) async fn run(link: Rc<Link>, parts: LinkContext) {
+pub(super) async fn run(link: Rc<ReconnectingPeerLink>, parts: LinkContext) {
     let mut backoff = BACKOFF_MIN;
     let mut last_error = String::new();
     let mut down_since = parts.env.clock.now();
@@ -129,7 +130,7 @@ pub(super) async fn run(link: Rc<Link>, parts: LinkContext) {
                 backoff = BACKOFF_MIN;
                 last_error.clear();
                 link.up.set(true);
-                parts.inbox.push(Event::Up(link.to.node, link.to.link_kind));
+                parts.inbox.push(PeerEvent::Up(link.to.node, link.to.link_kind));
                 let beat = KeepaliveTimer::new(&parts.env, parts.beat_every);
                 let stretch = || parts.admission.stretch(link.to.node);
                 let ended = pump(&link, stream, beat, &stretch).await;
@@ -137,7 +138,7 @@ pub(super) async fn run(link: Rc<Link>, parts: LinkContext) {
                 down_since = parts.env.clock.now();
                 // Free the queued frames, because they will never reach the peer.
                 link.queue.take();
-                parts.inbox.push(Event::Down(link.to.node, link.to.link_kind));
+                parts.inbox.push(PeerEvent::Down(link.to.node, link.to.link_kind));
                 tracing::debug!(
                     node = link.to.node.0, link = ?link.to.link_kind, ?ended,
                     "link down"
@@ -167,7 +168,10 @@ pub(super) async fn run(link: Rc<Link>, parts: LinkContext) {
     }
 }
 
-async fn dial_once(link: &Link, parts: &LinkContext) -> Result<Box<dyn Stream>, DialError> {
+async fn dial_once(
+    link: &ReconnectingPeerLink,
+    parts: &LinkContext,
+) -> Result<Box<dyn Stream>, DialError> {
     let purpose = match link.to.link_kind {
         LinkKind::Control => ConnectionPurpose::Control,
         LinkKind::Bulk => ConnectionPurpose::Bulk,
@@ -188,7 +192,7 @@ async fn dial_once(link: &Link, parts: &LinkContext) -> Result<Box<dyn Stream>, 
         let (node, addr) = (link.to.node.0, &link.to.addr);
         tracing::warn!(node, addr, "the connection to this member is not encrypted: upgrade it");
     }
-    let Welcome { info, wall_ms } = &dialled.welcome;
+    let HandshakeAcceptance { info, wall_ms } = &dialled.welcome;
     let mut info = info.clone();
     if info.node.0 == 0 {
         // The peer sent WELCOME before it adopted the node ID from our HELLO.
@@ -201,7 +205,7 @@ async fn dial_once(link: &Link, parts: &LinkContext) -> Result<Box<dyn Stream>, 
 /// Sends queued frames until the connection breaks, and coalesces them into as few writes as
 /// possible.
 pub(super) async fn pump(
-    link: &Link,
+    link: &ReconnectingPeerLink,
     stream: Box<dyn Stream>,
     beat: KeepaliveTimer,
     stretch: &dyn Fn() -> u32,

@@ -2,7 +2,7 @@
 //! formats that it supports.
 
 use super::cluster_id::ClusterId;
-use super::sharding::Sharding;
+use super::sharding::NodeShardingRole;
 use crate::{Index, NodeId, Term};
 
 /// What a node says about itself in every handshake.
@@ -45,7 +45,7 @@ pub struct NodeInfo {
     /// The range of cluster formats that the node supports.
     pub formats: Formats,
     /// The node's role in a sharded cluster.
-    pub sharding: Sharding,
+    pub sharding: NodeShardingRole,
 }
 
 /// The inclusive range of cluster format versions that a binary supports.

@@ -17,7 +17,7 @@ use quorate_env::Env;
 use quorate_env::cipher::Shown;
 
 use super::Secret;
-use crate::codec::{DecodeError, Reader};
+use crate::codec::{DecodeError, WireReader};
 
 const BYTES: usize = 32;
 const RUN_BYTES: usize = 8;
@@ -83,7 +83,7 @@ impl Nonce {
         out.extend_from_slice(&self.0);
     }
 
-    pub(super) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+    pub(super) fn read(reader: &mut WireReader) -> Result<Self, DecodeError> {
         let bytes = reader.take(BYTES)?;
         bytes.first_chunk().map(|bytes| Self(*bytes)).ok_or(DecodeError::Short)
     }

@@ -10,7 +10,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::dial::take_message;
 use super::{ClusterId, Hello};
-use crate::codec::{DecodeError, Reader, put_varint};
+use crate::codec::{DecodeError, WireReader, put_varint};
 
 /// The prefix of handshake rejections that are expected in every shard split, because the parent's
 /// members and the learners do not perform its steps simultaneously.
@@ -22,11 +22,12 @@ pub const PASSING_REFUSAL: Duration = Duration::from_secs(10);
 
 /// A node's role in a sharded cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Sharding {
+pub enum NodeShardingRole {
     /// The node has no shards. If it is in no cluster yet, it may still join a sharded one.
     #[default]
     None,
-    /// The node is embedded in a program that can't run shards. Encoded like [`Sharding::None`].
+    /// The node is embedded in a program that can't run shards. Encoded like
+    /// [`NodeShardingRole::None`].
     Unsupported,
     /// The sender is its node's member of the root group, or wants to become one.
     Root {
@@ -56,7 +57,7 @@ const ROOT: u8 = 1;
 const SHARD: u8 = 2;
 const SPLIT: u8 = 3;
 
-impl Sharding {
+impl NodeShardingRole {
     /// Returns the shard that the handshake is for, or 0 if it is not for a shard.
     pub fn shard(self) -> u16 {
         if let Self::Shard { shard, .. } = self.called() { shard } else { 0 }
@@ -97,8 +98,8 @@ impl Sharding {
     }
 
     /// Decodes the role. Ignores an unknown tag, which belongs to a later version.
-    pub(super) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
-        let number = |reader: &mut Reader| {
+    pub(super) fn read(reader: &mut WireReader) -> Result<Self, DecodeError> {
+        let number = |reader: &mut WireReader| {
             u16::try_from(reader.varint()?).ok().filter(|it| *it > 0).ok_or(DecodeError::Range)
         };
         Ok(match reader.u8() {
@@ -156,32 +157,39 @@ pub async fn named_shard(mut stream: Box<dyn Stream>) -> io::Result<(u16, Box<dy
 mod tests {
     use super::*;
 
-    const ROOT_OF_4: Sharding = Sharding::Root { shards: 4 };
+    const ROOT_OF_4: NodeShardingRole = NodeShardingRole::Root { shards: 4 };
 
-    fn shard(shard: u16, root: u64) -> Sharding {
-        Sharding::Shard { shard, root: ClusterId(root) }
+    fn shard(shard: u16, root: u64) -> NodeShardingRole {
+        NodeShardingRole::Shard { shard, root: ClusterId(root) }
     }
 
     #[test]
     fn its_bytes_are_fixed_and_come_back() {
-        let cases = [(Sharding::None, &[][..]), (ROOT_OF_4, &[1, 4]), (shard(3, 9), &[2, 3, 9])];
-        let split = Sharding::Split { parent: 0, root: ClusterId(9), number: 5 };
+        let cases =
+            [(NodeShardingRole::None, &[][..]), (ROOT_OF_4, &[1, 4]), (shard(3, 9), &[2, 3, 9])];
+        let split = NodeShardingRole::Split { parent: 0, root: ClusterId(9), number: 5 };
         for (sharding, bytes) in cases.into_iter().chain([(split, &[3, 0, 9, 5][..])]) {
             let mut out = Vec::new();
             sharding.put(&mut out);
             assert_eq!(out, bytes);
-            assert_eq!(Sharding::read(&mut Reader::new(out.into())), Ok(sharding));
+            assert_eq!(NodeShardingRole::read(&mut WireReader::new(out.into())), Ok(sharding));
         }
     }
 
     #[test]
     fn the_member_of_a_shard_speaks_only_to_that_shard_of_its_own_cluster() {
         assert_eq!(shard(1, 9).mismatch(shard(1, 9)), None);
-        for other in [shard(2, 9), shard(1, 8), ROOT_OF_4, Sharding::None, Sharding::Unsupported] {
+        for other in [
+            shard(2, 9),
+            shard(1, 8),
+            ROOT_OF_4,
+            NodeShardingRole::None,
+            NodeShardingRole::Unsupported,
+        ] {
             assert!(shard(1, 9).mismatch(other).is_some(), "{other:?}");
             assert!(other.mismatch(shard(1, 9)).is_some(), "{other:?}");
         }
-        assert_eq!(Sharding::None.mismatch(ROOT_OF_4), None);
-        assert!(Sharding::Unsupported.mismatch(ROOT_OF_4).is_some());
+        assert_eq!(NodeShardingRole::None.mismatch(ROOT_OF_4), None);
+        assert!(NodeShardingRole::Unsupported.mismatch(ROOT_OF_4).is_some());
     }
 }

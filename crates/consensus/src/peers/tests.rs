@@ -60,7 +60,7 @@ fn encrypting(connection: u8) -> Secret {
 
 struct AdmitAllPeers;
 
-impl AdmissionPolicy for AdmitAllPeers {
+impl PeerAdmissionPolicy for AdmitAllPeers {
     fn info(&self) -> NodeInfo {
         NodeInfo { cluster: ClusterId(1), node: NodeId(7), run: 5, ..NodeInfo::default() }
     }
@@ -241,7 +241,7 @@ fn a_frame_that_arrives_on_a_replaced_connection_does_not_follow_those_of_the_ne
         };
         let next = async || {
             poll_fn(|cx| inbox.poll_ready(cx)).await;
-            let Some(Event::Frame { payload, .. }) = inbox.pop() else { panic!("no frame") };
+            let Some(PeerEvent::Frame { payload, .. }) = inbox.pop() else { panic!("no frame") };
             payload[0]
         };
         let (mut old, mut new) = (open().await, open().await);

@@ -18,10 +18,10 @@ use quorate_env::{Disk, DiskFile, OpenMode};
 
 use self::reader::SnapshotInput;
 use crate::codec::{put_bytes, put_varint};
-use crate::tail::SnapshotMark;
+use crate::tail::SnapshotMetadata;
 use crate::{GroupId, Index};
 
-pub use self::reader::{PieceReader, SnapshotReader};
+pub use self::reader::{SnapshotReader, StreamingSnapshotReader};
 
 const MAGIC: &[u8; 8] = b"QUORSNAP";
 const FORMAT: u32 = 1;
@@ -197,7 +197,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// The device failed, or is full.
-    pub fn writer(&self, mark: &SnapshotMark) -> Result<SnapshotWriter, SnapshotError> {
+    pub fn writer(&self, mark: &SnapshotMetadata) -> Result<SnapshotWriter, SnapshotError> {
         let path = self.temporary("making");
         let file = self.create(&path)?;
         let (encoder, head) = SnapshotEncoder::start(self.group, mark);
@@ -209,8 +209,8 @@ impl SnapshotStore {
     }
 
     /// Creates a reader for a snapshot that arrives in pieces. `name` identifies it in errors.
-    pub fn piece_reader(&self, name: String) -> PieceReader {
-        PieceReader::new(self.group, name)
+    pub fn piece_reader(&self, name: String) -> StreamingSnapshotReader {
+        StreamingSnapshotReader::new(self.group, name)
     }
 
     /// Opens a snapshot file and checks its header.
@@ -244,7 +244,7 @@ impl std::fmt::Debug for SnapshotEncoder {
 
 impl SnapshotEncoder {
     /// Starts encoding the snapshot that `mark` describes. Returns the encoder and the file header.
-    pub fn start(group: GroupId, mark: &SnapshotMark) -> (Self, Vec<u8>) {
+    pub fn start(group: GroupId, mark: &SnapshotMetadata) -> (Self, Vec<u8>) {
         let mut header = Vec::new();
         put_varint(&mut header, group.0);
         put_varint(&mut header, mark.index.0);

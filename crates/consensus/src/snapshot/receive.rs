@@ -1,6 +1,6 @@
 //! Receives the pieces of a snapshot in order, for one transfer at a time.
 
-use super::Piece;
+use super::SnapshotTransferPiece;
 use crate::{Index, NodeId, Term};
 
 /// Describes a snapshot transfer whose last piece has arrived.
@@ -17,7 +17,7 @@ pub struct CompletedTransfer {
 }
 
 /// The destination of one transfer's pieces. Dropping the sink frees the space that they occupy.
-pub trait Sink {
+pub trait SnapshotPieceSink {
     /// The error that the sink returns if it can't store a piece.
     type Error;
 
@@ -25,7 +25,7 @@ pub trait Sink {
     ///
     /// # Errors
     /// The sink could not store the piece, which aborts the transfer.
-    fn take(&mut self, piece: &Piece) -> Result<(), Self::Error>;
+    fn take(&mut self, piece: &SnapshotTransferPiece) -> Result<(), Self::Error>;
 }
 
 /// Identifies the piece that the receiver expects next.
@@ -49,7 +49,7 @@ impl<S> Default for Receiver<S> {
     }
 }
 
-impl<S: Sink> Receiver<S> {
+impl<S: SnapshotPieceSink> Receiver<S> {
     /// Passes a piece to its transfer's sink, which `open` creates for the first piece. Returns the
     /// sink after the last piece. An out-of-order piece is ignored, because it means that an
     /// earlier piece was lost, and the sender will resend from there.
@@ -59,10 +59,10 @@ impl<S: Sink> Receiver<S> {
     pub fn take(
         &mut self,
         from: NodeId,
-        piece: &Piece,
+        piece: &SnapshotTransferPiece,
         open: impl FnOnce() -> Result<S, S::Error>,
     ) -> Result<Option<(CompletedTransfer, S)>, S::Error> {
-        let Piece { term, index, transfer, offset, .. } = *piece;
+        let SnapshotTransferPiece { term, index, transfer, offset, .. } = *piece;
         let this = ExpectedPiece { from, transfer, offset };
         if offset == 0 {
             // Drop the old sink first, because the new sink may need its space and file names.
@@ -99,10 +99,10 @@ mod tests {
     use crate::GroupId;
 
     /// A test sink that rejects any piece that begins with `!`.
-    impl Sink for Vec<u8> {
+    impl SnapshotPieceSink for Vec<u8> {
         type Error = ();
 
-        fn take(&mut self, piece: &Piece) -> Result<(), ()> {
+        fn take(&mut self, piece: &SnapshotTransferPiece) -> Result<(), ()> {
             self.extend(&piece.bytes);
             if piece.bytes.starts_with(b"!") { Err(()) } else { Ok(()) }
         }
@@ -114,7 +114,15 @@ mod tests {
         let mut receiver = Receiver::<Vec<u8>>::default();
         let take = |&(transfer, offset, text): &(u64, u64, &'static str)| {
             let (group, term, index, bytes) = (GroupId(1), Term(1), Index(1), text.into());
-            let piece = Piece { group, term, index, transfer, offset, total_bytes: 3, bytes };
+            let piece = SnapshotTransferPiece {
+                group,
+                term,
+                index,
+                transfer,
+                offset,
+                total_bytes: 3,
+                bytes,
+            };
             receiver.take(NodeId(1), &piece, || Ok(Vec::new())).transpose()
         };
         let text = |(_, bytes)| String::from_utf8(bytes).unwrap();

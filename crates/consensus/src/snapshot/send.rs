@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_env::DiskFile;
 
 use super::{SnapshotError, SnapshotStore};
-use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
+use crate::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use crate::{GroupId, Index, Term};
 
 /// The maximum number of snapshot bytes in one piece.
@@ -13,7 +13,7 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 /// A part of a snapshot file in transit. The network frame has a checksum, and the file's own
 /// checksums protect the data end to end, from the sender's disk to the receiver's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct SnapshotTransferPiece {
     /// The Raft group to which the snapshot belongs.
     pub group: GroupId,
     /// The sender's term.
@@ -31,7 +31,7 @@ pub struct Piece {
     pub bytes: Bytes,
 }
 
-impl Piece {
+impl SnapshotTransferPiece {
     /// Appends the encoded piece to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         for number in
@@ -42,12 +42,12 @@ impl Piece {
         put_bytes(out, &self.bytes);
     }
 
-    /// Reads what [`Piece::encode`] wrote.
+    /// Reads what [`SnapshotTransferPiece::encode`] wrote.
     ///
     /// # Errors
     /// The bytes are not a valid encoding of a piece.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = WireReader::new(bytes);
         let piece = Self {
             group: GroupId(reader.varint()?),
             term: Term(reader.varint()?),
@@ -80,27 +80,27 @@ pub fn encode_done(out: &mut Vec<u8>, group: GroupId, transfer: u64, arrived: bo
 /// # Errors
 /// The bytes are not a valid response to a transfer.
 pub fn decode_done(bytes: Bytes) -> Result<(GroupId, u64, bool), DecodeError> {
-    let mut reader = Reader::new(bytes);
+    let mut reader = WireReader::new(bytes);
     let done = (GroupId(reader.varint()?), reader.varint()?, reader.bool()?);
     reader.end()?;
     Ok(done)
 }
 
 /// Reads a snapshot file piece by piece. Reads block, so use this type on a worker thread.
-pub struct PieceSource {
+pub struct SnapshotPieceReader {
     file: Box<dyn DiskFile>,
     name: String,
     total_bytes: u64,
     offset: u64,
 }
 
-impl std::fmt::Debug for PieceSource {
+impl std::fmt::Debug for SnapshotPieceReader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "PieceSource({}, at {})", self.name, self.offset)
+        write!(f, "SnapshotPieceReader({}, at {})", self.name, self.offset)
     }
 }
 
-impl PieceSource {
+impl SnapshotPieceReader {
     /// Opens the snapshot at `index`.
     ///
     /// # Errors

@@ -36,7 +36,7 @@ fn tail(change_at: u64) -> CachedRaftStorage {
     }
     let log = Rc::new(RefCell::new(log));
     let mut tail =
-        CachedRaftStorage::new(GROUP, log, HardState::default(), Configuration::default());
+        CachedRaftStorage::new(GROUP, log, HardState::default(), MembershipConfig::default());
     tail.bytes_max = LIMIT_BYTES;
     tail
 }

@@ -46,7 +46,7 @@ struct Line<'a, T> {
 }
 
 #[derive(Serialize)]
-struct RecordFields<'a> {
+struct AuditEventFields<'a> {
     outcome: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     protocol: Option<&'a str>,
@@ -74,7 +74,7 @@ struct DroppedLineCount {
 pub(super) fn put(out: &mut Vec<u8>, wall_ms: u64, node: &str, record: &Record, outcome: Outcome) {
     let actor = record.actor.as_ref();
     let user = actor.and_then(|actor| actor.user.as_ref());
-    let fields = RecordFields {
+    let fields = AuditEventFields {
         outcome: outcome.as_str(),
         protocol: actor.map(|actor| actor.protocol),
         client: actor.map(|actor| actor.addr.as_str()),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::Command;
+use super::CommandArgs;
 use crate::{Error, Store};
 
 impl Store {
@@ -18,7 +18,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         fields: impl IntoIterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
     ) -> Result<usize, Error> {
-        let mut command = Command::new("HSET").arg(key);
+        let mut command = CommandArgs::new("HSET").arg(key);
         for (field, value) in fields {
             command = command.arg(field).arg(value);
         }
@@ -35,7 +35,7 @@ impl Store {
         field: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<bool, Error> {
-        Command::new("HSETNX").arg(key).arg(field).arg(value).run(self).await
+        CommandArgs::new("HSETNX").arg(key).arg(field).arg(value).run(self).await
     }
 
     /// Returns the value of a hash field, or `None` if the field does not exist.
@@ -47,7 +47,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         field: impl AsRef<[u8]>,
     ) -> Result<Option<Bytes>, Error> {
-        Command::new("HGET").arg(key).arg(field).run(self).await
+        CommandArgs::new("HGET").arg(key).arg(field).run(self).await
     }
 
     /// Returns the values of hash fields in the order of `fields`, with `None` for each missing
@@ -61,7 +61,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         fields: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<Vec<Option<Bytes>>, Error> {
-        Command::new("HMGET").arg(key).args(fields).run(self).await
+        CommandArgs::new("HMGET").arg(key).args(fields).run(self).await
     }
 
     /// Returns all fields of a hash with their values.
@@ -69,7 +69,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn hgetall(&self, key: impl AsRef<[u8]>) -> Result<BTreeMap<Bytes, Bytes>, Error> {
-        let fields: Vec<(Bytes, Bytes)> = Command::new("HGETALL").arg(key).run(self).await?;
+        let fields: Vec<(Bytes, Bytes)> = CommandArgs::new("HGETALL").arg(key).run(self).await?;
         Ok(fields.into_iter().collect())
     }
 
@@ -78,7 +78,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn hkeys(&self, key: impl AsRef<[u8]>) -> Result<Vec<Bytes>, Error> {
-        Command::new("HKEYS").arg(key).run(self).await
+        CommandArgs::new("HKEYS").arg(key).run(self).await
     }
 
     /// Returns the values of a hash, in no particular order.
@@ -86,7 +86,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn hvals(&self, key: impl AsRef<[u8]>) -> Result<Vec<Bytes>, Error> {
-        Command::new("HVALS").arg(key).run(self).await
+        CommandArgs::new("HVALS").arg(key).run(self).await
     }
 
     /// Returns true if a hash contains `field`.
@@ -98,7 +98,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         field: impl AsRef<[u8]>,
     ) -> Result<bool, Error> {
-        Command::new("HEXISTS").arg(key).arg(field).run(self).await
+        CommandArgs::new("HEXISTS").arg(key).arg(field).run(self).await
     }
 
     /// Returns the number of fields in a hash.
@@ -106,7 +106,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn hlen(&self, key: impl AsRef<[u8]>) -> Result<usize, Error> {
-        Command::new("HLEN").arg(key).run(self).await
+        CommandArgs::new("HLEN").arg(key).run(self).await
     }
 
     /// Adds `by` to the integer in a hash field, and returns the new value. A missing field counts
@@ -121,7 +121,7 @@ impl Store {
         field: impl AsRef<[u8]>,
         by: i64,
     ) -> Result<i64, Error> {
-        Command::new("HINCRBY").arg(key).arg(field).number(by).run(self).await
+        CommandArgs::new("HINCRBY").arg(key).arg(field).number(by).run(self).await
     }
 
     /// Deletes fields from a hash. Returns the number of deleted fields.
@@ -134,6 +134,6 @@ impl Store {
         key: impl AsRef<[u8]>,
         fields: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<usize, Error> {
-        Command::new("HDEL").arg(key).args(fields).run(self).await
+        CommandArgs::new("HDEL").arg(key).args(fields).run(self).await
     }
 }

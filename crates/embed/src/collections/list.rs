@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Command;
+use super::CommandArgs;
 use crate::{Error, Store};
 
-impl Command {
+impl CommandArgs {
     /// Appends the timeout to a blocking pop, and executes the command.
     async fn wait_for_element(
         self,
@@ -33,7 +33,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         elements: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<usize, Error> {
-        Command::new("LPUSH").arg(key).args(elements).run(self).await
+        CommandArgs::new("LPUSH").arg(key).args(elements).run(self).await
     }
 
     /// Appends elements to a list. Returns the new length.
@@ -46,7 +46,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         elements: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<usize, Error> {
-        Command::new("RPUSH").arg(key).args(elements).run(self).await
+        CommandArgs::new("RPUSH").arg(key).args(elements).run(self).await
     }
 
     /// Removes and returns the first element of a list, or returns `None` if the list is empty.
@@ -54,7 +54,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn lpop(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
-        Command::new("LPOP").arg(key).run(self).await
+        CommandArgs::new("LPOP").arg(key).run(self).await
     }
 
     /// Removes and returns the last element of a list, or returns `None` if the list is empty.
@@ -62,7 +62,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn rpop(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
-        Command::new("RPOP").arg(key).run(self).await
+        CommandArgs::new("RPOP").arg(key).run(self).await
     }
 
     /// Waits until one of the lists has an element, and removes the first element of that list.
@@ -81,7 +81,7 @@ impl Store {
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
         timeout: Option<Duration>,
     ) -> Result<Option<(Bytes, Bytes)>, Error> {
-        Command::new("BLPOP").args(keys).wait_for_element(self, timeout).await
+        CommandArgs::new("BLPOP").args(keys).wait_for_element(self, timeout).await
     }
 
     /// Works like [`Store::blpop`], but removes the last element of the list.
@@ -94,7 +94,7 @@ impl Store {
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
         timeout: Option<Duration>,
     ) -> Result<Option<(Bytes, Bytes)>, Error> {
-        Command::new("BRPOP").args(keys).wait_for_element(self, timeout).await
+        CommandArgs::new("BRPOP").args(keys).wait_for_element(self, timeout).await
     }
 
     /// Returns the length of a list.
@@ -102,7 +102,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn llen(&self, key: impl AsRef<[u8]>) -> Result<usize, Error> {
-        Command::new("LLEN").arg(key).run(self).await
+        CommandArgs::new("LLEN").arg(key).run(self).await
     }
 
     /// Returns the list element at `index`, or `None` if the index is out of range. The first
@@ -111,7 +111,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn lindex(&self, key: impl AsRef<[u8]>, index: i64) -> Result<Option<Bytes>, Error> {
-        Command::new("LINDEX").arg(key).number(index).run(self).await
+        CommandArgs::new("LINDEX").arg(key).number(index).run(self).await
     }
 
     /// Returns the list elements from `start` to `stop`, inclusive. Negative indexes count from the
@@ -125,7 +125,7 @@ impl Store {
         start: i64,
         stop: i64,
     ) -> Result<Vec<Bytes>, Error> {
-        Command::new("LRANGE").arg(key).number(start).number(stop).run(self).await
+        CommandArgs::new("LRANGE").arg(key).number(start).number(stop).run(self).await
     }
 
     /// Replaces the list element at `index`. Negative indexes count from the end.
@@ -139,7 +139,7 @@ impl Store {
         index: i64,
         element: impl AsRef<[u8]>,
     ) -> Result<(), Error> {
-        Command::new("LSET").arg(key).number(index).arg(element).run(self).await
+        CommandArgs::new("LSET").arg(key).number(index).arg(element).run(self).await
     }
 
     /// Removes the first `count` occurrences of `element` from a list. A negative count searches
@@ -153,7 +153,7 @@ impl Store {
         count: i64,
         element: impl AsRef<[u8]>,
     ) -> Result<usize, Error> {
-        Command::new("LREM").arg(key).number(count).arg(element).run(self).await
+        CommandArgs::new("LREM").arg(key).number(count).arg(element).run(self).await
     }
 
     /// Keeps only the list elements from `start` to `stop`, inclusive. Negative indexes count from
@@ -162,6 +162,6 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn ltrim(&self, key: impl AsRef<[u8]>, start: i64, stop: i64) -> Result<(), Error> {
-        Command::new("LTRIM").arg(key).number(start).number(stop).run(self).await
+        CommandArgs::new("LTRIM").arg(key).number(start).number(stop).run(self).await
     }
 }

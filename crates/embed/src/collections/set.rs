@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::Command;
+use super::CommandArgs;
 use crate::{Error, Store};
 
 impl Store {
@@ -18,7 +18,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         members: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<usize, Error> {
-        Command::new("SADD").arg(key).args(members).run(self).await
+        CommandArgs::new("SADD").arg(key).args(members).run(self).await
     }
 
     /// Removes members from a set. Returns the number of removed members.
@@ -31,7 +31,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         members: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<usize, Error> {
-        Command::new("SREM").arg(key).args(members).run(self).await
+        CommandArgs::new("SREM").arg(key).args(members).run(self).await
     }
 
     /// Removes and returns a random member of a set, or returns `None` if the set is empty.
@@ -39,7 +39,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn spop(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
-        Command::new("SPOP").arg(key).run(self).await
+        CommandArgs::new("SPOP").arg(key).run(self).await
     }
 
     /// Returns true if a set contains `member`.
@@ -51,7 +51,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         member: impl AsRef<[u8]>,
     ) -> Result<bool, Error> {
-        Command::new("SISMEMBER").arg(key).arg(member).run(self).await
+        CommandArgs::new("SISMEMBER").arg(key).arg(member).run(self).await
     }
 
     /// Returns the number of members in a set.
@@ -59,7 +59,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn scard(&self, key: impl AsRef<[u8]>) -> Result<usize, Error> {
-        Command::new("SCARD").arg(key).run(self).await
+        CommandArgs::new("SCARD").arg(key).run(self).await
     }
 
     /// Returns all members of a set.
@@ -67,7 +67,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn smembers(&self, key: impl AsRef<[u8]>) -> Result<BTreeSet<Bytes>, Error> {
-        let members: Vec<Bytes> = Command::new("SMEMBERS").arg(key).run(self).await?;
+        let members: Vec<Bytes> = CommandArgs::new("SMEMBERS").arg(key).run(self).await?;
         Ok(members.into_iter().collect())
     }
 
@@ -80,7 +80,7 @@ impl Store {
         &self,
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<BTreeSet<Bytes>, Error> {
-        let members: Vec<Bytes> = Command::new("SINTER").args(keys).run(self).await?;
+        let members: Vec<Bytes> = CommandArgs::new("SINTER").args(keys).run(self).await?;
         Ok(members.into_iter().collect())
     }
 
@@ -93,7 +93,7 @@ impl Store {
         &self,
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<BTreeSet<Bytes>, Error> {
-        let members: Vec<Bytes> = Command::new("SUNION").args(keys).run(self).await?;
+        let members: Vec<Bytes> = CommandArgs::new("SUNION").args(keys).run(self).await?;
         Ok(members.into_iter().collect())
     }
 
@@ -106,7 +106,7 @@ impl Store {
         &self,
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<BTreeSet<Bytes>, Error> {
-        let members: Vec<Bytes> = Command::new("SDIFF").args(keys).run(self).await?;
+        let members: Vec<Bytes> = CommandArgs::new("SDIFF").args(keys).run(self).await?;
         Ok(members.into_iter().collect())
     }
 }

@@ -4,10 +4,10 @@ use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 
-use super::Command;
+use super::CommandArgs;
 use crate::{Error, Store};
 
-impl Command {
+impl CommandArgs {
     /// Appends the minimum and the maximum of a score range.
     fn scores(self, scores: impl RangeBounds<f64>) -> Self {
         self.bound(scores.start_bound(), "-inf").bound(scores.end_bound(), "+inf")
@@ -39,7 +39,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         members: impl IntoIterator<Item = (impl AsRef<[u8]>, f64)>,
     ) -> Result<usize, Error> {
-        let mut command = Command::new("ZADD").arg(key);
+        let mut command = CommandArgs::new("ZADD").arg(key);
         for (member, score) in members {
             command = command.number(score).arg(member);
         }
@@ -58,7 +58,7 @@ impl Store {
         member: impl AsRef<[u8]>,
         by: f64,
     ) -> Result<f64, Error> {
-        Command::new("ZINCRBY").arg(key).number(by).arg(member).run(self).await
+        CommandArgs::new("ZINCRBY").arg(key).number(by).arg(member).run(self).await
     }
 
     /// Returns the score of a sorted set member, or `None` if the member does not exist.
@@ -70,7 +70,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         member: impl AsRef<[u8]>,
     ) -> Result<Option<f64>, Error> {
-        Command::new("ZSCORE").arg(key).arg(member).run(self).await
+        CommandArgs::new("ZSCORE").arg(key).arg(member).run(self).await
     }
 
     /// Returns the rank of a sorted set member, or `None` if the member does not exist. The lowest
@@ -83,7 +83,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         member: impl AsRef<[u8]>,
     ) -> Result<Option<usize>, Error> {
-        Command::new("ZRANK").arg(key).arg(member).run(self).await
+        CommandArgs::new("ZRANK").arg(key).arg(member).run(self).await
     }
 
     /// Works like [`Store::zrank`], but the highest score has rank 0.
@@ -95,7 +95,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         member: impl AsRef<[u8]>,
     ) -> Result<Option<usize>, Error> {
-        Command::new("ZREVRANK").arg(key).arg(member).run(self).await
+        CommandArgs::new("ZREVRANK").arg(key).arg(member).run(self).await
     }
 
     /// Returns the number of members in a sorted set.
@@ -103,7 +103,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn zcard(&self, key: impl AsRef<[u8]>) -> Result<usize, Error> {
-        Command::new("ZCARD").arg(key).run(self).await
+        CommandArgs::new("ZCARD").arg(key).run(self).await
     }
 
     /// Counts the sorted set members whose scores are in a range, such as `1.0..5.0`.
@@ -116,7 +116,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         scores: impl RangeBounds<f64>,
     ) -> Result<usize, Error> {
-        Command::new("ZCOUNT").arg(key).scores(scores).run(self).await
+        CommandArgs::new("ZCOUNT").arg(key).scores(scores).run(self).await
     }
 
     /// Returns the members and scores from rank `start` to rank `stop`, inclusive, lowest score
@@ -130,7 +130,13 @@ impl Store {
         start: i64,
         stop: i64,
     ) -> Result<Vec<(Bytes, f64)>, Error> {
-        Command::new("ZRANGE").arg(key).number(start).number(stop).arg("WITHSCORES").run(self).await
+        CommandArgs::new("ZRANGE")
+            .arg(key)
+            .number(start)
+            .number(stop)
+            .arg("WITHSCORES")
+            .run(self)
+            .await
     }
 
     /// Works like [`Store::zrange`], but starts at the highest score.
@@ -143,7 +149,7 @@ impl Store {
         start: i64,
         stop: i64,
     ) -> Result<Vec<(Bytes, f64)>, Error> {
-        let command = Command::new("ZREVRANGE").arg(key).number(start).number(stop);
+        let command = CommandArgs::new("ZREVRANGE").arg(key).number(start).number(stop);
         command.arg("WITHSCORES").run(self).await
     }
 
@@ -158,7 +164,8 @@ impl Store {
         scores: impl RangeBounds<f64>,
         limit: Option<usize>,
     ) -> Result<Vec<(Bytes, f64)>, Error> {
-        let mut command = Command::new("ZRANGEBYSCORE").arg(key).scores(scores).arg("WITHSCORES");
+        let mut command =
+            CommandArgs::new("ZRANGEBYSCORE").arg(key).scores(scores).arg("WITHSCORES");
         if let Some(limit) = limit {
             command = command.args(["LIMIT", "0"]).count(limit);
         }
@@ -174,7 +181,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         count: usize,
     ) -> Result<Vec<(Bytes, f64)>, Error> {
-        Command::new("ZPOPMIN").arg(key).count(count).run(self).await
+        CommandArgs::new("ZPOPMIN").arg(key).count(count).run(self).await
     }
 
     /// Removes and returns up to `count` members with their scores, highest score first.
@@ -186,7 +193,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         count: usize,
     ) -> Result<Vec<(Bytes, f64)>, Error> {
-        Command::new("ZPOPMAX").arg(key).count(count).run(self).await
+        CommandArgs::new("ZPOPMAX").arg(key).count(count).run(self).await
     }
 
     /// Removes members from a sorted set. Returns the number of removed members.
@@ -199,7 +206,7 @@ impl Store {
         key: impl AsRef<[u8]>,
         members: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<usize, Error> {
-        Command::new("ZREM").arg(key).args(members).run(self).await
+        CommandArgs::new("ZREM").arg(key).args(members).run(self).await
     }
 
     /// Removes the sorted set members whose scores are in a range. Returns the number of removed
@@ -213,6 +220,6 @@ impl Store {
         key: impl AsRef<[u8]>,
         scores: impl RangeBounds<f64>,
     ) -> Result<usize, Error> {
-        Command::new("ZREMRANGEBYSCORE").arg(key).scores(scores).run(self).await
+        CommandArgs::new("ZREMRANGEBYSCORE").arg(key).scores(scores).run(self).await
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::LONG;
 use crate::Error;
-use crate::requests::{self, MembershipChange, Request};
+use crate::requests::{self, MembershipChange, StoreRequest};
 use crate::versioned::local::InProcessClient;
 
 type AdminResult = Result<AdminReply, quorate_api::Error>;
@@ -62,7 +62,7 @@ fn told(
             until: Box::new(|_| true),
         };
         let (answer, answered) = oneshot::channel();
-        drop(requests.send(Request::Administer(change, patience, answer)).await);
+        drop(requests.send(StoreRequest::Administer(change, patience, answer)).await);
         answered.await.expect("every request is answered")
     });
     let asked = script.asked.borrow();

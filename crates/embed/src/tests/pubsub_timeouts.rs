@@ -10,7 +10,7 @@ use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, 
 use tokio::sync::{mpsc, oneshot};
 
 use crate::ErrorKind;
-use crate::requests::{self, Request};
+use crate::requests::{self, StoreRequest};
 use crate::versioned::local::InProcessClient;
 
 struct StalledPubSub;
@@ -63,12 +63,12 @@ fn publishing_and_subscribing_end_at_the_timeout() {
 
         let message = Message { topic: topic(), payload: Bytes::new() };
         let (answer, answered) = oneshot::channel();
-        drop(requests.send(Request::Publish(message, timeout, answer)).await);
+        drop(requests.send(StoreRequest::Publish(message, timeout, answer)).await);
         assert_eq!(answered.await.unwrap().unwrap_err().kind(), ErrorKind::Unknown);
 
         let (sender, _receiver) = mpsc::channel(1);
         let (answer, answered) = oneshot::channel();
-        drop(requests.send(Request::Subscribe(vec![topic()], timeout, sender, answer)).await);
+        drop(requests.send(StoreRequest::Subscribe(vec![topic()], timeout, sender, answer)).await);
         assert_eq!(answered.await.unwrap().unwrap_err().kind(), ErrorKind::NotApplied);
     });
 }

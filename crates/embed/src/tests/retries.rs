@@ -27,7 +27,7 @@ use quorate_http::Mounted;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::LONG;
-use crate::end::StopReason;
+use crate::end::SharedStopReason;
 use crate::requests;
 use crate::versioned::local::InProcessClient;
 use crate::{Builder, ErrorKind, Network, Store};
@@ -134,7 +134,7 @@ impl FrontEnds {
             requests::serve(local, Rc::clone(&node), Weak::new(), Duration::ZERO, of_store);
         env.tasks.spawn(Box::pin(serving));
         let store =
-            Store::new(requests, "client".into(), StopReason::default(), &plan).timeout(LONG);
+            Store::new(requests, "client".into(), SharedStopReason::default(), &plan).timeout(LONG);
 
         let etcd = quorate_etcd::Server::new(node, env.clone(), quorate_etcd::Options::default());
         let (mount, mut of_gateway) = crate::etcd::mount();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_api::backup::archive::{Gap, Point, Reach};
 use quorate_consensus::NodeId;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 
 /// A failure message in a report is truncated to this length.
 const FAILURE_BYTES_MAX: usize = 600;
@@ -81,7 +81,7 @@ impl Report {
 
     /// Decodes a report. Trailing bytes are ignored, so that later versions can append fields.
     pub(super) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut from = Reader::new(bytes);
+        let mut from = WireReader::new(bytes);
         let location = from.varint()?;
         let is_found = from.bool()?;
         let end = Point { index: from.varint()?, at_ms: from.varint()? };

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use quorate_api::Error;
 use quorate_api::backup::archive::{Errand, Gap, Point, Reach, Run};
-use quorate_consensus::log::LogReader;
+use quorate_consensus::log::PreparedLogRead;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Index, NodeId};
 use quorate_replica::Replica;
@@ -215,7 +215,7 @@ impl Attempt {
     }
 
     /// Creates a reader for one batch of about `bytes` bytes from the log range (`after`, `last`].
-    fn reader(&self, after: Index, last: Index, bytes: u64) -> Outcome<LogReader> {
+    fn reader(&self, after: Index, last: Index, bytes: u64) -> Outcome<PreparedLogRead> {
         self.step(|_, replica| {
             let log = replica.group().ok_or(STOPPED)?.log().borrow();
             log.reader(GROUP, after.next(), last.next(), bytes).map_err(unreadable)

@@ -23,7 +23,7 @@
 use std::io::{self, Read};
 
 use quorate_api::shards::ShardId;
-use quorate_consensus::codec::{Reader, put_varint};
+use quorate_consensus::codec::{WireReader, put_varint};
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{Index, Term};
 use xxhash_rust::xxh3::Xxh3;
@@ -164,7 +164,7 @@ impl Header {
     }
 
     fn decode(format: u32, bytes: Vec<u8>) -> Result<(Contents, Kind), BackupError> {
-        let mut reader = Reader::new(bytes.into());
+        let mut reader = WireReader::new(bytes.into());
         let malformed = |_| damage("the header is malformed");
         let kind = reader.varint().map_err(malformed)?;
         if ![FULL, ENTRIES, WITH_SHARDS, WITH_NAMESPACES, WITH_CENSUS].contains(&kind) {

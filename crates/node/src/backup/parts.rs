@@ -27,7 +27,7 @@ use quorate_api::limits::{DATABASES, SHARDS_MAX};
 use quorate_api::shards::{ShardId, ShardMap, Slots};
 use quorate_api::slot::SLOTS;
 use quorate_api::{Consistency, Error};
-use quorate_consensus::codec::{DecodeError, Reader as Decoder, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader as Decoder, put_bytes, put_varint};
 use quorate_consensus::peers::ClusterId;
 use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::DatabaseCensus;

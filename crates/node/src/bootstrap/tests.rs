@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::peers::{Formats, Sharding};
+use quorate_consensus::peers::{Formats, NodeShardingRole};
 
 use super::*;
 
@@ -210,7 +210,8 @@ fn while_no_disk_is_lost_all_can_still_start_wherever_they_are() {
 
 #[test]
 fn nodes_agree_on_the_number_of_shards_before_they_pledge() {
-    let with = |number, shards| NodeInfo { sharding: Sharding::Root { shards }, ..info(number) };
+    let with =
+        |number, shards| NodeInfo { sharding: NodeShardingRole::Root { shards }, ..info(number) };
     assert!(
         waits_for(&with(1, 4), &[with(2, 4), with(3, 8)]).starts_with("n3 is configured with 8")
     );

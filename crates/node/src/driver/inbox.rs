@@ -5,7 +5,7 @@ use std::task::Context;
 use bytes::Bytes;
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::DecodeError;
-use quorate_consensus::peers::{Event, FrameKind, LinkKind};
+use quorate_consensus::peers::{FrameKind, LinkKind, PeerEvent};
 use quorate_replica::FatalError;
 use quorate_replica::frames::Frame;
 
@@ -21,23 +21,23 @@ impl Driver {
         while let Some(event) = self.inbox.pop() {
             did_work = true;
             match event {
-                Event::Frame { from, kind: FrameKind::Raft, payload } => {
+                PeerEvent::Frame { from, kind: FrameKind::Raft, payload } => {
                     self.replica.raft_frame(from, payload);
                 }
-                Event::Frame { from, kind: FrameKind::Node, payload } => {
+                PeerEvent::Frame { from, kind: FrameKind::Node, payload } => {
                     self.handle_node_frame(from, payload);
                 }
-                Event::Frame { from, kind: FrameKind::Snapshot, payload } => {
+                PeerEvent::Frame { from, kind: FrameKind::Snapshot, payload } => {
                     let payload_bytes = payload.len();
                     if !self.replica.snapshot_piece(from, payload) {
                         self.inbox.settle(payload_bytes);
                     }
                 }
-                Event::Frame { from, kind: FrameKind::SnapshotDone, payload } => {
+                PeerEvent::Frame { from, kind: FrameKind::SnapshotDone, payload } => {
                     self.replica.snapshot_done(from, payload);
                 }
-                Event::Up(node, link) => self.link_up(node, link),
-                Event::Down(node, link) => self.link_down(node, link),
+                PeerEvent::Up(node, link) => self.link_up(node, link),
+                PeerEvent::Down(node, link) => self.link_down(node, link),
             }
             self.handle_effects()?;
         }

@@ -12,7 +12,7 @@ use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 use quorate_replica::FatalError;
 use quorate_replica::divergence::NOTING_MAX;
-use quorate_replica::effects::{AppliedEntry, Effect};
+use quorate_replica::effects::{AppliedEntry, NodeEffect};
 
 use crate::driver::Driver;
 use crate::health::Health;
@@ -178,9 +178,9 @@ impl Driver {
         Ok(())
     }
 
-    fn handle_effect(&mut self, effect: Effect) -> Result<(), FatalError> {
+    fn handle_effect(&mut self, effect: NodeEffect) -> Result<(), FatalError> {
         match effect {
-            Effect::Applied(applied) => {
+            NodeEffect::Applied(applied) => {
                 let AppliedEntry { entry, before, leads } = *applied;
                 self.requests.confirm_removals(&entry);
                 self.membership.settle_changes(
@@ -208,7 +208,7 @@ impl Driver {
                     self.replica.begin_to_lead();
                 }
             }
-            Effect::Installed(installed) => {
+            NodeEffect::Installed(installed) => {
                 let (before, mark) = *installed;
                 self.channels.skip_key_events(mark.index);
                 self.health.isolation.members_changed();
@@ -229,25 +229,25 @@ impl Driver {
                 self.local.stop_unless_format_known(&self.replica)?;
                 tracing::info!(index = mark.index.0, "snapshot installed");
             }
-            Effect::PieceTaken(payload_bytes) => self.inbox.settle(payload_bytes),
-            Effect::RoleChanged => {
+            NodeEffect::PieceTaken(payload_bytes) => self.inbox.settle(payload_bytes),
+            NodeEffect::RoleChanged => {
                 self.events.tell_of_leader(&self.local, &self.replica);
                 self.health.isolation.observe(&self.replica);
             }
             // During a split, the parent shard's member on this node publishes these events, so the
             // learner for the new shard must not duplicate them.
-            Effect::Changed(_) | Effect::Flushed(_) if self.replica.is_forking() => {}
-            Effect::Changed(changed) => {
+            NodeEffect::Changed(_) | NodeEffect::Flushed(_) if self.replica.is_forking() => {}
+            NodeEffect::Changed(changed) => {
                 let enabled = self.replica.keyspace().key_events();
                 self.channels.tell_key_events(&changed, enabled, self.local.now());
                 self.tracking.changed(&changed);
             }
-            Effect::Flushed(flushed) => self.events.tell_of_flush(&self.local, *flushed),
-            Effect::Publish(message) => {
+            NodeEffect::Flushed(flushed) => self.events.tell_of_flush(&self.local, *flushed),
+            NodeEffect::Publish(message) => {
                 self.channels.broadcast(&self.replica, &self.membership.formats, message);
             }
-            Effect::Note(verdict) => self.registration.save_verdict(&self.local, verdict),
-            Effect::Stop(why) => self.stop(why),
+            NodeEffect::Note(verdict) => self.registration.save_verdict(&self.local, verdict),
+            NodeEffect::Stop(why) => self.stop(why),
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use quorate_api::limits::USER_NAME_BYTES_MAX;
 use quorate_api::{CommandId, EventKind, command};
 use quorate_env::Mono;
 use quorate_keyspace::Flush;
-use quorate_replica::effects::DatabaseFlush;
+use quorate_replica::effects::AppliedFlushOrSwap;
 
 /// The sustained rate limit for flush events is one per this interval.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -23,7 +23,7 @@ const BURST: u32 = 20;
 pub(super) struct Flushes {
     /// The rate limiter's token bucket, represented as the time at which the bucket is full again.
     full_at: Mono,
-    largest: Option<DatabaseFlush>,
+    largest: Option<AppliedFlushOrSwap>,
     suppressed: u64,
 }
 
@@ -31,7 +31,7 @@ impl Flushes {
     /// Records `flushed` in the audit log if its client is known to this node, and retains it if it
     /// is the largest unreported flush. `shard` is this member's shard number, or 0 outside a
     /// shard.
-    pub(super) fn add(&mut self, flushed: DatabaseFlush, shard: u16) {
+    pub(super) fn add(&mut self, flushed: AppliedFlushOrSwap, shard: u16) {
         if let Some(sender) = &flushed.sender {
             sender
                 .audit
@@ -53,7 +53,7 @@ impl Flushes {
 
     /// Removes and returns the largest unreported flush with its event text, if the rate limit
     /// allows an event now.
-    pub(super) fn take_due(&mut self, now: Mono) -> Option<(DatabaseFlush, String)> {
+    pub(super) fn take_due(&mut self, now: Mono) -> Option<(AppliedFlushOrSwap, String)> {
         let has_token = self.full_at.since(now) < INTERVAL * BURST;
         if !has_token {
             return None;
@@ -76,7 +76,7 @@ pub(super) fn kind(flush: &Flush) -> EventKind {
 
 /// Logs the address and user of the client that sent a flush. The event omits them, because readers
 /// of events may not have permission to see clients.
-pub(super) fn log_sender(flushed: &DatabaseFlush) {
+pub(super) fn log_sender(flushed: &AppliedFlushOrSwap) {
     let Some(sender) = &flushed.sender else { return };
     let index = flushed.index.0;
     let protocol = sender.actor.protocol;
@@ -90,7 +90,10 @@ fn key_count(flush: &Flush) -> u64 {
     flush.databases.iter().map(|(_, keys)| keys).sum()
 }
 
-fn audit_record(DatabaseFlush { index, flush, .. }: &DatabaseFlush, shard: u16) -> Record {
+fn audit_record(
+    AppliedFlushOrSwap { index, flush, .. }: &AppliedFlushOrSwap,
+    shard: u16,
+) -> Record {
     let action = command::spec(flush.command).name.to_ascii_lowercase();
     let database = if flush.command == CommandId::Flushdb { flush.databases.first() } else { None };
     let record = Record { db: database.map(|(db, _)| *db), ..Record::new(Subject::Flush, action) };
@@ -125,7 +128,7 @@ mod tests {
         for index in 1..=5000 {
             let databases = vec![(3, if index == 777 { 900 } else { 1 })];
             let flush = Flush { command: CommandId::Flushdb, databases };
-            flushes.add(DatabaseFlush { index: Index(index), flush, sender: None }, 0);
+            flushes.add(AppliedFlushOrSwap { index: Index(index), flush, sender: None }, 0);
             reported.extend(flushes.take_due(start));
         }
         assert_eq!(reported.len(), BURST as usize);

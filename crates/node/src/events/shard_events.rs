@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_api::shards::{ShardId, by_cause, name_groups, who_leads};
 use quorate_api::{CommandId, Event, EventKind};
 use quorate_keyspace::Flush;
-use quorate_replica::effects::DatabaseFlush;
+use quorate_replica::effects::AppliedFlushOrSwap;
 
 use super::flushes;
 use crate::driver::Driver;
@@ -86,7 +86,12 @@ impl ShardEventQueue {
         self.push(event.index, payload);
     }
 
-    pub(super) fn add_flush(&mut self, local: &LocalNode, flushed: &DatabaseFlush, text: &str) {
+    pub(super) fn add_flush(
+        &mut self,
+        local: &LocalNode,
+        flushed: &AppliedFlushOrSwap,
+        text: &str,
+    ) {
         if local.is_shard() {
             let is_rate_limited = text != flushes::describe(&flushed.flush);
             self.push(

@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_consensus::codec::Reader;
+use quorate_consensus::codec::WireReader;
 use quorate_env::disk::{read_file, replace_file};
 use quorate_env::{Disk, Lane, Mono};
 use quorate_replica::{CrossSlotHistory, Replica};
@@ -103,7 +103,7 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<CrossSlotHistory> {
     if !disk.exists(path)? {
         return Ok(CrossSlotHistory::default());
     }
-    let mut reader = Reader::new(read_file(disk, path)?.into());
+    let mut reader = WireReader::new(read_file(disk, path)?.into());
     if reader.u8() != Ok(FORMAT) {
         return Err(io::Error::other("the file has an unknown format"));
     }

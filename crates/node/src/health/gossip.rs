@@ -15,7 +15,7 @@ use quorate_consensus::{GroupRole, Index, NodeId};
 use quorate_env::Mono;
 use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
-use quorate_replica::{ClockEvidence, MemoryPressure, Replica};
+use quorate_replica::{NodeMemoryUsage, PeerClockAgreement, Replica};
 
 use super::gossip_interval::GossipInterval;
 use crate::health::machines::Machines;
@@ -199,18 +199,18 @@ impl Gossip {
 
     /// The memory pressure on each other member's node. Contains only the memory limit if `now` is
     /// `None`, or if the member has not recently reported its memory usage.
-    fn loads(&self, now: Option<Mono>) -> impl Iterator<Item = (NodeId, MemoryPressure)> {
+    fn loads(&self, now: Option<Mono>) -> impl Iterator<Item = (NodeId, NodeMemoryUsage)> {
         self.with_current_limit().map(move |(node, last)| {
             let load = now.and_then(|now| self.machines.load(*node, now));
-            (*node, load.unwrap_or(MemoryPressure::unknown(last.report.max_memory_bytes)))
+            (*node, load.unwrap_or(NodeMemoryUsage::unknown(last.report.max_memory_bytes)))
         })
     }
 
     /// The members with the least memory available for this group's data. In an unsharded cluster,
     /// these are the members with the lowest `max-memory`.
-    pub(crate) fn fullest(&self, replica: &Replica) -> Vec<(NodeId, MemoryPressure)> {
+    pub(crate) fn fullest(&self, replica: &Replica) -> Vec<(NodeId, NodeMemoryUsage)> {
         let own =
-            replica.machine_load().unwrap_or(MemoryPressure::unknown(replica.own_memory_limit()));
+            replica.machine_load().unwrap_or(NodeMemoryUsage::unknown(replica.own_memory_limit()));
         let mut all =
             Vec::from_iter(self.loads(Some(replica.boottime())).chain([(replica.node(), own)]));
         let evicts = replica.keyspace().eviction_policy().evicts();
@@ -229,14 +229,14 @@ impl Gossip {
     }
 
     /// Compares this node's wall-clock time `wall_ms` with the other voters' clocks. The returned
-    /// [`ClockEvidence`] indicates whether a majority confirms this node's time.
+    /// [`PeerClockAgreement`] indicates whether a majority confirms this node's time.
     fn classify_clock(
         &self,
         own: NodeId,
         voters: &[NodeId],
         now: Mono,
         wall_ms: u64,
-    ) -> (ClockStatus, ClockEvidence) {
+    ) -> (ClockStatus, PeerClockAgreement) {
         let others = self.last_reports.iter().filter(|(node, last)| {
             **node != own && voters.contains(node) && now.since(last.at) < FRESH
         });
@@ -247,9 +247,9 @@ impl Gossip {
             if theirs_ms.abs_diff(wall_ms) > CLOCK_SKEW_MS_MAX { far += 1 } else { near += 1 }
         }
         let witness = match voters.len() {
-            0 | 1 => ClockEvidence::Nobody,
-            all if near > all / 2 => ClockEvidence::Majority,
-            _ => ClockEvidence::Contradiction,
+            0 | 1 => PeerClockAgreement::Nobody,
+            all if near > all / 2 => PeerClockAgreement::Majority,
+            _ => PeerClockAgreement::Contradiction,
         };
         (ClockStatus::classify_clock(voters.len(), near, far), witness)
     }

@@ -20,11 +20,11 @@ use bytes::Bytes;
 use quorate_api::placement;
 use quorate_api::scope::CrossSlot;
 use quorate_consensus::NodeId;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
-use quorate_consensus::peers::Sharding;
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
+use quorate_consensus::peers::NodeShardingRole;
 use quorate_env::Mono;
-use quorate_replica::presentation::{PRESENTATION_FORMAT, TopologySettings};
-use quorate_replica::{CrossSlotHistory, MemoryPressure, Replica};
+use quorate_replica::presentation::{AdvertisedTopologySettings, PRESENTATION_FORMAT};
+use quorate_replica::{CrossSlotHistory, NodeMemoryUsage, Replica};
 
 use crate::cluster_settings::{ClusterSettings, LIMIT_VERSION, SETTINGS};
 use crate::local::LocalNode;
@@ -57,7 +57,7 @@ pub struct Obstacles {
 /// The memory usage, capacity and settings that the other members have sent in health reports.
 #[derive(Debug, Default)]
 pub(crate) struct Machines {
-    loads: BTreeMap<NodeId, (Mono, MemoryPressure)>,
+    loads: BTreeMap<NodeId, (Mono, NodeMemoryUsage)>,
     /// For each member: whether it supports shards, and how many cross-slot requests it has seen.
     obstacles: BTreeMap<NodeId, (bool, u64)>,
     /// For each member: its memory limit, its free disk space and its engine's memory usage, in
@@ -66,11 +66,11 @@ pub(crate) struct Machines {
     /// The applied index of each member. Only members of an unsharded cluster report it.
     applied: BTreeMap<NodeId, u64>,
     /// How each member presents the cluster's topology to Redis clients.
-    pub(crate) presentations: BTreeMap<NodeId, TopologySettings>,
+    pub(crate) presentations: BTreeMap<NodeId, AdvertisedTopologySettings>,
     /// The free space on this member's data volume. `None` until the first measurement.
     pub(crate) free_disk_bytes: Option<u64>,
     /// The memory pressure that this member sent in its last health report.
-    sent_load: Option<MemoryPressure>,
+    sent_load: Option<NodeMemoryUsage>,
     /// The leader when this member sent its last health report. Extra reports go only to the
     /// leader, so a new leader may have an older value of the memory pressure.
     sent_to_leader: Option<NodeId>,
@@ -78,7 +78,7 @@ pub(crate) struct Machines {
 }
 
 pub(super) fn can_run_shards(local: &LocalNode) -> bool {
-    local.config.sharding != Sharding::Unsupported
+    local.config.sharding != NodeShardingRole::Unsupported
 }
 
 impl Machines {
@@ -93,7 +93,7 @@ impl Machines {
         };
         self.sent_load = replica.machine_load();
         self.sent_to_leader = replica.leader();
-        if let Some(MemoryPressure { limit_bytes, others_bytes, part_bytes, shards }) =
+        if let Some(NodeMemoryUsage { limit_bytes, others_bytes, part_bytes, shards }) =
             self.sent_load
         {
             put(LOAD, &[limit_bytes, others_bytes, part_bytes, shards]);
@@ -149,7 +149,7 @@ impl Machines {
         from: NodeId,
         bytes: Bytes,
     ) -> Result<(), DecodeError> {
-        let reader = &mut Reader::new(bytes);
+        let reader = &mut WireReader::new(bytes);
         let mut history = CrossSlotHistory::default();
         self.settings.set_limit_version(from, None);
         while reader.left() > 0 {
@@ -159,7 +159,7 @@ impl Machines {
                     let others_bytes = reader.varint()?;
                     let part_bytes = reader.varint()?;
                     let shards = reader.varint()?;
-                    let load = MemoryPressure { limit_bytes, others_bytes, part_bytes, shards };
+                    let load = NodeMemoryUsage { limit_bytes, others_bytes, part_bytes, shards };
                     self.loads.insert(from, (replica.boottime(), load));
                 }
                 OBSTACLES => {
@@ -229,7 +229,7 @@ impl Machines {
     }
 
     /// The memory pressure that `node` has reported, unless that report has expired.
-    pub(crate) fn load(&self, node: NodeId, now: Mono) -> Option<MemoryPressure> {
+    pub(crate) fn load(&self, node: NodeId, now: Mono) -> Option<NodeMemoryUsage> {
         self.loads.get(&node).filter(|(at, _)| now.since(*at) < LOAD_LIFETIME).map(|it| it.1)
     }
 

@@ -9,7 +9,7 @@ use quorate_consensus::peers::{NodeInfo, Peers};
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, Members, MetadataChange};
+use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member, Members};
 
 use crate::local::LocalNode;
 use crate::pubsub::Hub;
@@ -248,7 +248,7 @@ impl AddressBook {
         };
         Some(ConfigurationChange {
             steps: vec![step],
-            context: MetadataChange::Put(node, member).encode(),
+            context: ConfChangeMetadata::Put(node, member).encode(),
         })
     }
 

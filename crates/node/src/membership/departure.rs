@@ -8,7 +8,7 @@
 //! caller receive a response, and the removed member may stop.
 
 use quorate_api::Error;
-use quorate_consensus::{CommittedEntry, Configuration, EntryBody, Index, Term};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, MembershipConfig, Term};
 use quorate_replica::Replica;
 
 use super::{AwaitedEntry, PendingChange};
@@ -40,7 +40,7 @@ impl Departure {
 }
 
 /// True if a voter in `before` is not a voter in `after`.
-fn removes_voter(before: &Configuration, after: &Configuration) -> bool {
+fn removes_voter(before: &MembershipConfig, after: &MembershipConfig) -> bool {
     let mut members = before.members();
     members.retain(|node| before.is_voter(*node) && !after.is_voter(*node));
     !members.is_empty()
@@ -49,7 +49,7 @@ fn removes_voter(before: &Configuration, after: &Configuration) -> bool {
 impl Membership {
     /// Marks the membership change that was just applied as unconfirmed, if it removed or demoted a
     /// voter.
-    pub(crate) fn note_departure(&mut self, replica: &Replica, before: &Configuration) {
+    pub(crate) fn note_departure(&mut self, replica: &Replica, before: &MembershipConfig) {
         if removes_voter(before, replica.configuration()) {
             let departure = &mut self.departure;
             departure.unconfirmed_index = Some(replica.applied());

@@ -7,7 +7,7 @@ use quorate_consensus::peers::{Formats, NodeInfo};
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::format::mismatch;
-use quorate_replica::members::MetadataChange;
+use quorate_replica::members::ConfChangeMetadata;
 use quorate_replica::presentation::PRESENTATION_FORMAT;
 
 use crate::local::LocalNode;
@@ -47,9 +47,9 @@ impl MemberFormats {
             && replica.format() + 1 >= ONE_MASTER_FORMAT;
         let next = replica.format() + 1;
         let note = if needs_presentation && self.all_support(local, replica, PRESENTATION_FORMAT) {
-            MetadataChange::Presentation(presentation::of_cluster(&local.config, replica))
+            ConfChangeMetadata::Presentation(presentation::of_cluster(&local.config, replica))
         } else if self.all_support(local, replica, next) {
-            MetadataChange::Format(next)
+            ConfChangeMetadata::Format(next)
         } else {
             return None;
         };

@@ -12,7 +12,7 @@ use quorate_consensus::{ConfigurationChange, Index, MemberChange, NodeId, Term};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
-use quorate_replica::members::{DesiredRole, Member, MetadataChange};
+use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
 
 use super::policy::{Failure, ObservedMember, REBALANCE_INTERVAL, Role, Situation, Step, decide};
 use super::stalls::Stalls;
@@ -99,7 +99,7 @@ fn role(replica: &Replica, node: NodeId, member: &Member) -> Option<Role> {
 
 /// Builds the membership change that removes a non-voting member and allows its name to be reused.
 pub(super) fn forget(node: NodeId, reason: String) -> ConfigurationChange {
-    let context = MetadataChange::Forgotten(node, reason).encode();
+    let context = ConfChangeMetadata::Forgotten(node, reason).encode();
     ConfigurationChange { steps: vec![MemberChange::Remove(node)], context }
 }
 
@@ -287,15 +287,18 @@ impl Healing {
                     steps.remove(0);
                 }
                 observations.since_swap = Duration::ZERO;
-                ConfigurationChange { steps, context: MetadataChange::Reason(new, reason).encode() }
+                ConfigurationChange {
+                    steps,
+                    context: ConfChangeMetadata::Reason(new, reason).encode(),
+                }
             }
             Step::Promote(new) => {
-                let context = MetadataChange::Reason(new, reason).encode();
+                let context = ConfChangeMetadata::Reason(new, reason).encode();
                 ConfigurationChange { steps: vec![MemberChange::Promote(new)], context }
             }
             Step::Demote(old) => {
                 assert_ne!(old, replica.node(), "the policy never demotes the leader");
-                let context = MetadataChange::Reason(old, reason).encode();
+                let context = ConfChangeMetadata::Reason(old, reason).encode();
                 ConfigurationChange { steps: vec![MemberChange::AddLearner(old)], context }
             }
             Step::Forget(old) if replica.is_needed_by_shards(old) => return,

@@ -2,10 +2,10 @@
 
 use quorate_api::limits::MEMBERS_MAX;
 use quorate_api::{AdminReply, Error, duration};
-use quorate_consensus::peers::{NodeInfo, Sharding};
+use quorate_consensus::peers::{NodeInfo, NodeShardingRole};
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, MetadataChange};
+use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
 use tokio::sync::oneshot;
 
 use crate::local::LocalNode;
@@ -35,7 +35,7 @@ impl Membership {
         if let Err(why) = check_compatibility(local, replica, info) {
             return respond(reply_to, refused(why));
         }
-        if let Sharding::Split { number, .. } = info.sharding {
+        if let NodeShardingRole::Split { number, .. } = info.sharding {
             return self.add_learner_of_split(replica, (info, number), reply_to);
         }
         let members = replica.members();
@@ -151,7 +151,7 @@ impl Membership {
             Err(why) => return respond(reply_to, refused(why)),
         };
         let node = members.next_node();
-        let context = MetadataChange::Put(node, member_of(info, desired_role)).encode();
+        let context = ConfChangeMetadata::Put(node, member_of(info, desired_role)).encode();
         self.propose_change(
             replica,
             &ConfigurationChange { steps: vec![MemberChange::AddLearner(node)], context },
@@ -305,7 +305,7 @@ impl Membership {
         match desired_role_of(replica, info) {
             Ok(desired_role) => {
                 let context =
-                    MetadataChange::Put(node, Member { desired_role, ..row.clone() }).encode();
+                    ConfChangeMetadata::Put(node, Member { desired_role, ..row.clone() }).encode();
                 let steps = vec![MemberChange::AddLearner(node)];
                 self.propose_change(replica, &ConfigurationChange { steps, context }, reply_to);
             }
@@ -329,7 +329,8 @@ impl Membership {
         let is_successor = had_vote && replica.members().policy().is_some();
         let desired_role = if is_successor { DesiredRole::Replaces(old) } else { desired_role };
         let node = replica.members().next_node();
-        let context = MetadataChange::Replace(old, node, member_of(info, desired_role)).encode();
+        let context =
+            ConfChangeMetadata::Replace(old, node, member_of(info, desired_role)).encode();
         let steps = vec![MemberChange::Remove(old), MemberChange::AddLearner(node)];
         self.propose_change(replica, &ConfigurationChange { steps, context }, reply_to);
     }

@@ -11,11 +11,11 @@
 
 use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, Error};
-use quorate_consensus::peers::{ClusterId, IN_A_SPLIT, NodeInfo, Sharding};
+use quorate_consensus::peers::{ClusterId, IN_A_SPLIT, NodeInfo, NodeShardingRole};
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, MetadataChange};
-use quorate_replica::split::{Stage, Step};
+use quorate_replica::members::{ConfChangeMetadata, DesiredRole};
+use quorate_replica::split::{ShardSplitPhase, SplitConfChange};
 use tokio::sync::oneshot;
 
 use crate::local::LocalNode;
@@ -28,7 +28,7 @@ use crate::shards::directories::cluster_of_shard;
 impl LocalNode {
     /// The cluster ID of this node's root group.
     fn root(&self) -> ClusterId {
-        if let Sharding::Shard { root, .. } = self.config.sharding {
+        if let NodeShardingRole::Shard { root, .. } = self.config.sharding {
             root
         } else {
             self.identity.cluster
@@ -59,7 +59,8 @@ impl LocalNode {
             return None;
         }
         let root = self.root();
-        let sharding = Sharding::Split { parent: origin.parent.0, root, number: origin.split };
+        let sharding =
+            NodeShardingRole::Split { parent: origin.parent.0, root, number: origin.split };
         Some(NodeInfo {
             cluster: cluster_of_shard(root, origin.parent),
             sharding,
@@ -71,7 +72,8 @@ impl LocalNode {
 /// True if `caller` identifies itself as a learner in a shard split, but the local member table
 /// does not list it as one. Such a caller must not be mistaken for a newly added member.
 pub(crate) fn is_unknown_learner(replica: &Replica, caller: &NodeInfo) -> bool {
-    matches!(caller.sharding, Sharding::Split { .. }) && !replica.members().is_forking(caller.node)
+    matches!(caller.sharding, NodeShardingRole::Split { .. })
+        && !replica.members().is_forking(caller.node)
 }
 
 /// Rejects a handshake that conflicts with the state of a shard split, such as a connection from
@@ -110,7 +112,7 @@ pub(super) fn remove_leftover_learner(replica: &Replica) -> Option<Configuration
 fn drop_learner(node: NodeId) -> ConfigurationChange {
     ConfigurationChange {
         steps: vec![MemberChange::Remove(node)],
-        context: MetadataChange::Gone(node).encode(),
+        context: ConfChangeMetadata::Gone(node).encode(),
     }
 }
 
@@ -126,7 +128,7 @@ impl Membership {
         let across = || {
             local.info_for_parent(replica).or_else(|| {
                 let shard = replica.catalog().split()?.plan.child.0;
-                let sharding = Sharding::Shard { shard, root: local.root() };
+                let sharding = NodeShardingRole::Shard { shard, root: local.root() };
                 Some(NodeInfo { sharding, ..local.info(replica) })
             })
         };
@@ -153,7 +155,7 @@ impl Membership {
             self.addresses.queue_address_update(&NodeInfo { node, ..info.clone() });
             return respond(reply_to, Ok(AdminReply::Done));
         }
-        let Some(record) = record.filter(|it| it.stage == Stage::Joining) else {
+        let Some(record) = record.filter(|it| it.stage == ShardSplitPhase::Joining) else {
             let why = "the split has not started yet, or no longer accepts learners";
             return respond(reply_to, Err(Error::not_applied(why)));
         };
@@ -194,7 +196,8 @@ impl Membership {
             }
             None => {
                 let node = replica.members().next_node();
-                let context = MetadataChange::OfSplit(Step::Join(node, row)).encode();
+                let context =
+                    ConfChangeMetadata::OfSplit(SplitConfChange::Join(node, row)).encode();
                 let change =
                     ConfigurationChange { steps: vec![MemberChange::AddLearner(node)], context };
                 self.propose_change(replica, &change, reply_to);

@@ -3,9 +3,9 @@
 use quorate_api::Caution;
 use quorate_api::limits::VOTERS_MAX;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Configuration, ConfigurationChange, Group, MemberChange, NodeId};
+use quorate_consensus::{ConfigurationChange, Group, MemberChange, MembershipConfig, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, MetadataChange};
+use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
 
 use crate::health::gossip::Gossip;
 
@@ -38,7 +38,7 @@ pub(crate) fn check_majority_without(
 /// The unreachable voters if `configuration` has no reachable majority; otherwise empty.
 pub(crate) fn missing_for_majority(
     replica: &Replica,
-    configuration: &Configuration,
+    configuration: &MembershipConfig,
 ) -> Vec<NodeId> {
     let progress = replica.group().map(Group::progress).unwrap_or_default();
     // Also check the connection. Raft's `active` flag can be an election timeout old, whereas a
@@ -76,13 +76,16 @@ pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Config
     ready.retain(|node| has_caught_up(replica, *node));
     if planted::is(Planted::MembersWithoutJoint) && has_vacancy && ready.len() > 1 {
         let steps = ready.iter().map(|node| MemberChange::Promote(*node)).collect();
-        return Some(ConfigurationChange { steps, context: MetadataChange::None.encode() });
+        return Some(ConfigurationChange { steps, context: ConfChangeMetadata::None.encode() });
     }
     for node in ready {
         match replica.members().get(node).map(|member| member.desired_role) {
             Some(DesiredRole::Vote) if has_vacancy => {
                 let steps = vec![MemberChange::Promote(node)];
-                return Some(ConfigurationChange { steps, context: MetadataChange::None.encode() });
+                return Some(ConfigurationChange {
+                    steps,
+                    context: ConfChangeMetadata::None.encode(),
+                });
             }
             Some(DesiredRole::Replaces(old)) => {
                 if let Some(change) = succession(replica, gossip, old, node, has_vacancy) {
@@ -119,14 +122,15 @@ fn succession(
         };
         return Some(ConfigurationChange {
             steps: vec![step],
-            context: MetadataChange::Succeed(old, new).encode(),
+            context: ConfChangeMetadata::Succeed(old, new).encode(),
         });
     }
     if !configuration.is_voter(old) {
         // `old` was removed or demoted meanwhile, so only the promotion is left.
         let member = replica.members().get(new)?.clone();
         let context =
-            MetadataChange::Put(new, Member { desired_role: DesiredRole::Vote, ..member }).encode();
+            ConfChangeMetadata::Put(new, Member { desired_role: DesiredRole::Vote, ..member })
+                .encode();
         return has_vacancy
             .then(|| ConfigurationChange { steps: vec![MemberChange::Promote(new)], context });
     }
@@ -135,7 +139,7 @@ fn succession(
         // `finish_replacement` then removes `old`.
         return Some(ConfigurationChange {
             steps: vec![MemberChange::Promote(new)],
-            context: MetadataChange::None.encode(),
+            context: ConfChangeMetadata::None.encode(),
         });
     }
     let mut after = configuration.clone();
@@ -151,7 +155,7 @@ fn succession(
         return None;
     }
     let steps = vec![MemberChange::Promote(new), MemberChange::Remove(old)];
-    Some(ConfigurationChange { steps, context: MetadataChange::Succeed(old, new).encode() })
+    Some(ConfigurationChange { steps, context: ConfChangeMetadata::Succeed(old, new).encode() })
 }
 
 /// Finds an unfinished replacement in which the new member is already a voter. Returns (old, new).
@@ -176,7 +180,8 @@ fn finish_replacement(
         // `old` was removed or demoted meanwhile, so the replacement is complete.
         let member = replica.members().get(new)?.clone();
         let context =
-            MetadataChange::Put(new, Member { desired_role: DesiredRole::Vote, ..member }).encode();
+            ConfChangeMetadata::Put(new, Member { desired_role: DesiredRole::Vote, ..member })
+                .encode();
         return Some(ConfigurationChange { steps: vec![MemberChange::Promote(new)], context });
     }
     after.voters.retain(|voter| *voter != old);
@@ -188,5 +193,5 @@ fn finish_replacement(
         return None;
     }
     let steps = vec![MemberChange::Remove(old)];
-    Some(ConfigurationChange { steps, context: MetadataChange::Succeed(old, new).encode() })
+    Some(ConfigurationChange { steps, context: ConfChangeMetadata::Succeed(old, new).encode() })
 }

@@ -11,7 +11,7 @@ use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
-use quorate_replica::members::MetadataChange;
+use quorate_replica::members::ConfChangeMetadata;
 use quorate_replica::members::policy::POLICY_FORMAT;
 
 use crate::local::LocalNode;
@@ -69,7 +69,7 @@ impl Zones {
                 let steps = vec![MemberChange::Promote(replica.node())];
                 return Some(ConfigurationChange {
                     steps,
-                    context: MetadataChange::Zone(node, zone).encode(),
+                    context: ConfChangeMetadata::Zone(node, zone).encode(),
                 });
             }
         }

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use quorate_api::Error;
 use quorate_api::limits::MESSAGE_BYTES_MAX;
 use quorate_api::versioned::first;
-use quorate_consensus::codec::{DecodeError, Reader, put_varint};
-use quorate_consensus::{Index, Share};
+use quorate_consensus::codec::{DecodeError, WireReader, put_varint};
+use quorate_consensus::{Index, ReplicaResourceShare};
 use quorate_env::Mono;
 use tokio::sync::watch;
 
@@ -78,7 +78,7 @@ pub(super) struct EventBuffer {
     bytes: usize,
     /// The total size of the event buffers of all shard members on this node.
     node_bytes: Arc<AtomicUsize>,
-    share: Share,
+    share: ReplicaResourceShare,
     /// The buffer contains every event after this position. Earlier events may be missing.
     complete_after: Position,
     /// The timestamp of the most recently dropped chunk of events.
@@ -90,7 +90,7 @@ pub(super) struct EventBuffer {
 }
 
 impl EventBuffer {
-    pub(super) fn new(node_bytes: Arc<AtomicUsize>, share: Share) -> Self {
+    pub(super) fn new(node_bytes: Arc<AtomicUsize>, share: ReplicaResourceShare) -> Self {
         let mut buffer = Self::default();
         buffer.node_bytes = node_bytes;
         buffer.share = share;
@@ -278,7 +278,7 @@ impl Node {
     /// # Errors
     /// The batch is malformed. None of its events are delivered.
     pub fn hear_key_events(&self, batch: Bytes) -> Result<Position, DecodeError> {
-        let mut reader = Reader::new(batch);
+        let mut reader = WireReader::new(batch);
         let mut messages = Vec::new();
         let position = Position { index: reader.varint()?, chunk: reader.varint()? };
         while reader.left() > 0 {
@@ -322,7 +322,7 @@ mod tests {
         for buffer in members.iter().cycle().take(8) {
             assert_eq!(buffer.start_position(exact(after), Index(3), false), Some(after));
             let (events, position) = buffer.read(after, Index(3));
-            let mut reader = Reader::new(events.into());
+            let mut reader = WireReader::new(events.into());
             while reader.left() > 0 {
                 KeyEvent::read_messages(&mut reader, &mut messages).unwrap();
             }
@@ -358,8 +358,8 @@ mod tests {
     fn the_members_of_a_process_share_one_limit() {
         let all = Arc::<AtomicUsize>::default();
         let key = vec![0; NODE_BYTES_MAX / 100];
-        let mut members =
-            [(); 2].map(|()| EventBuffer::new(Arc::clone(&all), Share::with_shards(3)));
+        let mut members = [(); 2]
+            .map(|()| EventBuffer::new(Arc::clone(&all), ReplicaResourceShare::with_shards(3)));
         for buffer in &mut members {
             (1..=200).for_each(|index| add(buffer, index, 1, &key));
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::{KeyEvents, Message, Topic, TopicKind, glob};
 use quorate_consensus::Index;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes};
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Change, KeyChange};
 use quorate_replica::effects::KeyChanges;
@@ -54,7 +54,7 @@ impl KeyEvent<'_> {
     /// Decodes one event written by [`KeyEvent::encode`], and appends its pub/sub messages to
     /// `out`.
     pub(super) fn read_messages(
-        reader: &mut Reader,
+        reader: &mut WireReader,
         out: &mut Vec<Message>,
     ) -> Result<(), DecodeError> {
         let db = reader.u8()?;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_api::Topic;
 use quorate_api::limits::SUBSCRIPTION_BYTES_MAX;
 use quorate_consensus::NodeId;
-use quorate_consensus::codec::{DecodeError, Reader};
+use quorate_consensus::codec::{DecodeError, WireReader};
 use quorate_replica::frames::read_topic;
 
 use super::hub::{Hub, ITERATION_TOPICS, State};
@@ -21,7 +21,7 @@ struct Report {
     /// This report starts a complete list, and replaces all earlier subscriber counts from its
     /// sender.
     is_first: bool,
-    counts: Reader,
+    counts: WireReader,
     bytes: usize,
 }
 
@@ -40,7 +40,7 @@ impl Reports {
     }
 }
 
-fn read_count(counts: &mut Reader) -> Result<(Topic, usize), DecodeError> {
+fn read_count(counts: &mut WireReader) -> Result<(Topic, usize), DecodeError> {
     Ok((read_topic(counts)?, usize::try_from(counts.varint()?).unwrap_or(usize::MAX)))
 }
 
@@ -80,7 +80,7 @@ impl Hub {
         // oldest reports now until the new report fits.
         while state.reports.bytes + bytes > SUBSCRIPTION_BYTES_MAX && state.apply_next_count() {}
         state.reports.bytes += bytes;
-        let report = Report { from, is_first, counts: Reader::new(counts), bytes };
+        let report = Report { from, is_first, counts: WireReader::new(counts), bytes };
         state.reports.queue.push_back(report);
     }
 

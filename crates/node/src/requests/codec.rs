@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_api::placement::LayoutStatus;
 use quorate_api::status::{MemberStatus, Role, Wish};
 use quorate_api::{AdminReply, AdminRequest, Caution, Error, Status};
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_replica::failure;
 use quorate_replica::members::policy::{put_policy, read_policy};
 
@@ -18,13 +18,13 @@ fn put_option(out: &mut Vec<u8>, text: Option<&str>) {
     put_bytes(out, text.unwrap_or_default().as_bytes());
 }
 
-fn read_option(reader: &mut Reader) -> Result<Option<String>, DecodeError> {
+fn read_option(reader: &mut WireReader) -> Result<Option<String>, DecodeError> {
     let some = reader.bool()?;
     let text = reader.text()?;
     Ok(some.then_some(text))
 }
 
-fn read_caution(reader: &mut Reader) -> Result<Caution, DecodeError> {
+fn read_caution(reader: &mut WireReader) -> Result<Caution, DecodeError> {
     Ok(if reader.bool()? { Caution::Force } else { Caution::KeepMajority })
 }
 
@@ -79,7 +79,7 @@ pub fn encode_request(request: &AdminRequest) -> Bytes {
 
 /// Decodes an administrative request. Returns `None` if the request is malformed.
 pub fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
-    let mut reader = Reader::new(bytes);
+    let mut reader = WireReader::new(bytes);
     let request = match reader.u8().ok()? {
         1 => AdminRequest::Leave {
             member: reader.text().ok()?,
@@ -145,7 +145,7 @@ pub fn decode_outcome(bytes: Bytes) -> Result<AdminReply, Error> {
 }
 
 fn read_outcome(bytes: Bytes) -> Result<Outcome, DecodeError> {
-    let mut reader = Reader::new(bytes);
+    let mut reader = WireReader::new(bytes);
     let tag = reader.u8()?;
     Ok(match tag {
         1 => Ok(AdminReply::Done),
@@ -206,7 +206,7 @@ fn put_status(out: &mut Vec<u8>, status: &Status) {
     }
 }
 
-fn read_status(reader: &mut Reader) -> Result<Status, DecodeError> {
+fn read_status(reader: &mut WireReader) -> Result<Status, DecodeError> {
     let mut status = Status {
         id: reader.text()?,
         addr: reader.text()?,

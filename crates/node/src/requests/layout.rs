@@ -12,9 +12,9 @@ use quorate_api::quota::QUOTAS_FORMAT;
 use quorate_api::shards::Split;
 use quorate_api::{AdminReply, Error, duration};
 use quorate_consensus::{ConfigurationChange, MemberChange};
-use quorate_replica::members::MetadataChange;
+use quorate_replica::members::ConfChangeMetadata;
 use quorate_replica::shards::{Layout, RequestedSplitOutcome};
-use quorate_replica::{CrossSlotHistory, CrossSlotKind, Replica};
+use quorate_replica::{CrossSlotHistory, ObservedCrossSlotCommand, Replica};
 
 use super::voters::Action;
 use crate::health::Health;
@@ -95,11 +95,12 @@ pub(super) fn check_first_split(
 }
 
 fn describe_cross_slot(history: &CrossSlotHistory, now_ms: u64) -> String {
-    let describe = |CrossSlotKind { name, last_ms, example }: &CrossSlotKind| {
-        let ago = duration::rounded(Duration::from_millis(now_ms.saturating_sub(*last_ms)));
-        let separator = if example.is_empty() { "" } else { ", " };
-        format!("{name} (last seen {ago} ago{separator}{example})")
-    };
+    let describe =
+        |ObservedCrossSlotCommand { name, last_ms, example }: &ObservedCrossSlotCommand| {
+            let ago = duration::rounded(Duration::from_millis(now_ms.saturating_sub(*last_ms)));
+            let separator = if example.is_empty() { "" } else { ", " };
+            format!("{name} (last seen {ago} ago{separator}{example})")
+        };
     format!(
         "clients have sent requests with keys in several slots: {}. With shards, these requests \
          fail with CROSSSLOT. Give such keys a common {{tag}}, or move these clients to a database \
@@ -155,7 +156,10 @@ pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
     // Promoting the leader, which is already a voter, is a no-op. The change only replicates the
     // layout.
     let steps = vec![MemberChange::Promote(replica.node())];
-    Action::Propose(ConfigurationChange { steps, context: MetadataChange::Layout(layout).encode() })
+    Action::Propose(ConfigurationChange {
+        steps,
+        context: ConfChangeMetadata::Layout(layout).encode(),
+    })
 }
 
 /// Checks that a new split plan has a valid shard ID, valid slots and a valid set of nodes.

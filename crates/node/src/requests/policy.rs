@@ -3,7 +3,7 @@
 use quorate_api::{AdminReply, MemberPolicy};
 use quorate_consensus::{ConfigurationChange, MemberChange};
 use quorate_replica::Replica;
-use quorate_replica::members::MetadataChange;
+use quorate_replica::members::ConfChangeMetadata;
 use quorate_replica::members::policy::POLICY_FORMAT;
 
 use super::voters::Action;
@@ -48,6 +48,6 @@ pub(super) fn set_policy(replica: &Replica, policy: Option<MemberPolicy>) -> Act
     let steps = vec![MemberChange::Promote(replica.node())];
     Action::Propose(ConfigurationChange {
         steps,
-        context: MetadataChange::Policy(policy, learners).encode(),
+        context: ConfChangeMetadata::Policy(policy, learners).encode(),
     })
 }

@@ -5,7 +5,7 @@ use quorate_api::limits::VOTERS_MAX;
 use quorate_api::{AdminReply, AdminRequest, Caution};
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, MetadataChange};
+use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
 
 use crate::membership::healing::is_spare;
 use crate::membership::votes::{check_majority_without, has_caught_up};
@@ -43,7 +43,7 @@ pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action
         let request = AdminRequest::Leave { member: member.to_owned(), caution };
         return Action::TransferFirst(request);
     }
-    let context = MetadataChange::Gone(node).encode();
+    let context = ConfChangeMetadata::Gone(node).encode();
     Action::Propose(ConfigurationChange { steps: vec![MemberChange::Remove(node)], context })
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Actio
         }
     }
     let context =
-        MetadataChange::Put(node, Member { desired_role: DesiredRole::StaysLearner, ..row })
+        ConfChangeMetadata::Put(node, Member { desired_role: DesiredRole::StaysLearner, ..row })
             .encode();
     Action::Propose(ConfigurationChange { steps: vec![MemberChange::AddLearner(node)], context })
 }
@@ -104,7 +104,7 @@ pub(crate) fn promote(replica: &Replica, member: &str) -> Action {
         MemberChange::AddLearner(node)
     };
     let context =
-        MetadataChange::Put(node, Member { desired_role: DesiredRole::Vote, ..row }).encode();
+        ConfChangeMetadata::Put(node, Member { desired_role: DesiredRole::Vote, ..row }).encode();
     Action::Propose(ConfigurationChange { steps: vec![step], context })
 }
 

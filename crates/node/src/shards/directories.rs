@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::shards::ShardId;
-use quorate_consensus::peers::{ClusterId, Sharding};
+use quorate_consensus::peers::{ClusterId, NodeShardingRole};
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::Disk;
 
@@ -179,7 +179,7 @@ pub(crate) fn reconcile_config(
                  this path"
             )
         }
-        (Sharding::Shard { root, .. }, _)
+        (NodeShardingRole::Shard { root, .. }, _)
             if !is_new && identity.cluster != cluster_of_shard(root, ShardId(shard)) =>
         {
             format!(
@@ -188,7 +188,7 @@ pub(crate) fn reconcile_config(
                  fetches the shard from the other nodes"
             )
         }
-        (Sharding::Unsupported, 1..) => format!(
+        (NodeShardingRole::Unsupported, 1..) => format!(
             "data directory {dir} has shards, but an embedded node does not support shards: use \
              `quorate serve`"
         ),
@@ -209,7 +209,7 @@ fn instance_of_root(disk: &dyn Disk, shard_dir: &Path) -> Option<u64> {
 /// Checks that a node's `asked` sharding setting is compatible with `found`, the shard count in the
 /// cluster's identity files. The counts need not be equal: the setting only applies at bootstrap,
 /// and splits add shards later.
-pub(crate) fn check_number(found: u16, asked: Sharding) -> Result<(), String> {
+pub(crate) fn check_number(found: u16, asked: NodeShardingRole) -> Result<(), String> {
     if usize::from(found) > MACHINE_SHARDS_MAX {
         return Err(format!(
             "the cluster was created with {found} shards, but this version supports at most \

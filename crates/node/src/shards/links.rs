@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use quorate_api::shards::ShardId;
-use quorate_consensus::Share;
-use quorate_consensus::peers::{AdmissionPolicy as _, ConnectionPurpose, NodeInfo};
+use quorate_consensus::ReplicaResourceShare;
+use quorate_consensus::peers::{ConnectionPurpose, NodeInfo, PeerAdmissionPolicy as _};
 use quorate_env::Stream;
 
 use crate::admission::PeerAdmission;
@@ -14,7 +14,7 @@ use crate::registration::LINGER;
 
 pub use crate::pubsub::event_buffer::{EventReader, Position, Start};
 pub use crate::requests::codec::{decode_outcome, decode_request, encode_outcome, encode_request};
-pub use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+pub use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 pub use quorate_consensus::peers::Connection;
 pub use quorate_replica::failure;
 
@@ -81,7 +81,7 @@ impl Node {
     }
 
     /// Returns this member's share of the resource limits of the process.
-    pub fn share(&self) -> Share {
+    pub fn share(&self) -> ReplicaResourceShare {
         self.driver.borrow().local.config.share
     }
 }

@@ -11,9 +11,9 @@ use quorate_api::namespace::{NAMESPACES_FORMAT, Namespaces};
 use quorate_api::shards::{ShardId, Split};
 use quorate_consensus::{ConfigurationChange, Group, MemberChange};
 use quorate_replica::Replica;
-use quorate_replica::members::MetadataChange;
+use quorate_replica::members::ConfChangeMetadata;
 use quorate_replica::shards::{Layout, RequestedSplitOutcome};
-use quorate_replica::split::{SplitRecord, Stage, Step};
+use quorate_replica::split::{LatestShardSplit, ShardSplitPhase, SplitConfChange};
 use tokio::sync::oneshot;
 
 use super::RootReport;
@@ -31,7 +31,7 @@ pub struct SplitReport {
     /// The plan of the split.
     pub plan: Split,
     /// The stage that the split has reached in this group.
-    pub stage: Stage,
+    pub stage: ShardSplitPhase,
     /// Whether this group is the new shard, and has committed an entry since separating from its
     /// parent.
     pub has_begun: bool,
@@ -80,11 +80,11 @@ impl Node {
         if replica.is_forking() {
             return None;
         }
-        let SplitRecord { plan, stage } = record.clone();
+        let LatestShardSplit { plan, stage } = record.clone();
         Some(SplitReport {
             plan,
             stage,
-            has_begun: matches!(stage, Stage::Forked { at } if at < replica.applied()),
+            has_begun: matches!(stage, ShardSplitPhase::Forked { at } if at < replica.applied()),
             is_counting: replica.keyspace().is_counting(),
             has_foreign: replica.keyspace().has_foreign(),
             learners: replica.group().map(|group| learners(replica, group)).unwrap_or_default(),
@@ -102,7 +102,7 @@ impl Node {
                 driver.local.env.clock.wall_ms(),
             )
         };
-        if matches!(self.with(|driver| due(driver)), Some(Step::Split { .. }))
+        if matches!(self.with(|driver| due(driver)), Some(SplitConfChange::Split { .. }))
             && !self.wait_for_learners().await
         {
             return false;
@@ -115,15 +115,22 @@ impl Node {
             // change only serves to carry the split step in its context.
             let steps = vec![MemberChange::Promote(driver.replica.node())];
             let change =
-                ConfigurationChange { steps, context: MetadataChange::OfSplit(step).encode() };
+                ConfigurationChange { steps, context: ConfChangeMetadata::OfSplit(step).encode() };
             driver.membership.propose_change(&mut driver.replica, &change, reply_sender);
         });
         let is_applied = answer.await == Ok(Ok(AdminReply::Done));
         if is_applied {
             match self.split_report().map(|report| report.stage) {
-                Some(Stage::Joining) => tracing::info!("the new shard is copying its parent"),
-                Some(Stage::Made { .. }) => tracing::info!("the new shard is forking"),
-                Some(Stage::Ended | Stage::Cancelled | Stage::Forked { .. }) | None => {}
+                Some(ShardSplitPhase::Joining) => {
+                    tracing::info!("the new shard is copying its parent");
+                }
+                Some(ShardSplitPhase::Made { .. }) => tracing::info!("the new shard is forking"),
+                Some(
+                    ShardSplitPhase::Ended
+                    | ShardSplitPhase::Cancelled
+                    | ShardSplitPhase::Forked { .. },
+                )
+                | None => {}
             }
         }
         is_applied
@@ -173,7 +180,12 @@ fn learners(replica: &Replica, group: &Group) -> Vec<LearnerReport> {
 ///
 /// A stale `layout` is harmless: plan numbers only increase, and a plan is removed from the layout
 /// only after the parent or the child has committed the outcome.
-fn next_step(replica: &Replica, own: ShardId, layout: &Layout, now_ms: u64) -> Option<Step> {
+fn next_step(
+    replica: &Replica,
+    own: ShardId,
+    layout: &Layout,
+    now_ms: u64,
+) -> Option<SplitConfChange> {
     let configuration = replica.configuration();
     let is_stable = !replica.is_changing_members() && !configuration.is_joint();
     if !(replica.is_leading() && configuration.is_voter(replica.node()) && is_stable) {
@@ -188,33 +200,45 @@ fn next_step(replica: &Replica, own: ShardId, layout: &Layout, now_ms: u64) -> O
         _ => (None, None),
     };
     let step = match (stage, wish) {
-        (Some(Stage::Joining), Some(RequestedSplitOutcome::GoOn)) => {
+        (Some(ShardSplitPhase::Joining), Some(RequestedSplitOutcome::GoOn)) => {
             split_if_ready(replica, &record?.plan, now_ms)?
         }
         (
-            Some(Stage::Joining),
+            Some(ShardSplitPhase::Joining),
             Some(RequestedSplitOutcome::Cancel | RequestedSplitOutcome::Adopt),
-        ) => Step::Cancel,
+        ) => SplitConfChange::Cancel,
         // After a restore, this group can have an open split that the root group does not know.
-        (Some(Stage::Joining), None) if newer_plan.is_some() => Step::Cancel,
-        (Some(Stage::Made { .. }), Some(RequestedSplitOutcome::Adopt)) => Step::Adopt,
-        (Some(Stage::Made { .. }), _) if layout.made_by.contains(&number) => Step::End,
-        (Some(Stage::Joining | Stage::Made { .. }), _) => return None,
-        (None | Some(Stage::Ended | Stage::Cancelled | Stage::Forked { .. }), _) => {
+        (Some(ShardSplitPhase::Joining), None) if newer_plan.is_some() => SplitConfChange::Cancel,
+        (Some(ShardSplitPhase::Made { .. }), Some(RequestedSplitOutcome::Adopt)) => {
+            SplitConfChange::Adopt
+        }
+        (Some(ShardSplitPhase::Made { .. }), _) if layout.made_by.contains(&number) => {
+            SplitConfChange::End
+        }
+        (Some(ShardSplitPhase::Joining | ShardSplitPhase::Made { .. }), _) => return None,
+        (
+            None
+            | Some(
+                ShardSplitPhase::Ended
+                | ShardSplitPhase::Cancelled
+                | ShardSplitPhase::Forked { .. },
+            ),
+            _,
+        ) => {
             let plan = newer_plan?;
             let has_old_learners = replica.members().forking().next().is_some();
             let has_format = plan.is_slots_only() || replica.format() >= NAMESPACES_FORMAT;
             if plan.parent != own || has_old_learners || !has_format {
                 return None;
             }
-            Step::Begin(plan.clone())
+            SplitConfChange::Begin(plan.clone())
         }
     };
     assert!(step.after(stage, replica.applied()).is_some(), "{step:?} cannot follow {stage:?}");
     Some(step)
 }
 
-fn split_if_ready(replica: &Replica, plan: &Split, now_ms: u64) -> Option<Step> {
+fn split_if_ready(replica: &Replica, plan: &Split, now_ms: u64) -> Option<SplitConfChange> {
     let group = replica.group()?;
     let mut learners = group.progress();
     learners.retain(|it| replica.members().is_forking(it.node) && group.has_caught_up(it));
@@ -224,7 +248,7 @@ fn split_if_ready(replica: &Replica, plan: &Split, now_ms: u64) -> Option<Step> 
         && replica.catalog().can_split(replica.keyspace(), plan);
     let kept_after = learners.iter().map(|it| it.matched).min()?;
     let at_ms = now_ms.max(replica.keyspace().timestamp_ms());
-    is_ready.then_some(Step::Split { kept_after, at_ms })
+    is_ready.then_some(SplitConfChange::Split { kept_after, at_ms })
 }
 
 /// Updates a split's learner that has not yet switched to the new shard: passes on the nodes'

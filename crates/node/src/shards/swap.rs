@@ -3,7 +3,7 @@
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{DesiredRole, Member, MetadataChange};
+use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
 use tokio::sync::oneshot;
 
 use crate::driver::Driver;
@@ -52,6 +52,6 @@ fn swap(replica: &Replica, old: NodeId, new: NodeId) -> Result<ConfigurationChan
     let demoted = Member { desired_role: DesiredRole::StaysLearner, ..row.clone() };
     Ok(ConfigurationChange {
         steps: vec![MemberChange::Promote(new), MemberChange::AddLearner(old)],
-        context: MetadataChange::Put(old, demoted).encode(),
+        context: ConfChangeMetadata::Put(old, demoted).encode(),
     })
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_api::Error;
 use quorate_api::tracking::{Invalidation, TRACKED_PREFIX_BYTES_MAX};
-use quorate_consensus::Share;
+use quorate_consensus::ReplicaResourceShare;
 
 use super::{ClientId, LimitExceeded, Steps};
 
@@ -27,7 +27,7 @@ pub(super) struct Prefixes {
     /// The number of tracked prefixes of each length. A changed key is looked up once per length.
     lengths: BTreeMap<usize, usize>,
     bytes: usize,
-    pub(super) share: Share,
+    pub(super) share: ReplicaResourceShare,
 }
 
 fn weight(prefixes: &[Bytes]) -> usize {

@@ -4,7 +4,7 @@
 //! result becomes a stored state only after the last shard, so a failure leaves no data behind.
 
 use quorate_api::shards::{ShardId, ShardMap};
-use quorate_consensus::{Configuration, Index, SnapshotMark};
+use quorate_consensus::{Index, MembershipConfig, SnapshotMetadata};
 use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::{Export, Merge, Omitted, Restore, RestoreError as Stream, Sifted};
 use quorate_node::Config;
@@ -57,7 +57,7 @@ pub(super) async fn write(
     let (keyspace, omissions) = merger.finish().map_err(told)?;
 
     let index = Index(keyspace.applied());
-    let mark = SnapshotMark { index, term, configuration: Configuration::of_one(NODE) };
+    let mark = SnapshotMetadata { index, term, configuration: MembershipConfig::of_one(NODE) };
     new_state::store(env, dir, &*config.cellar, &mark, keyspace).map_err(failed)?;
     fresh_log::write(env, &dir.join("log"), &mark, 0).await.map_err(failed)?;
     Ok(Merged { verified, index, omissions })

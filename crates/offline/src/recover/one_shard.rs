@@ -11,7 +11,7 @@ use std::path::Path;
 use quorate_api::shards::{Ownership, ShardId};
 use quorate_env::Env;
 use quorate_node::directory::{WORKSHOP, is_recovering};
-use quorate_node::shards::{Stage, directory_of};
+use quorate_node::shards::{ShardSplitPhase, directory_of};
 
 use super::{
     NewCluster, RecoverError, StoredState, Survivor, Tell, open_identity, shards, stored,
@@ -56,9 +56,9 @@ fn check([root, found]: &[StoredState; 2], shard: ShardId) -> Result<Ownership, 
     };
     // A parent stores the child's keys until the split ends. The parent may take those keys back
     // only if this copy of the root group is recent enough to know the outcome of the split.
-    let given = own
-        .split()
-        .filter(|it| matches!(it.stage, Stage::Made { .. }) && it.plan.number <= layout.version);
+    let given = own.split().filter(|it| {
+        matches!(it.stage, ShardSplitPhase::Made { .. }) && it.plan.number <= layout.version
+    });
     let has_all_keys = own.ownership().is_some_and(|record| match given {
         Some(split) => owners::covers(&split.plan.revert(record), owner),
         None => owners::covers(record, owner),

@@ -17,13 +17,13 @@ use std::sync::Arc;
 use quorate_api::shards::{Ownership, ShardId, ShardMap, Split};
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Configuration, NodeId, SnapshotMark};
+use quorate_consensus::{MembershipConfig, NodeId, SnapshotMetadata};
 use quorate_env::Env;
 use quorate_env::disk::read_file;
-use quorate_node::directory::{Member, SplitRecord};
+use quorate_node::directory::{LatestShardSplit, Member};
 use quorate_node::identity::{self, FILE, Identity};
 use quorate_node::shards::{
-    Layout, RequestedSplitOutcome, Stage, cluster_of_shard, directory_of, shards_in,
+    Layout, RequestedSplitOutcome, ShardSplitPhase, cluster_of_shard, directory_of, shards_in,
 };
 
 use super::{BEFORE, RecoverError, StoredState, Survivor, Tell, stored, take_place, unusable};
@@ -136,9 +136,11 @@ impl<'a> Shards<'a> {
     /// Abandons the split of `parent` if the child has not started. Returns the plan if the parent
     /// has already released the keys, and must take them back.
     fn abandon_split(&mut self, parent: &StoredState) -> Result<Option<Split>, RecoverError> {
-        if let Some(SplitRecord { plan, stage }) = parent.machine.catalog().split() {
+        if let Some(LatestShardSplit { plan, stage }) = parent.machine.catalog().split() {
             let (child, of_child) = (plan.child, self.found.get(&plan.child));
-            if *stage == Stage::Cancelled && of_child.is_some_and(|it| it.1 == Some(plan.number)) {
+            if *stage == ShardSplitPhase::Cancelled
+                && of_child.is_some_and(|it| it.1 == Some(plan.number))
+            {
                 let dir = directory_of(self.dir, child);
                 let why = "is left over from an abandoned split; move it out of the data directory";
                 return Err(std::io::Error::other(format!("{} {why}", dir.display())).into());
@@ -151,7 +153,7 @@ impl<'a> Shards<'a> {
                     plan.parent.name(),
                     plan.machines.join(", ")
                 ));
-                return Ok(matches!(stage, Stage::Made { .. }).then(|| plan.clone()));
+                return Ok(matches!(stage, ShardSplitPhase::Made { .. }).then(|| plan.clone()));
             }
         }
         Ok(None)
@@ -241,7 +243,7 @@ pub(super) async fn prepare(
     while let Some((mut found, mut owner)) = shards.next(tell)? {
         let shard = ShardId(found.identity.shard);
         let ((index, term), workshop) = (found.jump(), directory_of(dir, shard).join(WORKSHOP));
-        let mark = SnapshotMark { index, term, configuration: Configuration::of_one(NODE) };
+        let mark = SnapshotMetadata { index, term, configuration: MembershipConfig::of_one(NODE) };
         if planted::is(Planted::RecoveryKeepsPrefixTwice) {
             let catalog = found.machine.catalog();
             owner.namespaces = match catalog.split() {

@@ -23,7 +23,7 @@ const ESTIMATES_MAX: usize = 4096;
 
 /// The estimated cost and the priority of a write. The default costs nothing, and never waits.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct WriteDemand {
+pub(crate) struct WriteCostAndPriority {
     /// The cost without the execution time.
     pub(super) cost: u32,
     /// A hash shared by writes that probably take equally long. 0 if the write is always short.
@@ -33,7 +33,7 @@ pub(crate) struct WriteDemand {
     pub(super) is_urgent: bool,
 }
 
-impl WriteDemand {
+impl WriteCostAndPriority {
     /// Returns the demand of a command. `spec` is the result of [`Spec::asked_for`].
     #[inline]
     pub(crate) fn of_command(spec: &Spec, args: Args<'_>) -> Self {
@@ -88,17 +88,17 @@ pub(super) fn cost_of_time(time: Duration) -> u32 {
 
 /// The expected cost of executing each script or long command, learned from its previous calls.
 #[derive(Debug, Default)]
-pub(super) struct CostEstimates {
+pub(super) struct CommandCostEstimates {
     by_signature: BTreeMap<u32, u32>,
     /// How many new scripts in a row have recently turned out to be short. Some programs generate a
     /// new script for each call, and must not be limited to four calls at a time.
     short_newcomers: u32,
 }
 
-impl CostEstimates {
+impl CommandCostEstimates {
     /// Returns the expected execution cost of a write. An unmeasured script costs a quarter of the
     /// window, or less if recent new scripts were short.
-    pub(super) fn get(&self, demand: WriteDemand, window_size: u64) -> u32 {
+    pub(super) fn get(&self, demand: WriteCostAndPriority, window_size: u64) -> u32 {
         match self.by_signature.get(&demand.signature) {
             Some(cost) => *cost,
             None if demand.is_script => {
@@ -138,9 +138,12 @@ mod tests {
 
     use super::*;
 
-    fn demand(line: &str) -> WriteDemand {
+    fn demand(line: &str) -> WriteCostAndPriority {
         let call = OwnedCall::new(line.split(' ')).unwrap();
-        WriteDemand::of_command(call.spec.asked_for(call.args.as_args()), call.args.as_args())
+        WriteCostAndPriority::of_command(
+            call.spec.asked_for(call.args.as_args()),
+            call.args.as_args(),
+        )
     }
 
     #[test]
@@ -152,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_short_script_does_not_lower_the_estimate_of_a_slow_script() {
-        let mut estimates = CostEstimates::default();
+        let mut estimates = CommandCostEstimates::default();
         let (slow, short) = (demand("EVAL slow 0"), demand("EVAL short 0"));
         estimates.record(short.signature, 0);
         assert_eq!(estimates.get(slow, 4000), 1000);
@@ -163,7 +166,7 @@ mod tests {
 
     #[test]
     fn generated_scripts_become_cheap_once_many_have_been_short() {
-        let mut estimates = CostEstimates::default();
+        let mut estimates = CommandCostEstimates::default();
         (0..100).for_each(|n| estimates.record(demand(&format!("EVAL {n} 0")).signature, 0));
         assert_eq!(estimates.get(demand("EVAL next 0"), 1 << 20), 0);
     }

@@ -23,7 +23,7 @@ const LATENCY_STEP_MAX: Duration = Duration::from_millis(25);
 const REMEASURE_ROUNDS: u32 = 40;
 
 #[derive(Clone, Copy, Debug)]
-struct MeasurementRound {
+struct LatencyMeasurementRound {
     began: Mono,
     /// The round ends when the window's completed cost reaches this value.
     end: u64,
@@ -34,7 +34,7 @@ struct MeasurementRound {
 
 #[derive(Debug, Default)]
 pub(super) struct WindowSizer {
-    round: Option<MeasurementRound>,
+    round: Option<LatencyMeasurementRound>,
     /// The window's admitted cost at the previous call of [`WindowSizer::observe`].
     admitted: u64,
     idle_latency: Option<Duration>,
@@ -64,13 +64,17 @@ impl WindowSizer {
             if self.size_before_draining.is_some() && !is_uncongested {
                 return;
             }
-            self.round =
-                Some(MeasurementRound { began: now(), end: self.admitted, cost, is_uncongested });
+            self.round = Some(LatencyMeasurementRound {
+                began: now(),
+                end: self.admitted,
+                cost,
+                is_uncongested,
+            });
             window.has_failure.set(false);
         }
     }
 
-    fn resize(&mut self, window: &AdmissionWindow, round: MeasurementRound, took: Duration) {
+    fn resize(&mut self, window: &AdmissionWindow, round: LatencyMeasurementRound, took: Duration) {
         let latency = self.idle_latency.get_or_insert(took.min(QUEUE_TIME));
         // Only an uncongested round may raise the estimate. Otherwise the window's own queue would
         // justify an ever larger window.
@@ -112,8 +116,8 @@ mod tests {
     use std::collections::VecDeque;
 
     use super::*;
-    use crate::admission::demand::WriteDemand;
-    use crate::admission::window::{ApplicantState, MeasuredCost, WritePermit};
+    use crate::admission::demand::WriteCostAndPriority;
+    use crate::admission::window::{MeasuredCost, SessionAdmissionStatus, WritePermit};
 
     /// An endless load on a group that processes writes at a fixed rate, and then takes a fixed
     /// time to commit each.
@@ -137,8 +141,10 @@ mod tests {
                 {
                     self.window.release(permit, Some(MeasuredCost::default()));
                 }
-                let demand = WriteDemand { cost: 20_000, ..WriteDemand::default() };
-                while let Some(permit) = self.window.admit(demand, ApplicantState::Writing) {
+                let demand =
+                    WriteCostAndPriority { cost: 20_000, ..WriteCostAndPriority::default() };
+                while let Some(permit) = self.window.admit(demand, SessionAdmissionStatus::Writing)
+                {
                     self.busy_until_us =
                         self.busy_until_us.max(self.now_us) + 20_000 / mb_per_second;
                     let done_us = self.busy_until_us + 1000 * latency_ms;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_env::Mono;
 
 use super::fair_queue::FairQueue;
-use crate::session::Pipeline;
+use crate::session::SharedSessionState;
 
 /// How long a user's newest requests have priority after one of its waiting clients has left.
 const NEWEST_FIRST_TIME: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ const FAIR_TURN_INTERVAL: u32 = 4;
 
 /// Identifies the user and the connection in whose admission queue a session waits.
 #[derive(Clone, Debug)]
-pub(crate) struct FlowKey {
+pub(crate) struct UserConnectionKey {
     pub(crate) user: Bytes,
     /// A hash of the client's address. HTTP and library requests all have the value 0.
     pub(crate) connection: u64,
@@ -29,7 +29,7 @@ pub(crate) struct FlowKey {
 #[derive(Default)]
 struct UserQueue {
     /// The sessions of each connection, each with the cost of its next write.
-    connections: FairQueue<u64, VecDeque<(u64, Pipeline)>>,
+    connections: FairQueue<u64, VecDeque<(u64, SharedSessionState)>>,
     newest_first_until: Mono,
     turns: u32,
 }
@@ -53,13 +53,18 @@ impl AdmissionQueue {
     }
 
     /// Queues a session whose next write has `cost`.
-    pub(super) fn push(&mut self, flow: FlowKey, cost: u64, pipeline: Pipeline) {
+    pub(super) fn push(
+        &mut self,
+        flow: UserConnectionKey,
+        cost: u64,
+        pipeline: SharedSessionState,
+    ) {
         let user = self.0.get_or_insert(flow.user, cost);
         user.connections.get_or_insert(flow.connection, cost).push_back((cost, pipeline));
     }
 
     /// Removes the session whose turn it is. [`AdmissionQueue::end`] must follow.
-    pub(super) fn begin(&mut self, now: Mono) -> Option<(FlowKey, Pipeline)> {
+    pub(super) fn begin(&mut self, now: Mono) -> Option<(UserConnectionKey, SharedSessionState)> {
         let name = self.0.first()?;
         let user = self.0.get_mut(&name)?;
         user.turns = user.turns.wrapping_add(1);
@@ -70,12 +75,17 @@ impl AdmissionQueue {
         let sessions = user.connections.get_mut(&connection)?;
         let next = if prefers_newest { sessions.pop_back() } else { sessions.pop_front() };
         let (_, pipeline) = next.expect("a connection without sessions leaves the queue");
-        Some((FlowKey { user: name, connection }, pipeline))
+        Some((UserConnectionKey { user: name, connection }, pipeline))
     }
 
     /// Charges `flow` for a turn that has admitted `served`. `again` is the session and the cost of
     /// its next write, if the session needs another turn.
-    pub(super) fn end(&mut self, flow: &FlowKey, served: u64, again: Option<(u64, Pipeline)>) {
+    pub(super) fn end(
+        &mut self,
+        flow: &UserConnectionKey,
+        served: u64,
+        again: Option<(u64, SharedSessionState)>,
+    ) {
         let Some(user) = self.0.get_mut(&flow.user) else { return };
         let Some(sessions) = user.connections.get_mut(&flow.connection) else { return };
         sessions.extend(again);
@@ -86,7 +96,12 @@ impl AdmissionQueue {
     }
 
     /// Removes a session whose client has left.
-    pub(super) fn withdraw(&mut self, flow: &FlowKey, pipeline: &Pipeline, now: Mono) {
+    pub(super) fn withdraw(
+        &mut self,
+        flow: &UserConnectionKey,
+        pipeline: &SharedSessionState,
+        now: Mono,
+    ) {
         let Some(user) = self.0.get_mut(&flow.user) else { return };
         user.newest_first_until = now + NEWEST_FIRST_TIME;
         if let Some(sessions) = user.connections.get_mut(&flow.connection)
@@ -97,7 +112,7 @@ impl AdmissionQueue {
         self.remove_if_empty(flow);
     }
 
-    fn remove_if_empty(&mut self, flow: &FlowKey) {
+    fn remove_if_empty(&mut self, flow: &UserConnectionKey) {
         let Some(user) = self.0.get_mut(&flow.user) else { return };
         if user.connections.get_mut(&flow.connection).is_some_and(|sessions| sessions.is_empty()) {
             user.connections.remove(&flow.connection);
@@ -107,7 +122,7 @@ impl AdmissionQueue {
         }
     }
 
-    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Pipeline> + use<> {
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = SharedSessionState> + use<> {
         let users = std::mem::take(&mut self.0).into_values();
         users.flat_map(|user| user.connections.into_values()).flatten().map(|(_, it)| it)
     }
@@ -117,8 +132,8 @@ impl AdmissionQueue {
 mod tests {
     use super::*;
 
-    fn flow(user: &'static str, connection: u64) -> FlowKey {
-        FlowKey { user: user.into(), connection }
+    fn flow(user: &'static str, connection: u64) -> UserConnectionKey {
+        UserConnectionKey { user: user.into(), connection }
     }
 
     /// Returns the connections that get the next `count` turns.
@@ -134,9 +149,9 @@ mod tests {
     #[test]
     fn more_connections_or_concurrent_requests_do_not_give_a_client_more_turns() {
         let mut turns = AdmissionQueue::default();
-        (0..50).for_each(|_| turns.push(flow("noisy", 1), 1000, Pipeline::default()));
-        turns.push(flow("noisy", 2), 1000, Pipeline::default());
-        turns.push(flow("shop", 3), 1000, Pipeline::default());
+        (0..50).for_each(|_| turns.push(flow("noisy", 1), 1000, SharedSessionState::default()));
+        turns.push(flow("noisy", 2), 1000, SharedSessionState::default());
+        turns.push(flow("shop", 3), 1000, SharedSessionState::default());
         let served = serve(&mut turns, 400, true);
         let count = |connection| served.iter().filter(|it| **it == connection).count();
         assert_eq!([1, 2, 3].map(count), [100, 100, 200]);
@@ -145,10 +160,11 @@ mod tests {
     #[test]
     fn once_a_client_has_given_up_three_of_four_turns_go_to_the_newest_request() {
         let mut turns = AdmissionQueue::default();
-        let impatient = Pipeline::default();
+        let impatient = SharedSessionState::default();
         turns.push(flow("u", 0), 1000, impatient.clone());
         assert!(turns.has_single_session());
-        (1..=8).for_each(|number| turns.push(flow("u", number), 1000, Pipeline::default()));
+        (1..=8)
+            .for_each(|number| turns.push(flow("u", number), 1000, SharedSessionState::default()));
         assert!(!turns.has_single_session());
         turns.withdraw(&flow("u", 0), &impatient, Mono::default());
         assert_eq!(serve(&mut turns, 8, false), [8, 7, 6, 1, 5, 4, 3, 2]);

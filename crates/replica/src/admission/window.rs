@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_consensus::planted::{self, Planted};
 
-use super::demand::{CostEstimates, WriteDemand, cost_of_time};
+use super::demand::{CommandCostEstimates, WriteCostAndPriority, cost_of_time};
 
 /// The minimum size of the admission window, which is its size on an idle replica.
 pub(super) const SIZE_MIN: u64 = 256 * 1024;
@@ -48,7 +48,7 @@ pub(crate) struct MeasuredCost {
 
 /// The state of a session that asks for a permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ApplicantState {
+pub(crate) enum SessionAdmissionStatus {
     /// The session has no unanswered write.
     Idle,
     Writing,
@@ -71,7 +71,7 @@ pub(crate) struct AdmissionWindow {
     bypassed: Cell<u64>,
     /// Sessions wait for a turn, so no other session may take free space.
     is_contended: Cell<bool>,
-    pub(super) estimates: RefCell<CostEstimates>,
+    pub(super) estimates: RefCell<CommandCostEstimates>,
 }
 
 impl Default for AdmissionWindow {
@@ -116,7 +116,7 @@ impl AdmissionWindow {
 
     /// Returns the cost of a write including its estimated execution time.
     #[inline]
-    pub(crate) fn cost_of(&self, demand: WriteDemand) -> u32 {
+    pub(crate) fn cost_of(&self, demand: WriteCostAndPriority) -> u32 {
         if demand.signature == 0 {
             return demand.cost;
         }
@@ -132,19 +132,23 @@ impl AdmissionWindow {
     #[inline]
     pub(crate) fn admit(
         &self,
-        demand: WriteDemand,
-        applicant: ApplicantState,
+        demand: WriteCostAndPriority,
+        applicant: SessionAdmissionStatus,
     ) -> Option<WritePermit> {
         let cost = self.cost_of(demand);
         let signature = demand.signature;
         let permit = WritePermit { base_cost: demand.cost, cost, signature, has_bypassed: false };
-        if self.has_space() && (!self.is_contended.get() || applicant == ApplicantState::OnTurn) {
+        if self.has_space()
+            && (!self.is_contended.get() || applicant == SessionAdmissionStatus::OnTurn)
+        {
             self.admitted.update(|admitted| admitted + permit.cost());
             self.last_cost.set(permit.cost());
             return Some(permit);
         }
         let is_light = cost <= LIGHT_COST_MAX && self.bypassed.get() < LIGHT_TOTAL_MAX;
-        if cost == 0 || (applicant == ApplicantState::Idle && (is_light || demand.is_urgent)) {
+        if cost == 0
+            || (applicant == SessionAdmissionStatus::Idle && (is_light || demand.is_urgent))
+        {
             self.bypassed.update(|bypassed| bypassed + permit.cost());
             return Some(WritePermit { has_bypassed: true, ..permit });
         }

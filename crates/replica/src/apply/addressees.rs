@@ -9,10 +9,10 @@ use quorate_consensus::{CommittedEntry, Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::Flush;
 
-use crate::apply::machine::ReplyOwner;
-use crate::effects::DatabaseFlush;
+use crate::apply::machine::ReplyDestination;
+use crate::effects::AppliedFlushOrSwap;
 use crate::session::ReplyHandle;
-use crate::write::batch::{Batch, PendingWrites};
+use crate::write::batch::{LocalWriteBatch, PendingWrites};
 
 /// The clients of this node that wait for an entry's replies, in reply order.
 pub(crate) struct ReplyRecipients {
@@ -27,9 +27,9 @@ pub(crate) struct ReplyRecipients {
     /// The messages that the entry's scripts publish.
     pub(crate) messages: Vec<Message>,
     /// Batches that should have been applied before this entry's batches, and now never will be.
-    pub(crate) overtaken: Vec<Batch>,
+    pub(crate) overtaken: Vec<LocalWriteBatch>,
     /// The database flushes (FLUSHDB, FLUSHALL) in the entry, each with the client that sent it.
-    pub(crate) flushes: Vec<DatabaseFlush>,
+    pub(crate) flushes: Vec<AppliedFlushOrSwap>,
     /// The revisions written by sessions that tag their writes, each with its session's signature.
     pub(crate) authors: Vec<(Range<u64>, u64)>,
     /// The number of writes in the entry that were not forwarded.
@@ -62,11 +62,11 @@ impl ReplyRecipients {
     pub(crate) fn begin(
         &mut self,
         writes: &mut PendingWrites,
-        owner: ReplyOwner,
+        owner: ReplyDestination,
         count: u64,
         now: Mono,
     ) {
-        let ReplyOwner::Origin { node, forward } = owner else { return };
+        let ReplyDestination::Origin { node, forward } = owner else { return };
         writes.origins.add(Some(node), count);
         if node != self.own {
             return;
@@ -80,9 +80,11 @@ impl ReplyRecipients {
     }
 
     /// Removes and returns the client that receives the next reply for `owner`.
-    pub(crate) fn next(&mut self, owner: ReplyOwner) -> Option<ReplyHandle> {
+    pub(crate) fn next(&mut self, owner: ReplyDestination) -> Option<ReplyHandle> {
         let waiter = self.waiters(owner)?.next();
-        if owner == ReplyOwner::Proposer && !waiter.as_ref().is_some_and(ReplyHandle::is_placed) {
+        if owner == ReplyDestination::Proposer
+            && !waiter.as_ref().is_some_and(ReplyHandle::is_placed)
+        {
             self.direct_writes += 1;
         }
         waiter
@@ -90,36 +92,41 @@ impl ReplyRecipients {
 
     /// Records the database `flushes` of the request of `owner` that is answered next.
     #[cold]
-    pub(crate) fn note_flushes(&mut self, owner: ReplyOwner, index: Index, flushes: Vec<Flush>) {
+    pub(crate) fn note_flushes(
+        &mut self,
+        owner: ReplyDestination,
+        index: Index,
+        flushes: Vec<Flush>,
+    ) {
         let sender = self.peek(owner).and_then(ReplyHandle::sender);
-        let flushed = |flush| DatabaseFlush { index, flush, sender: sender.clone() };
+        let flushed = |flush| AppliedFlushOrSwap { index, flush, sender: sender.clone() };
         self.flushes.extend(flushes.into_iter().map(flushed));
     }
 
     /// Records the `revisions` written by the request of `owner` that is answered next.
-    pub(crate) fn note_author(&mut self, owner: ReplyOwner, revisions: Range<u64>) {
+    pub(crate) fn note_author(&mut self, owner: ReplyDestination, revisions: Range<u64>) {
         let author = self.peek(owner).and_then(ReplyHandle::signature);
         self.authors.extend(author.map(|author| (revisions, author)));
     }
 
     /// Records the execution time of the request of `owner` that is answered next.
-    pub(crate) fn note_time(&mut self, owner: ReplyOwner, took: Duration) {
+    pub(crate) fn note_time(&mut self, owner: ReplyDestination, took: Duration) {
         if let Some(waiter) = self.peek(owner) {
             waiter.executed(took);
         }
     }
 
     /// The client that `next` would return, without removing it.
-    pub(crate) fn peek(&mut self, owner: ReplyOwner) -> Option<&ReplyHandle> {
+    pub(crate) fn peek(&mut self, owner: ReplyDestination) -> Option<&ReplyHandle> {
         self.waiters(owner)?.as_slice().first()
     }
 
     #[inline]
-    fn waiters(&mut self, owner: ReplyOwner) -> Option<&mut IntoIter<ReplyHandle>> {
+    fn waiters(&mut self, owner: ReplyDestination) -> Option<&mut IntoIter<ReplyHandle>> {
         match owner {
-            ReplyOwner::Proposer => Some(&mut self.proposer),
-            ReplyOwner::Origin { node, .. } if node == self.own => Some(&mut self.forward),
-            ReplyOwner::Origin { .. } | ReplyOwner::Ticket(_) => None,
+            ReplyDestination::Proposer => Some(&mut self.proposer),
+            ReplyDestination::Origin { node, .. } if node == self.own => Some(&mut self.forward),
+            ReplyDestination::Origin { .. } | ReplyDestination::Ticket(_) => None,
         }
     }
 }

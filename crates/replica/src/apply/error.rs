@@ -2,7 +2,7 @@
 
 use quorate_engine::EngineError;
 
-use crate::entry::EntryError;
+use crate::entry::EntryDecodeError;
 
 /// A committed entry can't be applied: this replica must stop.
 #[derive(Debug, thiserror::Error)]
@@ -12,7 +12,7 @@ pub enum ApplyError {
     Engine(#[from] EngineError),
     /// The entry is malformed, or in a format that this version does not know.
     #[error(transparent)]
-    Entry(#[from] EntryError),
+    Entry(#[from] EntryDecodeError),
     /// A system record, such as the members table, is damaged.
     #[error("{0} record: {1}")]
     Record(&'static str, quorate_consensus::codec::DecodeError),

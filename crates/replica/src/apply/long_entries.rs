@@ -17,13 +17,13 @@ use quorate_api::{Error, Reply};
 use quorate_consensus::{CommittedEntry, NodeId};
 
 use crate::apply::error::ApplyError;
-use crate::apply::machine::{ApplyOutput, ReplyOwner, StateMachine};
+use crate::apply::machine::{ApplyOutput, ReplyDestination, StateMachine};
 
-use crate::jobs::JobResult;
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::session::{Stopwatch, bytes_of};
 use crate::write::batch::{PendingWrites, ProposedEntry};
-use crate::write::placed::BatchReads;
+use crate::write::placed::BatchInterleavedReads;
 
 /// Moves the state machine to a worker thread to apply `entry`. `copy` serves reads meanwhile.
 pub(super) fn apply_on_lane(
@@ -31,7 +31,7 @@ pub(super) fn apply_on_lane(
     writes: &PendingWrites,
     copy: StateMachine,
     entry: CommittedEntry,
-    placed: Vec<BatchReads>,
+    placed: Vec<BatchInterleavedReads>,
 ) {
     tracing::debug!(index = entry.index.0, "a long entry");
     on.note_spent();
@@ -56,7 +56,7 @@ pub(super) fn apply_on_lane(
             // budget.
             machine.keyspace_mut().take_spent();
         }
-        JobResult::AppliedOnLane(Box::new(LongEntryResult {
+        BackgroundJobResult::AppliedOnLane(Box::new(LongEntryResult {
             machine,
             entry,
             answers: kept.answers,
@@ -72,14 +72,14 @@ const LONG_BYTES: usize = 1024;
 pub(crate) struct LongEntryResult {
     pub(super) machine: StateMachine,
     pub(super) entry: CommittedEntry,
-    pub(super) answers: Vec<(ReplyOwner, ApplyOutput)>,
+    pub(super) answers: Vec<(ReplyDestination, ApplyOutput)>,
     pub(super) applied: Result<(), ApplyError>,
 }
 
 /// The replies of an entry that a worker thread applies. They stay in memory until the entry is
 /// complete, so only the replies for this node's clients are kept.
 struct BufferedReplies {
-    answers: Vec<(ReplyOwner, ApplyOutput)>,
+    answers: Vec<(ReplyDestination, ApplyOutput)>,
     node: NodeId,
     is_proposer: bool,
     /// The memory of the replies, without their long values.
@@ -106,12 +106,12 @@ impl BufferedReplies {
         }
     }
 
-    fn push(&mut self, owner: ReplyOwner, mut told: ApplyOutput) {
+    fn push(&mut self, owner: ReplyDestination, mut told: ApplyOutput) {
         let is_ours = match owner {
-            ReplyOwner::Proposer => self.is_proposer,
-            ReplyOwner::Origin { node, .. } => node == self.node,
+            ReplyDestination::Proposer => self.is_proposer,
+            ReplyDestination::Origin { node, .. } => node == self.node,
             // The leader needs this answer to learn whether the client still waits.
-            ReplyOwner::Ticket(_) => true,
+            ReplyDestination::Ticket(_) => true,
         };
         if let ApplyOutput::Answer(Ok(reply)) = &mut told {
             if !is_ours {
@@ -170,7 +170,9 @@ mod tests {
     /// memory limit is `max_memory_bytes`.
     fn kept(max_memory_bytes: u64, replies: impl Iterator<Item = Reply>) -> usize {
         let mut kept = BufferedReplies::new(NodeId(1), false, max_memory_bytes);
-        replies.for_each(|reply| kept.push(ReplyOwner::Ticket(1), ApplyOutput::Answer(Ok(reply))));
+        replies.for_each(|reply| {
+            kept.push(ReplyDestination::Ticket(1), ApplyOutput::Answer(Ok(reply)));
+        });
         kept.answers.iter().filter(|(_, told)| matches!(told, ApplyOutput::Answer(Ok(_)))).count()
     }
 

@@ -10,7 +10,7 @@ use quorate_api::shards::{Ownership, ShardMap};
 use quorate_api::{Answer, CommandId, Error, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{
-    CommittedEntry, Configuration, ConfigurationChange, EntryBody, Index, MemberChange, NodeId,
+    CommittedEntry, ConfigurationChange, EntryBody, Index, MemberChange, MembershipConfig, NodeId,
     Term,
 };
 use quorate_engine::{Background, Engine, EngineError};
@@ -19,21 +19,21 @@ use quorate_keyspace::{Budget, Flush, Keyspace, Moment, Read, blocked_on};
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::bytes_of;
-use crate::catalog::Catalog;
-use crate::entry::{CleanupLimits, Command, Part, PartDecoder};
-use crate::members::{self, Members, MetadataChange};
-use crate::presentation::TopologySettings;
+use crate::catalog::ReplicatedGroupMetadata;
+use crate::entry::{Command, ExpiryCleanupLimits, Part, PartDecoder};
+use crate::members::{self, ConfChangeMetadata, Members};
+use crate::presentation::AdvertisedTopologySettings;
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
 use crate::rights;
-use crate::shards::{Layout, ShardRecord};
-use crate::split::{Stage, Step};
+use crate::shards::{GroupShardingRole, Layout};
+use crate::split::{ShardSplitPhase, SplitConfChange};
 use crate::taken_over::ReplacedClusters;
-use crate::write::placed::{BatchReads, InterleavedReadCursor, InterleavedReadView};
+use crate::write::placed::{BatchInterleavedReads, InterleavedReadCursor, InterleavedReadView};
 
 /// Identifies the session that receives the reply to a part of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReplyOwner {
+pub(crate) enum ReplyDestination {
     /// A session on the node that proposed the entry.
     Proposer,
     /// A session on `node`, which forwarded the part in batch `forward`.
@@ -74,7 +74,7 @@ pub struct ClusterState {
     /// The present and former members.
     pub members: Members,
     /// The voters and learners.
-    pub configuration: Configuration,
+    pub configuration: MembershipConfig,
     /// The cluster format that is written.
     pub format: u64,
     /// The shard layout. Only the root group of a sharded cluster has one.
@@ -83,13 +83,13 @@ pub struct ClusterState {
 
 /// An entry whose client requests are applied, but which still awaits `StateMachine::finish`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct UnfinishedEntry {
+pub(crate) struct PartlyAppliedEntry {
     records_before: u64,
-    housekeep: Option<CleanupLimits>,
+    housekeep: Option<ExpiryCleanupLimits>,
 }
 
 /// A callback that receives the replies of an entry, in order.
-pub(crate) type ReplySink<'a> = &'a mut dyn FnMut(ReplyOwner, ApplyOutput);
+pub(crate) type ReplySink<'a> = &'a mut dyn FnMut(ReplyDestination, ApplyOutput);
 
 /// How many checkpoints of the state digest are kept for comparison with other members.
 const CHECKPOINTS: usize = 1024;
@@ -100,8 +100,8 @@ const CHECKPOINT_ENTRIES: u64 = 64;
 #[derive(Debug)]
 pub struct StateMachine {
     keyspace: Keyspace,
-    catalog: Catalog,
-    configuration: Configuration,
+    catalog: ReplicatedGroupMetadata,
+    configuration: MembershipConfig,
     applied_term: Term,
     spans: Vec<quorate_api::Span>,
     checkpoints: VecDeque<(Index, u64)>,
@@ -140,9 +140,9 @@ impl StateMachine {
     /// [`ApplyError`].
     pub fn of(keyspace: Keyspace) -> Result<Self, ApplyError> {
         let mut machine = Self {
-            catalog: Catalog::load(&keyspace)?,
+            catalog: ReplicatedGroupMetadata::load(&keyspace)?,
             keyspace,
-            configuration: Configuration::default(),
+            configuration: MembershipConfig::default(),
             applied_term: Term(0),
             tried_on_loop: Index(0),
             spans: Vec::new(),
@@ -158,7 +158,7 @@ impl StateMachine {
 
         machine.catalog.share_ownership(&mut machine.keyspace);
         if let Some(bytes) = machine.keyspace.system_get(members::CONFIGURATION)? {
-            machine.configuration = Configuration::decode(bytes)
+            machine.configuration = MembershipConfig::decode(bytes)
                 .map_err(|error| ApplyError::Record("configuration", error))?;
         }
 
@@ -200,7 +200,7 @@ impl StateMachine {
         &mut self.keyspace
     }
 
-    pub(crate) fn keyspace_and_catalog(&mut self) -> (&mut Keyspace, &Catalog) {
+    pub(crate) fn keyspace_and_catalog(&mut self) -> (&mut Keyspace, &ReplicatedGroupMetadata) {
         (&mut self.keyspace, &self.catalog)
     }
 
@@ -221,12 +221,12 @@ impl StateMachine {
     }
 
     /// The members and the format of the cluster, as of this state.
-    pub fn catalog(&self) -> &Catalog {
+    pub fn catalog(&self) -> &ReplicatedGroupMetadata {
         &self.catalog
     }
 
     /// The voters and learners, as of this state.
-    pub fn configuration(&self) -> &Configuration {
+    pub fn configuration(&self) -> &MembershipConfig {
         &self.configuration
     }
 
@@ -272,13 +272,13 @@ impl StateMachine {
         &mut self,
         initial_members: &[(NodeId, members::Member)],
         format: u64,
-        shards: Option<ShardRecord>,
-        presentation: Option<TopologySettings>,
+        shards: Option<GroupShardingRole>,
+        presentation: Option<AdvertisedTopologySettings>,
     ) -> Result<(), ApplyError> {
         self.keyspace.begin(Moment { index: 1, timestamp_ms: 0, seed: 0 });
         self.catalog.bootstrap(&mut self.keyspace, initial_members)?;
         let voters = initial_members.iter().map(|(node, _)| *node).collect();
-        self.configuration = Configuration { voters, ..Configuration::default() };
+        self.configuration = MembershipConfig { voters, ..MembershipConfig::default() };
         self.save_configuration()?;
         self.catalog.raise_format(&mut self.keyspace, format)?;
         if let Some(presentation) = presentation {
@@ -308,7 +308,8 @@ impl StateMachine {
         self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
         self.keyspace.skip_lost_revisions(now_ms)?;
         let successor = self.catalog.recover(&mut self.keyspace, node, taken_over)?;
-        self.configuration = successor.map_or_else(Configuration::default, Configuration::of_one);
+        self.configuration =
+            successor.map_or_else(MembershipConfig::default, MembershipConfig::of_one);
         self.save_configuration()?;
         self.keyspace.system_put(members::RECOVERED, note)?;
         self.keyspace.finish()?;
@@ -330,7 +331,7 @@ impl StateMachine {
         self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
         self.keyspace.skip_lost_revisions(now_ms)?;
         self.catalog.bootstrap(&mut self.keyspace, &[(node, member.clone())])?;
-        self.configuration = Configuration::of_one(node);
+        self.configuration = MembershipConfig::of_one(node);
         self.save_configuration()?;
         self.keyspace.finish()?;
         Ok(())
@@ -375,12 +376,12 @@ impl StateMachine {
     /// into the child's. Returns `None` unless the last applied entry is a SPLIT, whose term is
     /// `term`.
     pub fn fork_entry(&self, term: Term) -> Option<CommittedEntry> {
-        let Stage::Made { at, .. } = self.catalog.split()?.stage else { return None };
+        let ShardSplitPhase::Made { at, .. } = self.catalog.split()?.stage else { return None };
         let at = if planted::is(Planted::ForkOneEntryLate) { at.next() } else { at };
         let steps = self.catalog.members().forking().map(|(node, _)| MemberChange::Fork(node));
         let change = ConfigurationChange {
             steps: steps.collect(),
-            context: MetadataChange::OfSplit(Step::Fork).encode(),
+            context: ConfChangeMetadata::OfSplit(SplitConfChange::Fork).encode(),
         };
         let body = EntryBody::Change { configuration: self.configuration.after(&change), change };
         (at == self.applied()).then(|| CommittedEntry {
@@ -417,11 +418,11 @@ impl StateMachine {
     pub(crate) fn apply(
         &mut self,
         entry: &CommittedEntry,
-        placed: &[BatchReads],
+        placed: &[BatchInterleavedReads],
         answers: ReplySink<'_>,
     ) -> Result<(), ApplyError> {
         let mut open =
-            UnfinishedEntry { records_before: self.keyspace.spent().records, housekeep: None };
+            PartlyAppliedEntry { records_before: self.keyspace.spent().records, housekeep: None };
         match &entry.body {
             EntryBody::Empty => self.begin(entry, 0, 0),
             EntryBody::Normal(bytes) => {
@@ -429,7 +430,7 @@ impl StateMachine {
             }
             EntryBody::Change { change, configuration } => {
                 self.begin(entry, 0, 0);
-                let note = MetadataChange::decode(change.context.clone());
+                let note = ConfChangeMetadata::decode(change.context.clone());
                 let note = note.map_err(|error| ApplyError::Record("change", error))?;
                 self.catalog.apply(&mut self.keyspace, &note)?;
                 self.configuration = configuration.clone();
@@ -445,9 +446,9 @@ impl StateMachine {
     pub(crate) fn try_parts(
         &mut self,
         (entry, bytes): (&CommittedEntry, &Bytes),
-        placed: &[BatchReads],
+        placed: &[BatchInterleavedReads],
         answers: ReplySink<'_>,
-    ) -> Result<Option<UnfinishedEntry>, ApplyError> {
+    ) -> Result<Option<PartlyAppliedEntry>, ApplyError> {
         if !self.keyspace.set_savepoint() {
             return Ok(None);
         }
@@ -459,7 +460,7 @@ impl StateMachine {
             }
             applied => {
                 self.keyspace.release_savepoint();
-                Ok(Some(UnfinishedEntry { records_before, housekeep: applied? }))
+                Ok(Some(PartlyAppliedEntry { records_before, housekeep: applied? }))
             }
         }
     }
@@ -468,9 +469,9 @@ impl StateMachine {
     pub(crate) fn finish(
         &mut self,
         entry: &CommittedEntry,
-        open: UnfinishedEntry,
+        open: PartlyAppliedEntry,
     ) -> Result<(), ApplyError> {
-        if let Some(CleanupLimits { expire_max, clear_max, indexing }) = open.housekeep {
+        if let Some(ExpiryCleanupLimits { expire_max, clear_max, indexing }) = open.housekeep {
             self.more_to_clean = self.keyspace.housekeep(expire_max, clear_max)?.more;
             self.keyspace.update_indexes(indexing)?;
             self.more_to_clean |=
@@ -500,15 +501,15 @@ impl StateMachine {
         &mut self,
         entry: &CommittedEntry,
         bytes: &Bytes,
-        placed: &[BatchReads],
+        placed: &[BatchInterleavedReads],
         answers: ReplySink<'_>,
-    ) -> Result<Option<CleanupLimits>, ApplyError> {
+    ) -> Result<Option<ExpiryCleanupLimits>, ApplyError> {
         let spans = std::mem::take(&mut self.spans);
         let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(bytes, spans)?;
         self.begin(entry, timestamp_ms, seed);
         let mut reads = InterleavedReadCursor::new(placed);
         // The owner of the next part, and the owner of the pipelined reads that precede that part.
-        let (mut owner, mut reader) = (ReplyOwner::Proposer, ReplyOwner::Proposer);
+        let (mut owner, mut reader) = (ReplyDestination::Proposer, ReplyDestination::Proposer);
         let mut owned = 0;
         let (mut name, mut housekeep) = (None, None);
         let tells_revisions = self.keyspace.listens_to_all();
@@ -522,7 +523,7 @@ impl StateMachine {
             }
             match part {
                 Part::Origin { node, forward, parts } => {
-                    owner = ReplyOwner::Origin { node, forward };
+                    owner = ReplyDestination::Origin { node, forward };
                     (owned, reader) = (parts, owner);
                     reads.enter(owner);
                     answers(owner, ApplyOutput::Batch(parts));
@@ -544,7 +545,7 @@ impl StateMachine {
                         Ok(()) => Ok(self.attempt(&parts, &command)?),
                         Err(error) => Err(error),
                     };
-                    answers(ReplyOwner::Ticket(ticket), ApplyOutput::Answer(answer));
+                    answers(ReplyDestination::Ticket(ticket), ApplyOutput::Answer(answer));
                     continue;
                 }
                 // Check permissions first, so that an unauthorized user does not get a stored reply
@@ -564,10 +565,10 @@ impl StateMachine {
                 }
             }
             reads.pass();
-            if owner != ReplyOwner::Proposer {
+            if owner != ReplyDestination::Proposer {
                 owned -= 1;
                 if owned == 0 {
-                    owner = ReplyOwner::Proposer;
+                    owner = ReplyDestination::Proposer;
                 }
             }
         }
@@ -587,7 +588,12 @@ impl StateMachine {
 
     /// Emits the last part's database flushes, and its revisions from position `first` on.
     #[inline]
-    fn tell_of_changes(&mut self, first: Option<u64>, owner: ReplyOwner, answers: ReplySink<'_>) {
+    fn tell_of_changes(
+        &mut self,
+        first: Option<u64>,
+        owner: ReplyDestination,
+        answers: ReplySink<'_>,
+    ) {
         if let Some(first) = first {
             answers(owner, ApplyOutput::Wrote(self.keyspace.revisions_since(first)));
         }
@@ -645,7 +651,7 @@ impl StateMachine {
     fn look(
         &self,
         reads: &mut InterleavedReadCursor<'_>,
-        owner: ReplyOwner,
+        owner: ReplyDestination,
         answers: ReplySink<'_>,
     ) -> Result<(), ApplyError> {
         while let Some(part) = reads.next()? {

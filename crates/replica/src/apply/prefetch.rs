@@ -16,12 +16,12 @@ use quorate_keyspace::{Access, FetchedRecords, Keyspace, Moment, reads_elements}
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::ApplyQueue;
-use crate::entry::{self, CleanupLimits, Part, PartDecoder};
-use crate::jobs::{FetchPurpose, JobResult};
+use crate::entry::{self, ExpiryCleanupLimits, Part, PartDecoder};
+use crate::jobs::{BackgroundJobResult, KeyPrefetchReason};
 use crate::local::ReplicaContext;
 use crate::write::batch::PendingWrites;
-use crate::write::cleaning::CleanupScheduler;
-use crate::write::placed::BatchReads;
+use crate::write::cleaning::ExpiryCleanupScheduler;
+use crate::write::placed::BatchInterleavedReads;
 
 /// The maximum number of records that one job fetches.
 const FETCHED_MAX: usize = 64;
@@ -35,7 +35,7 @@ pub(super) struct ReadSet {
     /// The records to prefetch. The list is valid until the databases are swapped or flushed.
     needs: Vec<Prefetch>,
     placement: [u32; DATABASES as usize],
-    housekeep: Option<CleanupRound>,
+    housekeep: Option<ExpiryCleanupParams>,
     /// The indexes in `needs` of the keys whose elements the entry may read.
     collections: Vec<usize>,
     /// The entry has commands on versioned keys, which may read records that are not in `needs`.
@@ -50,12 +50,12 @@ pub(super) struct ReadSet {
 
 /// A small cache that deduplicates a read set, because pipelines and scripts repeat a few keys.
 /// Each slot holds a key's range in the read set, and whether the key's elements are read.
-struct RecentKeys([(Range<usize>, bool); NAMED]);
+struct ReadSetDedupCache([(Range<usize>, bool); NAMED]);
 
 const NAMED: usize = 32;
 
 impl ReadSet {
-    fn add(&mut self, keyspace: &Keyspace, access: &Access<'_>, named: &mut RecentKeys) {
+    fn add(&mut self, keyspace: &Keyspace, access: &Access<'_>, named: &mut ReadSetDedupCache) {
         let before = self.needs.len();
         keyspace.add_needs_of(access, &mut self.needs);
         let command = match *access {
@@ -98,20 +98,20 @@ impl ReadSet {
 
 /// The timestamp and the limits of one housekeeping round, which removes expired keys and garbage.
 #[derive(Clone, Copy)]
-struct CleanupRound {
+struct ExpiryCleanupParams {
     timestamp_ms: u64,
-    limits: CleanupLimits,
+    limits: ExpiryCleanupLimits,
 }
 
-impl CleanupRound {
+impl ExpiryCleanupParams {
     /// Fetches the records that this round reads. The entry at `index` must be the next to be
     /// applied: a dry run on an earlier state would find other records, and save no waiting.
     fn fetch(self, on: &ReplicaContext, index: Index) {
         let dry_run = on.keyspace().dry_run();
-        let CleanupLimits { expire_max, clear_max, indexing } = self.limits;
+        let ExpiryCleanupLimits { expire_max, clear_max, indexing } = self.limits;
         on.read_elsewhere(move || {
             let fetched = dry_run.housekeep(self.timestamp_ms, expire_max, clear_max, indexing);
-            JobResult::KeysRead(index, fetched, FetchPurpose::Now)
+            BackgroundJobResult::KeysRead(index, fetched, KeyPrefetchReason::Now)
         });
     }
 }
@@ -120,9 +120,9 @@ impl CleanupRound {
 /// returns the entry's housekeeping round. Malformed parts are reported when the entry is applied.
 fn accesses_of(
     bytes: &[u8],
-    placed: &[BatchReads],
+    placed: &[BatchInterleavedReads],
     access: &mut dyn FnMut(Access<'_>),
-) -> Option<CleanupRound> {
+) -> Option<ExpiryCleanupParams> {
     for (_, placed) in placed {
         placed.wanted_keys(&mut |db, key| access(Access::Read { db, key }));
     }
@@ -154,7 +154,7 @@ fn accesses_of(
                 access(Access::Once { client: parts.client(client), sequence });
             }
             Part::Housekeep(limits) => {
-                housekeep = Some(CleanupRound { timestamp_ms, limits });
+                housekeep = Some(ExpiryCleanupParams { timestamp_ms, limits });
             }
             Part::Command(_) | Part::Attempt { .. } | Part::Tried { .. } | Part::Origin { .. } => {}
         }
@@ -192,7 +192,7 @@ impl ApplyQueue {
         on: &mut ReplicaContext,
         index: Index,
         bytes: &[u8],
-        placed: &[BatchReads],
+        placed: &[BatchInterleavedReads],
     ) {
         if on.keyspace().may_be_cold() {
             let read_set = self.fetch_for(on, index, bytes, placed);
@@ -206,7 +206,7 @@ impl ApplyQueue {
         on: &mut ReplicaContext,
         index: Index,
         bytes: &[u8],
-        placed: &[BatchReads],
+        placed: &[BatchInterleavedReads],
     ) -> ReadSet {
         let mut read_set = read_set_of(on.keyspace(), bytes, placed);
         let keyspace = on.machine.keyspace_mut();
@@ -215,7 +215,7 @@ impl ApplyQueue {
         read_set.fetching = fetches.len();
         for fetch in fetches {
             on.read_elsewhere(move || {
-                JobResult::KeysRead(index, fetch.run().into(), FetchPurpose::Later)
+                BackgroundJobResult::KeysRead(index, fetch.run().into(), KeyPrefetchReason::Later)
             });
         }
         read_set
@@ -226,7 +226,7 @@ impl ApplyQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &PendingWrites,
-        cleanup: &mut CleanupScheduler,
+        cleanup: &mut ExpiryCleanupScheduler,
     ) -> bool {
         let Some(next) = self.entries.front_mut() else { return false };
         let Some(mut read_set) = next.read_set.take_if(|it| it.fetching == 0 && !it.unreadable)
@@ -248,13 +248,13 @@ impl ApplyQueue {
         on: &mut ReplicaContext,
         index: Index,
         fetched: FetchedRecords,
-        purpose: FetchPurpose,
+        purpose: KeyPrefetchReason,
     ) {
         let keyspace = on.machine.keyspace_mut();
         let first = self.entries.front().map_or(Index(0), |waiting| waiting.entry.index);
         let at = usize::try_from(index.0.wrapping_sub(first.0)).unwrap_or(usize::MAX);
         let waiting = self.entries.get_mut(at).and_then(|waiting| waiting.read_set.as_mut());
-        let is_next = purpose == FetchPurpose::Now && at == 0 && waiting.is_some();
+        let is_next = purpose == KeyPrefetchReason::Now && at == 0 && waiting.is_some();
         let Some(read_set) = waiting.or(self.early.get_mut(&index)) else {
             return keyspace.admit(fetched);
         };
@@ -279,12 +279,12 @@ pub(crate) fn fetch_named(on: &mut ReplicaContext, bytes: &[u8]) -> Option<Fetch
 }
 
 /// The read set of the entry `bytes`, for the current placement of the databases.
-fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchReads]) -> ReadSet {
+fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchInterleavedReads]) -> ReadSet {
     let mut read_set = ReadSet { placement: keyspace.placement(), ..ReadSet::default() };
     // A long entry is applied on a worker thread, which may block on the disk. Collecting the
     // entry's keys here would stall the event loop.
     if !entry::is_long(bytes) {
-        let named = &mut RecentKeys(Default::default());
+        let named = &mut ReadSetDedupCache(Default::default());
         read_set.housekeep =
             accesses_of(bytes, placed, &mut |access| read_set.add(keyspace, &access, named));
     }
@@ -296,7 +296,7 @@ fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchReads]) -> Read
 fn fetch_missing(
     on: &mut ReplicaContext,
     writes: &PendingWrites,
-    cleanup: &mut CleanupScheduler,
+    cleanup: &mut ExpiryCleanupScheduler,
     entry: &CommittedEntry,
     read_set: &mut ReadSet,
 ) -> bool {
@@ -310,7 +310,7 @@ fn fetch_missing(
     }
     if let Some(fetch) = on.machine.keyspace_mut().fetch(&read_set.needs) {
         on.read_elsewhere(move || {
-            JobResult::KeysRead(index, fetch.run().into(), FetchPurpose::Now)
+            BackgroundJobResult::KeysRead(index, fetch.run().into(), KeyPrefetchReason::Now)
         });
         return false;
     }
@@ -324,7 +324,7 @@ fn fetch_missing(
         on.read_elsewhere(move || {
             // An error is ignored here: applying the entry meets it again, and reports it.
             let (_failure, fetched) = dry_run.run(|state| run_entry(state, &bytes));
-            JobResult::KeysRead(index, fetched, FetchPurpose::Now)
+            BackgroundJobResult::KeysRead(index, fetched, KeyPrefetchReason::Now)
         });
         return false;
     }

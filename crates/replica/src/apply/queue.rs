@@ -11,14 +11,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_consensus::{CommittedEntry, EntryBody, Index, Share};
+use quorate_consensus::{CommittedEntry, EntryBody, Index, ReplicaResourceShare};
 use quorate_env::Mono;
 
-use crate::apply::machine::{ApplyOutput, ReplyOwner};
+use crate::apply::machine::{ApplyOutput, ReplyDestination};
 use crate::apply::prefetch::ReadSet;
 use crate::local::ReplicaContext;
 use crate::write::batch::PendingWrites;
-use crate::write::cleaning::CleanupScheduler;
+use crate::write::cleaning::ExpiryCleanupScheduler;
 
 /// The engine counts as stalled after its write buffer has been full for this long. A flush, and
 /// the compaction step that it may wait for, take seconds on a slow disk.
@@ -34,7 +34,7 @@ const STEP_BYTES: usize = 256 * 1024;
 const BYTES_FORCED: usize = 128 * 1024 * 1024;
 
 /// A committed entry that is not applied yet.
-pub(super) struct WaitingEntry {
+pub(super) struct EntryAwaitingApply {
     pub(super) entry: CommittedEntry,
     /// `None` if the engine has all records in memory.
     pub(super) read_set: Option<ReadSet>,
@@ -43,7 +43,7 @@ pub(super) struct WaitingEntry {
 pub(crate) struct ApplyQueue {
     /// The entry that a worker thread is applying. It precedes all queued entries.
     pub(super) on_lane: Option<CommittedEntry>,
-    pub(super) entries: VecDeque<WaitingEntry>,
+    pub(super) entries: VecDeque<EntryAwaitingApply>,
     pub(super) bytes: usize,
     /// This replica's share of [`BYTES_MAX`].
     bytes_max: usize,
@@ -56,11 +56,11 @@ pub(crate) struct ApplyQueue {
     no_space_since: Option<Mono>,
     stall_is_told: bool,
     /// Reused memory for the answers of an entry that may be rolled back.
-    pub(super) answers: Vec<(ReplyOwner, ApplyOutput)>,
+    pub(super) answers: Vec<(ReplyDestination, ApplyOutput)>,
 }
 
 impl ApplyQueue {
-    pub(crate) fn new(share: Share) -> Self {
+    pub(crate) fn new(share: ReplicaResourceShare) -> Self {
         Self {
             on_lane: None,
             entries: VecDeque::new(),
@@ -74,7 +74,7 @@ impl ApplyQueue {
         }
     }
 
-    pub(crate) fn keep_to(&mut self, share: Share) {
+    pub(crate) fn keep_to(&mut self, share: ReplicaResourceShare) {
         self.bytes_max = share.of(BYTES_MAX);
     }
 
@@ -124,7 +124,7 @@ impl ApplyQueue {
         );
         let read_set = self.prefetch(on, writes, &entry);
         self.bytes += bytes_of(&entry);
-        self.entries.push_back(WaitingEntry { entry, read_set });
+        self.entries.push_back(EntryAwaitingApply { entry, read_set });
         self.entries.len()
     }
 
@@ -134,7 +134,7 @@ impl ApplyQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &PendingWrites,
-        cleanup: &mut CleanupScheduler,
+        cleanup: &mut ExpiryCleanupScheduler,
         step_bytes: usize,
     ) -> Option<CommittedEntry> {
         if self.is_empty() || self.is_busy() || on.effects.are_pausing() {
@@ -147,7 +147,8 @@ impl ApplyQueue {
         let has_space = || on.machine.has_space() || on.is_engine_full();
         let is_ready =
             (has_time || is_forced) && has_space() && self.is_next_known(on, writes, cleanup);
-        let WaitingEntry { entry, .. } = self.entries.pop_front_if(|_| is_ready || is_forced)?;
+        let EntryAwaitingApply { entry, .. } =
+            self.entries.pop_front_if(|_| is_ready || is_forced)?;
         self.bytes -= bytes_of(&entry);
         Some(entry)
     }

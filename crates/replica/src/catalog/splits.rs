@@ -10,14 +10,14 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_engine::EngineError;
 use quorate_keyspace::Keyspace;
 
-use super::Catalog;
-use crate::shards::{self, Layout, Ownership, ShardRecord};
-use crate::split::{self, SplitRecord, Stage, Step};
+use super::ReplicatedGroupMetadata;
+use crate::shards::{self, GroupShardingRole, Layout, Ownership};
+use crate::split::{self, LatestShardSplit, ShardSplitPhase, SplitConfChange};
 
-impl Catalog {
+impl ReplicatedGroupMetadata {
     /// Returns the most recent split in which this group was the parent or the new shard.
     #[inline]
-    pub fn split(&self) -> Option<&SplitRecord> {
+    pub fn split(&self) -> Option<&LatestShardSplit> {
         self.split.as_deref()
     }
 
@@ -58,7 +58,7 @@ impl Catalog {
             keyspace.keep_only(&owner.keys(), false)?;
         }
         if self.ownership() != Some(owner) {
-            self.set_shards(keyspace, ShardRecord::Shard(owner.clone()))?;
+            self.set_shards(keyspace, GroupShardingRole::Shard(owner.clone()))?;
         }
         self.forget_split(keyspace)
     }
@@ -69,8 +69,8 @@ impl Catalog {
         [split::RECORD, split::FORKED].iter().try_for_each(|name| keyspace.system_delete(name))
     }
 
-    /// Like [`Catalog::settle`] for the root group, whose layout then consists only of `map` and
-    /// the quotas of its namespaces. An empty map removes the layout.
+    /// Like [`ReplicatedGroupMetadata::settle`] for the root group, whose layout then consists only
+    /// of `map` and the quotas of its namespaces. An empty map removes the layout.
     pub(crate) fn settle_root(
         &mut self,
         keyspace: &mut Keyspace,
@@ -94,12 +94,14 @@ impl Catalog {
         let mut quotas = self.layout().map(|layout| layout.quotas.clone()).unwrap_or_default();
         quotas.retain(|namespace, _| map.shards_in(*namespace, 0).next().is_some());
         let layout = Layout { version, map: Arc::new(map.clone()), quotas, ..Layout::default() };
-        self.set_shards(keyspace, ShardRecord::Root(Arc::new(layout)))
+        self.set_shards(keyspace, GroupShardingRole::Root(Arc::new(layout)))
     }
 
     /// True for a root group that has transferred its Redis keys to the first shard.
     pub(crate) fn has_given_all_keys(&self) -> bool {
-        let is_made = |it: &SplitRecord| matches!(it.stage, Stage::Made { .. } | Stage::Ended);
+        let is_made = |it: &LatestShardSplit| {
+            matches!(it.stage, ShardSplitPhase::Made { .. } | ShardSplitPhase::Ended)
+        };
         self.ownership().is_none() && self.split().is_some_and(is_made)
     }
 
@@ -122,10 +124,10 @@ impl Catalog {
     pub(super) fn take_step(
         &mut self,
         keyspace: &mut Keyspace,
-        step: &Step,
+        step: &SplitConfChange,
     ) -> Result<(), EngineError> {
         let (before, index) = (self.split.clone(), Index(keyspace.applied()).next());
-        let plan = if let Step::Begin(plan) = step { Some(plan) } else { None };
+        let plan = if let SplitConfChange::Begin(plan) = step { Some(plan) } else { None };
         let plan = plan.or(before.as_ref().map(|record| &record.plan));
         let stage = step.after(before.as_ref().map(|record| record.stage), index);
         let (Some(plan), Some(stage)) = (plan, stage) else { return Ok(()) };
@@ -137,17 +139,19 @@ impl Catalog {
         };
         match (step, halves) {
             // Count both halves' keys in advance, so that SPLIT and FORK take constant time.
-            (Step::Begin(_), Some((left, child))) => {
+            (SplitConfChange::Begin(_), Some((left, child))) => {
                 let kept = left.as_ref().map(Ownership::keys).unwrap_or_default();
                 keyspace.count_keys(&[kept, child.keys()]);
                 if let Some(why) = keyspace.index_conflict(&child.namespaces) {
                     tracing::warn!("the split cannot finish, because {why}");
                 }
             }
-            (Step::Join(node, member), _) => self.members.add_forking(*node, member.clone()),
+            (SplitConfChange::Join(node, member), _) => {
+                self.members.add_forking(*node, member.clone());
+            }
             // The leader checks `can_split` before it proposes SPLIT.
-            (Step::Split { .. } | Step::Fork, None) => return Ok(()),
-            (Step::Split { .. }, Some((left, _))) => {
+            (SplitConfChange::Split { .. } | SplitConfChange::Fork, None) => return Ok(()),
+            (SplitConfChange::Split { .. }, Some((left, _))) => {
                 match left {
                     Some(left) => self.keep(keyspace, left)?,
                     None => keyspace.keep_only(&KeySet::default(), true)?,
@@ -156,7 +160,7 @@ impl Catalog {
                     keyspace.remove_foreign()?;
                 }
             }
-            (Step::Fork, Some((_, child))) => {
+            (SplitConfChange::Fork, Some((_, child))) => {
                 self.members.fork();
                 let mut bytes = Vec::new();
                 put_varint(&mut bytes, index.0);
@@ -165,27 +169,27 @@ impl Catalog {
                 self.keep(keyspace, child)?;
             }
             // An impossible plan is recorded too, because only a recorded plan can be cancelled.
-            (Step::Begin(_), None) | (Step::End, _) => {}
-            (Step::Cancel, _) => keyspace.count_keys(&[]),
-            (Step::Adopt, _) => match undivided {
+            (SplitConfChange::Begin(_), None) | (SplitConfChange::End, _) => {}
+            (SplitConfChange::Cancel, _) => keyspace.count_keys(&[]),
+            (SplitConfChange::Adopt, _) => match undivided {
                 Some(owner) => self.keep(keyspace, owner)?,
                 None => keyspace.keep_only(&KeySet::all(), true)?,
             },
         }
-        if matches!(step, Step::Fork | Step::End | Step::Adopt) {
+        if matches!(step, SplitConfChange::Fork | SplitConfChange::End | SplitConfChange::Adopt) {
             if planted::is(Planted::RemovalByShortestPrefix) && self.ownership().is_some() {
                 keyspace.keep_only(&super::planted::by_shortest_prefix(&self.keys()), false)?;
             }
             keyspace.remove_foreign()?;
         }
-        let record = self.split.insert(Arc::new(SplitRecord { plan: plan.clone(), stage }));
+        let record = self.split.insert(Arc::new(LatestShardSplit { plan: plan.clone(), stage }));
         keyspace.system_put(split::RECORD, record.encode())
     }
 
     /// Makes this group the shard `owner`, and hides all other keys.
     fn keep(&mut self, keyspace: &mut Keyspace, owner: Ownership) -> Result<(), EngineError> {
         keyspace.keep_only(&owner.keys(), false)?;
-        self.set_shards(keyspace, ShardRecord::Shard(owner))
+        self.set_shards(keyspace, GroupShardingRole::Shard(owner))
     }
 }
 
@@ -200,15 +204,18 @@ mod tests {
     #[test]
     fn a_plan_that_cannot_divide_the_shard_can_still_be_cancelled() {
         let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
-        let mut catalog = Catalog::load(&keyspace).unwrap();
+        let mut catalog = ReplicatedGroupMetadata::load(&keyspace).unwrap();
         let map = ShardMap::even(1);
         let owner = map.owner(ShardId::FIRST).unwrap();
         keyspace.begin(Moment { index: 1, timestamp_ms: 1, seed: 0 });
-        catalog.set_shards(&mut keyspace, ShardRecord::Shard(owner.clone())).unwrap();
+        catalog.set_shards(&mut keyspace, GroupShardingRole::Shard(owner.clone())).unwrap();
         for (step, stage) in [
-            (Step::Begin(map.plan_slots(ShardId::FIRST, Slots::all())), Stage::Joining),
-            (Step::Split { kept_after: Index(0), at_ms: 1 }, Stage::Joining),
-            (Step::Cancel, Stage::Cancelled),
+            (
+                SplitConfChange::Begin(map.plan_slots(ShardId::FIRST, Slots::all())),
+                ShardSplitPhase::Joining,
+            ),
+            (SplitConfChange::Split { kept_after: Index(0), at_ms: 1 }, ShardSplitPhase::Joining),
+            (SplitConfChange::Cancel, ShardSplitPhase::Cancelled),
         ] {
             catalog.take_step(&mut keyspace, &step).unwrap();
             assert_eq!(catalog.split().map(|record| record.stage), Some(stage), "{step:?}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_api::audit::{Actor, printable};
 use quorate_api::scope::CrossSlot;
 use quorate_api::slot::slot;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 
 /// Each member sends its history to all others once a second, so the history must stay small.
 const KINDS_MAX: usize = 8;
@@ -17,7 +17,7 @@ const SHOWN_BYTES_MAX: usize = 48;
 
 /// One kind of cross-slot request, which a sharded cluster would reject.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CrossSlotKind {
+pub struct ObservedCrossSlotCommand {
     /// A command name, `MULTI`, `script` followed by a SHA1, or `function` followed by a name.
     pub name: String,
     /// When a request of this kind was last seen, in Unix milliseconds.
@@ -28,7 +28,7 @@ pub struct CrossSlotKind {
 
 /// The most recently seen kinds of cross-slot requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CrossSlotHistory(Vec<CrossSlotKind>);
+pub struct CrossSlotHistory(Vec<ObservedCrossSlotCommand>);
 
 fn shortened(text: &str, chars_max: usize) -> impl Iterator<Item = char> {
     text.chars().filter(|it| !it.is_control()).take(chars_max)
@@ -39,7 +39,7 @@ impl CrossSlotHistory {
     pub const RETENTION: Duration = Duration::from_hours(8 * 24);
 
     /// The kinds, in the order in which they were added.
-    pub fn kinds(&self) -> &[CrossSlotKind] {
+    pub fn kinds(&self) -> &[ObservedCrossSlotCommand] {
         &self.0
     }
 
@@ -70,7 +70,7 @@ impl CrossSlotHistory {
     }
 
     /// Returns `None` if the history is full of kinds that were seen at `at_ms` or later.
-    fn find_or_add(&mut self, name: &str, at_ms: u64) -> Option<&mut CrossSlotKind> {
+    fn find_or_add(&mut self, name: &str, at_ms: u64) -> Option<&mut ObservedCrossSlotCommand> {
         let name = || shortened(name, NAME_CHARS_MAX);
         if let Some(at) = self.0.iter().position(|kind| kind.name.chars().eq(name())) {
             return self.0.get_mut(at);
@@ -82,7 +82,7 @@ impl CrossSlotHistory {
             }
             self.0.remove(at);
         }
-        self.0.push(CrossSlotKind {
+        self.0.push(ObservedCrossSlotCommand {
             name: name().collect(),
             last_ms: at_ms,
             example: String::new(),
@@ -126,7 +126,7 @@ impl CrossSlotHistory {
     ///
     /// # Errors
     /// The bytes are malformed.
-    pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+    pub fn decode(reader: &mut WireReader) -> Result<Self, DecodeError> {
         let mut history = Self::default();
         for _ in 0..reader.count(3)? {
             let name = reader.text()?;
@@ -203,6 +203,6 @@ mod tests {
         let mut bytes = Vec::new();
         history.encode(&mut bytes);
         assert_eq!(bytes, b"\x01\x04MSET\x88\x27\x05newer");
-        assert_eq!(CrossSlotHistory::decode(&mut Reader::new(bytes.into())), Ok(history));
+        assert_eq!(CrossSlotHistory::decode(&mut WireReader::new(bytes.into())), Ok(history));
     }
 }

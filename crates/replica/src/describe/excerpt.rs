@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_api::log::{Command, Entry, Excerpt};
 use quorate_api::{Args, CommandId, Error, Status};
-use quorate_consensus::log::{LogEntry, LogError, LogReader};
+use quorate_consensus::log::{LogEntry, LogError, PreparedLogRead};
 use quorate_consensus::{Group, Index, NodeId};
 
 use crate::entry::PartDecoder;
@@ -44,7 +44,7 @@ impl Replica {
         }));
     }
 
-    fn reader_of_newest(&self, before: u64, limit: u64) -> Result<LogReader, LogError> {
+    fn reader_of_newest(&self, before: u64, limit: u64) -> Result<PreparedLogRead, LogError> {
         let log = self.log.borrow();
         let first = log.first_index(self.id).0.max(1);
         let high = before.min(log.last_index(self.id).next().0).max(first);

@@ -7,13 +7,13 @@ use quorate_consensus::Group;
 use quorate_consensus::log::LogEntry;
 use quorate_keyspace::DropStep;
 
-use crate::entry::{EntryError, Part, PartDecoder};
-use crate::members::MetadataChange;
-use crate::split::Step;
+use crate::entry::{EntryDecodeError, Part, PartDecoder};
+use crate::members::ConfChangeMetadata;
+use crate::split::SplitConfChange;
 
 /// The kind of request that a logged command was a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestKind {
+pub enum EnclosingRequestKind {
     /// A standalone command.
     Nothing,
     /// A transaction between MULTI and EXEC.
@@ -32,7 +32,7 @@ pub struct LoggedWrite<'a> {
     /// The command's name and arguments, which may contain secrets.
     pub args: Args<'a>,
     /// The kind of request that contained the command.
-    pub within: RequestKind,
+    pub within: EnclosingRequestKind,
     /// The scope that the router gave the request, or `None` in an unsharded cluster.
     pub scope: Option<Scope>,
 }
@@ -50,9 +50,9 @@ pub fn is_change(entry: &LogEntry) -> bool {
     Group::is_change(entry.kind)
 }
 
-fn step_of(entry: &LogEntry) -> Option<Step> {
+fn step_of(entry: &LogEntry) -> Option<SplitConfChange> {
     let change = Some(entry).filter(|entry| is_change(entry)).and_then(Group::change_of)?;
-    if let Ok(MetadataChange::OfSplit(step)) = MetadataChange::decode(change.context) {
+    if let Ok(ConfChangeMetadata::OfSplit(step)) = ConfChangeMetadata::decode(change.context) {
         Some(step)
     } else {
         None
@@ -61,13 +61,13 @@ fn step_of(entry: &LogEntry) -> Option<Step> {
 
 /// True if `entry` is FORK, the first entry of a shard that a split has created.
 pub fn is_fork(entry: &LogEntry) -> bool {
-    step_of(entry) == Some(Step::Fork)
+    step_of(entry) == Some(SplitConfChange::Fork)
 }
 
 /// Returns the timestamp of `entry`. Entries without commands do not change the state's timestamp,
 /// and have none of their own, except for SPLIT.
 pub fn timestamp_ms(entry: &LogEntry) -> Option<u64> {
-    if let Some(Step::Split { at_ms, .. }) = step_of(entry) {
+    if let Some(SplitConfChange::Split { at_ms, .. }) = step_of(entry) {
         return Some(at_ms);
     }
     let (timestamp_ms, ..) = PartDecoder::of_entry(&entry.data, Vec::new()).ok()?;
@@ -81,16 +81,16 @@ pub fn timestamp_ms(entry: &LogEntry) -> Option<u64> {
 pub fn each_write(
     entry: &LogEntry,
     take: &mut dyn FnMut(LoggedWrite<'_>),
-) -> Result<(), EntryError> {
+) -> Result<(), EntryDecodeError> {
     if is_change(entry) || entry.data.is_empty() {
         return Ok(());
     }
     let (_, _, mut parts) = PartDecoder::of_entry(&entry.data, Vec::new())?;
     while let Some(part) = parts.next()? {
         let within = match part {
-            Part::Transaction { .. } => RequestKind::Transaction,
-            Part::Tried { .. } => RequestKind::Script,
-            _ => RequestKind::Nothing,
+            Part::Transaction { .. } => EnclosingRequestKind::Transaction,
+            Part::Tried { .. } => EnclosingRequestKind::Script,
+            _ => EnclosingRequestKind::Nothing,
         };
         let scope = parts.conditions().scope.map(|full| full.scope);
         for command in part.commands().iter().filter(|command| command.spec.is_write()) {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_api::Error;
-use quorate_consensus::{Configuration, Index, NodeId};
+use quorate_consensus::{Index, MembershipConfig, NodeId};
 use quorate_env::disk::{read_file, replace_file};
 use quorate_env::{Disk, Mono};
 
@@ -69,7 +69,7 @@ impl DivergenceVerdict {
 
 /// A member's reports about its state.
 #[derive(Debug, Default)]
-pub(super) struct StateReport {
+pub(super) struct MemberDigestReports {
     pub(super) at: Mono,
     /// The member's most recent state digests, each with its log index.
     pub(super) digests: VecDeque<(Index, u64)>,
@@ -79,7 +79,7 @@ pub(super) struct StateReport {
     pub(super) content: Option<(Index, u64)>,
 }
 
-impl StateReport {
+impl MemberDigestReports {
     /// Returns whether the member's state equals this node's, or `None` if that is unknown. `ours`
     /// is the index and content hash of this node's last scrub.
     pub(super) fn verdict(&self, ours: Option<(Index, u64)>) -> Option<bool> {
@@ -93,7 +93,7 @@ impl StateReport {
 
 #[derive(Debug, Default)]
 pub(crate) struct DivergenceDetector {
-    pub(super) told: BTreeMap<NodeId, StateReport>,
+    pub(super) told: BTreeMap<NodeId, MemberDigestReports>,
     /// Since when this node has known that another member's state differs from its own.
     pub(super) since: Option<Mono>,
     /// At least as many voters differ from this node as agree with it, counting the node itself.
@@ -126,7 +126,7 @@ impl DivergenceDetector {
     pub(super) fn verdicts(
         &self,
         own: NodeId,
-        configuration: &Configuration,
+        configuration: &MembershipConfig,
         content: Option<(Index, u64)>,
         now: Mono,
     ) -> BTreeMap<NodeId, bool> {

@@ -6,7 +6,7 @@ use quorate_api::namespace::NamespaceId;
 use quorate_api::scope::FullScope;
 use quorate_consensus::codec::put_varint;
 
-use super::{ACL_VERSION, EntryError, PartDecoder, SCOPE};
+use super::{ACL_VERSION, EntryDecodeError, PartDecoder, SCOPE};
 
 /// The encoded size of a scope, including its tag. `QUALIFIED_SCOPE_BYTES` is the size of a scope
 /// that also has a namespace and a version.
@@ -15,14 +15,14 @@ const QUALIFIED_SCOPE_BYTES: usize = 10;
 
 /// The preconditions of a request. [`PartDecoder`] decodes them and the request as one part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Preconditions {
+pub(crate) struct AclPreconditions {
     /// The version of the ACL permissions against which the request was checked.
     pub(crate) acl_version: AclVersion,
     /// The slots that this Raft group must own. Only requests from a router have a scope.
     pub(crate) scope: Option<FullScope>,
 }
 
-impl Preconditions {
+impl AclPreconditions {
     /// The preconditions of a request that specifies none.
     pub(crate) const NONE: Self = Self { acl_version: AclVersion::IMPLIED, scope: None };
 
@@ -70,14 +70,15 @@ impl PartDecoder<'_> {
     pub(super) fn read_conditions(
         &mut self,
         mut kind: u8,
-    ) -> Result<(Preconditions, u8), EntryError> {
-        let mut conditions = Preconditions::NONE;
+    ) -> Result<(AclPreconditions, u8), EntryDecodeError> {
+        let mut conditions = AclPreconditions::NONE;
         if kind == ACL_VERSION {
             conditions.acl_version = AclVersion(self.varint()?);
             kind = self.u8()?;
         }
         if kind == SCOPE {
-            let mut number = || Ok::<_, EntryError>(u16::from_le_bytes([self.u8()?, self.u8()?]));
+            let mut number =
+                || Ok::<_, EntryDecodeError>(u16::from_le_bytes([self.u8()?, self.u8()?]));
             let first = number()?;
             let second = number()?;
             let scope =
@@ -91,7 +92,7 @@ impl PartDecoder<'_> {
 
     /// Reads the namespace and the version of `scope`.
     #[inline(never)]
-    fn qualify(&mut self, scope: FullScope) -> Result<FullScope, EntryError> {
+    fn qualify(&mut self, scope: FullScope) -> Result<FullScope, EntryDecodeError> {
         let namespace = NamespaceId::new(self.u8()?.into()).ok_or_else(|| self.wrong("scope"))?;
         let version = u32::from_le_bytes([self.u8()?, self.u8()?, self.u8()?, self.u8()?]);
         Ok(FullScope { namespace, version, ..scope })

@@ -5,7 +5,7 @@ use quorate_api::Spec;
 use quorate_api::command::{Cost, Flags, by_id};
 use quorate_keyspace::may_supply;
 
-use super::{COMMAND, Part, PartDecoder, Preconditions};
+use super::{AclPreconditions, COMMAND, Part, PartDecoder};
 
 /// An old format byte for long entries. It is read but never written, because not all builds can
 /// read it.
@@ -22,7 +22,7 @@ pub(crate) const LONG_ARGS: usize = 8 * 1024;
 
 /// How long a part or an entry may take to apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum EntryCost {
+pub(crate) enum ApplyDurationClass {
     #[default]
     Short,
     /// The cost depends on the data. The entry is long if it exceeds a work budget.
@@ -34,7 +34,7 @@ pub(crate) enum EntryCost {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WorkEstimate {
     /// The cost class of the most expensive part.
-    pub(crate) cost: EntryCost,
+    pub(crate) cost: ApplyDurationClass,
     /// How many parts need a trial execution, such as scripts.
     pub(crate) scripts: usize,
     /// The number of arguments and watched keys. `bytes` is the size of the parts.
@@ -52,7 +52,7 @@ impl WorkEstimate {
     /// Estimates the work of parts that this node has encoded. For a single command, only the
     /// command's header is decoded, because this runs for every SET.
     pub(crate) fn of_parts(bytes: &[u8]) -> Self {
-        let bare = bytes.get(Preconditions::length_in(bytes)..).unwrap_or_default();
+        let bare = bytes.get(AclPreconditions::length_in(bytes)..).unwrap_or_default();
         if let [COMMAND, _, low, high, args @ 0..0x80, ..] = *bare
             && let Some(spec) = by_id(u16::from_le_bytes([low, high]))
         {
@@ -69,9 +69,9 @@ impl WorkEstimate {
     fn of_command(spec: &Spec, args: usize) -> Self {
         Self {
             cost: if spec.cost() == Cost::ByArguments {
-                EntryCost::Short
+                ApplyDurationClass::Short
             } else {
-                EntryCost::ByState
+                ApplyDurationClass::ByState
             },
             args,
             grows: spec.flags.has(Flags::DENYOOM | Flags::DRAINS),
@@ -89,7 +89,7 @@ impl WorkEstimate {
             work.args += watches.len();
         }
         if work.args > LONG_ARGS {
-            work.cost = EntryCost::Long;
+            work.cost = ApplyDurationClass::Long;
         }
         work
     }
@@ -107,7 +107,7 @@ impl WorkEstimate {
     /// Returns whether the entry should accept no more parts. The event loop applies an entry
     /// without yielding, and each argument costs some work that no budget limits.
     pub(crate) fn is_enough(&self) -> bool {
-        self.args >= if self.cost == EntryCost::Short { 4 * LONG_ARGS } else { LONG_ARGS }
+        self.args >= if self.cost == ApplyDurationClass::Short { 4 * LONG_ARGS } else { LONG_ARGS }
     }
 }
 
@@ -122,27 +122,27 @@ pub(crate) fn is_long(entry: &[u8]) -> bool {
     entry.len() > 2 * LONG_ARGS
         && (entry.len() > LONG_BYTES
             || entry.first() == Some(&FORMAT_LONG)
-            || cost(entry) == EntryCost::Long)
+            || cost(entry) == ApplyDurationClass::Long)
 }
 
 /// Returns the cost class that the header of `entry` records.
-pub(crate) fn cost(entry: &[u8]) -> EntryCost {
+pub(crate) fn cost(entry: &[u8]) -> ApplyDurationClass {
     let begins = |mark: [u8; 2]| entry.get(SEED_AT..).is_some_and(|seed| seed.starts_with(&mark));
     if begins(SEED_LONG) {
-        EntryCost::Long
+        ApplyDurationClass::Long
     } else if begins(SEED_BY_STATE) {
-        EntryCost::ByState
+        ApplyDurationClass::ByState
     } else {
-        EntryCost::Short
+        ApplyDurationClass::Short
     }
 }
 
 /// Records the cost class `cost` in the header of `entry`.
-pub(crate) fn mark(entry: &mut [u8], cost: EntryCost) {
+pub(crate) fn mark(entry: &mut [u8], cost: ApplyDurationClass) {
     let mark = match cost {
-        EntryCost::Short => return,
-        EntryCost::ByState => SEED_BY_STATE,
-        EntryCost::Long => SEED_LONG,
+        ApplyDurationClass::Short => return,
+        ApplyDurationClass::ByState => SEED_BY_STATE,
+        ApplyDurationClass::Long => SEED_LONG,
     };
     if let Some(beginning) = entry.get_mut(SEED_AT..SEED_AT + mark.len()) {
         beginning.copy_from_slice(&mark);

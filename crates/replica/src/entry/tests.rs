@@ -17,7 +17,7 @@ fn the_bytes_of_an_entry_are_fixed() {
     put_command(&mut out, &call(&["SET", "k", "v"]).as_call());
     put_housekeep(
         &mut out,
-        CleanupLimits { expire_max: 16, clear_max: 32, indexing: Indexing::default() },
+        ExpiryCleanupLimits { expire_max: 16, clear_max: 32, indexing: Indexing::default() },
     );
     seal(&mut out, 0x1122, 0x33);
     let golden = [
@@ -94,7 +94,7 @@ fn a_forwarded_batch_is_counted_and_checked() {
     assert!(check_forwarded(&dangling).is_err());
     put_housekeep(
         &mut out,
-        CleanupLimits { expire_max: 1, clear_max: 1, indexing: Indexing::default() },
+        ExpiryCleanupLimits { expire_max: 1, clear_max: 1, indexing: Indexing::default() },
     );
     assert!(check_forwarded(&out).is_err());
 }
@@ -117,17 +117,20 @@ fn what_takes_long_is_found_by_its_arguments_not_by_its_bytes() {
         out
     };
     let large = "v".repeat(8 * LONG_ARGS);
-    assert_eq!(WorkEstimate::of_parts(&part(&["SET", "k", &large])).cost, EntryCost::Short);
+    assert_eq!(
+        WorkEstimate::of_parts(&part(&["SET", "k", &large])).cost,
+        ApplyDurationClass::Short
+    );
     let many = part(&[&["DEL"][..], &vec!["k"; LONG_ARGS]].concat());
-    assert_eq!(WorkEstimate::of_parts(&many).cost, EntryCost::Long);
+    assert_eq!(WorkEstimate::of_parts(&many).cost, ApplyDurationClass::Long);
     let calls = vec![call(&["SET", "k", "v"]); LONG_ARGS / 2];
     let mut block = Vec::new();
     put_transaction(&mut block, &Transaction { watches: vec![], calls, idempotency: None });
-    assert_eq!(WorkEstimate::of_parts(&block).cost, EntryCost::Long);
+    assert_eq!(WorkEstimate::of_parts(&block).cost, ApplyDurationClass::Long);
     let small = part(&["SET", "k", "v"]);
     let checked = |parts: &[u8]| check_forwarded(parts).map(|(answers, it)| (answers, it.cost));
-    assert_eq!(checked(&small.repeat(LONG_ARGS)), Ok((LONG_ARGS, EntryCost::Short)));
-    assert_eq!(checked(&[small, many].concat()), Ok((2, EntryCost::Long)));
+    assert_eq!(checked(&small.repeat(LONG_ARGS)), Ok((LONG_ARGS, ApplyDurationClass::Short)));
+    assert_eq!(checked(&[small, many].concat()), Ok((2, ApplyDurationClass::Long)));
 }
 
 #[test]
@@ -148,7 +151,7 @@ fn an_entry_that_takes_long_says_so_and_is_one_that_versions_can_read_which_know
     put_command(&mut out, &call(&[&["DEL"][..], &vec!["k"; LONG_ARGS]].concat()).as_call());
     seal(&mut out, 7, 0);
     assert!(!is_long(&out));
-    mark(&mut out, EntryCost::Long);
+    mark(&mut out, ApplyDurationClass::Long);
     seal(&mut out, 7, 0x1122_3344_5566_7788);
     assert!(is_long(&out));
     assert_eq!(out.first(), Some(&1), "the format of all entries");
@@ -180,8 +183,8 @@ fn an_entry_says_whether_its_work_depends_on_what_its_keys_hold() {
         out
     };
     for words in [&["COPY", "from", "to"][..], &["LPOP", "l"], &["SINTERCARD", "1", "s"]] {
-        assert_eq!(cost(&entry(words)), EntryCost::ByState, "{words:?}");
+        assert_eq!(cost(&entry(words)), ApplyDurationClass::ByState, "{words:?}");
         assert!(!is_long(&entry(words)), "that depends on what is there");
     }
-    assert_eq!(cost(&entry(&["SET", "k", "v"])), EntryCost::Short);
+    assert_eq!(cost(&entry(&["SET", "k", "v"])), ApplyDurationClass::Short);
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::MemberPolicy;
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 
 /// The first cluster format that supports zones and member policies.
 pub const POLICY_FORMAT: u64 = 4;
@@ -22,7 +22,7 @@ pub fn put_policy(out: &mut Vec<u8>, policy: Option<&MemberPolicy>) {
 }
 
 /// Reads what [`put_policy`] wrote.
-pub fn read_policy(reader: &mut Reader) -> Result<Option<MemberPolicy>, DecodeError> {
+pub fn read_policy(reader: &mut WireReader) -> Result<Option<MemberPolicy>, DecodeError> {
     if !reader.bool()? {
         return Ok(None);
     }

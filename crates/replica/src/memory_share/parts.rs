@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::profile::{ColdnessHistogram, first_cold_class};
+use super::profile::{EvictableBytesHistogram, first_cold_class};
 
 /// A root group without Redis keys may grow by the free memory divided by this.
 const ROOT_GROWTH_PART: u64 = 32;
@@ -38,20 +38,20 @@ pub(super) struct ReplicaUsage {
 
 /// The memory that a replica requests from its node, in bytes.
 #[derive(Debug, Default)]
-struct MemoryClaim {
+struct ReplicaMemoryRequest {
     /// The memory that the replica can't free.
     kept: u64,
     /// The share that the replica gets even on a full node: `kept` plus headroom.
     least: u64,
     /// The share that the replica gets if the node has enough memory: its usage plus headroom.
     most: u64,
-    profile: Option<ColdnessHistogram>,
+    profile: Option<EvictableBytesHistogram>,
     can_evict: bool,
     is_cut_off: bool,
     is_forking: bool,
 }
 
-impl MemoryClaim {
+impl ReplicaMemoryRequest {
     /// Returns `least`, raised so that the member keeps all data that is warmer than `cold_class`.
     fn floor(&self, cold_class: Option<usize>) -> u64 {
         let (Some(profile), Some(class)) = (&self.profile, cold_class) else { return self.least };
@@ -61,7 +61,7 @@ impl MemoryClaim {
 
 impl ReplicaUsage {
     /// Computes this replica's claim on a node that has `limit` bytes for `members` replicas.
-    fn claim(self, limit: u64, members: u64) -> MemoryClaim {
+    fn claim(self, limit: u64, members: u64) -> ReplicaMemoryRequest {
         let Self { used_bytes: used, kept_bytes: kept, evicts, can_evict, is_cut_off } = self;
         let (least, most) = if evicts {
             (kept + limit / members / GROWTH_PART, with_room_to_grow(used, limit, members))
@@ -69,24 +69,32 @@ impl ReplicaUsage {
             let least = kept + limit.saturating_sub(kept) / ROOT_GROWTH_PART;
             (least, least)
         };
-        MemoryClaim { kept, least, most, profile: None, can_evict, is_cut_off, is_forking: false }
+        ReplicaMemoryRequest {
+            kept,
+            least,
+            most,
+            profile: None,
+            can_evict,
+            is_cut_off,
+            is_forking: false,
+        }
     }
 }
 
 /// The claims of all replicas in a process. Clones share the same table.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ClaimTable(Arc<Mutex<BTreeMap<u64, MemoryClaim>>>);
+pub(super) struct MemoryRequestTable(Arc<Mutex<BTreeMap<u64, ReplicaMemoryRequest>>>);
 
-impl ClaimTable {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, MemoryClaim>> {
+impl MemoryRequestTable {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, ReplicaMemoryRequest>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn join(&self) -> ClaimHandle {
+    pub(super) fn join(&self) -> MemoryRequestHandle {
         let mut all = self.lock();
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
-        all.insert(number, MemoryClaim::default());
-        ClaimHandle {
+        all.insert(number, ReplicaMemoryRequest::default());
+        MemoryRequestHandle {
             claims: self.clone(),
             number,
             own: ReplicaUsage::default(),
@@ -99,29 +107,30 @@ impl ClaimTable {
 
 /// One replica's row in the table of claims. Dropping it removes the row.
 #[derive(Debug)]
-pub(super) struct ClaimHandle {
-    claims: ClaimTable,
+pub(super) struct MemoryRequestHandle {
+    claims: MemoryRequestTable,
     number: u64,
     own: ReplicaUsage,
     /// True if this replica's share leaves memory for the claims of replicas that have no leader.
     pub(super) heeds_cut_off: bool,
     /// How cold the replica's data is. `None` without eviction, and while the node has much free
     /// memory.
-    pub(super) profile: Option<ColdnessHistogram>,
+    pub(super) profile: Option<EvictableBytesHistogram>,
     /// True if the replica is a learner that a split is about to turn into a new shard.
     pub(super) is_forking: bool,
 }
 
-impl ClaimHandle {
+impl MemoryRequestHandle {
     /// Records this replica's memory usage. Other replicas leave memory for it only if `counts` is
     /// true.
     pub(super) fn tell(&mut self, holding: ReplicaUsage, counts: bool, limit: u64, members: u64) {
         self.own = holding;
-        let claim = if counts { self.claim(limit, members) } else { MemoryClaim::default() };
+        let claim =
+            if counts { self.claim(limit, members) } else { ReplicaMemoryRequest::default() };
         self.claims.lock().insert(self.number, claim);
     }
 
-    fn claim(&self, limit: u64, members: u64) -> MemoryClaim {
+    fn claim(&self, limit: u64, members: u64) -> ReplicaMemoryRequest {
         let mut claim = self.own.claim(limit, members);
         claim.is_forking = self.is_forking;
         if self.own.evicts {
@@ -176,7 +185,7 @@ impl ClaimHandle {
 }
 
 /// Returns the warmest class that may be evicted, or `None` if only sizes decide.
-fn cold_class(claims: &[&MemoryClaim], limit: u64) -> Option<usize> {
+fn cold_class(claims: &[&ReplicaMemoryRequest], limit: u64) -> Option<usize> {
     let profiles = Vec::from_iter(claims.iter().filter_map(|claim| claim.profile.as_ref()));
     let claimed = claims.iter().map(|claim| claim.most).fold(0, u64::saturating_add);
     let class = first_cold_class(&profiles, claimed.saturating_sub(limit))?;
@@ -202,7 +211,7 @@ fn step(limit: u64, members: u64) -> u64 {
     (limit / members / STEPS).max(1)
 }
 
-impl Drop for ClaimHandle {
+impl Drop for MemoryRequestHandle {
     fn drop(&mut self) {
         self.claims.lock().remove(&self.number);
     }

@@ -1,12 +1,12 @@
-//! Schedules the samples that keep a replica's [`ColdnessHistogram`] current. Followers take
+//! Schedules the samples that keep a replica's [`EvictableBytesHistogram`] current. Followers take
 //! samples too, so each node compares its shards without asking their leaders.
 
 use std::time::Duration;
 
 use quorate_env::Mono;
 
-use super::{ColdnessHistogram, MemoryShare};
-use crate::jobs::JobResult;
+use super::{EvictableBytesHistogram, ReplicaMemoryBudget};
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 
 /// The shortest interval between two samples. The interval grows by a microsecond per key and per
@@ -18,14 +18,14 @@ const SCANNED_KEYS_MAX: u64 = 1 << 18;
 const IDLE_FACTOR: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum SamplingState {
+pub(super) enum EvictionSamplingState {
     NotStarted,
     /// A worker thread takes a sample.
     Running,
     EndedAt(Mono),
 }
 
-impl MemoryShare {
+impl ReplicaMemoryBudget {
     /// Sampling starts when the node is half full, so that histograms exist before eviction starts.
     fn needs_profile(&self) -> bool {
         self.members() > 1 && self.neighbours.data.bytes() > self.machine_bytes / 2
@@ -38,9 +38,9 @@ impl MemoryShare {
             interval *= IDLE_FACTOR;
         }
         match self.sampling {
-            SamplingState::NotStarted => true,
-            SamplingState::Running => false,
-            SamplingState::EndedAt(at) => now.since(at) >= interval,
+            EvictionSamplingState::NotStarted => true,
+            EvictionSamplingState::Running => false,
+            EvictionSamplingState::EndedAt(at) => now.since(at) >= interval,
         }
     }
 
@@ -71,24 +71,24 @@ impl ReplicaContext {
         if !share.is_sample_due(now, keys) {
             return;
         }
-        share.sampling = SamplingState::Running;
+        share.sampling = EvictionSamplingState::Running;
         let frozen = keyspace.freeze();
         let seed = self.env.rng.next_u64();
         let now_ms = self.env.clock.wall_ms();
         self.read_elsewhere(move || {
             let classes = frozen.bytes_by_coldness(now_ms, seed);
-            JobResult::ColdnessSampled(
-                classes.map(|classes| ColdnessHistogram::new(classes, size_bytes)),
+            BackgroundJobResult::ColdnessSampled(
+                classes.map(|classes| EvictableBytesHistogram::new(classes, size_bytes)),
             )
         });
     }
 
     /// Stores the result of a sample. The node's other replicas see it after the next entry or
     /// tick.
-    pub(crate) fn coldness_sampled(&mut self, profile: ColdnessHistogram) {
+    pub(crate) fn coldness_sampled(&mut self, profile: EvictableBytesHistogram) {
         let now = self.now();
         if let Some(share) = &mut self.memory_share {
-            share.sampling = SamplingState::EndedAt(now);
+            share.sampling = EvictionSamplingState::EndedAt(now);
             share.part.profile = Some(profile);
         }
     }

@@ -26,9 +26,9 @@ fn member(
     neighbours: &NodeUsageCounters,
     is_root: bool,
     held: u64,
-) -> (MemoryShare, Option<SharedLoad>) {
+) -> (ReplicaMemoryBudget, Option<ByteTotalContribution>) {
     let counted = (!is_root).then(|| neighbours.count_member());
-    let mut member = MemoryShare::new(neighbours.clone(), is_root, LIMIT);
+    let mut member = ReplicaMemoryBudget::new(neighbours.clone(), is_root, LIMIT);
     member.on_tick(at(0), ReplicaFreshness::Recent);
     member.tell(data(held, !is_root), 0);
     member.tell_files(0, LIMIT);
@@ -37,7 +37,7 @@ fn member(
 
 /// Creates a root group and four shards that hold `held` MiB, in this order, and returns the result
 /// of `ask` for each replica, in MiB.
-fn ask_all(held: [u64; 5], ask: impl Fn(&MemoryShare, u64) -> u64) -> [u64; 5] {
+fn ask_all(held: [u64; 5], ask: impl Fn(&ReplicaMemoryBudget, u64) -> u64) -> [u64; 5] {
     let neighbours = NodeUsageCounters::default();
     let members: [_; 5] = std::array::from_fn(|at| member(&neighbours, at == 0, held[at]));
     std::array::from_fn(|at| ask(&members[at].0, held[at] * MIB) / MIB)
@@ -110,10 +110,10 @@ fn room_is_made_for_a_new_member_until_it_has_arrived_but_not_for_one_that_repla
 
 #[test]
 fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machines() {
-    let mut leader = MemoryShare::new(NodeUsageCounters::default(), false, u64::MAX);
+    let mut leader = ReplicaMemoryBudget::new(NodeUsageCounters::default(), false, u64::MAX);
     leader.tell(data(0, true), 0);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 950 * MIB, 480 * MIB);
-    leader.hear([MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
+    leader.hear([NodeMemoryUsage { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 109);
     // The leader keeps the memory that the shard uses on other nodes, although its copy is smaller.
     (leader.granted_bytes, leader.told_bytes) = (Some(LIMIT), Some(300 * MIB));
@@ -151,7 +151,7 @@ fn what_a_shard_could_not_evict_is_forgotten_unless_it_is_seen_again() {
 fn a_leader_that_has_nothing_left_to_evict_does_not_wait_until_the_others_know_that() {
     let (mut leader, _counted) = member(&NodeUsageCounters::default(), false, 700);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 290 * MIB, 500 * MIB);
-    leader.hear([MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
+    leader.hear([NodeMemoryUsage { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 500);
     leader.tell(data(700, false), 0);
     assert_eq!(leader.take_limit(true, true) / MIB, 710, "all that is free there, and no more");
@@ -181,8 +181,8 @@ fn the_others_share_what_a_member_without_a_leader_leaves_but_not_when_they_have
 /// A shard of a [`TestNode`]: its bytes without a TTL, its bytes with a TTL, and its limit.
 #[derive(Debug)]
 struct TestShard {
-    share: MemoryShare,
-    _counted: SharedLoad,
+    share: ReplicaMemoryBudget,
+    _counted: ByteTotalContribution,
     lasting: u64,
     cached: u64,
     limit: u64,
@@ -204,7 +204,7 @@ impl TestShard {
 
 /// A node with an empty root group, and with the leaders of several shards.
 struct TestNode {
-    _root: MemoryShare,
+    _root: ReplicaMemoryBudget,
     shards: Vec<TestShard>,
 }
 
@@ -290,7 +290,7 @@ fn a_member_that_goes_leaves_its_memory_its_part_and_its_volume_to_the_others() 
 fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
     let neighbours = NodeUsageCounters::default();
     let (mut leader, _other) = (member(&neighbours, false, 50), member(&neighbours, false, 600));
-    let load = |limit, others, part, shards| MemoryPressure {
+    let load = |limit, others, part, shards| NodeMemoryUsage {
         limit_bytes: limit * MIB,
         others_bytes: others * MIB,
         part_bytes: part * MIB,
@@ -305,21 +305,21 @@ fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
     assert_eq!(leader.0.steady_part() / MIB, 444);
 
     // The same change in memory use must be reported only on a node that is nearly full.
-    let is_news = |it: MemoryPressure| {
+    let is_news = |it: NodeMemoryUsage| {
         it.differs(
-            MemoryPressure { others_bytes: it.others_bytes + 5 * MIB, ..it },
+            NodeMemoryUsage { others_bytes: it.others_bytes + 5 * MIB, ..it },
             50 * MIB,
             false,
         )
     };
-    assert!(is_news(full) && !is_news(small) && !is_news(MemoryPressure::unknown(u64::MAX)));
+    assert!(is_news(full) && !is_news(small) && !is_news(NodeMemoryUsage::unknown(u64::MAX)));
 }
 
 #[test]
 fn no_limit_stays_none() {
     let neighbours = NodeUsageCounters::default();
     let _other = member(&neighbours, false, 600);
-    let member = MemoryShare::new(neighbours, false, u64::MAX);
+    let member = ReplicaMemoryBudget::new(neighbours, false, u64::MAX);
     assert_eq!([member.limit(false), member.limit(true), member.steady_part()], [u64::MAX; 3]);
 }
 

@@ -7,9 +7,9 @@
 //! ```
 //!
 //! The blocked client thus gets its reply when the push commits, and no later command can take its
-//! element. A trial execution checks which keys each part changed, and asks a [`RetrySelector`] for
-//! the next blocked client. Trials must wait for all earlier entries, so plain pushes use a fast
-//! path, [`BlockedCommandRetries`].
+//! element. A trial execution checks which keys each part changed, and asks a
+//! [`BlockedRetrySelector`] for the next blocked client. Trials must wait for all earlier entries,
+//! so plain pushes use a fast path, [`BlockedCommandRetries`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub(crate) const CARRIED_FORMAT: u64 = 3;
 
 /// Selects the blocked commands to retry while an entry is built, the oldest first.
 #[derive(Debug)]
-pub(crate) struct RetrySelector<'a> {
+pub(crate) struct BlockedRetrySelector<'a> {
     waiting: &'a BlockedCommandIndex,
     chosen: BTreeSet<u64>,
     work: WorkEstimate,
@@ -37,7 +37,7 @@ pub(crate) struct RetrySelector<'a> {
     due: BTreeSet<(u64, &'a AwaitedKey)>,
 }
 
-impl<'a> RetrySelector<'a> {
+impl<'a> BlockedRetrySelector<'a> {
     /// Starts an entry whose initial retries cost `work`. The `supplied` keys already have
     /// elements.
     pub(crate) fn new(
@@ -126,8 +126,8 @@ impl BlockedCommandRetries {
         if !work.pushes {
             return Some(carried);
         }
-        let mut pushes = PushScanner {
-            carrier: RetrySelector::new(waiting, WorkEstimate::default(), &[]),
+        let mut pushes = UnblockingWriteScanner {
+            carrier: BlockedRetrySelector::new(waiting, WorkEstimate::default(), &[]),
             keyspace,
         };
         for bytes in batches {
@@ -177,12 +177,12 @@ impl BlockedCommandRetries {
 }
 
 /// Determines from the arguments of writes which blocked clients the writes unblock.
-struct PushScanner<'a> {
-    carrier: RetrySelector<'a>,
+struct UnblockingWriteScanner<'a> {
+    carrier: BlockedRetrySelector<'a>,
     keyspace: &'a Keyspace,
 }
 
-impl<'a> PushScanner<'a> {
+impl<'a> UnblockingWriteScanner<'a> {
     /// True if `command` names an awaited key, or no key at all.
     fn concerns_clients(&self, parts: &PartDecoder<'_>, command: &Command) -> bool {
         let args = parts.args(command);

@@ -2,7 +2,7 @@
 //! contains ([`plan`]). These functions change no state; the parent module executes their results.
 
 use super::carried::BlockedCommandRetries;
-use super::free_space::GrowthBounds;
+use super::free_space::EntryGrowthBounds;
 
 /// The client commands that are queued for the next entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub(super) enum QueuedCommands {
 
 /// The reasons for which the leader needs another entry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct EntryDemand {
+pub(super) struct NextEntryReasons {
     pub(super) commands: QueuedCommands,
     /// Housekeeping, such as the deletion of expired keys, is due.
     pub(super) housekeeping: bool,
@@ -25,7 +25,7 @@ pub(super) struct EntryDemand {
     pub(super) timestamp: bool,
 }
 
-impl EntryDemand {
+impl NextEntryReasons {
     /// Returns true if nothing needs an entry.
     #[inline]
     pub(super) fn is_empty(self) -> bool {
@@ -53,7 +53,7 @@ pub(super) trait LeaderStatus {
 
 /// Whether the leader can build its next entry now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Readiness {
+pub(super) enum ProposalReadiness {
     /// Wait for disk space.
     AwaitDiskSpace,
     /// Wait for the running trial execution, whose entry must get the next log index.
@@ -72,29 +72,29 @@ pub(super) enum Readiness {
 
 /// Decides whether the leader can build an entry for `demand`. The first matching rule applies.
 #[inline]
-pub(super) fn readiness(demand: EntryDemand, leader: &impl LeaderStatus) -> Readiness {
-    let EntryDemand { commands, timestamp, .. } = demand;
+pub(super) fn readiness(demand: NextEntryReasons, leader: &impl LeaderStatus) -> ProposalReadiness {
+    let NextEntryReasons { commands, timestamp, .. } = demand;
     // A read that needs the entry's timestamp waits neither for disk space nor for group commit.
     if leader.awaits_disk_space() && commands != QueuedCommands::None && !timestamp {
-        Readiness::AwaitDiskSpace
+        ProposalReadiness::AwaitDiskSpace
     } else if leader.is_trial_running() {
-        Readiness::AwaitTrial
+        ProposalReadiness::AwaitTrial
     } else if leader.needs_applied_state(commands) && !leader.is_log_applied() {
-        Readiness::AwaitApply
+        ProposalReadiness::AwaitApply
     } else if leader.exceeds_work_budget() {
-        Readiness::AwaitNextIteration
+        ProposalReadiness::AwaitNextIteration
     } else if leader.is_log_writing() {
-        Readiness::AwaitLogWrite
+        ProposalReadiness::AwaitLogWrite
     } else if commands == QueuedCommands::Writes && !timestamp {
-        Readiness::GroupCommit
+        ProposalReadiness::GroupCommit
     } else {
-        Readiness::Immediate
+        ProposalReadiness::Immediate
     }
 }
 
 /// The retries of blocked commands that the leader has selected for the start of the next entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SelectedRetries {
+pub(super) enum SelectedBlockedRetries {
     /// No retry is selected.
     None,
     /// All due retries are selected.
@@ -108,7 +108,7 @@ pub(super) enum SelectedRetries {
 
 /// Which queued commands an entry contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EntryScope {
+pub(super) enum EntryCommandSelection {
     /// The selected retries of blocked commands, if any, followed by the next writes.
     WithWrites,
     /// Only retries of blocked commands. The writes stay queued.
@@ -117,18 +117,18 @@ pub(super) enum EntryScope {
 
 /// The effects of an entry, excluding its scripts, as predicted from the arguments of its commands.
 #[derive(Default)]
-pub(super) struct Prediction {
+pub(super) struct PredictedEntryEffects {
     /// The retries to insert after the pushes that unblock their clients.
     pub(super) carried: BlockedCommandRetries,
-    pub(super) bounds: GrowthBounds,
+    pub(super) bounds: EntryGrowthBounds,
 }
 
 /// Why an entry needs a trial execution.
 #[derive(Clone, Copy)]
-pub(super) enum TrialReason {
+pub(super) enum TrialExecutionReason {
     /// The writes include scripts. `known` bounds the growth of the other writes, if those writes
     /// unblock no client.
-    Scripts { known: Option<GrowthBounds> },
+    Scripts { known: Option<EntryGrowthBounds> },
     /// The writes may exceed the free memory, or may unblock clients unpredictably.
     UnpredictableWrites,
     /// The effects of the selected retries, or their order, can't be predicted.
@@ -136,23 +136,25 @@ pub(super) enum TrialReason {
 }
 
 /// How the leader builds its next entry.
-pub(super) enum EntryPlan {
+pub(super) enum EntryBuildStrategy {
     /// Encode the commands without executing them.
-    Direct(EntryScope, Prediction),
+    Direct(EntryCommandSelection, PredictedEntryEffects),
     /// Execute the commands speculatively, and build the entry from the results.
-    Trial(TrialReason),
+    Trial(TrialExecutionReason),
 }
 
-impl EntryPlan {
+impl EntryBuildStrategy {
     /// Returns which commands the planned entry contains.
     #[inline]
-    pub(super) fn scope(&self) -> EntryScope {
+    pub(super) fn scope(&self) -> EntryCommandSelection {
         match self {
             Self::Direct(scope, _) => *scope,
-            Self::Trial(TrialReason::UnpredictableRetries) => EntryScope::RetriesOnly,
-            Self::Trial(TrialReason::Scripts { .. } | TrialReason::UnpredictableWrites) => {
-                EntryScope::WithWrites
+            Self::Trial(TrialExecutionReason::UnpredictableRetries) => {
+                EntryCommandSelection::RetriesOnly
             }
+            Self::Trial(
+                TrialExecutionReason::Scripts { .. } | TrialExecutionReason::UnpredictableWrites,
+            ) => EntryCommandSelection::WithWrites,
         }
     }
 }
@@ -165,26 +167,35 @@ impl EntryPlan {
 /// and never delays that client with a trial.
 #[inline]
 pub(super) fn plan(
-    retries: SelectedRetries,
+    retries: SelectedBlockedRetries,
     has_scripts: bool,
-    predict: impl Fn(EntryScope) -> Option<Prediction>,
-) -> EntryPlan {
-    match (retries, predict(EntryScope::WithWrites)) {
-        (SelectedRetries::None | SelectedRetries::All, Some(prediction)) if !has_scripts => {
-            EntryPlan::Direct(EntryScope::WithWrites, prediction)
+    predict: impl Fn(EntryCommandSelection) -> Option<PredictedEntryEffects>,
+) -> EntryBuildStrategy {
+    match (retries, predict(EntryCommandSelection::WithWrites)) {
+        (SelectedBlockedRetries::None | SelectedBlockedRetries::All, Some(prediction))
+            if !has_scripts =>
+        {
+            EntryBuildStrategy::Direct(EntryCommandSelection::WithWrites, prediction)
         }
-        (SelectedRetries::None, Some(Prediction { carried, bounds })) => {
-            EntryPlan::Trial(TrialReason::Scripts { known: carried.is_empty().then_some(bounds) })
+        (SelectedBlockedRetries::None, Some(PredictedEntryEffects { carried, bounds })) => {
+            EntryBuildStrategy::Trial(TrialExecutionReason::Scripts {
+                known: carried.is_empty().then_some(bounds),
+            })
         }
-        (SelectedRetries::None, None) => EntryPlan::Trial(TrialReason::UnpredictableWrites),
-        (SelectedRetries::All | SelectedRetries::Partial | SelectedRetries::Continued, _) => {
-            match predict(EntryScope::RetriesOnly) {
-                Some(prediction) if retries != SelectedRetries::Continued => {
-                    EntryPlan::Direct(EntryScope::RetriesOnly, prediction)
-                }
-                _ => EntryPlan::Trial(TrialReason::UnpredictableRetries),
+        (SelectedBlockedRetries::None, None) => {
+            EntryBuildStrategy::Trial(TrialExecutionReason::UnpredictableWrites)
+        }
+        (
+            SelectedBlockedRetries::All
+            | SelectedBlockedRetries::Partial
+            | SelectedBlockedRetries::Continued,
+            _,
+        ) => match predict(EntryCommandSelection::RetriesOnly) {
+            Some(prediction) if retries != SelectedBlockedRetries::Continued => {
+                EntryBuildStrategy::Direct(EntryCommandSelection::RetriesOnly, prediction)
             }
-        }
+            _ => EntryBuildStrategy::Trial(TrialExecutionReason::UnpredictableRetries),
+        },
     }
 }
 

@@ -9,13 +9,13 @@ use quorate_consensus::{Group, Index, ProposeError, Term};
 use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 
-use super::trial::{BuiltEntry, ServedClients};
+use super::trial::{BuiltEntry, ServedBlockedClients};
 use crate::replica::Replica;
-use crate::write::batch::EntryBatches;
+use crate::write::batch::NextEntryBatches;
 
 /// How the leader determined the contents of a draft.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum DraftBuildMethod {
+pub(super) enum EntryBuildMethod {
     /// From the arguments of the writes. `housekeeping` is true if housekeeping is due.
     Arguments { housekeeping: bool },
     /// By a trial execution. `is_killed`: SCRIPT KILL was acknowledged during the trial.
@@ -23,10 +23,10 @@ pub(super) enum DraftBuildMethod {
 }
 
 /// An entry that is complete but not proposed.
-pub(crate) struct DraftEntry {
-    taken: EntryBatches,
+pub(crate) struct UnproposedEntry {
+    taken: NextEntryBatches,
     made: BuiltEntry,
-    source: DraftBuildMethod,
+    source: EntryBuildMethod,
     /// The IDs (tickets) of all blocked commands that the entry retries.
     tickets: Vec<u64>,
     /// The log entry that the draft must follow.
@@ -41,14 +41,14 @@ impl Replica {
     /// cannot accept the entry yet.
     pub(super) fn submit_draft(
         &mut self,
-        taken: EntryBatches,
+        taken: NextEntryBatches,
         made: BuiltEntry,
-        source: DraftBuildMethod,
+        source: EntryBuildMethod,
     ) -> bool {
         let tickets = [&taken.attempts.tickets[..], &made.served.carried].concat();
         let last = self.group().map(Group::last);
         let deadline = self.tickets.probe(&mut self.local, &tickets);
-        let draft = DraftEntry { taken, made, source, tickets, last, deadline, timer: None };
+        let draft = UnproposedEntry { taken, made, source, tickets, last, deadline, timer: None };
         // A waiting draft needs another iteration of the event loop, which starts its timer.
         self.resolve_draft(draft) || self.draft.is_some()
     }
@@ -65,10 +65,10 @@ impl Replica {
 
     /// Proposes or discards `draft`, or keeps it while confirmations are outstanding. Returns true
     /// if the leader can build the next entry.
-    fn resolve_draft(&mut self, draft: DraftEntry) -> bool {
+    fn resolve_draft(&mut self, draft: UnproposedEntry) -> bool {
         let queue = &mut self.tickets.queue;
         let may_carry = queue.may_carry(&draft.made.served.carried);
-        if matches!(draft.source, DraftBuildMethod::Trial { .. }) {
+        if matches!(draft.source, EntryBuildMethod::Trial { .. }) {
             queue.carries_none = !may_carry;
         }
         let is_wanted = may_carry && queue.still_wants(&draft.taken.attempts);
@@ -90,11 +90,11 @@ impl Replica {
         is_accepted
     }
 
-    fn propose_draft(&mut self, DraftEntry { mut taken, made, source, .. }: DraftEntry) {
+    fn propose_draft(&mut self, UnproposedEntry { mut taken, made, source, .. }: UnproposedEntry) {
         if let Some(kept) = made.kept.filter(|_| taken.attempts.is_empty()) {
             self.writes.restore_after(&mut taken, kept, self.local.now());
         }
-        let ServedClients { carried, has_left, unfit, has_refused } = &made.served;
+        let ServedBlockedClients { carried, has_left, unfit, has_refused } = &made.served;
         let queue = &mut self.tickets.queue;
         queue.carry(carried, &mut taken.attempts);
         queue.has_left_clients = *has_left && !planted::is(Planted::LeftClientsOvertaken);
@@ -104,10 +104,10 @@ impl Replica {
     }
 
     /// Requeues the draft's writes and blocked commands, so that the next entry contains them.
-    pub(super) fn discard_draft(&mut self, draft: DraftEntry) {
+    pub(super) fn discard_draft(&mut self, draft: UnproposedEntry) {
         self.requeue_unproposed(
             draft.taken,
-            draft.source == DraftBuildMethod::Trial { is_killed: true },
+            draft.source == EntryBuildMethod::Trial { is_killed: true },
         );
         self.tickets.queue.reserve_unconfirmed(&draft.tickets);
     }

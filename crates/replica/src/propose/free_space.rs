@@ -17,11 +17,11 @@ use quorate_api::{CommandId, Spec, command};
 use quorate_env::Mono;
 use quorate_keyspace::{Keyspace, Sizes};
 
-use crate::entry::{EntryCost, PartDecoder, WorkEstimate};
+use crate::entry::{ApplyDurationClass, PartDecoder, WorkEstimate};
 use crate::local::{self, RESERVE_BYTES_MIN, ReplicaContext};
-use crate::memory_share::{MemoryShare, UsageAndLimit};
+use crate::memory_share::{ReplicaMemoryBudget, UsageAndLimit};
 use crate::propose::carried::BlockedCommandRetries;
-use crate::tickets::queue::RetryBatch;
+use crate::tickets::queue::BlockedRetryBatch;
 use crate::write::batch::PendingWrites;
 use crate::write::writes::FULL;
 
@@ -39,7 +39,7 @@ const BOUNDS_RECORDS_MAX: u64 = 8 * 1024;
 
 /// How many bytes the next entry may add to the data.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FreeSpace {
+pub(crate) struct DataGrowthAllowance {
     /// The free bytes below the limit. 0 means that the store is full.
     pub(crate) below_limit: u64,
     pub(crate) below_ceiling: u64,
@@ -93,7 +93,7 @@ pub(crate) fn memory_refusal(on: &ReplicaContext, spec: &Spec) -> Option<&'stati
     }
 }
 
-impl FreeSpace {
+impl DataGrowthAllowance {
     /// Bounds the growth of the next entry, excluding its scripts. Returns `None` if the entry may
     /// not fit. The entry contains `attempts` and, if `carried` is given, also the next writes and
     /// the retries that follow them.
@@ -101,22 +101,22 @@ impl FreeSpace {
         &self,
         on: &ReplicaContext,
         writes: &PendingWrites,
-        attempts: &RetryBatch,
+        attempts: &BlockedRetryBatch,
         carried: Option<&BlockedCommandRetries>,
-    ) -> Option<GrowthBounds> {
+    ) -> Option<EntryGrowthBounds> {
         let (mut work, alone) = (attempts.work, carried.is_none());
         if let Some(carried) = carried {
             work.add(writes.next_work());
             work.add(carried.work);
         }
         let growth = if work.grows { work.memory_bytes() } else { 0 };
-        let mut bounds = GrowthBounds { growth, renames: work.renames };
+        let mut bounds = EntryGrowthBounds { growth, renames: work.renames };
         // Older members could not apply the part that refuses a write, so a trial would not help.
         let refusal = if alone { CommandId::AttemptRefused } else { CommandId::Eval };
         if on.format() < command::spec(refusal).format {
             return Some(bounds);
         }
-        if work.cost != EntryCost::Short {
+        if work.cost != ApplyDurationClass::Short {
             let batches = writes.next_parts().filter(|_| !alone);
             let carried = carried.map(|carried| &*carried.parts);
             let batches = &mut std::iter::once(&*attempts.parts).chain(batches).chain(carried);
@@ -126,7 +126,7 @@ impl FreeSpace {
     }
 }
 
-impl GrowthBounds {
+impl EntryGrowthBounds {
     /// Adds the growth that depends on the stored data. Returns `None` if applying may need more
     /// than `memory_max`, or if computing the bound takes too much work.
     fn add_by_state(
@@ -186,7 +186,7 @@ impl DataLimitTracker {
     }
 
     /// Lowers `space` to what `quota` permits after the `proposed` bytes.
-    fn keep_to_quota(&self, space: &mut FreeSpace, quota: UsageAndLimit, proposed: u64) {
+    fn keep_to_quota(&self, space: &mut DataGrowthAllowance, quota: UsageAndLimit, proposed: u64) {
         let start = self.quota.unwrap_or(0).max(quota.limit);
         let ceiling = start.saturating_add(local::reserve(quota.limit));
         let below_ceiling = ceiling.saturating_sub(quota.used.saturating_add(proposed));
@@ -204,7 +204,7 @@ impl DataLimitTracker {
         on: &ReplicaContext,
         writes: &PendingWrites,
         evicts: bool,
-    ) -> FreeSpace {
+    ) -> DataGrowthAllowance {
         let (level, quota, reserve) = (on.level(), on.quota_level(), on.memory_reserve);
         // Update this now: until the next tick, each entry would otherwise get a new reserve.
         self.note(on, level, quota);
@@ -212,7 +212,7 @@ impl DataLimitTracker {
         let taken = level.used.saturating_add(proposed);
         let ceiling = self.memory.unwrap_or(0).max(level.limit).saturating_add(reserve);
         let reserved = on.bytes_closed_to_redis(level.limit);
-        let mut space = FreeSpace {
+        let mut space = DataGrowthAllowance {
             below_limit: level.free.saturating_sub(proposed),
             below_ceiling: ceiling.saturating_sub(reserved).saturating_sub(taken),
             for_versioned: on.versioned_reserve_bytes().saturating_sub(proposed),
@@ -245,7 +245,7 @@ impl DataLimitTracker {
     pub(crate) fn size_tables(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
         // Use a stable limit: a shard's share varies with other shards' data, and a table that
         // shrinks loses records.
-        let steady = on.memory_share.as_ref().map(MemoryShare::steady_part);
+        let steady = on.memory_share.as_ref().map(ReplicaMemoryBudget::steady_part);
         // The tables count against a quota, and must not fill the quota on their own.
         let quota = on.quota_level().map_or(u64::MAX, |quota| quota.limit.max(QUOTA_BYTES_MIN));
         let limit = steady.unwrap_or(on.memory_limit).min(quota);
@@ -262,7 +262,7 @@ impl DataLimitTracker {
 
 /// Upper bounds on an entry's effect on the data.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct GrowthBounds {
+pub(crate) struct EntryGrowthBounds {
     /// The maximum number of bytes that the entry adds.
     pub(crate) growth: u64,
     /// The entry may move a value to another key.

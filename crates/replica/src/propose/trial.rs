@@ -39,15 +39,17 @@ use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Keyspace, Moment, reply_codec, reply_size};
 use quorate_script::{Interpreter, LogLevel, Session};
 
-use self::calls::{CallExecutor, EntrySpace, TrialScriptHost};
-use self::ending::{CutPoint, ForwardedSpan};
-pub(crate) use self::serving::{BlockedClientsView, ServedClients};
+use self::calls::{RemainingEntrySpace, TrialCommandExecutor, TrialScriptHost};
+use self::ending::{EntryTruncationPoint, ForwardedBatchRange};
+pub(crate) use self::serving::{BlockedClientsView, ServedBlockedClients};
 use crate::apply::carry::{self, IdempotencyKey};
 use crate::apply::error::ApplyError;
-use crate::catalog::Catalog;
-use crate::entry::{self, Command, EntryCost, Part, PartDecoder, Preconditions, WorkEstimate};
-use crate::propose::carried::RetrySelector;
-use crate::propose::free_space::{self, FreeSpace};
+use crate::catalog::ReplicatedGroupMetadata;
+use crate::entry::{
+    self, AclPreconditions, ApplyDurationClass, Command, Part, PartDecoder, WorkEstimate,
+};
+use crate::propose::carried::BlockedRetrySelector;
+use crate::propose::free_space::{self, DataGrowthAllowance};
 use crate::rights;
 use crate::scripts::node::ScriptNodeInfo;
 use crate::session::Stopwatch;
@@ -56,7 +58,7 @@ use crate::session::Stopwatch;
 const SPARE_BYTES: usize = 64 * 1024;
 
 /// The inputs and limits of a trial.
-pub(crate) struct TrialInputs<'a> {
+pub(crate) struct TrialExecutionContext<'a> {
     /// Set if the trial runs on the event loop, where slow scripts are interrupted: the clock, and
     /// when the trial began.
     pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
@@ -71,14 +73,14 @@ pub(crate) struct TrialInputs<'a> {
     /// The clock time that the next script sees. It is unique, because some scripts derive names
     /// from it.
     pub(crate) time_us: &'a Cell<u64>,
-    pub(crate) space: FreeSpace,
+    pub(crate) space: DataGrowthAllowance,
     /// The growth bounds of the parts without scripts, if they fit. Otherwise all parts are
     /// executed.
-    pub(crate) known: Option<free_space::GrowthBounds>,
+    pub(crate) known: Option<free_space::EntryGrowthBounds>,
     /// The blocked clients, or `None` if no client is blocked.
     pub(crate) clients: Option<&'a BlockedClientsView>,
     pub(crate) format: u64,
-    pub(crate) catalog: &'a Catalog,
+    pub(crate) catalog: &'a ReplicatedGroupMetadata,
     pub(crate) node: &'a ScriptNodeInfo,
 }
 
@@ -91,25 +93,25 @@ pub(crate) struct BuiltEntry {
     pub(crate) messages: Vec<Message>,
     /// If the entry was cut short: how many requests it has. The others go into later entries.
     pub(crate) kept: Option<usize>,
-    pub(crate) bounds: free_space::GrowthBounds,
-    pub(crate) served: ServedClients,
+    pub(crate) bounds: free_space::EntryGrowthBounds,
+    pub(crate) served: ServedBlockedClients,
     /// The execution time of each slow request, with the request's index in the input.
     pub(crate) took: Vec<(usize, Duration)>,
 }
 
 /// Why a trial execution stops early.
-enum TrialExit {
+enum TrialStopReason {
     /// The replica must stop, or the trial is [deferred](ApplyError::is_deferred).
     Failed(ApplyError),
     /// The current part has run, but is rejected with this reply and must have no effect.
     Refused(Reply),
     /// The entry must be cut short at this point.
-    Ends(CutPoint),
+    Ends(EntryTruncationPoint),
     /// Applying the entry will take long, but its seed lacks the mark for a long entry.
     Unmarked,
 }
 
-impl<E: Into<ApplyError>> From<E> for TrialExit {
+impl<E: Into<ApplyError>> From<E> for TrialStopReason {
     fn from(error: E) -> Self {
         Self::Failed(error.into())
     }
@@ -122,23 +124,23 @@ pub(crate) fn make_entry(
     lua: &mut Interpreter,
     input: &Bytes,
     scripts: usize,
-    inputs: &TrialInputs<'_>,
+    inputs: &TrialExecutionContext<'_>,
 ) -> Result<BuiltEntry, ApplyError> {
     let made = keyspace.dry_run_here(|keyspace| {
         if inputs.loop_since.is_some() && !planted::is(Planted::NoBudget) {
             keyspace.limit_work();
         }
         keyspace.listen_to_all(inputs.clients.is_some());
-        let calls = RefCell::new(CallExecutor::new(keyspace, inputs.space.memory));
+        let calls = RefCell::new(TrialCommandExecutor::new(keyspace, inputs.space.memory));
         lua.session(|lua| {
-            let mut run = TrialRun {
+            let mut run = TrialExecutionState {
                 lua,
                 inputs,
                 input,
                 calls: &calls,
                 out: Vec::with_capacity(input.len() + 256),
                 carrier: inputs.clients.map(BlockedClientsView::carrier),
-                served: ServedClients::default(),
+                served: ServedBlockedClients::default(),
                 reply: Vec::with_capacity(256),
                 requests: 0,
                 origin: None,
@@ -155,13 +157,13 @@ pub(crate) fn make_entry(
             };
             let kept = match run.run(scripts) {
                 Ok(()) => None,
-                Err(TrialExit::Ends(ending)) => Some(run.end_at(ending)),
+                Err(TrialStopReason::Ends(ending)) => Some(run.end_at(ending)),
                 Err(other) => return Err(other),
             };
             let calls = &mut *calls.borrow_mut();
             let untried = inputs.known.map_or(0, |known| known.growth);
             let growth = untried.saturating_add(calls.keyspace.growth(0));
-            let bounds = free_space::GrowthBounds { growth, renames: true };
+            let bounds = free_space::EntryGrowthBounds { growth, renames: true };
             let messages = std::mem::take(&mut calls.messages);
             Ok(BuiltEntry {
                 entry: run.out,
@@ -176,20 +178,22 @@ pub(crate) fn make_entry(
     inputs.node.end_run(made.is_ok());
     match made {
         Ok(made) => Ok(made),
-        Err(TrialExit::Failed(error)) => Err(error),
-        Err(TrialExit::Refused(_) | TrialExit::Ends(_)) => unreachable!("that makes an entry"),
+        Err(TrialStopReason::Failed(error)) => Err(error),
+        Err(TrialStopReason::Refused(_) | TrialStopReason::Ends(_)) => {
+            unreachable!("that makes an entry")
+        }
         // Mark the entry and run it again, because the mark changes the seed, on which results may
         // depend. This happens at most once.
-        Err(TrialExit::Unmarked) => {
+        Err(TrialStopReason::Unmarked) => {
             let mut marked = input.to_vec();
-            entry::mark(&mut marked, EntryCost::Long);
+            entry::mark(&mut marked, ApplyDurationClass::Long);
             make_entry(keyspace, lua, &marked.into(), scripts, inputs)
         }
     }
 }
 
 /// One client request in the input of a trial.
-struct TrialRequest<'a> {
+struct TrialClientRequest<'a> {
     name: Option<IdempotencyKey<'a>>,
     /// The request's encoded idempotency key (empty if it has none), and the encoded request.
     encoded: [&'a [u8]; 2],
@@ -198,38 +202,39 @@ struct TrialRequest<'a> {
 }
 
 /// The state of one trial execution of an entry's parts.
-struct TrialRun<'a, 's, 'c, 't> {
+struct TrialExecutionState<'a, 's, 'c, 't> {
     lua: &'a mut Session<'s, TrialScriptHost<'c, 't>>,
-    inputs: &'c TrialInputs<'c>,
+    inputs: &'c TrialExecutionContext<'c>,
     input: &'a Bytes,
     /// Shared with the script that is running: no borrow may last while one runs.
-    calls: &'c RefCell<CallExecutor<'t>>,
+    calls: &'c RefCell<TrialCommandExecutor<'t>>,
     /// The output entry that has been encoded so far.
     out: Vec<u8>,
-    carrier: Option<RetrySelector<'c>>,
-    served: ServedClients,
+    carrier: Option<BlockedRetrySelector<'c>>,
+    served: ServedBlockedClients,
     /// Reused memory for an encoded reply.
     reply: Vec<u8>,
     /// How many requests of the input the entry has so far.
     requests: usize,
     /// The position in the entry of the most recently started forwarded batch.
-    origin: Option<ForwardedSpan>,
+    origin: Option<ForwardedBatchRange>,
     /// The most recent point at which the entry can be cut short.
-    ending: Option<CutPoint>,
+    ending: Option<EntryTruncationPoint>,
     /// The user of the current part, if the user's permissions are restricted.
     user: Option<Arc<Known>>,
     /// In a sharded cluster, the slots that the current part may access.
     scope: Option<FullScope>,
     /// About how many bytes the parts so far have added to the data.
     growth: u64,
-    /// [`FreeSpace::for_versioned`] if the current part uses only versioned keys, and otherwise 0.
+    /// [`DataGrowthAllowance::for_versioned`] if the current part uses only versioned keys, and
+    /// otherwise 0.
     versioned_bytes: u64,
     stopwatch: Option<Stopwatch<'c>>,
     took: Vec<(usize, Duration)>,
 }
 
-impl TrialRun<'_, '_, '_, '_> {
-    fn run(&mut self, mut scripts: usize) -> Result<(), TrialExit> {
+impl TrialExecutionState<'_, '_, '_, '_> {
+    fn run(&mut self, mut scripts: usize) -> Result<(), TrialStopReason> {
         let input = self.input;
         let bytes = |range| input.get(range).unwrap_or_default();
         let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(input, Vec::with_capacity(64))?;
@@ -267,9 +272,9 @@ impl TrialRun<'_, '_, '_, '_> {
                     scripts = scripts.saturating_sub(usize::from(part.is_tried()));
                     let encoded = [start..name_end, name_end..end].map(bytes);
                     let behind = (commands, input.len() - end);
-                    let request = TrialRequest { name: name.take(), encoded, behind };
+                    let request = TrialClientRequest { name: name.take(), encoded, behind };
                     match self.take_request(&request, (&parts, &part)) {
-                        Err(TrialExit::Refused(_)) => {
+                        Err(TrialStopReason::Refused(_)) => {
                             return Err(self.end_after_refusal(&mut parts));
                         }
                         taken => taken?,
@@ -288,12 +293,12 @@ impl TrialRun<'_, '_, '_, '_> {
     /// Adds a client's request to the entry, followed by retries of the commands that it unblocks.
     fn take_request(
         &mut self,
-        request: &TrialRequest<'_>,
+        request: &TrialClientRequest<'_>,
         (parts, part): (&PartDecoder<'_>, &Part),
-    ) -> Result<(), TrialExit> {
+    ) -> Result<(), TrialStopReason> {
         let before = self.here();
         let taken = self.take_part(request, (parts, part));
-        if let Err(TrialExit::Refused(refusal)) = &taken {
+        if let Err(TrialStopReason::Refused(refusal)) = &taken {
             self.go_back(before);
             self.put_refusal((parts, part), refusal);
         }
@@ -309,10 +314,10 @@ impl TrialRun<'_, '_, '_, '_> {
     /// entry. Returns the part's reply if it was executed.
     fn take_part(
         &mut self,
-        request: &TrialRequest<'_>,
+        request: &TrialClientRequest<'_>,
         (parts, part): (&PartDecoder<'_>, &Part),
-    ) -> Result<Option<Reply>, TrialExit> {
-        let &TrialRequest { name, encoded: [name_bytes, part_bytes], .. } = request;
+    ) -> Result<Option<Reply>, TrialStopReason> {
+        let &TrialClientRequest { name, encoded: [name_bytes, part_bytes], .. } = request;
         let work = WorkEstimate::of(part, part_bytes.len());
         // Skip a part that will be rejected or answered from its stored reply when it is applied.
         let is_settled = {
@@ -337,7 +342,7 @@ impl TrialRun<'_, '_, '_, '_> {
         let ran = if part.is_tried() {
             self.make_part(request, (parts, part))
         } else {
-            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(TrialExit::from)
+            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(TrialStopReason::from)
         };
         let stored = ran.and_then(|reply| {
             if let Some((client, sequence, fingerprint)) = name {
@@ -379,10 +384,10 @@ impl TrialRun<'_, '_, '_, '_> {
     /// Returns the space left in the entry for `request`, or for a retry that follows it.
     fn space_for(
         &self,
-        &TrialRequest { behind: (commands, bytes), .. }: &TrialRequest<'_>,
-    ) -> EntrySpace {
+        &TrialClientRequest { behind: (commands, bytes), .. }: &TrialClientRequest<'_>,
+    ) -> RemainingEntrySpace {
         let taken = bytes + self.out.len() + self.calls.borrow().published_bytes;
-        EntrySpace {
+        RemainingEntrySpace {
             bytes: ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken),
             position: ENTRY_COMMANDS_MAX.saturating_sub(commands) as u64,
         }
@@ -391,16 +396,16 @@ impl TrialRun<'_, '_, '_, '_> {
     /// Runs a part with scripts, and puts its result into the entry.
     fn make_part(
         &mut self,
-        request: &TrialRequest<'_>,
+        request: &TrialClientRequest<'_>,
         (parts, part): (&PartDecoder<'_>, &Part),
-    ) -> Result<Reply, TrialExit> {
+    ) -> Result<Reply, TrialStopReason> {
         let space = self.space_for(request);
         self.calls.borrow_mut().begin(space);
         let reply = self.execute(parts, part).map_err(|stop| match stop {
-            PartAbortReason::Failed(error) => error.into(),
-            PartAbortReason::Answered(_) => unreachable!("its command takes the reply"),
-            PartAbortReason::Refused(reply) => TrialExit::Refused(reply),
-            PartAbortReason::Full => self.does_not_fit(too_much()),
+            RequestAbortReason::Failed(error) => error.into(),
+            RequestAbortReason::Answered(_) => unreachable!("its command takes the reply"),
+            RequestAbortReason::Refused(reply) => TrialStopReason::Refused(reply),
+            RequestAbortReason::Full => self.does_not_fit(too_much()),
         })?;
         let calls = &*self.calls.borrow();
         self.reply.clear();
@@ -411,16 +416,20 @@ impl TrialRun<'_, '_, '_, '_> {
         ) {
             return Err(self.does_not_fit(too_much()));
         }
-        if calls.is_long() && entry::cost(self.input) < EntryCost::Long {
-            return Err(TrialExit::Unmarked);
+        if calls.is_long() && entry::cost(self.input) < ApplyDurationClass::Long {
+            return Err(TrialStopReason::Unmarked);
         }
         parts.conditions().put(&mut self.out);
         entry::put_tried(&mut self.out, &self.reply, calls.count, &calls.out);
         Ok(reply)
     }
 
-    fn execute(&mut self, parts: &PartDecoder<'_>, part: &Part) -> Result<Reply, PartAbortReason> {
-        let Preconditions { acl_version, scope } = parts.conditions();
+    fn execute(
+        &mut self,
+        parts: &PartDecoder<'_>,
+        part: &Part,
+    ) -> Result<Reply, RequestAbortReason> {
+        let AclPreconditions { acl_version, scope } = parts.conditions();
         self.user = self.calls.borrow().keyspace.users().of_acl_version(acl_version).cloned();
         self.scope = scope;
         match part {
@@ -435,7 +444,7 @@ impl TrialRun<'_, '_, '_, '_> {
                         Reply::Error(error)
                             if error.code == ErrorCode::Oom && self.is_held_back() =>
                         {
-                            Err(PartAbortReason::Refused(Reply::Error(error)))
+                            Err(RequestAbortReason::Refused(Reply::Error(error)))
                         }
                         reply => Ok(self.calls.borrow_mut().keep(reply)?),
                     });
@@ -455,7 +464,7 @@ impl TrialRun<'_, '_, '_, '_> {
         &mut self,
         parts: &PartDecoder<'_>,
         command: &Command,
-    ) -> Result<Reply, PartAbortReason> {
+    ) -> Result<Reply, RequestAbortReason> {
         let (db, spec, args) = (command.db, command.spec, parts.args(command));
         if command.is_script() {
             let outcome = self.with_lua(db, spec, args);
@@ -469,7 +478,7 @@ impl TrialRun<'_, '_, '_, '_> {
 
 /// Appends a part that changes nothing and has this reply. Applying it may still give another
 /// reply: a stored reply or a permission error.
-fn put_reply(out: &mut Vec<u8>, conditions: Preconditions, reply: &Reply) {
+fn put_reply(out: &mut Vec<u8>, conditions: AclPreconditions, reply: &Reply) {
     let mut encoded = Vec::new();
     let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
     assert!(fits, "a refusal is short");
@@ -478,7 +487,7 @@ fn put_reply(out: &mut Vec<u8>, conditions: Preconditions, reply: &Reply) {
 }
 
 /// Why a part was not completed.
-enum PartAbortReason {
+enum RequestAbortReason {
     Failed(EngineError),
     /// A Lua command has ended early with this reply, and the rest of the part continues.
     Answered(Reply),
@@ -488,7 +497,7 @@ enum PartAbortReason {
     Full,
 }
 
-impl From<EngineError> for PartAbortReason {
+impl From<EngineError> for RequestAbortReason {
     fn from(error: EngineError) -> Self {
         Self::Failed(error)
     }

@@ -20,21 +20,21 @@ use crate::apply::error::ApplyError;
 use crate::apply::prefetch::fetch_named;
 use crate::entry;
 use crate::frames::Frame;
-use crate::jobs::JobResult;
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
-use crate::propose::free_space::{self, FreeSpace};
+use crate::propose::free_space::{self, DataGrowthAllowance};
 use crate::propose::trial::BlockedClientsView;
-use crate::propose::trial::{self, BuiltEntry, TrialInputs};
+use crate::propose::trial::{self, BuiltEntry, TrialExecutionContext};
 use crate::scripts::node::ScriptNodeInfo;
 use crate::scripts::{ScriptRuntime, limited, limits};
-use crate::write::batch::{EntryBatches, PendingWrites};
+use crate::write::batch::{NextEntryBatches, PendingWrites};
 
 /// How often members are told that their batches wait for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
 
 /// The result of a trial execution, and the batches that the trial used.
 pub(crate) struct TrialResult {
-    pub(crate) taken: EntryBatches,
+    pub(crate) taken: NextEntryBatches,
     /// The entry to propose; `None` if the trial must be repeated.
     pub(crate) made: Result<Option<BuiltEntry>, ApplyError>,
     /// SCRIPT KILL was acknowledged during the trial, so it must not be repeated.
@@ -45,18 +45,18 @@ pub(crate) struct TrialResult {
 pub(crate) struct TrialEntryInput {
     /// The batches, encoded as an entry with its timestamp and seed.
     pub(crate) bytes: Bytes,
-    pub(crate) space: FreeSpace,
+    pub(crate) space: DataGrowthAllowance,
     /// The growth bounds of the parts without scripts, if those parts are known to fit into memory.
     /// The trial then skips the parts after the last script.
-    pub(crate) known: Option<free_space::GrowthBounds>,
+    pub(crate) known: Option<free_space::EntryGrowthBounds>,
     /// The blocked clients, or `None` if no client is blocked.
     pub(crate) clients: Option<BlockedClientsView>,
 }
 
 /// A trial execution that runs on a worker thread, or waits for its keys to be read from disk.
-pub(crate) struct PendingTrial {
+pub(crate) struct PendingTrialExecution {
     number: u64,
-    taken: EntryBatches,
+    taken: NextEntryBatches,
     /// The plan, while its keys are being fetched.
     waiting: Option<TrialEntryInput>,
     /// The end of the log when the trial began.
@@ -72,7 +72,7 @@ pub(crate) struct PendingTrial {
     is_given_up: Arc<AtomicBool>,
 }
 
-impl PendingTrial {
+impl PendingTrialExecution {
     /// Returns whether the result is still usable: this node is leader and the log has not grown.
     fn is_current(&self, on: &ReplicaContext) -> bool {
         on.is_leading() && on.group().map(Group::last) == Some(self.last)
@@ -84,7 +84,7 @@ impl PendingTrial {
 }
 
 /// Reports the execution time of each slow request of a trial.
-fn report_times(on: &ReplicaContext, taken: &EntryBatches, made: &BuiltEntry) {
+fn report_times(on: &ReplicaContext, taken: &NextEntryBatches, made: &BuiltEntry) {
     // A trial that begins with retries of blocked commands contains no other requests.
     if taken.attempts.is_empty() {
         made.took.iter().for_each(|(nth, took)| tell_time(on, taken, *nth, *took));
@@ -92,7 +92,7 @@ fn report_times(on: &ReplicaContext, taken: &EntryBatches, made: &BuiltEntry) {
 }
 
 /// Reports the execution time of a trial's `nth` request to the node that received the request.
-fn tell_time(on: &ReplicaContext, taken: &EntryBatches, nth: usize, took: Duration) {
+fn tell_time(on: &ReplicaContext, taken: &NextEntryBatches, nth: usize, took: Duration) {
     let Some(mut nth) = nth.checked_sub(taken.batch.writes()) else {
         return taken.batch.executed(nth, took);
     };
@@ -113,7 +113,7 @@ impl ScriptRuntime {
     pub(crate) fn try_entry(
         &mut self,
         on: &mut ReplicaContext,
-        taken: EntryBatches,
+        taken: NextEntryBatches,
         plan: TrialEntryInput,
     ) -> Option<TrialResult> {
         // Fetch keys from disk first. Otherwise the first miss would abort the trial on the event
@@ -122,7 +122,7 @@ impl ScriptRuntime {
             return self.try_here(on, taken, plan);
         };
         let number = self.begin(on, taken, Some(plan)).number;
-        on.read_elsewhere(move || JobResult::FetchedForTrial {
+        on.read_elsewhere(move || BackgroundJobResult::FetchedForTrial {
             number,
             fetched: fetch.run().into(),
         });
@@ -144,7 +144,7 @@ impl ScriptRuntime {
     fn try_here(
         &mut self,
         on: &mut ReplicaContext,
-        taken: EntryBatches,
+        taken: NextEntryBatches,
         plan: TrialEntryInput,
     ) -> Option<TrialResult> {
         let last = on.group().map(Group::last).unwrap_or_default();
@@ -162,7 +162,7 @@ impl ScriptRuntime {
         self.time_us.set(time_us);
         let lua = limited(&mut self.lua, limits);
         let (keyspace, catalog) = machine.keyspace_and_catalog();
-        let inputs = TrialInputs {
+        let inputs = TrialExecutionContext {
             loop_since: Some((&*env.clock, env.clock.now())),
             lane_since: None,
             has_ended_script: &AtomicBool::new(false),
@@ -193,14 +193,14 @@ impl ScriptRuntime {
     fn begin(
         &mut self,
         on: &ReplicaContext,
-        taken: EntryBatches,
+        taken: NextEntryBatches,
         waiting: Option<TrialEntryInput>,
-    ) -> &PendingTrial {
+    ) -> &PendingTrialExecution {
         self.next_number += 1;
         let (number, since) = (self.next_number, on.now());
         let last = on.group().map(Group::last).unwrap_or_default();
         let (killed, is_given_up) = Default::default();
-        self.trying.insert(PendingTrial {
+        self.trying.insert(PendingTrialExecution {
             number,
             taken,
             waiting,
@@ -215,10 +215,15 @@ impl ScriptRuntime {
     }
 
     /// Runs the trial from the beginning on a worker thread.
-    fn try_elsewhere(&mut self, on: &ReplicaContext, taken: EntryBatches, plan: TrialEntryInput) {
+    fn try_elsewhere(
+        &mut self,
+        on: &ReplicaContext,
+        taken: NextEntryBatches,
+        plan: TrialEntryInput,
+    ) {
         let count = taken.scripts();
         self.on_lane += u64::from(count > 0);
-        let PendingTrial { number, killed, is_given_up, has_ended_script, .. } =
+        let PendingTrialExecution { number, killed, is_given_up, has_ended_script, .. } =
             self.begin(on, taken, None);
         let has_ended_script = Arc::clone(has_ended_script);
         let (number, asked, dropped) = (*number, Arc::clone(killed), Arc::clone(is_given_up));
@@ -230,7 +235,7 @@ impl ScriptRuntime {
         let (clock, catalog) = (Arc::clone(&on.env.clock), on.machine.catalog().clone());
         on.jobs.run(&*on.lanes.scripts, move || {
             let TrialEntryInput { bytes, space, known, clients } = plan;
-            let inputs = TrialInputs {
+            let inputs = TrialExecutionContext {
                 loop_since: None,
                 lane_since: Some((&*clock, clock.now())),
                 has_ended_script: &has_ended_script,
@@ -249,7 +254,7 @@ impl ScriptRuntime {
                     trial::make_entry(keyspace, limited(lua, limits), &bytes, count, &inputs)
                 })
             });
-            JobResult::Tried { number, made: Box::new(made), fetched }
+            BackgroundJobResult::Tried { number, made: Box::new(made), fetched }
         });
     }
 

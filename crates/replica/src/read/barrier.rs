@@ -5,7 +5,7 @@
 use quorate_api::{Consistency, Error};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Configuration, Group, Index, NodeId, Term};
+use quorate_consensus::{Group, Index, MembershipConfig, NodeId, Term};
 
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
@@ -54,7 +54,7 @@ impl ReplicaContext {
     /// True when no other node can be ahead of this one in applying. Then no client has seen the
     /// unapplied entries, and a read may be ordered before them.
     fn is_first_to_apply(&self) -> bool {
-        let alone = Configuration::of_one(self.node);
+        let alone = MembershipConfig::of_one(self.node);
         *self.machine.configuration() == alone
             && self.machine.applied() >= self.leavers.others_know
             && self.group.as_ref().is_some_and(|group| group.configuration() == alone)

@@ -28,7 +28,7 @@ use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
 
 use super::ExecutableRead;
 use crate::entry::PartDecoder;
-use crate::jobs::JobResult;
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::read::outcome::outcome_of;
 use crate::read::reads::{ReadBatch, ReadQueues};
@@ -43,10 +43,10 @@ const READS_MAX: usize = 32;
 const RETURNED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A keyspace view that several reads use, one after the other.
-type SharedView = Arc<Mutex<Frozen>>;
+type SharedKeyspaceView = Arc<Mutex<Frozen>>;
 
 /// Selects the worker thread and the budget for a job.
-enum WorkerChoice {
+enum ReadWorkerKind {
     Short(Deferral),
     Long,
     Scripts(Box<ReadScriptRunner>),
@@ -72,7 +72,7 @@ struct ReadResult {
 pub(crate) struct ReadJobResult {
     reads: Vec<ReadResult>,
     /// The view, if a read still needs it.
-    view: Option<SharedView>,
+    view: Option<SharedKeyspaceView>,
     fetched: FetchedRecords,
 }
 
@@ -103,11 +103,11 @@ impl RunningReadJob {
 struct QueuedLongRead {
     batch: ReadBatch,
     now_ms: u64,
-    view: SharedView,
+    view: SharedKeyspaceView,
 }
 
 #[derive(Default)]
-pub(crate) struct DeferredReads {
+pub(crate) struct WorkerThreadReads {
     /// Reads for the next job, and why the first was deferred.
     gathered: Option<(Deferral, ReadBatch)>,
     /// The jobs, by number.
@@ -124,9 +124,9 @@ pub(crate) struct DeferredReads {
     disk_progress_at: Mono,
 }
 
-impl DeferredReads {
+impl WorkerThreadReads {
     /// Defers a read to a worker thread. `scripts` is set if the read runs scripts. The caller must
-    /// call [`DeferredReads::start_gathered`] before the state changes.
+    /// call [`WorkerThreadReads::start_gathered`] before the state changes.
     pub(super) fn defer(
         &mut self,
         on: &ReplicaContext,
@@ -141,7 +141,7 @@ impl DeferredReads {
         if let Some(scripts) = scripts {
             self.with_scripts += 1;
             let batch = ReadBatch::of(waiter, part, since);
-            return self.start(on, WorkerChoice::Scripts(Box::new(scripts)), batch, now_ms, None);
+            return self.start(on, ReadWorkerKind::Scripts(Box::new(scripts)), batch, now_ms, None);
         }
         let (of_batch, batch) = self.gathered.get_or_insert_with(|| (cause, ReadBatch::default()));
         // One read that waits for a stalled disk delays the whole job, so mark the job as
@@ -171,13 +171,13 @@ impl DeferredReads {
         let now_ms = view.timestamp_ms();
         let batch = ReadBatch { parts: part, waiters: vec![waiter], since: on.now() };
         let view = Some(Arc::new(Mutex::new(view)));
-        self.start(on, WorkerChoice::Short(Deferral::OverBudget), batch, now_ms, view);
+        self.start(on, ReadWorkerKind::Short(Deferral::OverBudget), batch, now_ms, view);
     }
 
     #[inline]
     pub(super) fn start_gathered(&mut self, on: &ReplicaContext, now_ms: u64) {
         if let Some((cause, batch)) = self.gathered.take() {
-            self.start(on, WorkerChoice::Short(cause), batch, now_ms, None);
+            self.start(on, ReadWorkerKind::Short(cause), batch, now_ms, None);
         }
     }
 
@@ -195,7 +195,7 @@ impl DeferredReads {
             }
             self.start(
                 on,
-                WorkerChoice::Long,
+                ReadWorkerKind::Long,
                 ReadBatch { since: on.now(), ..batch },
                 now_ms,
                 Some(view),
@@ -208,23 +208,23 @@ impl DeferredReads {
     fn start(
         &mut self,
         on: &ReplicaContext,
-        mut route: WorkerChoice,
+        mut route: ReadWorkerKind,
         batch: ReadBatch,
         now_ms: u64,
-        view: Option<SharedView>,
+        view: Option<SharedKeyspaceView>,
     ) {
         let view = view.unwrap_or_else(|| Arc::new(Mutex::new(on.keyspace().freeze())));
         let mut killed = None;
         let (lane, budget) = match &mut route {
-            WorkerChoice::Short(_) => (on.lanes.reader(), Budget::of_a_lane()),
-            WorkerChoice::Long => (&*on.lanes.long_reads, Budget::of_memory(on.spare_bytes())),
-            WorkerChoice::Scripts(scripts) => {
+            ReadWorkerKind::Short(_) => (on.lanes.reader(), Budget::of_a_lane()),
+            ReadWorkerKind::Long => (&*on.lanes.long_reads, Budget::of_memory(on.spare_bytes())),
+            ReadWorkerKind::Scripts(scripts) => {
                 killed = Some(Arc::clone(scripts.killed.get_or_insert_default()));
                 let bytes = on.spare_bytes().min(OUTPUT_BYTES_MAX as u64);
                 (&*on.lanes.script_reads, Budget::of_memory(bytes))
             }
         };
-        let is_from_disk = matches!(route, WorkerChoice::Short(Deferral::NotInMemory));
+        let is_from_disk = matches!(route, ReadWorkerKind::Short(Deferral::NotInMemory));
         self.last_number += 1;
         let (number, bytes) = (self.last_number, batch.parts.clone());
         let accounts = Vec::from_iter(batch.waiters.iter().map(ReplyHandle::account));
@@ -234,7 +234,7 @@ impl DeferredReads {
         self.running.insert(number, job);
         let clock = Arc::clone(&on.env.clock);
         on.jobs.run(lane, move || {
-            JobResult::Read(
+            BackgroundJobResult::Read(
                 number,
                 answer(view, route, (&bytes, accounts), now_ms, &budget, &*clock),
             )
@@ -353,8 +353,8 @@ fn takes_too_long() -> Error {
 
 /// Executes the reads in `bytes` on a worker thread, within `budget` and their memory `accounts`.
 fn answer(
-    view: SharedView,
-    mut route: WorkerChoice,
+    view: SharedKeyspaceView,
+    mut route: ReadWorkerKind,
     (bytes, accounts): (&[u8], Vec<Option<Account>>),
     now_ms: u64,
     budget: &Budget,
@@ -373,7 +373,7 @@ fn answer(
         let read = |db, spec, args: Args<'_>| frozen.read(budget, now_ms, db, spec, args);
         let outcome = if budget.is_cancelled() {
             Err(Deferral::Cancelled.into())
-        } else if let WorkerChoice::Scripts(scripts) = &mut route {
+        } else if let ReadWorkerKind::Scripts(scripts) = &mut route {
             let state = ScriptReadView { read: &read, code: frozen.code(), budget, on_loop: None };
             scripts.run_on_lane(&state, (&part, &parts))
         } else {
@@ -387,7 +387,7 @@ fn answer(
         let mut charge = None;
         match accounts.next().flatten().filter(|_| weight >= WEIGHED_BYTES_MIN) {
             Some(account)
-                if matches!(route, WorkerChoice::Short(_)) && !account.has_space_for(weight) =>
+                if matches!(route, ReadWorkerKind::Short(_)) && !account.has_space_for(weight) =>
             {
                 outcome = None;
             }
@@ -406,7 +406,8 @@ fn answer(
         });
     }
     drop(frozen);
-    if matches!(route, WorkerChoice::Short(_)) && reads.iter().any(|read| read.outcome.is_none()) {
+    if matches!(route, ReadWorkerKind::Short(_)) && reads.iter().any(|read| read.outcome.is_none())
+    {
         return Ok(ReadJobResult { reads, view: Some(view), fetched: FetchedRecords::default() });
     }
     let last = Arc::into_inner(view).and_then(|view| view.into_inner().ok());

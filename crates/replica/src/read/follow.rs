@@ -15,10 +15,10 @@ use quorate_env::clock::Sleep;
 use quorate_keyspace::RepeatedRead;
 
 use crate::availability::shutting_down;
-use crate::read::followers::{BlockedRead, WakeSignal};
+use crate::read::followers::{BlockedRead, BlockedReadWaker};
 use crate::replica::Replica;
 use crate::rights;
-use crate::session::Pipeline;
+use crate::session::SharedSessionState;
 
 /// The current step of a blocking read. `Asking` resolves each `$` to a stream ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ enum BlockingReadStage {
 pub struct BlockingStreamRead {
     read: RepeatedRead,
     number: u64,
-    bell: Rc<WakeSignal>,
+    bell: Rc<BlockedReadWaker>,
     stage: BlockingReadStage,
     /// The number of replies to the session's earlier commands that must be delivered first.
     ahead: usize,
@@ -56,7 +56,11 @@ impl std::fmt::Debug for BlockingStreamRead {
 impl BlockingStreamRead {
     /// Starts a blocking read. Returns `None` if `call` is another kind of command, or exceeds the
     /// memory limits for blocked commands.
-    pub fn begin(replica: &mut Replica, pipeline: &Pipeline, call: &Call<'_>) -> Option<Self> {
+    pub fn begin(
+        replica: &mut Replica,
+        pipeline: &SharedSessionState,
+        call: &Call<'_>,
+    ) -> Option<Self> {
         let read = RepeatedRead::of(call)?;
         let keys = read.keys();
         if replica.tickets.clients.refusal(call.args.payload_bytes(), keys.len()).is_some() {
@@ -71,7 +75,7 @@ impl BlockingStreamRead {
             replica.submit_transaction(pipeline, &Transaction { calls, ..Transaction::default() });
             BlockingReadStage::Asking
         };
-        let (bell, clients) = (Rc::<WakeSignal>::default(), &mut replica.tickets.clients);
+        let (bell, clients) = (Rc::<BlockedReadWaker>::default(), &mut replica.tickets.clients);
         let _load = clients.put(read.call.args.as_args().payload_bytes(), keys.len());
         let follower = BlockedRead { keys, bell: Rc::clone(&bell), _load };
         let number = clients.followers.enter(follower, replica.local.machine.keyspace_mut());
@@ -84,7 +88,7 @@ impl BlockingStreamRead {
     pub fn poll(
         &mut self,
         replica: &mut Replica,
-        pipeline: &Pipeline,
+        pipeline: &SharedSessionState,
         cx: &mut Context<'_>,
     ) -> Poll<(Answer, bool)> {
         if self.ahead > 0 {
@@ -143,7 +147,7 @@ impl BlockingStreamRead {
 
     /// Submits the read again. Returns the reply for the client as `Err` if the session's
     /// permissions have changed since the read was checked.
-    fn read(&mut self, replica: &mut Replica, pipeline: &Pipeline) -> Result<(), Answer> {
+    fn read(&mut self, replica: &mut Replica, pipeline: &SharedSessionState) -> Result<(), Answer> {
         if pipeline.acl_version() != self.acl_version {
             return Err(Err(rights::changed()));
         }

@@ -10,12 +10,12 @@ use quorate_keyspace::{Change, DbKey, Keyspace};
 
 /// Wakes a blocked read when one of its streams has changed, or its wait may have to end.
 #[derive(Debug, Default)]
-pub(super) struct WakeSignal {
+pub(super) struct BlockedReadWaker {
     pub(super) has_rung: Cell<bool>,
     pub(super) waker: RefCell<Option<Waker>>,
 }
 
-impl WakeSignal {
+impl BlockedReadWaker {
     pub(super) fn ring(&self) {
         self.has_rung.set(true);
         if let Some(waker) = self.waker.take() {
@@ -27,7 +27,7 @@ impl WakeSignal {
 #[derive(Debug)]
 pub(super) struct BlockedRead {
     pub(super) keys: Vec<DbKey>,
-    pub(super) bell: Rc<WakeSignal>,
+    pub(super) bell: Rc<BlockedReadWaker>,
     pub(super) _load: Charge,
 }
 

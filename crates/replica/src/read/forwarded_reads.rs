@@ -14,7 +14,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use quorate_api::{Answer, Consistency, Error};
-use quorate_consensus::codec::{DecodeError, Reader};
+use quorate_consensus::codec::{DecodeError, WireReader};
 use quorate_consensus::peers::{FRAME_BYTES_MAX, LinkKind};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
@@ -23,7 +23,9 @@ use quorate_keyspace::reply_codec;
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
 use crate::read::reads::{ReadBatch, ReadQueues};
-use crate::session::{CommandKind, Pipeline, ReadCost, ReplyHandle, StartDecision};
+use crate::session::{
+    CommandKind, CommandStartDecision, ReadSizeClass, ReplyHandle, SharedSessionState,
+};
 use crate::{entry, failure};
 
 /// The most forwarded reads that a member has in flight. Further reads wait on the member.
@@ -46,7 +48,7 @@ struct ReadToForward {
 
 /// A forwarded read that was sent to the leader, and is not answered yet.
 #[derive(Debug)]
-struct SentRead {
+struct ReadSentToLeader {
     passed: ReadToForward,
     leader: NodeId,
     at: Mono,
@@ -54,10 +56,10 @@ struct SentRead {
 
 /// A read that another member has forwarded to this node.
 #[derive(Debug)]
-struct ReceivedRead {
+struct ReadFromFollower {
     from: NodeId,
     number: u64,
-    pipeline: Pipeline,
+    pipeline: SharedSessionState,
 }
 
 /// The reads that this node forwards as a follower, or executes for other members as the leader.
@@ -68,8 +70,8 @@ pub(crate) struct ForwardedReads {
     /// The highest queue number assigned so far. `next_queue` is served next, in round-robin order.
     queues: u64,
     next_queue: u64,
-    sent: BTreeMap<u64, SentRead>,
-    taken: Vec<ReceivedRead>,
+    sent: BTreeMap<u64, ReadSentToLeader>,
+    taken: Vec<ReadFromFollower>,
     /// True if the warning that reads are being forwarded has been logged.
     told: bool,
 }
@@ -136,7 +138,7 @@ impl ForwardedReads {
     }
 
     /// Requeues the sent reads for which `lost` returns true, because they will get no reply.
-    fn take_back(&mut self, lost: impl Fn(&SentRead) -> bool) {
+    fn take_back(&mut self, lost: impl Fn(&ReadSentToLeader) -> bool) {
         for (_, sent) in self.sent.extract_if(.., |_, sent| lost(sent)).collect::<Vec<_>>() {
             self.queue(sent.passed);
         }
@@ -202,7 +204,7 @@ impl ReadQueues {
                 return any;
             }
             let at = on.now();
-            self.forwarded.sent.insert(number, SentRead { passed, leader, at });
+            self.forwarded.sent.insert(number, ReadSentToLeader { passed, leader, at });
             any = true;
         }
         any
@@ -240,11 +242,11 @@ impl ReadQueues {
             send_answer(on, from, number, on.applied(), &Err(error));
             return;
         }
-        let pipeline = Pipeline::default();
-        let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Wide);
-        let StartDecision::Go(waiter) = pipeline.enter(kind) else { return };
+        let pipeline = SharedSessionState::default();
+        let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Wide);
+        let CommandStartDecision::Go(waiter) = pipeline.enter(kind) else { return };
         self.take_in(on, Consistency::Linearizable, waiter, |out| out.extend_from_slice(part));
-        self.forwarded.taken.push(ReceivedRead { from, number, pipeline });
+        self.forwarded.taken.push(ReadFromFollower { from, number, pipeline });
     }
 
     fn answer_taken(&mut self, on: &ReplicaContext, cx: &mut Context<'_>) -> bool {
@@ -314,7 +316,7 @@ fn encode_answer(answer: &Answer) -> Bytes {
 }
 
 fn decode_answer(bytes: Bytes) -> Result<Answer, DecodeError> {
-    let mut reader = Reader::new(bytes);
+    let mut reader = WireReader::new(bytes);
     match reader.u8()? {
         0 => reply_codec::decode(&reader.rest()).map(Ok).ok_or(DecodeError::Tag(0)),
         tag => Ok(Err(failure::decode(tag, &mut reader)?)),

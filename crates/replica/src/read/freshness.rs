@@ -30,7 +30,7 @@ const DEBT_FACTOR: u32 = 10;
 const DEBT_MAX: Duration = Duration::from_secs(1);
 
 /// The wait of one batch of stale reads.
-struct StaleReadWait {
+struct WaitingStaleReadBatch {
     since: Mono,
     /// The index to apply first. `None` until the leader has replied to a new subscription.
     target: Option<Index>,
@@ -41,15 +41,15 @@ struct StaleReadWait {
 
 /// Decides when a follower subscribes to commits, and when its stale reads run.
 #[derive(Default)]
-pub(crate) struct StaleReadPacer {
+pub(crate) struct StaleReadScheduler {
     /// True if a client has submitted a stale read since the last tick.
     has_new_read: bool,
     subscribed_until: Option<Mono>,
-    wait: Option<StaleReadWait>,
+    wait: Option<WaitingStaleReadBatch>,
     debt_ends_at: Mono,
 }
 
-impl StaleReadPacer {
+impl StaleReadScheduler {
     /// Records that a client has submitted a stale read.
     pub(crate) fn record_read(&mut self) {
         self.has_new_read = true;
@@ -71,7 +71,7 @@ impl StaleReadPacer {
     }
 
     /// Returns true if the queued stale reads should wait for entries that are not applied
-    /// yet. The caller must call [`StaleReadPacer::end_wait`] when it runs the reads.
+    /// yet. The caller must call [`StaleReadScheduler::end_wait`] when it runs the reads.
     pub(super) fn should_wait(&mut self, on: &mut ReplicaContext, reads: usize) -> bool {
         if !self.has_readers() || !on.other_leader().is_some_and(|it| on.is_reachable(it)) {
             return false;
@@ -90,8 +90,12 @@ impl StaleReadPacer {
         if self.debt_ends_at > now + DEBT_MAX {
             return false;
         }
-        let start =
-            || StaleReadWait { since: now, target, reads, timer: on.env.clock.sleep(WAIT_MAX) };
+        let start = || WaitingStaleReadBatch {
+            since: now,
+            target,
+            reads,
+            timer: on.env.clock.sleep(WAIT_MAX),
+        };
         let wait = self.wait.get_or_insert_with(start);
         wait.target = target;
         wait.reads = reads;

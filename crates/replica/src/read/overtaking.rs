@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::apply::queue::ApplyQueue;
 use crate::effects::FatalError;
 use crate::entry::{Part, PartDecoder};
-use crate::jobs::JobResult;
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::read::reads::{ReadBatch, ReadQueues, ReadsAwaitingApply};
 use crate::scripts::ScriptRuntime;
@@ -28,7 +28,7 @@ const ARGS_MAX: usize = 1024;
 
 /// The keys that the entries after `applied`, up to `through`, may change.
 #[derive(Default)]
-pub(crate) struct WriteSet {
+pub(crate) struct UnappliedWriteKeys {
     applied: Index,
     through: Index,
     /// True if the entry after `through` may change any key, so that the set can't be extended.
@@ -39,7 +39,7 @@ pub(crate) struct WriteSet {
     timestamp_ms: u64,
 }
 
-impl WriteSet {
+impl UnappliedWriteKeys {
     /// Adds `entries`, which follow `through`. `state` is the state after `applied`.
     fn extend(&mut self, entries: &[CommittedEntry], state: &Frozen) -> Result<(), EngineError> {
         let mut keys = Vec::new();
@@ -108,13 +108,14 @@ impl WriteSet {
     }
 }
 
-/// Whether the [`WriteSet`] is absent, being extended on a worker thread, or ready for use.
+/// Whether the [`UnappliedWriteKeys`] is absent, being extended on a worker thread, or ready for
+/// use.
 #[derive(Default)]
-pub(crate) enum WriteSetState {
+pub(crate) enum UnappliedWriteKeysState {
     #[default]
     Nowhere,
     OnLane,
-    Here(Box<WriteSet>),
+    Here(Box<UnappliedWriteKeys>),
 }
 
 impl ReadQueues {
@@ -128,18 +129,18 @@ impl ReadQueues {
     ) -> Result<bool, FatalError> {
         let applied = on.applied();
         let mut set = match std::mem::take(&mut self.overtaking) {
-            WriteSetState::Here(set) if set.applied == applied => set,
-            WriteSetState::Here(outdated) => {
+            UnappliedWriteKeysState::Here(set) if set.applied == applied => set,
+            UnappliedWriteKeysState::Here(outdated) => {
                 on.free(outdated);
                 return Ok(true);
             }
-            WriteSetState::Nowhere if !self.indexed.is_empty() && queue.is_stalled() => {
+            UnappliedWriteKeysState::Nowhere if !self.indexed.is_empty() && queue.is_stalled() => {
                 let timestamp_ms = on.keyspace().timestamp_ms();
-                Box::new(WriteSet {
+                Box::new(UnappliedWriteKeys {
                     applied,
                     through: applied,
                     timestamp_ms,
-                    ..WriteSet::default()
+                    ..UnappliedWriteKeys::default()
                 })
             }
             other => {
@@ -175,24 +176,27 @@ impl ReadQueues {
                 break;
             }
             let state = on.keyspace().freeze();
-            self.overtaking = WriteSetState::OnLane;
+            self.overtaking = UnappliedWriteKeysState::OnLane;
             on.read_elsewhere(move || {
-                JobResult::WriteSet(set.extend(&entries, &state).map(|()| set))
+                BackgroundJobResult::WriteSet(set.extend(&entries, &state).map(|()| set))
             });
             return Ok(any);
         }
-        self.overtaking = WriteSetState::Here(set);
+        self.overtaking = UnappliedWriteKeysState::Here(set);
         Ok(any)
     }
 
     /// Stores the write set that a worker thread has extended.
-    pub(crate) fn write_set_known(&mut self, set: Box<WriteSet>) {
-        self.overtaking = WriteSetState::Here(set);
+    pub(crate) fn write_set_known(&mut self, set: Box<UnappliedWriteKeys>) {
+        self.overtaking = UnappliedWriteKeysState::Here(set);
     }
 }
 
 /// Removes and returns the reads in `waiting` that may bypass the entries of `set`.
-fn take_spared(waiting: &mut ReadsAwaitingApply, set: &WriteSet) -> Result<ReadBatch, FatalError> {
+fn take_spared(
+    waiting: &mut ReadsAwaitingApply,
+    set: &UnappliedWriteKeys,
+) -> Result<ReadBatch, FatalError> {
     let ReadBatch { parts: bytes, waiters, since } = std::mem::take(&mut waiting.batch);
     let (mut parts, mut spared) = (PartDecoder::bare(&bytes, Vec::new()), ReadBatch::default());
     for mut waiter in waiters {

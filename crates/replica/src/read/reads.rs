@@ -12,12 +12,12 @@ use std::collections::VecDeque;
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
 
-use crate::read::deferred::DeferredReads;
+use crate::read::deferred::WorkerThreadReads;
 use crate::read::forwarded_reads::ForwardedReads;
-use crate::read::freshness::StaleReadPacer;
-use crate::read::overtaking::WriteSetState;
+use crate::read::freshness::StaleReadScheduler;
+use crate::read::overtaking::UnappliedWriteKeysState;
 use crate::read::window::ReadRoundLimiter;
-use crate::session::{ReadViewCounter, ReplyHandle};
+use crate::session::{PipelinedWideReadCounter, ReplyHandle};
 
 /// A batch of reads, encoded like the parts of a log entry, with one waiter for each reply.
 #[derive(Debug, Default)]
@@ -110,7 +110,7 @@ pub(crate) struct ReadQueues {
     /// when they arrived, and that stays true, because the state only gets newer.
     pub(crate) immediate: ReadBatch,
     /// On a follower, briefly delays `immediate` until recent entries are applied.
-    pub(crate) freshness: StaleReadPacer,
+    pub(crate) freshness: StaleReadScheduler,
     /// The reads that run at the end of this event loop iteration if the leader's lease is valid
     /// then. Each arrived when all committed entries were applied. A lease that is valid later in
     /// the same term was also valid on arrival, so one check covers all of these reads.
@@ -125,15 +125,15 @@ pub(crate) struct ReadQueues {
     pub(crate) questions: VecDeque<ReadIndexRequest>,
     pub(super) window: ReadRoundLimiter,
     pub(crate) indexed: VecDeque<ReadsAwaitingApply>,
-    pub(crate) deferred: DeferredReads,
+    pub(crate) deferred: WorkerThreadReads,
     pub(super) forwarded: ForwardedReads,
-    pub(super) overtaking: WriteSetState,
+    pub(super) overtaking: UnappliedWriteKeysState,
     /// The number of the latest request to the leader. Numbering starts at the process's epoch, so
     /// that a response to a request from before a restart matches no current request.
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
     pub(crate) served: u64,
-    pub(crate) views: ReadViewCounter,
+    pub(crate) views: PipelinedWideReadCounter,
     /// A buffer that is reused for decoding the arguments of reads.
     pub(crate) spans: Vec<quorate_api::Span>,
     spare: Vec<ReadBatch>,

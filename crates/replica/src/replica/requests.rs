@@ -10,18 +10,20 @@ use quorate_api::quota::Quotas;
 use quorate_api::settings::LiveSettings;
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{
-    ConfigurationChange, EntryBody, Group, Index, NodeId, ProposeError, Share, Term,
+    ConfigurationChange, EntryBody, Group, Index, NodeId, ProposeError, ReplicaResourceShare, Term,
 };
 use quorate_env::Mono;
 
 use super::Replica;
 use crate::effects::FatalError;
 use crate::links::Transport;
-use crate::memory_share::{MemoryPressure, MemoryShare, NodeUsageCounters, ReplicaFreshness};
-use crate::observer::Observer;
-use crate::session::{Pipeline, ReplyMemoryOwnership};
+use crate::memory_share::{
+    NodeMemoryUsage, NodeUsageCounters, ReplicaFreshness, ReplicaMemoryBudget,
+};
+use crate::observer::SimulationObserver;
+use crate::session::{ReplyMemoryOwnership, SharedSessionState};
 use crate::snapshots::disk_share::DiskUsage;
-use crate::timestamp::ClockEvidence;
+use crate::timestamp::PeerClockAgreement;
 
 impl Replica {
     /// Sets the transport through which the replica sends to the other members.
@@ -30,9 +32,9 @@ impl Replica {
     }
 
     /// Reports all future events of the replica and its Raft group to `observer`.
-    pub fn observe(&mut self, observer: Rc<dyn Observer>) {
+    pub fn observe(&mut self, observer: Rc<dyn SimulationObserver>) {
         if let Some(group) = &mut self.local.group {
-            group.observe(Rc::<dyn Observer>::clone(&observer));
+            group.observe(Rc::<dyn SimulationObserver>::clone(&observer));
         }
         self.local.observer = Some(observer);
     }
@@ -77,12 +79,14 @@ impl Replica {
         Ok(place)
     }
 
-    /// Asks for [`Effect::Applied`](crate::effects::Effect::Applied) for entries from `index` on.
+    /// Asks for [`NodeEffect::Applied`](crate::effects::NodeEffect::Applied) for entries from
+    /// `index` on.
     pub fn await_entries(&mut self, index: Option<Index>) {
         self.awaited = index;
     }
 
-    /// Sets whether `Effect::Changed` contains the changes of all keys, or only keyspace events.
+    /// Sets whether `NodeEffect::Changed` contains the changes of all keys, or only keyspace
+    /// events.
     pub fn record_all_changes(&mut self, records: bool) {
         self.local.machine.keyspace_mut().listen_to_all(records);
     }
@@ -159,19 +163,19 @@ impl Replica {
     }
 
     /// Records that the client of `pipeline` has disconnected, and ends its blocking commands.
-    pub fn session_left(&mut self, pipeline: &Pipeline) {
+    pub fn session_left(&mut self, pipeline: &SharedSessionState) {
         self.clients = self.clients.saturating_sub(1);
         self.tickets.session_left(&mut self.local, pipeline);
     }
 
     /// Ends the blocking commands of `pipeline` as if they had timed out.
-    pub fn cut_short(&mut self, pipeline: &Pipeline) {
+    pub fn cut_short(&mut self, pipeline: &SharedSessionState) {
         self.tickets.cut_short(&mut self.local, pipeline);
     }
 
     /// True if a leader may pop, or may have popped, an element for a blocked command of
     /// `pipeline`.
-    pub fn may_be_served(&self, pipeline: &Pipeline) -> bool {
+    pub fn may_be_served(&self, pipeline: &SharedSessionState) -> bool {
         self.tickets.may_be_served(pipeline)
     }
 
@@ -202,17 +206,17 @@ impl Replica {
     }
 
     /// Creates the pipeline for one connection's requests, without counting it as a client.
-    pub fn open_session(&self) -> Pipeline {
+    pub fn open_session(&self) -> SharedSessionState {
         let owned = if self.keyspace().may_be_cold() {
             ReplyMemoryOwnership::All
         } else {
             ReplyMemoryOwnership::Remade
         };
-        Pipeline::weighing(self.settings.buffers.clone(), owned)
+        SharedSessionState::weighing(self.settings.buffers.clone(), owned)
     }
 
     /// As [`Replica::open_session`], for a client. [`Replica::session_left`] must follow.
-    pub fn open_for_client(&mut self) -> Pipeline {
+    pub fn open_for_client(&mut self) -> SharedSessionState {
         self.clients += 1;
         let pipeline = self.open_session();
         pipeline.set_window(Rc::clone(&self.admission.window));
@@ -239,13 +243,13 @@ impl Replica {
     pub fn share_process(&mut self, neighbours: NodeUsageCounters, is_root: bool) {
         self.staging.staged = neighbours.staged.clone();
         let (smallest_bytes, on) = (self.local.smallest_memory_bytes(), &mut self.local);
-        on.memory_share = Some(MemoryShare::new(neighbours, is_root, smallest_bytes));
+        on.memory_share = Some(ReplicaMemoryBudget::new(neighbours, is_root, smallest_bytes));
         on.take_smallest_limit(smallest_bytes);
     }
 
     /// Sets this replica's `share` of the process-wide limits, and the log size that triggers a
     /// snapshot.
-    pub fn keep_to(&mut self, share: Share, snapshot_log_bytes: u64) {
+    pub fn keep_to(&mut self, share: ReplicaResourceShare, snapshot_log_bytes: u64) {
         let on = &mut self.local;
         (on.settings.share, on.settings.snapshot_log_bytes) = (share, snapshot_log_bytes);
         on.log.borrow_mut().keep_to(share);
@@ -273,7 +277,7 @@ impl Replica {
 
     /// With shards: sets the memory pressure on the nodes of the other members. It takes effect at
     /// the next [`Replica::set_cluster_limits`].
-    pub fn set_other_machines(&mut self, loads: impl Iterator<Item = MemoryPressure>) {
+    pub fn set_other_machines(&mut self, loads: impl Iterator<Item = NodeMemoryUsage>) {
         if let Some(share) = &mut self.local.memory_share {
             share.hear(loads);
         }
@@ -281,7 +285,7 @@ impl Replica {
 
     /// Records that the wall clock, which shows `wall_ms` at `now`, is right according to
     /// `witness`.
-    pub fn found_near(&mut self, wall_ms: u64, now: Mono, witness: ClockEvidence) {
+    pub fn found_near(&mut self, wall_ms: u64, now: Mono, witness: PeerClockAgreement) {
         self.local.timestamp.found_near(wall_ms, now, witness);
     }
 
@@ -303,7 +307,7 @@ impl Replica {
 
     /// Call this when a client has consumed a large reply, so that its next long read or write can
     /// start.
-    pub fn memory_freed(&mut self, pipeline: &Pipeline) {
+    pub fn memory_freed(&mut self, pipeline: &SharedSessionState) {
         if pipeline.is_next_held_a_write() {
             self.go_on(pipeline);
             self.wake();
@@ -395,7 +399,8 @@ impl Replica {
         self.reads.pass(&self.local, cx) | self.reads.freshness.poll_timeout(cx)
     }
 
-    /// Handles a piece of the leader's snapshot. Returns true if `Effect::PieceTaken` will follow.
+    /// Handles a piece of the leader's snapshot. Returns true if `NodeEffect::PieceTaken` will
+    /// follow.
     pub fn snapshot_piece(&mut self, from: NodeId, payload: Bytes) -> bool {
         self.receiver.take_piece(&self.local, from, payload)
     }

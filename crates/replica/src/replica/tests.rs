@@ -18,7 +18,7 @@ use quorate_api::{Consistency, Idempotency, OwnedCall, Reply};
 use self::world::ReplicaFixture;
 use super::*;
 use crate::read::follow::BlockingStreamRead;
-use crate::session::{CommandKind, ReadCost, StartDecision};
+use crate::session::{CommandKind, CommandStartDecision, ReadSizeClass};
 
 #[test]
 fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
@@ -59,8 +59,10 @@ fn a_long_write_is_taken_in_and_proposed_in_different_turns() {
 
 #[test]
 fn a_transaction_with_very_many_watched_keys_is_long() {
-    use crate::entry::{self, EntryCost, LONG_ARGS, WorkEstimate};
-    for (count, cost) in [(LONG_ARGS / 2, EntryCost::Short), (LONG_ARGS, EntryCost::Long)] {
+    use crate::entry::{self, ApplyDurationClass, LONG_ARGS, WorkEstimate};
+    for (count, cost) in
+        [(LONG_ARGS / 2, ApplyDurationClass::Short), (LONG_ARGS, ApplyDurationClass::Long)]
+    {
         let watch = || quorate_api::Watch { db: 0, key: "k".into(), revision: 0, seen: 0 };
         let transaction = quorate_api::Transaction {
             watches: std::iter::repeat_with(watch).take(count).collect(),
@@ -181,8 +183,8 @@ fn a_stale_read_does_not_overtake_one_of_its_session_that_had_to_wait() {
     world.read_stale();
     let session = world.clients[0].1.clone();
     // Another member has answered a read of this session from the next entry.
-    let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
-    let StartDecision::Go(earlier) = session.enter(kind) else { panic!("it is held") };
+    let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
+    let CommandStartDecision::Go(earlier) = session.enter(kind) else { panic!("it is held") };
     earlier.answer(Ok(Reply::Nil), world.replica.machine.applied().0 + 1);
     let is_immediate = |world: &mut ReplicaFixture| {
         world.speak_as("a");

@@ -13,13 +13,13 @@ use crate::scripts::node::ScriptNodeInfo;
 
 /// How a command specifies the Lua code to run: as source text, by SHA1, or by function name.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum CodeRef<'a> {
+pub(crate) enum LuaCodeRef<'a> {
     Text(&'a [u8]),
     Sha(&'a [u8]),
     Function(&'a [u8]),
 }
 
-impl<'a> CodeRef<'a> {
+impl<'a> LuaCodeRef<'a> {
     /// `None` for a command that calls neither a script nor a function.
     pub(crate) fn of(spec: &Spec, args: Args<'a>) -> Option<Self> {
         match spec.id {
@@ -31,7 +31,10 @@ impl<'a> CodeRef<'a> {
     }
 
     /// Looks up the code. The inner error is the reply for an unknown script or function.
-    pub(crate) fn find(self, stored: StoredCode<'_>) -> Result<CodeLookup<'a>, EngineError> {
+    pub(crate) fn find(
+        self,
+        stored: StoredCode<'_>,
+    ) -> Result<LuaCodeLookupResult<'a>, EngineError> {
         Ok(match self {
             Self::Text(body) => Ok(LuaCode::Sent(body)),
             Self::Sha(sha) => LuaCode::stored(stored.script(sha)?),
@@ -44,7 +47,7 @@ impl<'a> CodeRef<'a> {
 }
 
 /// The Lua code that a lookup has found, or the error reply if the code does not exist.
-pub(crate) type CodeLookup<'a> = Result<LuaCode<'a>, Reply>;
+pub(crate) type LuaCodeLookupResult<'a> = Result<LuaCode<'a>, Reply>;
 
 /// A script or a function that exists.
 #[derive(Debug)]
@@ -56,13 +59,13 @@ pub(crate) enum LuaCode<'a> {
 
 /// The arguments of a script or function call whose number of keys has been validated.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Invocation<'a> {
+pub(crate) struct ScriptKeysAndArgs<'a> {
     args: Args<'a>,
     keys: usize,
     on_lane_us: Option<u64>,
 }
 
-impl Invocation<'_> {
+impl ScriptKeysAndArgs<'_> {
     /// Sets the start time for FUNCTION STATS if the call runs on a worker thread. A call on the
     /// event loop needs none, because FUNCTION STATS can't be served while the function runs.
     pub(crate) fn on_lane(self, on_lane_us: Option<u64>) -> Self {
@@ -72,7 +75,7 @@ impl Invocation<'_> {
 
 impl LuaCode<'_> {
     /// Converts the result of an EVALSHA lookup into code, or into a NOSCRIPT error.
-    pub(crate) fn stored(body: Option<Bytes>) -> CodeLookup<'static> {
+    pub(crate) fn stored(body: Option<Bytes>) -> LuaCodeLookupResult<'static> {
         let missing = || Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.");
         body.map(LuaCode::Stored).ok_or_else(missing)
     }
@@ -87,7 +90,7 @@ impl LuaCode<'_> {
     }
 
     /// Checks the number of keys in `args`.
-    pub(crate) fn invocation<'a>(&self, args: Args<'a>) -> Result<Invocation<'a>, Reply> {
+    pub(crate) fn invocation<'a>(&self, args: Args<'a>) -> Result<ScriptKeysAndArgs<'a>, Reply> {
         let count: Option<i64> =
             std::str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok());
         let count = count.ok_or_else(|| match self {
@@ -99,7 +102,7 @@ impl LuaCode<'_> {
         if keys > args.len() - 3 {
             return Err(Reply::err("Number of keys can't be greater than number of args"));
         }
-        Ok(Invocation { args, keys, on_lane_us: None })
+        Ok(ScriptKeysAndArgs { args, keys, on_lane_us: None })
     }
 
     /// Runs the code, and returns its result together with `host`. `library` reads the source of a
@@ -107,7 +110,7 @@ impl LuaCode<'_> {
     pub(crate) fn run<H: Host>(
         &self,
         lua: &mut Session<'_, H>,
-        Invocation { args, keys, on_lane_us }: Invocation<'_>,
+        ScriptKeysAndArgs { args, keys, on_lane_us }: ScriptKeysAndArgs<'_>,
         library: impl FnOnce(&Function) -> Result<Bytes, EngineError>,
         (node, host): (&ScriptNodeInfo, H),
     ) -> (Result<Reply, Halt>, H) {

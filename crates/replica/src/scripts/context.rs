@@ -37,7 +37,7 @@ pub(crate) struct ScriptContext {
 }
 
 /// How to handle a script's call of a command.
-pub(crate) enum CallAction {
+pub(crate) enum RedisCallDisposition {
     /// The call is complete, and this is its reply.
     Answered(Reply),
     /// The script has left its namespace. The request ends with this error and has no effect.
@@ -87,9 +87,9 @@ impl ScriptContext {
     }
 
     /// Validates a script's call of the command `words`, and decides how to handle the call.
-    pub(crate) fn call(&mut self, words: &[Bytes], node: &ScriptNodeInfo) -> CallAction {
+    pub(crate) fn call(&mut self, words: &[Bytes], node: &ScriptNodeInfo) -> RedisCallDisposition {
         match self.find(words) {
-            Err(refusal) => CallAction::Answered(refusal),
+            Err(refusal) => RedisCallDisposition::Answered(refusal),
             Ok(spec) if spec.is_read() || spec.is_write() => {
                 if self.scope.is_some()
                     && let Some(denied) = self.check_scope(spec, words)
@@ -98,31 +98,34 @@ impl ScriptContext {
                 }
                 self.full = self.full.filter(|_| spec.is_read());
                 node.judge_call(self.db, spec, words);
-                CallAction::Command(spec)
+                RedisCallDisposition::Command(spec)
             }
             Ok(spec) if publishes(spec) => {
                 let message = message(spec, words);
                 match message.topic.check_publishing() {
-                    Ok(()) => CallAction::Message(message),
-                    Err(why) => CallAction::Answered(Reply::err(why)),
+                    Ok(()) => RedisCallDisposition::Message(message),
+                    Err(why) => RedisCallDisposition::Answered(Reply::err(why)),
                 }
             }
             Ok(spec) if spec.id == CommandId::Pubsub => {
                 let text =
                     "unknown subcommand or wrong number of arguments for 'PUBSUB' in a script";
                 let inquiry = Inquiry::of(OwnedArgs::new(words).as_args());
-                inquiry.map_or_else(|| CallAction::Answered(Reply::err(text)), CallAction::Inquiry)
+                inquiry.map_or_else(
+                    || RedisCallDisposition::Answered(Reply::err(text)),
+                    RedisCallDisposition::Inquiry,
+                )
             }
-            Ok(spec) if spec.id == CommandId::Info => {
-                CallAction::Answered(node.info(words.get(1..).unwrap_or_default(), self.time_us))
-            }
-            Ok(spec) => CallAction::Answered(self.answer(spec, words)),
+            Ok(spec) if spec.id == CommandId::Info => RedisCallDisposition::Answered(
+                node.info(words.get(1..).unwrap_or_default(), self.time_us),
+            ),
+            Ok(spec) => RedisCallDisposition::Answered(self.answer(spec, words)),
         }
     }
 
     /// Returns how to handle a call that is outside the script's scope.
     #[inline(never)]
-    fn check_scope(&self, spec: &Spec, words: &[Bytes]) -> Option<CallAction> {
+    fn check_scope(&self, spec: &Spec, words: &[Bytes]) -> Option<RedisCallDisposition> {
         let (scope, namespaces) = self.scope.as_ref()?;
         // Most calls can be admitted without copying their arguments.
         if is_scoped_by_first_key(spec)
@@ -133,9 +136,9 @@ impl ScriptContext {
         }
         let args = OwnedArgs::new(words);
         match namespaces.admit_call(*scope, self.db, spec, args.as_args()).err()? {
-            Denial { reply, aborts_script: false } => Some(CallAction::Answered(reply)),
+            Denial { reply, aborts_script: false } => Some(RedisCallDisposition::Answered(reply)),
             _ if planted::is(Planted::ScriptLeavesNamespace) => None,
-            Denial { reply, aborts_script: true } => Some(CallAction::Aborted(reply)),
+            Denial { reply, aborts_script: true } => Some(RedisCallDisposition::Aborted(reply)),
         }
     }
 

@@ -15,36 +15,38 @@ use quorate_api::{Args, Call, Consistency, OwnedArgs, Reply, Spec, command};
 use quorate_keyspace::Keyspace;
 use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 
-use crate::cross_slot::{CrossSlotKind, CrossSlotStats, example, keys_of, name_of_script};
+use crate::cross_slot::{
+    CrossSlotStats, ObservedCrossSlotCommand, example, keys_of, name_of_script,
+};
 use crate::listeners::{PubSubQueryFn, SubscriberCounts};
 use crate::local::ReplicaContext;
-use crate::scripts::code::{CodeRef, LuaCode};
-use crate::scripts::lane_lua::WorkerVmHandle;
+use crate::scripts::code::{LuaCode, LuaCodeRef};
+use crate::scripts::lane_lua::ReplicaLuaVmHandle;
 use crate::scripts::running_functions::RunningFunctions;
 
 /// The script state that a node's event loop and worker threads share.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedScriptState {
-    pub(crate) counts: CallCounts,
+    pub(crate) counts: ScriptCommandCounts,
     pub(crate) cross_slots: CrossSlotStats,
     pub(crate) libraries: CompiledLibraries,
     pub(crate) running: RunningFunctions,
-    pub(crate) lane_lua: WorkerVmHandle,
+    pub(crate) lane_lua: ReplicaLuaVmHandle,
     pub(crate) tap: Tap,
 }
 
 /// How often scripts have called each command, and how many calls have failed, on all threads.
 #[derive(Clone, Debug)]
-pub(crate) struct CallCounts(Arc<[[AtomicU64; 2]]>);
+pub(crate) struct ScriptCommandCounts(Arc<[[AtomicU64; 2]]>);
 
-impl Default for CallCounts {
+impl Default for ScriptCommandCounts {
     fn default() -> Self {
         let commands = command::all().map(|spec| spec.id as usize + 1).max().unwrap_or_default();
         Self(std::iter::repeat_with(Default::default).take(commands).collect())
     }
 }
 
-impl CallCounts {
+impl ScriptCommandCounts {
     /// Returns the counts for each command that a script has called at least once.
     pub(crate) fn all(&self) -> Vec<ScriptCalls> {
         let of = |(id, [calls, failed]): (u16, &[AtomicU64; 2])| {
@@ -76,7 +78,7 @@ pub(crate) struct ScriptNodeInfo {
     foreign_keys: RefCell<Vec<Vec<u8>>>,
     /// The scripts that a sharded cluster would reject, each with the number of runs that its
     /// sample represents. Like `calls`, they are published when the run ends.
-    refused: RefCell<Vec<(CrossSlotKind, u64)>>,
+    refused: RefCell<Vec<(ObservedCrossSlotCommand, u64)>>,
     /// The name and keys of the running script, if traffic was being watched at its start.
     tapped: RefCell<Option<Box<(String, ScriptRun)>>>,
     pub(crate) shared: SharedScriptState,
@@ -84,7 +86,7 @@ pub(crate) struct ScriptNodeInfo {
 
 /// True if the command calls a script or function that exists and has the flag `no-writes`.
 pub(crate) fn is_read_only(keyspace: &Keyspace, spec: &Spec, args: Args<'_>) -> bool {
-    let found = CodeRef::of(spec, args).map(|it| it.find(keyspace.code()));
+    let found = LuaCodeRef::of(spec, args).map(|it| it.find(keyspace.code()));
     let reads = |code: LuaCode<'_>| code.flags().is_ok_and(|it| it.has(Flags::NO_WRITES));
     found.and_then(|found| found.ok()?.ok()).is_some_and(reads)
 }
@@ -176,7 +178,7 @@ impl ScriptNodeInfo {
             self.shared.cross_slots.on_script_crossed(args.at(1));
             let foreign_keys = self.foreign_keys.take();
             let keys = keys_of(spec, args).chain(foreign_keys.iter().map(Vec::as_slice));
-            let kind = CrossSlotKind {
+            let kind = ObservedCrossSlotCommand {
                 name: name_of_script(spec, args),
                 last_ms: time_us / 1000,
                 example: example(keys, None),

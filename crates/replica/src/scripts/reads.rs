@@ -12,13 +12,13 @@ use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, Keyspace, Read, StoredCode};
 use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
 
-use crate::entry::{Command, Part, PartDecoder, Preconditions};
+use crate::entry::{AclPreconditions, Command, Part, PartDecoder};
 use crate::local::ReplicaContext;
 use crate::propose::trial;
 use crate::read::outcome::outcome_of;
 use crate::scripts::budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
-use crate::scripts::code::{CodeRef, reply_to};
-use crate::scripts::context::{CallAction, ScriptContext};
+use crate::scripts::code::{LuaCodeRef, reply_to};
+use crate::scripts::context::{RedisCallDisposition, ScriptContext};
 use crate::scripts::node::ScriptNodeInfo;
 use crate::scripts::{ScriptRuntime, limited, limits};
 
@@ -50,9 +50,9 @@ impl ScriptRuntime {
     pub(crate) fn prepare_read(
         &self,
         on: &ReplicaContext,
-        conditions: Preconditions,
+        conditions: AclPreconditions,
     ) -> ReadScriptRunner {
-        let Preconditions { acl_version, scope } = conditions;
+        let AclPreconditions { acl_version, scope } = conditions;
         let (time_us, format) = (on.env.clock.wall_us(), on.format());
         let user = on.keyspace().users().of_acl_version(acl_version).cloned();
         ReadScriptRunner {
@@ -126,7 +126,7 @@ impl ReadScriptRunner {
         command: &Command,
         args: Args<'_>,
     ) -> Result<Read, EngineError> {
-        let Some(wanted) = CodeRef::of(command.spec, args) else {
+        let Some(wanted) = LuaCodeRef::of(command.spec, args) else {
             return (state.read)(command.db, command.spec, args);
         };
         let mut around = ScriptContext { db: command.db, ..self.context.clone() };
@@ -178,14 +178,18 @@ impl ReadScriptHost<'_> {
         self.budget.as_ref().map_or(Ok(()), |(keyspace, budget)| budget.call(keyspace))?;
         let node = self.node;
         let spec = match self.around.call(words, node) {
-            CallAction::Answered(reply) => return Ok(reply),
-            CallAction::Aborted(reply) => {
+            RedisCallDisposition::Answered(reply) => return Ok(reply),
+            RedisCallDisposition::Aborted(reply) => {
                 self.why = Some(Ok(Read::Reply(reply)));
                 return Err(Halt::Killed);
             }
-            CallAction::Command(spec) => spec,
-            CallAction::Inquiry(inquiry) => return node.inquire(&inquiry, || self.go_on()),
-            CallAction::Message(_) => unreachable!("a script that only reads publishes nothing"),
+            RedisCallDisposition::Command(spec) => spec,
+            RedisCallDisposition::Inquiry(inquiry) => {
+                return node.inquire(&inquiry, || self.go_on());
+            }
+            RedisCallDisposition::Message(_) => {
+                unreachable!("a script that only reads publishes nothing")
+            }
         };
         let args = OwnedArgs::new(words);
         match (self.state.read)(self.around.db, spec, args.as_args()) {

@@ -23,7 +23,7 @@ struct FunctionCall {
 pub(crate) struct RunningFunctions(Arc<Mutex<Vec<Arc<FunctionCall>>>>);
 
 /// A guard that lists a function as running until the guard is dropped.
-pub(crate) struct RunningGuard<'a>(&'a RunningFunctions, Arc<FunctionCall>);
+pub(crate) struct RunningFunctionGuard<'a>(&'a RunningFunctions, Arc<FunctionCall>);
 
 impl RunningFunctions {
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<FunctionCall>>> {
@@ -32,12 +32,17 @@ impl RunningFunctions {
 
     /// Records that the command `args` has started the function `name` at wall clock time
     /// `since_us`.
-    pub(crate) fn show(&self, name: &Bytes, args: Args<'_>, since_us: u64) -> RunningGuard<'_> {
+    pub(crate) fn show(
+        &self,
+        name: &Bytes,
+        args: Args<'_>,
+        since_us: u64,
+    ) -> RunningFunctionGuard<'_> {
         let cut = |arg: &[u8]| Bytes::copy_from_slice(arg.get(..ARG_BYTES_MAX).unwrap_or(arg));
         let command = args.iter_from(0).take(ARGS_MAX).map(cut).collect();
         let call = Arc::new(FunctionCall { name: name.clone(), command, since_us });
         self.lock().push(Arc::clone(&call));
-        RunningGuard(self, call)
+        RunningFunctionGuard(self, call)
     }
 
     pub(crate) fn oldest(&self, now_us: u64) -> Option<Running> {
@@ -49,7 +54,7 @@ impl RunningFunctions {
     }
 }
 
-impl Drop for RunningGuard<'_> {
+impl Drop for RunningFunctionGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().retain(|call| !Arc::ptr_eq(call, &self.1));
     }

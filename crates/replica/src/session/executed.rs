@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_env::{Clock, Mono};
 
-use super::{Pipeline, ReplyHandle};
+use super::{ReplyHandle, SharedSessionState};
 
 /// Shorter execution times are neither recorded nor reported to another member.
 const TIME_MIN: Duration = Duration::from_millis(1);
@@ -17,13 +17,13 @@ const COMMANDS_MAX: usize = 64;
 
 /// The command numbers and execution times of a session's latest slow commands.
 #[derive(Debug, Default)]
-pub(super) struct ExecutionTimes {
+pub(super) struct SlowCommandTimes {
     times: VecDeque<(u64, Duration)>,
     /// The number after the highest number in `times`.
     end: u64,
 }
 
-impl ExecutionTimes {
+impl SlowCommandTimes {
     /// Returns how long the command `number` has run, or zero if it was not timed.
     #[inline]
     pub(super) fn time_of(&self, number: u64) -> Duration {
@@ -58,7 +58,7 @@ impl ReplyHandle {
     /// Adds `took` to the command's execution time. A command may run on several threads in turn.
     #[cold]
     pub(crate) fn executed(&self, took: Duration) {
-        let ExecutionTimes { times, end } = &mut self.pipeline.0.borrow_mut().executed;
+        let SlowCommandTimes { times, end } = &mut self.pipeline.0.borrow_mut().executed;
         *end = (self.number + 1).max(*end);
         if times.len() == COMMANDS_MAX {
             times.pop_front();
@@ -67,7 +67,7 @@ impl ReplyHandle {
     }
 }
 
-impl Pipeline {
+impl SharedSessionState {
     /// Returns the recorded execution time of a command whose reply has been collected.
     /// `answers_ago` is 0 for the most recently collected reply.
     pub fn execution_time(&self, answers_ago: u64) -> Duration {

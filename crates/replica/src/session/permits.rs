@@ -8,10 +8,15 @@ use quorate_api::acl::AclVersion;
 use quorate_api::limits::PIPELINE_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{CommandKind, Pipeline, ReadViewCounter, ReplyHandle, SessionState, TAKEN_ALONG_MAX};
-use crate::admission::demand::WriteDemand;
-use crate::admission::window::{AdmissionWindow, ApplicantState, MeasuredCost, WritePermit};
-use crate::admission::{FlowKey, UserCostCounter};
+use super::{
+    CommandKind, PipelinedWideReadCounter, ReplyHandle, SessionState, SharedSessionState,
+    TAKEN_ALONG_MAX,
+};
+use crate::admission::demand::WriteCostAndPriority;
+use crate::admission::window::{
+    AdmissionWindow, MeasuredCost, SessionAdmissionStatus, WritePermit,
+};
+use crate::admission::{UserConnectionKey, UserCostCounter};
 
 #[derive(Debug, Default)]
 pub(super) struct SessionAdmission {
@@ -22,7 +27,7 @@ pub(super) struct SessionAdmission {
     identified_as: Option<AclVersion>,
     /// The session's flow in the admission queue. Set while it waits for a turn, and during the
     /// turn.
-    queued_in: Option<FlowKey>,
+    queued_in: Option<UserConnectionKey>,
     /// The cost that the current turn may still admit.
     credit: u64,
     /// The client no longer waits for the commands with lower numbers.
@@ -47,7 +52,7 @@ impl SessionState {
     pub(super) fn acquire(
         &mut self,
         kind: CommandKind,
-        demand: WriteDemand,
+        demand: WriteCostAndPriority,
     ) -> Option<WritePermit> {
         let has_too_many_replies = self.has_too_many_replies();
         let permits = &mut self.permits;
@@ -56,9 +61,9 @@ impl SessionState {
         };
         let applicant = match permits.queued_in {
             _ if has_too_many_replies => return None,
-            None if self.writes == 0 => ApplicantState::Idle,
-            None => ApplicantState::Writing,
-            Some(_) if permits.credit > 0 => ApplicantState::OnTurn,
+            None if self.writes == 0 => SessionAdmissionStatus::Idle,
+            None => SessionAdmissionStatus::Writing,
+            Some(_) if permits.credit > 0 => SessionAdmissionStatus::OnTurn,
             Some(_) => return None,
         };
         let permit = window.admit(demand, applicant)?;
@@ -84,7 +89,7 @@ impl SessionState {
 
     /// Returns the position of the first held write, if the order of commands allows that write to
     /// start now, together with the held reads before it.
-    pub(super) fn next_write(&self, views: &ReadViewCounter) -> Option<usize> {
+    pub(super) fn next_write(&self, views: &PipelinedWideReadCounter) -> Option<usize> {
         if self.reads > 0 || self.is_staging || self.has_too_many_replies() {
             return None;
         }
@@ -98,7 +103,7 @@ impl SessionState {
     }
 }
 
-impl Pipeline {
+impl SharedSessionState {
     /// Subjects the session's writes to `window`.
     pub(crate) fn set_window(&self, window: Rc<AdmissionWindow>) {
         self.0.borrow_mut().permits.window = Some(window);
@@ -126,7 +131,7 @@ impl Pipeline {
     }
 
     /// Returns the cost of the held write that needs only a permit in order to start.
-    pub(crate) fn next_write_cost(&self, views: &ReadViewCounter) -> Option<u64> {
+    pub(crate) fn next_write_cost(&self, views: &PipelinedWideReadCounter) -> Option<u64> {
         let state = self.0.borrow();
         let write = state.held.get(state.next_write(views)?)?;
         Some(state.permits.window.as_ref()?.cost_of(write.demand).into())
@@ -134,7 +139,10 @@ impl Pipeline {
 
     /// Marks the session as queued, and returns its flow and the cost of its next write. Returns
     /// `None` if the session is already queued or needs no turn.
-    pub(crate) fn join_queue(&self, views: &ReadViewCounter) -> Option<(FlowKey, u64)> {
+    pub(crate) fn join_queue(
+        &self,
+        views: &PipelinedWideReadCounter,
+    ) -> Option<(UserConnectionKey, u64)> {
         if self.0.borrow().permits.is_queued() {
             return None;
         }
@@ -142,11 +150,11 @@ impl Pipeline {
         let connection = self.current_sender().map_or(0, |it| xxh3_64(it.actor.addr.as_bytes()));
         let permits = &mut self.0.borrow_mut().permits;
         let user = permits.user.as_ref().map(|user| user.name.clone()).unwrap_or_default();
-        Some((permits.queued_in.insert(FlowKey { user, connection }).clone(), cost))
+        Some((permits.queued_in.insert(UserConnectionKey { user, connection }).clone(), cost))
     }
 
     /// Marks the session as not queued, and returns the flow in which the session has waited.
-    pub(crate) fn leave_queue(&self) -> Option<FlowKey> {
+    pub(crate) fn leave_queue(&self) -> Option<UserConnectionKey> {
         self.0.borrow_mut().permits.queued_in.take()
     }
 

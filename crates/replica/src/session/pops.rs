@@ -6,8 +6,8 @@ use std::sync::Arc;
 use quorate_api::delivery::{Presence, Recipient};
 use quorate_api::{Answer, Reply};
 
-use super::{Pipeline, ReadViewCounter, ReplyHandle, SessionState};
-use crate::admission::demand::WriteDemand;
+use super::{PipelinedWideReadCounter, ReplyHandle, SessionState, SharedSessionState};
+use crate::admission::demand::WriteCostAndPriority;
 
 #[derive(Debug, Default)]
 pub(super) struct BlockingPopState {
@@ -37,7 +37,7 @@ impl SessionState {
     }
 }
 
-impl Pipeline {
+impl SharedSessionState {
     /// Identifies the client of subsequent blocking commands.
     pub fn set_recipient(&self, recipient: Arc<dyn Recipient>) {
         self.0.borrow_mut().pops.recipient = Some(recipient);
@@ -82,15 +82,15 @@ impl ReplyHandle {
     /// Creates a waiter without a client. It takes this waiter's position in a batch, because
     /// answers are matched to waiters by position.
     pub(crate) fn placeholder(&self) -> Self {
-        let pipeline = Pipeline::default();
+        let pipeline = SharedSessionState::default();
         let mut state = pipeline.0.borrow_mut();
         state.is_abandoned = true;
         state.answers.push_back(None);
         let permit = if self.is_placed() {
-            state.place(self.kind, &ReadViewCounter::default());
+            state.place(self.kind, &PipelinedWideReadCounter::default());
             None
         } else {
-            state.begin(self.kind, WriteDemand::default(), 0)
+            state.begin(self.kind, WriteCostAndPriority::default(), 0)
         };
         drop(state);
         Self::new(&pipeline, 0, self.kind, permit)

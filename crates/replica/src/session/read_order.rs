@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ChargedReply, CommandKind, ReplyHandle};
+use super::{CommandKind, ReplyHandle, ReplyWithMemoryCharge};
 use crate::admission::window::WritePermit;
 
 /// A read that was answered while an earlier read was still running on a worker thread.
@@ -26,7 +26,7 @@ struct OutOfOrderRead {
 
 /// The reads of one session that affect the order of its other reads, keyed by read number.
 #[derive(Debug, Default)]
-pub(super) struct ReadOrder {
+pub(super) struct ReadOrderTracker {
     /// The timestamp that must be applied before each waiting (*parked*) read runs again.
     parked: BTreeMap<u64, u64>,
     /// The reads on worker threads. The value is true if an earlier read has been parked since,
@@ -43,7 +43,7 @@ pub(super) struct ReadOrder {
     detour: Option<u64>,
 }
 
-impl ReadOrder {
+impl ReadOrderTracker {
     #[inline]
     fn is_empty(&self) -> bool {
         self.parked.is_empty() && self.on_lanes.is_empty()
@@ -68,12 +68,12 @@ impl ReadOrder {
 }
 
 /// A read whose undelivered reply was discarded, so that the read must run again.
-pub(crate) struct RetractedRead {
+pub(crate) struct ReadToReexecute {
     pub(crate) waiter: ReplyHandle,
     /// The leader's clock time, which decides whether a key has expired for this read.
     pub(crate) now_ms: u64,
     pub(crate) part: Vec<u8>,
-    pub(crate) answer: ChargedReply,
+    pub(crate) answer: ReplyWithMemoryCharge,
 }
 
 impl ReplyHandle {
@@ -161,7 +161,7 @@ impl ReplyHandle {
 
     /// Parks this read until `timestamp_ms` is applied. Discards the replies of the session's later
     /// reads, and returns those reads in order.
-    pub(crate) fn park(&self, timestamp_ms: u64) -> Vec<RetractedRead> {
+    pub(crate) fn park(&self, timestamp_ms: u64) -> Vec<ReadToReexecute> {
         let state = &mut *self.pipeline.0.borrow_mut();
         let order = &mut state.read_order;
         let later = order.answered.split_off(&self.number);
@@ -177,7 +177,7 @@ impl ReplyHandle {
             let answer = state.answers.get_mut(at)?.take()?;
             state.reads += 1;
             let waiter = Self::new(&self.pipeline, number, kind, Some(WritePermit::default()));
-            Some(RetractedRead { waiter, now_ms, part, answer })
+            Some(ReadToReexecute { waiter, now_ms, part, answer })
         };
         later.into_iter().filter_map(retract).collect()
     }

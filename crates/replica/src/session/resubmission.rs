@@ -16,7 +16,7 @@ use quorate_api::audit::Sender;
 use quorate_api::scope::{Request, Resubmission};
 use quorate_api::{Consistency, Error, Idempotency, OwnedCall, Transaction};
 
-use super::{CommandKind, Pipeline, ReplyHandle, SessionState};
+use super::{CommandKind, ReplyHandle, SessionState, SharedSessionState};
 use crate::entry::{Command, Part, PartDecoder};
 
 /// The commands that one session keeps for resubmission by the router.
@@ -61,7 +61,7 @@ impl SessionState {
     }
 }
 
-impl Pipeline {
+impl SharedSessionState {
     /// If a split has rejected a write of this session since the last call, also rejects the held
     /// commands for which `has_moved` returns true. Returns whether there was such a write.
     pub(crate) fn reject_moved(&self, has_moved: impl Fn(&[u8]) -> bool) -> bool {
@@ -153,9 +153,11 @@ mod tests {
     use quorate_api::{Reply, Watch};
 
     use super::*;
-    use crate::admission::demand::WriteDemand;
-    use crate::entry::{self, Preconditions};
-    use crate::session::{HeldCommand, ReadViewCounter, StartDecision};
+    use crate::admission::demand::WriteCostAndPriority;
+    use crate::entry::{self, AclPreconditions};
+    use crate::session::{
+        CommandAwaitingPredecessors, CommandStartDecision, PipelinedWideReadCounter,
+    };
 
     const ACL_VERSION: AclVersion = AclVersion(7);
 
@@ -163,10 +165,10 @@ mod tests {
     fn rejected(scope: Option<FullScope>, put: impl FnOnce(&mut Vec<u8>)) -> Option<Resubmission> {
         let mut part = Vec::new();
         entry::put_once(&mut part, b"client", 5, 0);
-        Preconditions { acl_version: ACL_VERSION, scope }.put(&mut part);
+        AclPreconditions { acl_version: ACL_VERSION, scope }.put(&mut part);
         put(&mut part);
-        let pipeline = Pipeline::default();
-        let StartDecision::Go(waiter) = pipeline.enter(CommandKind::Write) else {
+        let pipeline = SharedSessionState::default();
+        let CommandStartDecision::Go(waiter) = pipeline.enter(CommandKind::Write) else {
             panic!("it is held")
         };
         waiter.keep_for_resubmission(&part);
@@ -200,27 +202,27 @@ mod tests {
             part
         };
         let has_moved = |part: &[u8]| part.ends_with(b"moved");
-        let pipeline = Pipeline::default();
-        let StartDecision::Go(first) = pipeline.enter(CommandKind::Staged) else {
+        let pipeline = SharedSessionState::default();
+        let CommandStartDecision::Go(first) = pipeline.enter(CommandKind::Staged) else {
             panic!("it is held")
         };
         for key in ["moved", "stays", "moved"] {
             let kind = CommandKind::Write;
-            let StartDecision::Hold(number) = pipeline.enter(kind) else {
+            let CommandStartDecision::Hold(number) = pipeline.enter(kind) else {
                 panic!("it has started")
             };
-            pipeline.hold(HeldCommand {
+            pipeline.hold(CommandAwaitingPredecessors {
                 number,
                 kind,
                 part: encode(key),
-                demand: WriteDemand::default(),
+                demand: WriteCostAndPriority::default(),
             });
         }
         assert!(!pipeline.reject_moved(has_moved));
         first.answer(Err(Error::moved()), 0);
         assert!(pipeline.reject_moved(has_moved));
 
-        let views = ReadViewCounter::default();
+        let views = PipelinedWideReadCounter::default();
         let (waiter, part) = pipeline.release(false, &views).unwrap();
         assert!(part == encode("stays") && pipeline.release(false, &views).is_none());
         waiter.answer(Ok(Reply::Ok), 0);

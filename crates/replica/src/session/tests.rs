@@ -5,11 +5,11 @@ use quorate_api::Reply;
 use quorate_api::limits::BUFFER_POOL_BYTES_MIN;
 use std::task::Waker;
 
-const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
-const WIDE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Wide);
-const ALONE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Alone);
+const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
+const WIDE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Wide);
+const ALONE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Alone);
 
-fn answers(pipeline: &Pipeline) -> Vec<Reply> {
+fn answers(pipeline: &SharedSessionState) -> Vec<Reply> {
     let mut cx = Context::from_waker(Waker::noop());
     let mut out = Vec::new();
     while let Poll::Ready(answer) = pipeline.poll_answer(&mut cx) {
@@ -18,20 +18,25 @@ fn answers(pipeline: &Pipeline) -> Vec<Reply> {
     out
 }
 
-fn go(pipeline: &Pipeline, kind: CommandKind) -> ReplyHandle {
-    let StartDecision::Go(waiter) = pipeline.enter(kind) else { panic!("held") };
+fn go(pipeline: &SharedSessionState, kind: CommandKind) -> ReplyHandle {
+    let CommandStartDecision::Go(waiter) = pipeline.enter(kind) else { panic!("held") };
     waiter
 }
 
-fn hold(pipeline: &Pipeline, kind: CommandKind) {
-    let StartDecision::Hold(number) = pipeline.enter(kind) else { panic!("not held") };
-    let demand = WriteDemand::default();
-    pipeline.hold(HeldCommand { number, kind, part: number.to_le_bytes().to_vec(), demand });
+fn hold(pipeline: &SharedSessionState, kind: CommandKind) {
+    let CommandStartDecision::Hold(number) = pipeline.enter(kind) else { panic!("not held") };
+    let demand = WriteCostAndPriority::default();
+    pipeline.hold(CommandAwaitingPredecessors {
+        number,
+        kind,
+        part: number.to_le_bytes().to_vec(),
+        demand,
+    });
 }
 
 #[test]
 fn answers_come_in_the_order_of_submission_whatever_finishes_first() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let (first, second) = (go(&pipeline, CommandKind::Write), go(&pipeline, CommandKind::Write));
     assert!(second.answer(Ok(Reply::Int(2)), 7).is_none());
     assert_eq!(answers(&pipeline), []);
@@ -42,7 +47,7 @@ fn answers_come_in_the_order_of_submission_whatever_finishes_first() {
 
 #[test]
 fn a_waiter_that_is_forgotten_says_that_the_outcome_is_unknown() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     drop(go(&pipeline, CommandKind::Write));
     let answer = pipeline.poll_answer(&mut Context::from_waker(Waker::noop()));
     assert!(matches!(answer, Poll::Ready(Err(Error::Unknown { .. }))));
@@ -50,7 +55,7 @@ fn a_waiter_that_is_forgotten_says_that_the_outcome_is_unknown() {
 
 #[test]
 fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let write = go(&pipeline, CommandKind::Write);
     hold(&pipeline, READ);
     drop(write);
@@ -64,7 +69,8 @@ fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
 #[test]
 fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
-    let pipelines = [(); 2].map(|()| Pipeline::weighing(pool.clone(), ReplyMemoryOwnership::All));
+    let pipelines =
+        [(); 2].map(|()| SharedSessionState::weighing(pool.clone(), ReplyMemoryOwnership::All));
     // The replies share one value, so that the test itself uses little memory.
     let value = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
     let reply = || {
@@ -92,7 +98,7 @@ fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
 
 #[test]
 fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() {
-    let pipeline = Pipeline::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
+    let pipeline = SharedSessionState::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
     let reads = [(); 4].map(|()| go(&pipeline, READ));
     let [first, second, third, last] = reads;
     let list = Ok(Reply::Array(vec![Reply::Nil; WEIGHED_BYTES_MIN]));
@@ -111,7 +117,7 @@ fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() 
 fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
     let _others = pool.account().charge(2 * pool.limit());
-    let read = go(&Pipeline::weighing(pool.clone(), ReplyMemoryOwnership::Remade), READ);
+    let read = go(&SharedSessionState::weighing(pool.clone(), ReplyMemoryOwnership::Remade), READ);
     let copy = |bytes| Reply::Bulk(vec![0; bytes].into());
     let stored = copy(pool.limit());
     assert!(read.lacks_space_for(&stored) && read.is_behind());
@@ -123,7 +129,7 @@ fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
 #[test]
 fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
-    let pipeline = Pipeline::weighing(pool.clone(), ReplyMemoryOwnership::Remade);
+    let pipeline = SharedSessionState::weighing(pool.clone(), ReplyMemoryOwnership::Remade);
     let stored = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
     let value = || Ok(Reply::Bulk(stored.clone()));
     drop(go(&pipeline, READ).answer(value(), 1));
@@ -147,35 +153,36 @@ fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
 
 #[test]
 fn a_read_waits_for_the_writes_before_it_and_holds_what_is_behind_it() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let write = go(&pipeline, CommandKind::Write);
     hold(&pipeline, READ);
     hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.release(false, &ReadViewCounter::default()).is_none());
+    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_none());
     let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
-    let (read, _) = pipeline.release(false, &ReadViewCounter::default()).unwrap();
+    let (read, _) = pipeline.release(false, &PipelinedWideReadCounter::default()).unwrap();
     assert_eq!(read.kind(), READ);
     assert!(
-        pipeline.release(false, &ReadViewCounter::default()).is_none(),
+        pipeline.release(false, &PipelinedWideReadCounter::default()).is_none(),
         "the write behind it waits for the read"
     );
     let pipeline = read.answer(Ok(Reply::Nil), 1).unwrap();
-    let (write, _) = pipeline.release(false, &ReadViewCounter::default()).unwrap();
+    let (write, _) = pipeline.release(false, &PipelinedWideReadCounter::default()).unwrap();
     assert!(write.kind().is_write());
     assert!(write.answer(Ok(Reply::Ok), 2).is_none());
     assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
 }
 
 /// Holds a read, and immediately places it between writes, as an unsent write batch allows.
-fn place(pipeline: &Pipeline) -> ReplyHandle {
+fn place(pipeline: &SharedSessionState) -> ReplyHandle {
     hold(pipeline, READ);
-    pipeline.release(true, &ReadViewCounter::default()).unwrap().0
+    pipeline.release(true, &PipelinedWideReadCounter::default()).unwrap().0
 }
 
 #[test]
 fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
-    let (views, [one, other]) = (ReadViewCounter::default(), <[Pipeline; 2]>::default());
-    let place_wide = |pipeline: &Pipeline| {
+    let (views, [one, other]) =
+        (PipelinedWideReadCounter::default(), <[SharedSessionState; 2]>::default());
+    let place_wide = |pipeline: &SharedSessionState| {
         hold(pipeline, WIDE);
         pipeline.release(true, &views).map(|(waiter, _)| waiter)
     };
@@ -189,19 +196,19 @@ fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
 
 #[test]
 fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let first = go(&pipeline, CommandKind::Write);
     let read = place(&pipeline);
     let second = go(&pipeline, CommandKind::Write);
     assert!(read.is_placed() && !first.is_placed());
     hold(&pipeline, ALONE);
     assert!(
-        pipeline.release(true, &ReadViewCounter::default()).is_none(),
+        pipeline.release(true, &PipelinedWideReadCounter::default()).is_none(),
         "this one runs a script"
     );
     hold(&pipeline, READ);
     assert!(
-        pipeline.release(true, &ReadViewCounter::default()).is_none(),
+        pipeline.release(true, &PipelinedWideReadCounter::default()).is_none(),
         "nobody goes before what is held"
     );
     for (waiter, reply) in [(first, Reply::Ok), (read, Reply::Nil)] {
@@ -210,8 +217,8 @@ fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
     let pipeline = second.answer(Ok(Reply::Ok), 1).unwrap();
     assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
     let released = [
-        pipeline.release(true, &ReadViewCounter::default()).unwrap().0,
-        pipeline.release(true, &ReadViewCounter::default()).unwrap().0,
+        pipeline.release(true, &PipelinedWideReadCounter::default()).unwrap().0,
+        pipeline.release(true, &PipelinedWideReadCounter::default()).unwrap().0,
     ];
     assert!(
         released.iter().all(|read| !read.is_placed()),
@@ -221,13 +228,13 @@ fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
 
 #[test]
 fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let gone = go(&pipeline, CommandKind::Write);
     for kind in [READ, READ, CommandKind::Write] {
-        assert!(pipeline.release_with_reads(&ReadViewCounter::default()).is_none());
+        assert!(pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none());
         hold(&pipeline, kind);
     }
-    let (reads, write) = pipeline.release_with_reads(&ReadViewCounter::default()).unwrap();
+    let (reads, write) = pipeline.release_with_reads(&PipelinedWideReadCounter::default()).unwrap();
     assert_eq!(reads.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2]);
     assert!(reads.iter().all(|(read, _)| read.is_placed()) && write.0.kind().is_write());
     // Nothing is held any more.
@@ -237,7 +244,7 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
         hold(&pipeline, kind);
     }
     assert!(
-        pipeline.release_with_reads(&ReadViewCounter::default()).is_none(),
+        pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none(),
         "one of them can't be placed"
     );
     drop(writes);
@@ -245,17 +252,17 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
 
 #[test]
 fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let read = go(&pipeline, READ);
     hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.release_with_reads(&ReadViewCounter::default()).is_none());
-    assert!(pipeline.release(true, &ReadViewCounter::default()).is_none());
+    assert!(pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none());
+    assert!(pipeline.release(true, &PipelinedWideReadCounter::default()).is_none());
     drop(read);
 }
 
 #[test]
 fn a_placed_read_is_never_unknown() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let (write, read) = (go(&pipeline, CommandKind::Write), place(&pipeline));
     let forgotten = place(&pipeline);
     assert!(write.answer(Err(Error::unknown("lost")), 0).is_none());
@@ -271,7 +278,7 @@ fn a_placed_read_is_never_unknown() {
 
 /// Returns whether each read of a lost batch may still run, after writes with these answers.
 fn may_go_again(answers: &[Result<Reply, Error>]) -> Vec<bool> {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let pairs =
         answers.iter().map(|answer| (go(&pipeline, CommandKind::Write), place(&pipeline), answer));
     let (mut reads, mut writes) = (Vec::new(), Vec::new());
@@ -289,7 +296,7 @@ fn a_lost_read_is_executed_unless_a_later_write_of_its_session_took_effect_or_ma
     assert_eq!(may_go_again(&[refused(), refused(), refused()]), [true, true, true]);
     assert_eq!(may_go_again(&[refused(), Ok(Reply::Ok), refused()]), [false, true, true]);
     assert_eq!(may_go_again(&[Ok(Reply::Ok), Err(Error::unknown("lost"))]), [false, true]);
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let (first, read, second) =
         (go(&pipeline, CommandKind::Write), place(&pipeline), go(&pipeline, CommandKind::Write));
     drop(first.answer(refused(), 0));
@@ -299,7 +306,7 @@ fn a_lost_read_is_executed_unless_a_later_write_of_its_session_took_effect_or_ma
 
 #[test]
 fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let write = go(&pipeline, CommandKind::Write);
     let reads: Vec<_> = (0..3).map(|_| place(&pipeline)).collect();
     for kind in [ALONE, CommandKind::Write] {
@@ -310,13 +317,14 @@ fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
         assert!(read.hold_again(vec![number]).is_ok());
     }
     let released: Vec<_> =
-        std::iter::from_fn(|| pipeline.release(true, &ReadViewCounter::default())).collect();
+        std::iter::from_fn(|| pipeline.release(true, &PipelinedWideReadCounter::default()))
+            .collect();
     assert_eq!(released.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2, 3, 4]);
 }
 
 #[test]
 fn reads_behind_one_that_is_executed_again_are_executed_again() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     let [before, cold, hot, other_cold, last] = [(); 5].map(|()| go(&pipeline, READ));
     [&before, &cold, &other_cold].into_iter().for_each(ReplyHandle::leave_for_lane);
     hot.keep_part(7, b"hot");
@@ -340,13 +348,14 @@ fn reads_behind_one_that_is_executed_again_are_executed_again() {
 
 #[test]
 fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
-    let pipeline = Pipeline::default();
+    let pipeline = SharedSessionState::default();
     pipeline.set_window(Rc::default());
     let call = quorate_api::OwnedCall::new(["EVAL", "return 1", "0"]).unwrap();
-    let demand = WriteDemand::of_command(call.spec, call.args.as_args());
+    let demand = WriteCostAndPriority::of_command(call.spec, call.args.as_args());
     let lost = Err(Error::unknown("no leader"));
     for (is_unmeasured, answer) in [(true, lost), (true, Ok(Reply::Ok)), (false, Ok(Reply::Ok))] {
-        let StartDecision::Go(waiter) = pipeline.enter_with(CommandKind::Write, demand) else {
+        let CommandStartDecision::Go(waiter) = pipeline.enter_with(CommandKind::Write, demand)
+        else {
             panic!()
         };
         assert_eq!(waiter.is_unmeasured(), is_unmeasured);
@@ -356,13 +365,13 @@ fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
 
 #[test]
 fn no_write_starts_while_the_client_has_not_collected_large_replies() {
-    let pipeline = Pipeline::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
+    let pipeline = SharedSessionState::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
     pipeline.set_window(Rc::default());
     let large = Reply::Bulk(vec![0; quorate_api::limits::PIPELINE_BYTES_MAX].into());
     drop(go(&pipeline, CommandKind::Write).answer(Ok(large), 1));
     hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.join_queue(&ReadViewCounter::default()).is_none());
-    assert!(pipeline.release(false, &ReadViewCounter::default()).is_none());
+    assert!(pipeline.join_queue(&PipelinedWideReadCounter::default()).is_none());
+    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_none());
     assert_eq!(answers(&pipeline).len(), 1);
-    assert!(pipeline.release(false, &ReadViewCounter::default()).is_some());
+    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_some());
 }

@@ -29,15 +29,17 @@ use quorate_api::{Answer, Consistency, Error};
 use quorate_env::Mono;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{CommandKind, HeldCommand, Pipeline, ReplyHandle, SessionState};
-use crate::admission::demand::WriteDemand;
+use super::{
+    CommandAwaitingPredecessors, CommandKind, ReplyHandle, SessionState, SharedSessionState,
+};
+use crate::admission::demand::WriteCostAndPriority;
 use crate::local::ReplicaContext;
 
 /// Identifies the user and the host of a Redis connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ClientAppId(u64);
+struct ClientUserHostId(u64);
 
-impl ClientAppId {
+impl ClientUserHostId {
     fn of(actor: &Actor) -> Option<Self> {
         if actor.protocol != "resp" {
             return None;
@@ -51,17 +53,17 @@ impl ClientAppId {
 /// Tracks the job queue consumers among a replica's clients, and their paused sessions. All client
 /// sessions of the replica share this state.
 #[derive(Debug, Default)]
-pub(crate) struct JobConsumers {
+pub(crate) struct JobQueueConsumerTracker {
     /// The number of jobs in progress, for each application that has any.
-    jobs: RefCell<BTreeMap<ClientAppId, usize>>,
+    jobs: RefCell<BTreeMap<ClientUserHostId, usize>>,
     paused: RefCell<Vec<Weak<RefCell<SessionState>>>>,
     /// The last tick on which the replica was not connected to a leader.
     outage_at: Cell<Option<Mono>>,
 }
 
-impl JobConsumers {
+impl JobQueueConsumerTracker {
     /// Ends the pauses that are over. Returns the sessions whose held commands must be continued.
-    pub(crate) fn on_tick(&self, on: &ReplicaContext) -> Vec<Pipeline> {
+    pub(crate) fn on_tick(&self, on: &ReplicaContext) -> Vec<SharedSessionState> {
         let has_leader = on.is_connected_to_leader();
         if !has_leader {
             self.outage_at.set(Some(on.now()));
@@ -94,8 +96,8 @@ impl JobConsumers {
         }
     }
 
-    fn take_paused(&self) -> Vec<Pipeline> {
-        self.paused.take().iter().filter_map(Weak::upgrade).map(Pipeline).collect()
+    fn take_paused(&self) -> Vec<SharedSessionState> {
+        self.paused.take().iter().filter_map(Weak::upgrade).map(SharedSessionState).collect()
     }
 
     /// Returns whether `error` permits a retry, and coincides with an outage since `started_at`.
@@ -110,19 +112,19 @@ impl JobConsumers {
 
 /// Counts one job of a queue consumer as in progress until the guard is dropped.
 #[derive(Debug)]
-struct ActiveJobGuard {
-    workers: Rc<JobConsumers>,
-    application: ClientAppId,
+struct ConsumerJobGuard {
+    workers: Rc<JobQueueConsumerTracker>,
+    application: ClientUserHostId,
 }
 
-impl ActiveJobGuard {
-    fn begin(workers: &Rc<JobConsumers>, application: ClientAppId) -> Self {
+impl ConsumerJobGuard {
+    fn begin(workers: &Rc<JobQueueConsumerTracker>, application: ClientUserHostId) -> Self {
         *workers.jobs.borrow_mut().entry(application).or_default() += 1;
         Self { workers: Rc::clone(workers), application }
     }
 }
 
-impl Drop for ActiveJobGuard {
+impl Drop for ConsumerJobGuard {
     fn drop(&mut self) {
         let mut jobs = self.workers.jobs.borrow_mut();
         match jobs.get_mut(&self.application) {
@@ -134,10 +136,10 @@ impl Drop for ActiveJobGuard {
 
 /// The copy of an unanswered command.
 #[derive(Debug)]
-struct SavedCommand {
+struct CommandSavedForRetry {
     number: u64,
     kind: CommandKind,
-    demand: WriteDemand,
+    demand: WriteCostAndPriority,
     part: Rc<Vec<u8>>,
     submitted_at: Mono,
     /// When the latest try began. Only an outage after this time can explain an error.
@@ -155,22 +157,22 @@ struct SessionPauseCause {
 #[derive(Debug, Default)]
 pub(super) struct OutageRetryState {
     /// `None` for the node's own sessions.
-    workers: Option<Rc<JobConsumers>>,
-    application: Option<ClientAppId>,
-    job: Option<ActiveJobGuard>,
+    workers: Option<Rc<JobQueueConsumerTracker>>,
+    application: Option<ClientUserHostId>,
+    job: Option<ConsumerJobGuard>,
     /// The copies of the unanswered commands, ordered by command number.
-    saved: VecDeque<SavedCommand>,
+    saved: VecDeque<CommandSavedForRetry>,
     pause: Option<SessionPauseCause>,
 }
 
 impl OutageRetryState {
     pub(super) fn identify(&mut self, actor: &Actor) {
-        self.application = ClientAppId::of(actor);
+        self.application = ClientUserHostId::of(actor);
     }
 
     pub(super) fn begin_job(&mut self) {
         if let (Some(workers), Some(application)) = (&self.workers, self.application) {
-            self.job = Some(ActiveJobGuard::begin(workers, application));
+            self.job = Some(ConsumerJobGuard::begin(workers, application));
         }
     }
 
@@ -215,7 +217,7 @@ impl OutageRetryState {
 
     /// Pauses the session if an outage has failed the saved command `number` with `error`, and
     /// returns whether the command is going to be retried.
-    fn pause_at(&mut self, number: u64, error: &Error, pipeline: &Pipeline) -> bool {
+    fn pause_at(&mut self, number: u64, error: &Error, pipeline: &SharedSessionState) -> bool {
         let saved = self.position(number).and_then(|at| self.saved.get(at));
         let (Some(workers), Some(saved)) = (&self.workers, saved) else { return false };
         if !workers.is_outage(error, saved.started_at) {
@@ -249,7 +251,7 @@ impl SessionState {
         let saved = self.worker.saved.get(at).expect("the position was just found");
         let place = self.held.partition_point(|held| held.number < number);
         let (kind, demand, part) = (saved.kind, saved.demand, saved.part.to_vec());
-        self.held.insert(place, HeldCommand { number, kind, part, demand });
+        self.held.insert(place, CommandAwaitingPredecessors { number, kind, part, demand });
         true
     }
 
@@ -263,9 +265,9 @@ impl SessionState {
     }
 }
 
-impl Pipeline {
+impl SharedSessionState {
     /// Lets the session's commands wait out an outage while its application has a job in progress.
-    pub(crate) fn set_workers(&self, workers: Rc<JobConsumers>) {
+    pub(crate) fn set_workers(&self, workers: Rc<JobQueueConsumerTracker>) {
         self.0.borrow_mut().worker.workers = Some(workers);
     }
 
@@ -285,7 +287,7 @@ impl Pipeline {
         }
     }
 
-    /// Returns whether the session's next command should be passed to [`Pipeline::save`].
+    /// Returns whether the session's next command should be passed to [`SharedSessionState::save`].
     #[inline]
     pub(crate) fn wants_copy(&self, kind: CommandKind) -> bool {
         let state = self.0.borrow();
@@ -298,13 +300,14 @@ impl Pipeline {
     /// Saves the encoded `part` of the session's next command.
     pub(crate) fn save(
         &self,
-        (kind, demand): (CommandKind, WriteDemand),
+        (kind, demand): (CommandKind, WriteCostAndPriority),
         part: Rc<Vec<u8>>,
         now: Mono,
     ) {
         let state = &mut *self.0.borrow_mut();
         let number = state.next_number();
-        let saved = SavedCommand { number, kind, demand, part, submitted_at: now, started_at: now };
+        let saved =
+            CommandSavedForRetry { number, kind, demand, part, submitted_at: now, started_at: now };
         state.worker.saved.push_back(saved);
     }
 }

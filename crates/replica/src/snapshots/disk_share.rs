@@ -16,13 +16,13 @@ use std::time::Duration;
 
 use quorate_api::size;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Group, Index, NodeId, SnapshotMark};
+use quorate_consensus::{Group, Index, NodeId, SnapshotMetadata};
 use quorate_engine::EngineStats;
 use quorate_env::Mono;
 
 use crate::effects::FatalError;
 use crate::local::{ReplicaContext, reserve};
-use crate::memory_share::MemoryShare;
+use crate::memory_share::ReplicaMemoryBudget;
 
 /// The pause before a snapshot or flush is retried after a failure, such as a full disk.
 pub(super) const RETRY: Duration = Duration::from_secs(5);
@@ -59,7 +59,7 @@ const MERGED_PART: u64 = 2;
 
 /// The disk space that the state needs, excluding the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct StateSpaceNeeds {
+pub(super) struct StateDiskRequirements {
     /// The bytes that the next snapshot or flush must write before the log can be compacted.
     next: u64,
     /// The measured size of the existing files, which stay on disk until `next` is written.
@@ -70,7 +70,7 @@ pub(super) struct StateSpaceNeeds {
     log_min: u64,
 }
 
-impl StateSpaceNeeds {
+impl StateDiskRequirements {
     /// The space needed by a state that is saved as snapshot files. The newest file has `last`
     /// bytes.
     pub(super) fn in_files(stats: &EngineStats, last: u64, log_min: u64) -> Self {
@@ -118,13 +118,13 @@ impl DiskUsage {
 
 /// The largest recent measurement of the available disk space: see [`FREED_WITHIN`].
 #[derive(Clone, Copy, Debug, Default)]
-struct RecentPeakSpace {
+struct PeakAvailableDiskSpace {
     since: Mono,
     now: u64,
     before: u64,
 }
 
-impl RecentPeakSpace {
+impl PeakAvailableDiskSpace {
     fn note(&mut self, bytes: u64, now: Mono) {
         if now.since(self.since) > FREED_WITHIN {
             (self.since, self.before, self.now) = (now, self.now, 0);
@@ -148,7 +148,7 @@ pub(crate) struct LogSpaceBudget {
 
 #[derive(Debug, Default)]
 pub(crate) struct DiskSpaceAllocator {
-    volume: RecentPeakSpace,
+    volume: PeakAvailableDiskSpace,
     pub(super) free: Option<u64>,
     told_at: Option<Mono>,
     division: Option<LogSpaceBudget>,
@@ -239,10 +239,10 @@ impl ReplicaContext {
     /// state's needs from the engine's statistics, the volume's size and the minimum log size.
     pub(super) fn divide_volume(
         &mut self,
-        state: impl FnOnce(&EngineStats, u64, u64) -> StateSpaceNeeds,
+        state: impl FnOnce(&EngineStats, u64, u64) -> StateDiskRequirements,
     ) {
         // A shard's part of the volume grows with its data, which may double between measurements.
-        if let Some(part) = self.memory_share.as_ref().and_then(MemoryShare::volume) {
+        if let Some(part) = self.memory_share.as_ref().and_then(ReplicaMemoryBudget::volume) {
             self.disk_share.note(part, 0, self.now());
         }
         let (volume, now) = (self.disk_share.volume.bytes(), self.now());
@@ -372,14 +372,14 @@ impl ReplicaContext {
     }
 
     /// Returns the index, term and configuration of the applied state.
-    pub(super) fn present_mark(&self) -> Option<SnapshotMark> {
+    pub(super) fn present_mark(&self) -> Option<SnapshotMetadata> {
         let (index, configuration) = (self.applied(), self.configuration().clone());
-        Some(SnapshotMark { index, term: self.group()?.term_at(index)?, configuration })
+        Some(SnapshotMetadata { index, term: self.group()?.term_at(index)?, configuration })
     }
 
     /// Tells Raft of a state that can be sent to members. Returns false if Raft already knows a
     /// state that is at least as new.
-    pub(super) fn offer_to_members(&mut self, mark: &SnapshotMark) -> bool {
+    pub(super) fn offer_to_members(&mut self, mark: &SnapshotMetadata) -> bool {
         let is_older = |group: &&mut Group| group.snapshot().is_none_or(|it| it.index < mark.index);
         self.group
             .as_mut()
@@ -395,8 +395,8 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn of(data: u64) -> StateSpaceNeeds {
-        StateSpaceNeeds {
+    fn of(data: u64) -> StateDiskRequirements {
+        StateDiskRequirements {
             next: data,
             last: 0,
             then: data,
@@ -407,7 +407,7 @@ mod tests {
     #[test]
     fn a_volume_of_three_times_the_data_leaves_as_much_for_the_log() {
         let LogSpaceBudget { log_bytes, is_short } =
-            StateSpaceNeeds { last: 300 * MIB, ..of(300 * MIB) }.divide(1000 * MIB);
+            StateDiskRequirements { last: 300 * MIB, ..of(300 * MIB) }.divide(1000 * MIB);
         assert!(!is_short && log_bytes > 300 * MIB, "{log_bytes}");
     }
 

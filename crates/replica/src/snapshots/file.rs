@@ -2,9 +2,9 @@
 //! with a complete engine state.
 
 use bytes::Bytes;
-use quorate_consensus::codec::{DecodeError, Reader, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_varint};
 use quorate_consensus::snapshot::{SnapshotError, SnapshotReader, SnapshotStore};
-use quorate_consensus::{Index, SnapshotMark, Term};
+use quorate_consensus::{Index, SnapshotMetadata, Term};
 use quorate_engine::{Engine, EngineError, View};
 use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::{Restore, RestoreError, export};
@@ -15,7 +15,7 @@ use super::planted::misread;
 #[derive(Debug)]
 pub struct RestoredState {
     /// The log position and configuration that the snapshot represents.
-    pub mark: SnapshotMark,
+    pub mark: SnapshotMetadata,
     /// The restored data.
     pub keyspace: Keyspace,
     /// The size of the snapshot file, or 0 if the state was not read from a file.
@@ -25,7 +25,7 @@ pub struct RestoredState {
 /// Writes `view` as the snapshot `mark`, and returns the size of the file.
 pub(crate) fn write(
     store: &SnapshotStore,
-    mark: &SnapshotMark,
+    mark: &SnapshotMetadata,
     view: &dyn View,
 ) -> Result<u64, SnapshotError> {
     let mut writer = store.writer(mark)?;
@@ -150,7 +150,7 @@ fn malformed(file: String, error: RestoreError) -> SnapshotError {
 
 /// Encodes the log index and term of `mark` as the note that an engine stores with a complete
 /// state.
-pub fn note_of(mark: &SnapshotMark) -> Vec<u8> {
+pub fn note_of(mark: &SnapshotMetadata) -> Vec<u8> {
     let mut note = Vec::new();
     put_varint(&mut note, mark.index.0);
     put_varint(&mut note, mark.term.0);
@@ -159,7 +159,7 @@ pub fn note_of(mark: &SnapshotMark) -> Vec<u8> {
 
 /// Decodes the log index and term from a note that [`note_of`] has encoded.
 pub fn place_of(note: &[u8]) -> Result<(Index, Term), DecodeError> {
-    let mut reader = Reader::new(Bytes::copy_from_slice(note));
+    let mut reader = WireReader::new(Bytes::copy_from_slice(note));
     let place = (Index(reader.varint()?), Term(reader.varint()?));
     reader.end()?;
     Ok(place)
@@ -171,7 +171,7 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use quorate_consensus::{Configuration, GroupId};
+    use quorate_consensus::{GroupId, MembershipConfig};
     use quorate_engine::engine::Visitor;
     use quorate_engine::{EngineStats, Found, MemoryEngine, Reader};
     use quorate_env::local::MemoryDisk;
@@ -250,8 +250,8 @@ mod tests {
         keyspace.finish().unwrap();
         let disk = Arc::new(MemoryDisk::default());
         let store = SnapshotStore::open(disk, Path::new("/snapshots"), GroupId(1)).unwrap();
-        let configuration = Configuration::default();
-        let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
+        let configuration = MembershipConfig::default();
+        let mark = SnapshotMetadata { index: Index(1), term: Term(1), configuration };
         write(&store, &mark, &*keyspace.engine().view()).unwrap();
         for kind in [ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::BrokenPipe] {
             let engine = Box::new(FailingEngine(MemoryEngine::new(), kind));

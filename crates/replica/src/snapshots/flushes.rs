@@ -1,10 +1,10 @@
 //! Schedules flushes for an engine that persists its own state and so needs no snapshot files.
 
-use super::ReplayCost;
+use super::LogReplayCost;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_consensus::{Configuration, Index, SnapshotMark};
+use quorate_consensus::{Index, MembershipConfig, SnapshotMetadata};
 use quorate_env::Mono;
 
 use crate::effects::FatalError;
@@ -23,10 +23,10 @@ const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
 const TIDIED_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(crate) struct FlushScheduler {
+pub(crate) struct EngineFlushScheduler {
     /// The Raft configuration after each membership change that the engine has not yet made
     /// durable.
-    pub(super) configurations: VecDeque<(Index, Configuration)>,
+    pub(super) configurations: VecDeque<(Index, MembershipConfig)>,
     pub(super) durable: Index,
     /// The applied index at the last request for a flush.
     checkpoint: Index,
@@ -34,10 +34,10 @@ pub(crate) struct FlushScheduler {
     retry_at: Mono,
     /// When the engine was last asked to reclaim disk space.
     tidied_at: Option<Mono>,
-    pub(super) replay: ReplayCost,
+    pub(super) replay: LogReplayCost,
 }
 
-impl FlushScheduler {
+impl EngineFlushScheduler {
     /// Compacts the Raft log if the engine's durable index has advanced.
     pub(super) fn engine_worked(&mut self, on: &mut ReplicaContext) -> Result<(), FatalError> {
         let index = Index(on.keyspace().engine().durable_applied());
@@ -50,7 +50,7 @@ impl FlushScheduler {
         let Some(group) = on.group() else { return Ok(()) };
         let configuration = changed.or_else(|| group.snapshot().map(|it| it.configuration.clone()));
         if let (Some(term), Some(configuration)) = (group.term_at(index), configuration) {
-            on.offer_to_members(&SnapshotMark { index, term, configuration });
+            on.offer_to_members(&SnapshotMetadata { index, term, configuration });
             on.cut_log(index)?;
             tracing::debug!(index = index.0, "engine flushed");
         }
@@ -89,7 +89,7 @@ impl FlushScheduler {
         let frees = share.takes_too_much() && is_time && applied > self.checkpoint;
         if full || log_bytes.max(self.replay.bytes()) > limit || frees {
             (self.checkpoint, self.replay, self.retry_at) =
-                (applied, ReplayCost::default(), now + RETRY);
+                (applied, LogReplayCost::default(), now + RETRY);
             on.machine.flush_soon();
             on.start_engine_work();
         }

@@ -1,18 +1,18 @@
 //! Creates snapshot files for an engine that keeps its state only in memory.
 
-use super::ReplayCost;
+use super::LogReplayCost;
 use std::time::Duration;
 
 use quorate_api::size;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
-use quorate_consensus::{Group, Index, SnapshotMark};
+use quorate_consensus::{Group, Index, SnapshotMetadata};
 use quorate_env::Mono;
 
 use super::file::{check, write};
 use super::pace::{EarlySnapshotPacer, LogAndStateSizes};
 use crate::effects::FatalError;
-use crate::jobs::JobResult;
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::snapshots::disk_share::{RETRY, snapshot_bytes};
 
@@ -47,7 +47,7 @@ pub(crate) struct SnapshotFileMaker {
     /// The size of the newest snapshot file.
     pub(crate) bytes: u64,
     pub(crate) made: u64,
-    pub(super) replay: ReplayCost,
+    pub(super) replay: LogReplayCost,
 }
 
 impl SnapshotFileMaker {
@@ -120,9 +120,10 @@ impl SnapshotFileMaker {
             return;
         };
         self.making = Some(on.keyspace().engine().stats().payload_bytes);
-        self.replay = ReplayCost::default();
+        self.replay = LogReplayCost::default();
         self.pace.begin(on.now());
-        let mark = SnapshotMark { index, term, configuration: on.machine.configuration().clone() };
+        let mark =
+            SnapshotMetadata { index, term, configuration: on.machine.configuration().clone() };
         if planted::is(Planted::LogCutTooEarly)
             && let Some(group) = &mut on.group
         {
@@ -132,14 +133,14 @@ impl SnapshotFileMaker {
         let store = self.store.clone();
         on.jobs.run(&*on.lanes.snapshot_make, move || {
             let result = write(&store, &mark, &*view);
-            JobResult::Made(mark, result)
+            BackgroundJobResult::Made(mark, result)
         });
     }
 
     pub(crate) fn written(
         &mut self,
         on: &mut ReplicaContext,
-        mark: &SnapshotMark,
+        mark: &SnapshotMetadata,
         result: Result<u64, SnapshotError>,
     ) -> Result<(), FatalError> {
         let state_bytes = self.making.take().unwrap_or_default();
@@ -178,7 +179,7 @@ impl SnapshotFileMaker {
         }
         self.checked_at = Some(now);
         let store = self.store.clone();
-        let check = move || JobResult::Checked(index, check(&store, index));
+        let check = move || BackgroundJobResult::Checked(index, check(&store, index));
         on.jobs.run(&*on.lanes.old_entries, check);
     }
 

@@ -9,19 +9,21 @@ use bytes::Bytes;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::snapshot::{CompletedTransfer, Piece, Receiver, SnapshotStore, encode_done};
-use quorate_consensus::{Index, NodeId, SnapshotMark};
+use quorate_consensus::snapshot::{
+    CompletedTransfer, Receiver, SnapshotStore, SnapshotTransferPiece, encode_done,
+};
+use quorate_consensus::{Index, NodeId, SnapshotMetadata};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-use self::landing::{ReceiveStorage, SnapshotSink};
+use self::landing::{IncomingSnapshotStorage, SnapshotSink};
 use super::file::RestoredState;
 use super::planted::overlay;
 use crate::effects::FatalError;
 use crate::frames::Frame;
-use crate::jobs::JobResult;
+use crate::jobs::BackgroundJobResult;
 use crate::local::{ReplicaContext, reserve};
-use crate::memory_share::MemoryShare;
+use crate::memory_share::ReplicaMemoryBudget;
 use crate::snapshots::receiving::landing::ReceiveError;
 use crate::snapshots::{PersistenceMode, REPORTS_FORMAT};
 
@@ -60,7 +62,7 @@ struct IncomingTransfer {
 }
 
 pub(crate) struct SnapshotReceiver {
-    site: Arc<ReceiveStorage>,
+    site: Arc<IncomingSnapshotStorage>,
     receiver: Arc<Mutex<Receiver<SnapshotSink>>>,
     incoming: Option<IncomingTransfer>,
     /// The received bytes of the incoming snapshot, and its size if known.
@@ -76,16 +78,16 @@ impl SnapshotReceiver {
         let (factory, engine_dir) =
             (Arc::clone(&on.settings.factory), on.settings.engine_dir.clone());
         let is_durable = on.keyspace().engine().is_durable();
-        let site = Arc::new(ReceiveStorage { store, factory, engine_dir, is_durable });
+        let site = Arc::new(IncomingSnapshotStorage { store, factory, engine_dir, is_durable });
         let (receiver, incoming, arriving, restored, answer) = Default::default();
         Self { site, receiver, incoming, arriving, restored, answer, installed: 0 }
     }
 
     /// Queues a snapshot piece from the leader for the worker thread. Returns true if the piece was
-    /// queued, in which case [`JobResult::PieceTaken`] follows.
+    /// queued, in which case [`BackgroundJobResult::PieceTaken`] follows.
     pub(crate) fn take_piece(&mut self, on: &ReplicaContext, from: NodeId, payload: Bytes) -> bool {
         let payload_bytes = payload.len();
-        let piece = match Piece::decode(payload) {
+        let piece = match SnapshotTransferPiece::decode(payload) {
             Ok(piece) if piece.group == on.id => piece,
             _ => {
                 tracing::warn!(
@@ -113,12 +115,12 @@ impl SnapshotReceiver {
             drop(piece);
             // Report the piece before restoring the state, so that the node accepts pieces of the
             // next snapshot meanwhile.
-            jobs.tell(JobResult::PieceTaken(payload_bytes));
+            jobs.tell(BackgroundJobResult::PieceTaken(payload_bytes));
             let Some(taken) = taken.transpose() else { return };
             let restored = taken.and_then(|(arrival, landing)| {
                 site.finish(landing, arrival.index, memory_max).map(|it| (arrival, it))
             });
-            jobs.tell(JobResult::Received { from, transfer, restored });
+            jobs.tell(BackgroundJobResult::Received { from, transfer, restored });
         }));
         true
     }
@@ -132,7 +134,7 @@ impl SnapshotReceiver {
         let receiver = Arc::clone(&self.receiver);
         on.jobs.run(&*on.lanes.snapshot_receive, move || {
             let offset = lock(&receiver).offset_of(from, transfer);
-            JobResult::TransferAt { to: from, transfer, offset }
+            BackgroundJobResult::TransferAt { to: from, transfer, offset }
         });
     }
 
@@ -248,7 +250,7 @@ impl SnapshotReceiver {
     pub(crate) fn take_accepted(
         &mut self,
         on: &ReplicaContext,
-        mark: &SnapshotMark,
+        mark: &SnapshotMetadata,
     ) -> Result<Keyspace, FatalError> {
         let Some(restored) = self.restored.take().filter(|restored| restored.mark == *mark) else {
             let index = mark.index;
@@ -276,7 +278,7 @@ fn report(on: &ReplicaContext, (to, transfer): (NodeId, u64), refusal: String) {
 /// own state. A larger state would probably get the process killed repeatedly, with no message that
 /// explains why.
 fn memory_max(on: &ReplicaContext) -> u64 {
-    let others = on.memory_share.as_ref().map_or(0, MemoryShare::others_data);
+    let others = on.memory_share.as_ref().map_or(0, ReplicaMemoryBudget::others_data);
     memory_max_beside(others, on.own_memory_limit(), on.keyspace().used_bytes())
 }
 

@@ -9,14 +9,14 @@ use bytes::Bytes;
 use quorate_api::size;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::snapshot::{Piece, decode_done};
-use quorate_consensus::{NodeId, SnapshotMark};
+use quorate_consensus::snapshot::{SnapshotTransferPiece, decode_done};
+use quorate_consensus::{NodeId, SnapshotMetadata};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
 
 use crate::effects::FatalError;
 use crate::frames::Frame;
-use crate::jobs::JobResult;
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::scrub::Scrubber;
 use crate::snapshots::PersistenceMode;
@@ -37,7 +37,7 @@ const ASKED_EVERY: Duration = Duration::from_millis(500);
 /// A snapshot transfer to one member.
 struct OutgoingTransfer {
     to: NodeId,
-    mark: SnapshotMark,
+    mark: SnapshotMetadata,
     transfer: u64,
     source: Arc<Mutex<SnapshotSource>>,
     reading: bool,
@@ -63,7 +63,8 @@ impl OutgoingTransfer {
                 self.window.take_unsent()
         {
             let (group, term, bytes) = (on.id, on.term(), bytes.clone());
-            let piece = Piece { group, term, index, transfer, offset, total_bytes, bytes };
+            let piece =
+                SnapshotTransferPiece { group, term, index, transfer, offset, total_bytes, bytes };
             if !on.links.send(to, LinkKind::Bulk, FrameKind::Snapshot, &|out| piece.encode(out)) {
                 self.asks_at = Some(on.now());
             }
@@ -162,7 +163,7 @@ impl SnapshotSender {
         &mut self,
         on: &mut ReplicaContext,
         durability: &mut PersistenceMode,
-        (to, mark): (NodeId, SnapshotMark),
+        (to, mark): (NodeId, SnapshotMetadata),
         is_doubted: bool,
     ) {
         let now = on.now();
@@ -235,7 +236,7 @@ impl SnapshotSender {
             let (source, transfer) = (Arc::clone(&sending.source), sending.transfer);
             on.jobs.run(&*on.lanes.old_entries, move || {
                 let piece = source.lock().unwrap_or_else(PoisonError::into_inner).next_piece();
-                JobResult::Piece { transfer, piece }
+                BackgroundJobResult::Piece { transfer, piece }
             });
         }
         any

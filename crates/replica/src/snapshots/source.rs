@@ -1,8 +1,10 @@
 //! Produces the pieces of an outgoing snapshot, from a snapshot file or from a view of the state.
 
 use bytes::Bytes;
-use quorate_consensus::snapshot::{PIECE_BYTES, PieceSource, SnapshotEncoder, SnapshotError};
-use quorate_consensus::{GroupId, SnapshotMark};
+use quorate_consensus::snapshot::{
+    PIECE_BYTES, SnapshotEncoder, SnapshotError, SnapshotPieceReader,
+};
+use quorate_consensus::{GroupId, SnapshotMetadata};
 use quorate_engine::EngineError;
 use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::Export;
@@ -26,9 +28,9 @@ pub(crate) enum PieceReadError {
 /// Where a snapshot's pieces come from.
 pub(super) enum SnapshotSource {
     /// This node's snapshot file.
-    File(PieceSource),
+    File(SnapshotPieceReader),
     /// The state as it was when the transfer began.
-    View(Box<ViewEncoder>),
+    View(Box<StreamingSnapshotEncoder>),
 }
 
 impl SnapshotSource {
@@ -45,7 +47,7 @@ impl SnapshotSource {
 }
 
 /// Encodes a snapshot from a view of the state, piece by piece, during the transfer.
-pub(super) struct ViewEncoder {
+pub(super) struct StreamingSnapshotEncoder {
     export: Export,
     encoder: SnapshotEncoder,
     /// The encoded bytes. The first `taken` bytes have already been returned as pieces.
@@ -56,8 +58,8 @@ pub(super) struct ViewEncoder {
     over: bool,
 }
 
-impl ViewEncoder {
-    pub(super) fn new(group: GroupId, keyspace: &Keyspace, mark: &SnapshotMark) -> Self {
+impl StreamingSnapshotEncoder {
+    pub(super) fn new(group: GroupId, keyspace: &Keyspace, mark: &SnapshotMetadata) -> Self {
         let (encoder, pending) = SnapshotEncoder::start(group, mark);
         let export = Export::new(keyspace.view());
         Self { export, encoder, pending, taken: 0, stream: Vec::new(), offset: 0, over: false }
@@ -92,7 +94,7 @@ impl ViewEncoder {
 
 #[cfg(test)]
 mod tests {
-    use quorate_consensus::{Configuration, Index, Term};
+    use quorate_consensus::{Index, MembershipConfig, Term};
     use quorate_engine::MemoryEngine;
     use quorate_keyspace::Moment;
 
@@ -105,9 +107,9 @@ mod tests {
         keyspace.begin(Moment { index: 1, timestamp_ms: 1, seed: 0 });
         keyspace.system_put(RECOVERED, vec![7; 8 * PIECE_BYTES].into()).unwrap();
         keyspace.finish().unwrap();
-        let configuration = Configuration::default();
-        let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
-        let mut source = ViewEncoder::new(GroupId(1), &keyspace, &mark);
+        let configuration = MembershipConfig::default();
+        let mark = SnapshotMetadata { index: Index(1), term: Term(1), configuration };
+        let mut source = StreamingSnapshotEncoder::new(GroupId(1), &keyspace, &mark);
         let (mut end, mut total_bytes) = (0, u64::MAX);
         while let Some(piece) = source.next_piece().unwrap() {
             assert_eq!((piece.offset, total_bytes), (end, u64::MAX));

@@ -11,7 +11,7 @@ use quorate_env::Mono;
 
 use crate::read::followers::BlockedReads;
 use crate::session::ReplyHandle;
-use crate::tickets::message::TicketEpoch;
+use crate::tickets::message::BlockedClientRegistrationEpoch;
 
 /// The memory limit for one node's blocked commands. The leader stores the commands of all nodes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -32,14 +32,14 @@ fn weight(bytes: usize, keys: usize) -> usize {
 
 /// The progress of registering this node's tickets with a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum RegistrationStage {
+pub(super) enum LeaderRegistrationState {
     /// No leader has the tickets, as far as this node knows.
     #[default]
     Away,
     /// This leader has requested the tickets. This node registers them once it has applied `index`.
-    Called { leader: NodeId, epoch: TicketEpoch, index: Index },
+    Called { leader: NodeId, epoch: BlockedClientRegistrationEpoch, index: Index },
     /// The tickets are registered with this leader, and each new ticket is sent to it immediately.
-    With { leader: NodeId, epoch: TicketEpoch },
+    With { leader: NodeId, epoch: BlockedClientRegistrationEpoch },
 }
 
 /// Why a client no longer waits.
@@ -84,9 +84,9 @@ pub(super) enum BlockedClientState {
 
 /// A leader's probe that this member has passed on to the router of the client's node.
 #[derive(Debug)]
-pub(super) struct RelayedProbe {
+pub(super) struct RelayedLivenessProbe {
     pub(super) leader: NodeId,
-    pub(super) epoch: TicketEpoch,
+    pub(super) epoch: BlockedClientRegistrationEpoch,
     pub(super) answer: RemoteAnswer,
 }
 
@@ -116,8 +116,8 @@ pub(crate) struct BlockedClients {
     deadlines: BTreeSet<(Mono, u64)>,
     /// The tickets in the state `Withdrawing`.
     withdrawing: BTreeSet<u64>,
-    pub(super) remote_checks: BTreeMap<u64, RelayedProbe>,
-    pub(super) stage: RegistrationStage,
+    pub(super) remote_checks: BTreeMap<u64, RelayedLivenessProbe>,
+    pub(super) stage: LeaderRegistrationState,
     /// Blocked reads of streams. They remove nothing, so they need no tickets.
     pub(crate) followers: BlockedReads,
     asked_at: Option<Mono>,
@@ -294,7 +294,7 @@ impl BlockedClients {
     /// Returns true, and records the time, if this node should now send `Ask` to the leader.
     pub(super) fn asks_again(&mut self, now: Mono) -> bool {
         let waits = |at: Mono| now.since(at) < ASK_PAUSE;
-        if self.stage != RegistrationStage::Away || self.asked_at.is_some_and(waits) {
+        if self.stage != LeaderRegistrationState::Away || self.asked_at.is_some_and(waits) {
             return false;
         }
         self.asked_at = Some(now);

@@ -1,17 +1,17 @@
 //! Registers the blocked commands of all nodes in the leader's queue, and removes them again.
 
 use bytes::Bytes;
-use quorate_consensus::codec::{DecodeError, Reader};
+use quorate_consensus::codec::{DecodeError, WireReader};
 use quorate_consensus::{NodeId, ReplicationProgress};
 
 use super::BlockedCommandTracker;
-use super::clients::RegistrationStage;
-use super::message::{TicketEpoch, TicketMessage};
+use super::clients::LeaderRegistrationState;
+use super::message::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
 use crate::local::ReplicaContext;
 
 /// Decodes a list of tickets with their commands: `(ticket | command)*`.
 fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
-    let mut reader = Reader::new(tickets);
+    let mut reader = WireReader::new(tickets);
     let mut all = Vec::new();
     while reader.left() > 0 {
         all.push((reader.varint()?, reader.bytes()?));
@@ -31,7 +31,7 @@ impl BlockedCommandTracker {
         let Some(group) = on.group() else { return };
         let (term, index) = (group.term(), group.last().0);
         let epoch = self.queue.begin_epoch(node, term, on.machine.keyspace_mut());
-        self.say_about(on, node, index, TicketMessage::Call { epoch, index });
+        self.say_about(on, node, index, BlockedCommandMessage::Call { epoch, index });
     }
 
     /// Asks all members to register their tickets, because a new leader's queue is empty.
@@ -45,7 +45,7 @@ impl BlockedCommandTracker {
         &mut self,
         on: &mut ReplicaContext,
         from: NodeId,
-        epoch: TicketEpoch,
+        epoch: BlockedClientRegistrationEpoch,
         tickets: Bytes,
     ) {
         if !on.is_leading() || !self.queue.is_current(from, epoch) {
@@ -73,7 +73,7 @@ impl BlockedCommandTracker {
         &mut self,
         on: &mut ReplicaContext,
         from: NodeId,
-        epoch: TicketEpoch,
+        epoch: BlockedClientRegistrationEpoch,
         ticket: u64,
     ) {
         if !on.is_leading() || !self.queue.is_current(from, epoch) {
@@ -85,7 +85,7 @@ impl BlockedCommandTracker {
             _ => on.applied(),
         };
         self.queue.leave(ticket, on.machine.keyspace_mut());
-        self.say_about(on, from, index, TicketMessage::Forgotten { ticket, index });
+        self.say_about(on, from, index, BlockedCommandMessage::Forgotten { ticket, index });
     }
 
     /// Clears the queue when this node loses leadership. Only this node could make attempts for its
@@ -117,11 +117,11 @@ impl BlockedCommandTracker {
     /// clients until it registers them again. If it was the leader, this node must register again.
     pub(crate) fn member_lost(&mut self, on: &mut ReplicaContext, node: NodeId) {
         self.queue.forget_node(node, on.machine.keyspace_mut());
-        if let RegistrationStage::Called { leader, .. } | RegistrationStage::With { leader, .. } =
-            self.clients.stage
+        if let LeaderRegistrationState::Called { leader, .. }
+        | LeaderRegistrationState::With { leader, .. } = self.clients.stage
             && leader == node
         {
-            self.clients.stage = RegistrationStage::Away;
+            self.clients.stage = LeaderRegistrationState::Away;
         }
     }
 }

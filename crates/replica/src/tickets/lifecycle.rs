@@ -15,14 +15,15 @@ use quorate_keyspace::{awaited_keys, blocked_on};
 
 use super::BlockedCommandTracker;
 use super::clients::{
-    BlockedClientState, BlockedRequest, RegistrationStage, RelayedProbe, UnblockReason,
+    BlockedClientState, BlockedRequest, LeaderRegistrationState, RelayedLivenessProbe,
+    UnblockReason,
 };
-use super::message::{TicketEpoch, TicketMessage};
+use super::message::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
 use crate::availability::shutting_down;
 use crate::entry::{self, Part};
 use crate::local::ReplicaContext;
 use crate::rights;
-use crate::session::{Pipeline, ReplyHandle};
+use crate::session::{ReplyHandle, SharedSessionState};
 
 /// How long a client waits for a majority to decide whether an element was popped for the client.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -74,9 +75,9 @@ impl BlockedCommandTracker {
         }
         self.clients.enter(ticket, waiter, BlockedRequest { part, keys, until });
         match self.clients.stage {
-            RegistrationStage::Away => self.ask_for_call(on),
-            RegistrationStage::Called { .. } => {}
-            RegistrationStage::With { .. } => self.hand_in(on, vec![ticket]),
+            LeaderRegistrationState::Away => self.ask_for_call(on),
+            LeaderRegistrationState::Called { .. } => {}
+            LeaderRegistrationState::With { .. } => self.hand_in(on, vec![ticket]),
         }
     }
 
@@ -86,7 +87,7 @@ impl BlockedCommandTracker {
         if self.clients.asks_again(on.now())
             && let Some(leader) = on.leader()
         {
-            self.say(on, leader, TicketMessage::Ask);
+            self.say(on, leader, BlockedCommandMessage::Ask);
         }
     }
 
@@ -96,12 +97,12 @@ impl BlockedCommandTracker {
         &mut self,
         on: &mut ReplicaContext,
         leader: NodeId,
-        epoch: TicketEpoch,
+        epoch: BlockedClientRegistrationEpoch,
         index: Index,
     ) {
         // Accept a later term too, because this node may not have learned of that term yet.
         if epoch.term >= on.term() {
-            self.clients.stage = RegistrationStage::Called { leader, epoch, index };
+            self.clients.stage = LeaderRegistrationState::Called { leader, epoch, index };
             on.wake();
         }
     }
@@ -111,13 +112,15 @@ impl BlockedCommandTracker {
         &mut self,
         on: &mut ReplicaContext,
         leader: NodeId,
-        epoch: TicketEpoch,
+        epoch: BlockedClientRegistrationEpoch,
         ticket: u64,
     ) {
         match self.clients.presence(ticket) {
             Presence::Known(is_present) => self.report(on, (leader, epoch), ticket, is_present),
             Presence::Asked(answer) => {
-                self.clients.remote_checks.insert(ticket, RelayedProbe { leader, epoch, answer });
+                self.clients
+                    .remote_checks
+                    .insert(ticket, RelayedLivenessProbe { leader, epoch, answer });
             }
         }
     }
@@ -126,19 +129,19 @@ impl BlockedCommandTracker {
     fn report(
         &mut self,
         on: &mut ReplicaContext,
-        (leader, epoch): (NodeId, TicketEpoch),
+        (leader, epoch): (NodeId, BlockedClientRegistrationEpoch),
         ticket: u64,
         is_present: bool,
     ) {
         let message = match self.clients.state(ticket) {
             Some(BlockedClientState::Registered) if is_present => {
-                TicketMessage::Present { epoch, ticket }
+                BlockedCommandMessage::Present { epoch, ticket }
             }
             Some(BlockedClientState::Registered) => {
                 return self.end_wait(on, ticket, UnblockReason::Disconnected);
             }
             // This node has given up on the command, for example after installing a snapshot.
-            None => TicketMessage::Back { epoch, ticket },
+            None => BlockedCommandMessage::Back { epoch, ticket },
             Some(BlockedClientState::Unregistered | BlockedClientState::Withdrawing { .. }) => {
                 return;
             }
@@ -166,13 +169,13 @@ impl BlockedCommandTracker {
     fn advance_stage(&mut self, on: &mut ReplicaContext) -> bool {
         let (applied, term) = (on.applied(), on.term());
         match self.clients.stage {
-            RegistrationStage::Called { leader, epoch, index } if epoch.term >= term => {
+            LeaderRegistrationState::Called { leader, epoch, index } if epoch.term >= term => {
                 let is_early = applied < index;
                 let is_early = is_early && !planted::is(Planted::TicketsHandedInEarly);
                 if is_early {
                     return false;
                 }
-                self.clients.stage = RegistrationStage::With { leader, epoch };
+                self.clients.stage = LeaderRegistrationState::With { leader, epoch };
                 // No earlier attempt can follow, so release the ended waits instead of registering
                 // them.
                 for (ticket, how) in self.clients.unregister_all() {
@@ -182,15 +185,16 @@ impl BlockedCommandTracker {
                 self.hand_in(on, all);
                 true
             }
-            RegistrationStage::Called { epoch, .. } | RegistrationStage::With { epoch, .. }
+            LeaderRegistrationState::Called { epoch, .. }
+            | LeaderRegistrationState::With { epoch, .. }
                 if epoch.term < term =>
             {
-                self.clients.stage = RegistrationStage::Away;
+                self.clients.stage = LeaderRegistrationState::Away;
                 false
             }
-            RegistrationStage::Called { .. }
-            | RegistrationStage::With { .. }
-            | RegistrationStage::Away => {
+            LeaderRegistrationState::Called { .. }
+            | LeaderRegistrationState::With { .. }
+            | LeaderRegistrationState::Away => {
                 let over = self.clients.withdrawn(applied);
                 let any = !over.is_empty();
                 over.into_iter().for_each(|(ticket, how)| self.release(on, ticket, how));
@@ -203,7 +207,9 @@ impl BlockedCommandTracker {
     fn hand_in(&mut self, on: &mut ReplicaContext, tickets: Vec<u64>) {
         let mut tickets = tickets.into_iter().peekable();
         while tickets.peek().is_some() {
-            let RegistrationStage::With { leader, epoch } = self.clients.stage else { return };
+            let LeaderRegistrationState::With { leader, epoch } = self.clients.stage else {
+                return;
+            };
             let mut bytes = Vec::new();
             while bytes.len() < FRAME_BYTES
                 && let Some(ticket) = tickets.next()
@@ -213,8 +219,9 @@ impl BlockedCommandTracker {
                     put_bytes(&mut bytes, part);
                 }
             }
-            if !self.say(on, leader, TicketMessage::HandIn { epoch, tickets: bytes.into() }) {
-                self.clients.stage = RegistrationStage::Away;
+            if !self.say(on, leader, BlockedCommandMessage::HandIn { epoch, tickets: bytes.into() })
+            {
+                self.clients.stage = LeaderRegistrationState::Away;
             }
         }
     }
@@ -238,19 +245,19 @@ impl BlockedCommandTracker {
     }
 
     /// Ends the waits of `pipeline`, whose client has disconnected.
-    pub(crate) fn session_left(&mut self, on: &mut ReplicaContext, pipeline: &Pipeline) {
+    pub(crate) fn session_left(&mut self, on: &mut ReplicaContext, pipeline: &SharedSessionState) {
         for ticket in pipeline.tickets() {
             self.end_wait(on, ticket, UnblockReason::Disconnected);
         }
     }
 
     /// True if a leader has a ticket of this pipeline, or had one that it may have attempted.
-    pub(crate) fn may_be_served(&self, pipeline: &Pipeline) -> bool {
+    pub(crate) fn may_be_served(&self, pipeline: &SharedSessionState) -> bool {
         pipeline.tickets().into_iter().any(|ticket| self.clients.is_registered(ticket))
     }
 
     /// Ends the waits of this pipeline as if they had timed out.
-    pub(crate) fn cut_short(&mut self, on: &mut ReplicaContext, pipeline: &Pipeline) {
+    pub(crate) fn cut_short(&mut self, on: &mut ReplicaContext, pipeline: &SharedSessionState) {
         for ticket in pipeline.tickets() {
             self.end_wait(on, ticket, UnblockReason::TimeOut);
         }
@@ -286,10 +293,10 @@ impl BlockedCommandTracker {
             Some(BlockedClientState::Registered) => self.clients.withdraw(ticket, how, on.now()),
             Some(BlockedClientState::Withdrawing { .. }) | None => return,
         }
-        if let RegistrationStage::With { leader, epoch } = self.clients.stage
-            && !self.say(on, leader, TicketMessage::Back { epoch, ticket })
+        if let LeaderRegistrationState::With { leader, epoch } = self.clients.stage
+            && !self.say(on, leader, BlockedCommandMessage::Back { epoch, ticket })
         {
-            self.clients.stage = RegistrationStage::Away;
+            self.clients.stage = LeaderRegistrationState::Away;
         }
         on.wake();
     }

@@ -1,19 +1,19 @@
 //! Encodes the messages that a node and the leader exchange about blocked commands.
 
 use bytes::Bytes;
-use quorate_consensus::codec::{DecodeError, Reader, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_varint};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, Term};
 
 /// Identifies one request of a leader that a node register its tickets. A new epoch cancels the
 /// node's earlier registrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TicketEpoch {
+pub struct BlockedClientRegistrationEpoch {
     pub(crate) term: Term,
     pub(crate) number: u64,
 }
 
-impl TicketEpoch {
+impl BlockedClientRegistrationEpoch {
     fn put(self, out: &mut Vec<u8>) {
         put_varint(out, self.term.0);
         put_varint(out, self.number);
@@ -25,31 +25,31 @@ impl TicketEpoch {
         put_varint(out, ticket);
     }
 
-    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+    fn read(reader: &mut WireReader) -> Result<Self, DecodeError> {
         Ok(Self { term: Term(reader.varint()?), number: reader.varint()? })
     }
 }
 
 /// A message about blocked commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TicketMessage {
+pub enum BlockedCommandMessage {
     /// To the leader: this node has blocked clients, but has received no `Call` for their tickets.
     Ask,
     /// From the leader: register your clients' tickets once you have applied `index`.
-    Call { epoch: TicketEpoch, index: Index },
+    Call { epoch: BlockedClientRegistrationEpoch, index: Index },
     /// To the leader: registers tickets, each with its encoded command.
-    HandIn { epoch: TicketEpoch, tickets: Bytes },
+    HandIn { epoch: BlockedClientRegistrationEpoch, tickets: Bytes },
     /// To the leader: the client of `ticket` no longer waits.
-    Back { epoch: TicketEpoch, ticket: u64 },
+    Back { epoch: BlockedClientRegistrationEpoch, ticket: u64 },
     /// From the leader: no entry after `index` contains an attempt for `ticket`.
     Forgotten { ticket: u64, index: Index },
     /// From the leader, since format 6: check whether the client of `ticket` is connected.
-    Probe { epoch: TicketEpoch, ticket: u64 },
+    Probe { epoch: BlockedClientRegistrationEpoch, ticket: u64 },
     /// To the leader: the client of `ticket` was connected after the probe arrived.
-    Present { epoch: TicketEpoch, ticket: u64 },
+    Present { epoch: BlockedClientRegistrationEpoch, ticket: u64 },
 }
 
-impl TicketMessage {
+impl BlockedCommandMessage {
     /// Returns the link for this message. Registrations and withdrawals share one link, which keeps
     /// their order. A probe must not wait behind large entries, because writes wait for its answer.
     pub(super) fn link(&self) -> LinkKind {
@@ -84,16 +84,31 @@ impl TicketMessage {
         }
     }
 
-    /// Reads what [`TicketMessage::encode`] wrote.
-    pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+    /// Reads what [`BlockedCommandMessage::encode`] wrote.
+    pub fn decode(reader: &mut WireReader) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             1 => Self::Ask,
-            2 => Self::Call { epoch: TicketEpoch::read(reader)?, index: Index(reader.varint()?) },
-            3 => Self::HandIn { epoch: TicketEpoch::read(reader)?, tickets: reader.rest() },
-            4 => Self::Back { epoch: TicketEpoch::read(reader)?, ticket: reader.varint()? },
+            2 => Self::Call {
+                epoch: BlockedClientRegistrationEpoch::read(reader)?,
+                index: Index(reader.varint()?),
+            },
+            3 => Self::HandIn {
+                epoch: BlockedClientRegistrationEpoch::read(reader)?,
+                tickets: reader.rest(),
+            },
+            4 => Self::Back {
+                epoch: BlockedClientRegistrationEpoch::read(reader)?,
+                ticket: reader.varint()?,
+            },
             5 => Self::Forgotten { ticket: reader.varint()?, index: Index(reader.varint()?) },
-            6 => Self::Probe { epoch: TicketEpoch::read(reader)?, ticket: reader.varint()? },
-            7 => Self::Present { epoch: TicketEpoch::read(reader)?, ticket: reader.varint()? },
+            6 => Self::Probe {
+                epoch: BlockedClientRegistrationEpoch::read(reader)?,
+                ticket: reader.varint()?,
+            },
+            7 => Self::Present {
+                epoch: BlockedClientRegistrationEpoch::read(reader)?,
+                ticket: reader.varint()?,
+            },
             other => return Err(DecodeError::Tag(other.into())),
         })
     }
@@ -105,19 +120,23 @@ mod tests {
 
     #[test]
     fn every_message_comes_back_as_it_was_sent() {
-        let (epoch, index) = (TicketEpoch { term: Term(200), number: 3 }, Index(300));
+        let (epoch, index) =
+            (BlockedClientRegistrationEpoch { term: Term(200), number: 3 }, Index(300));
         for message in [
-            TicketMessage::Ask,
-            TicketMessage::Call { epoch, index },
-            TicketMessage::HandIn { epoch, tickets: Bytes::from_static(b"t") },
-            TicketMessage::Back { epoch, ticket: 1 << 40 },
-            TicketMessage::Forgotten { ticket: 1 << 40, index },
-            TicketMessage::Probe { epoch, ticket: 1 << 40 },
-            TicketMessage::Present { epoch, ticket: 1 << 40 },
+            BlockedCommandMessage::Ask,
+            BlockedCommandMessage::Call { epoch, index },
+            BlockedCommandMessage::HandIn { epoch, tickets: Bytes::from_static(b"t") },
+            BlockedCommandMessage::Back { epoch, ticket: 1 << 40 },
+            BlockedCommandMessage::Forgotten { ticket: 1 << 40, index },
+            BlockedCommandMessage::Probe { epoch, ticket: 1 << 40 },
+            BlockedCommandMessage::Present { epoch, ticket: 1 << 40 },
         ] {
             let mut out = Vec::new();
             message.encode(&mut out);
-            assert_eq!(TicketMessage::decode(&mut Reader::new(out.into())), Ok(message));
+            assert_eq!(
+                BlockedCommandMessage::decode(&mut WireReader::new(out.into())),
+                Ok(message)
+            );
         }
     }
 }

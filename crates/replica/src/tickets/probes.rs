@@ -18,9 +18,9 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 
 use super::BlockedCommandTracker;
-use super::message::{TicketEpoch, TicketMessage};
+use super::message::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
 use super::queue::BlockedCommandQueue;
-use super::waiting::AttemptState;
+use super::waiting::BlockedCommandRetryState;
 use crate::local::ReplicaContext;
 
 /// A draft may always wait this long for a node, and longer if commits are slow.
@@ -38,25 +38,25 @@ const LOST_PROBE_TIMEOUTS: u32 = 5;
 
 /// The leader's probes. A ticket has at most one unanswered probe.
 #[derive(Debug, Default)]
-pub(super) struct LivenessProbes {
+pub(super) struct BlockedClientLivenessProbes {
     /// The node and the send time of each unanswered probe, by ticket.
     unanswered: BTreeMap<u64, (NodeId, Mono)>,
     /// The tickets that may be attempted once without another probe.
     pub(super) confirmed: BTreeSet<u64>,
-    delays: BTreeMap<NodeId, ProbeLatency>,
+    delays: BTreeMap<NodeId, LivenessProbeLatency>,
     /// The shorter of the two latest commit times, so that one slow fsync changes nothing.
     commit_time: Duration,
     latest_commit_time: Option<Duration>,
 }
 
 #[derive(Debug, Default)]
-struct ProbeLatency {
+struct LivenessProbeLatency {
     average: Duration,
     /// The send time of the last measured probe. All probes of one draft count as one measurement.
     measured: Mono,
 }
 
-impl LivenessProbes {
+impl BlockedClientLivenessProbes {
     pub(super) fn forget(&mut self, ticket: u64) {
         self.unanswered.remove(&ticket);
         self.confirmed.remove(&ticket);
@@ -110,7 +110,7 @@ impl BlockedCommandTracker {
             if probes.confirmed.contains(&ticket) {
                 continue;
             }
-            self.say(on, node, TicketMessage::Probe { epoch, ticket });
+            self.say(on, node, BlockedCommandMessage::Probe { epoch, ticket });
             // This node answers for its own clients before `say` returns.
             let BlockedCommandQueue { waiting, probes, .. } = &mut self.queue;
             if waiting.tickets.contains_key(&ticket) && !probes.confirmed.contains(&ticket) {
@@ -134,8 +134,10 @@ impl BlockedCommandTracker {
             let turn = self.queue.waiting.tickets.get(&ticket).map(|it| it.turn);
             if age >= LOST_PROBE_TIMEOUTS * on.election_timeout() {
                 nodes.insert(node);
-            } else if age >= on.election_timeout() && turn == Some(AttemptState::Reserved) {
-                self.queue.set_turn(ticket, AttemptState::Unreachable);
+            } else if age >= on.election_timeout()
+                && turn == Some(BlockedCommandRetryState::Reserved)
+            {
+                self.queue.set_turn(ticket, BlockedCommandRetryState::Unreachable);
             }
         }
         nodes.into_iter().for_each(|node| self.call_for_tickets(on, node));
@@ -146,7 +148,7 @@ impl BlockedCommandTracker {
         &mut self,
         on: &ReplicaContext,
         from: NodeId,
-        epoch: TicketEpoch,
+        epoch: BlockedClientRegistrationEpoch,
         ticket: u64,
     ) {
         let queue = &mut self.queue;
@@ -155,8 +157,11 @@ impl BlockedCommandTracker {
         if let Some((_, sent_at)) = queue.probes.unanswered.remove(&ticket) {
             queue.probes.record_delay(from, sent_at, on.now());
         }
-        if matches!(turn, AttemptState::Reserved | AttemptState::Unreachable) {
-            queue.set_turn(ticket, AttemptState::Free);
+        if matches!(
+            turn,
+            BlockedCommandRetryState::Reserved | BlockedCommandRetryState::Unreachable
+        ) {
+            queue.set_turn(ticket, BlockedCommandRetryState::Free);
             if queue.waiting.heard(ticket).is_none() {
                 return;
             }
@@ -183,17 +188,17 @@ impl BlockedCommandQueue {
         for &ticket in tickets {
             if self.probes.unanswered.contains_key(&ticket) {
                 self.ready.remove(&ticket);
-                self.set_turn(ticket, AttemptState::Reserved);
+                self.set_turn(ticket, BlockedCommandRetryState::Reserved);
             } else if !self.ready.contains(&ticket) {
                 self.probes.confirmed.remove(&ticket);
             }
         }
     }
 
-    fn set_turn(&mut self, ticket: u64, turn: AttemptState) {
+    fn set_turn(&mut self, ticket: u64, turn: BlockedCommandRetryState) {
         if let Some(of_ticket) = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket) {
             of_ticket.turn = turn;
-            of_ticket.reservations += u32::from(turn == AttemptState::Reserved);
+            of_ticket.reservations += u32::from(turn == BlockedCommandRetryState::Reserved);
             self.stirred.extend(of_ticket.keys.iter().cloned());
         }
     }

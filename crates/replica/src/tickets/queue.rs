@@ -8,11 +8,11 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{NodeId, Term};
 use quorate_keyspace::{AwaitedKind, BlockedOn, Change, Keyspace, awaited_keys, blocked_on};
 
-use crate::entry::{self, EntryError, WorkEstimate};
-use crate::tickets::message::TicketEpoch;
-use crate::tickets::probes::LivenessProbes;
+use crate::entry::{self, EntryDecodeError, WorkEstimate};
+use crate::tickets::message::BlockedClientRegistrationEpoch;
+use crate::tickets::probes::BlockedClientLivenessProbes;
 use crate::tickets::waiting::{
-    AttemptState, AwaitedKey, BlockedCommandIndex, BlockedCommandRecord,
+    AwaitedKey, BlockedCommandIndex, BlockedCommandRecord, BlockedCommandRetryState,
 };
 
 /// The most attempts (retries of blocked commands) in one log entry.
@@ -33,14 +33,14 @@ const IDLE_ATTEMPT_MS: u64 = 1000;
 
 /// The retries (attempts) of blocked commands that go into the next log entry.
 #[derive(Debug, Default)]
-pub(crate) struct RetryBatch {
+pub(crate) struct BlockedRetryBatch {
     pub(crate) tickets: Vec<u64>,
     /// The attempts, encoded as parts of a log entry.
     pub(crate) parts: Vec<u8>,
     pub(crate) work: WorkEstimate,
 }
 
-impl RetryBatch {
+impl BlockedRetryBatch {
     pub(crate) fn is_empty(&self) -> bool {
         self.tickets.is_empty()
     }
@@ -75,9 +75,9 @@ pub(crate) struct BlockedCommandQueue {
     /// that then left. The next trial includes no attempts, or a long script might restart forever.
     pub(crate) carries_none: bool,
     /// The current registration epoch of each node.
-    pub(super) epochs: BTreeMap<NodeId, TicketEpoch>,
+    pub(super) epochs: BTreeMap<NodeId, BlockedClientRegistrationEpoch>,
     last_epoch: u64,
-    pub(super) probes: LivenessProbes,
+    pub(super) probes: BlockedClientLivenessProbes,
 }
 
 impl BlockedCommandQueue {
@@ -87,16 +87,16 @@ impl BlockedCommandQueue {
         node: NodeId,
         term: Term,
         keyspace: &mut Keyspace,
-    ) -> TicketEpoch {
+    ) -> BlockedClientRegistrationEpoch {
         self.forget_node(node, keyspace);
         self.last_epoch += 1;
-        let epoch = TicketEpoch { term, number: self.last_epoch };
+        let epoch = BlockedClientRegistrationEpoch { term, number: self.last_epoch };
         self.epochs.insert(node, epoch);
         epoch
     }
 
     /// True when `epoch` is the current registration epoch of `node`.
-    pub(crate) fn is_current(&self, node: NodeId, epoch: TicketEpoch) -> bool {
+    pub(crate) fn is_current(&self, node: NodeId, epoch: BlockedClientRegistrationEpoch) -> bool {
         self.epochs.get(&node) == Some(&epoch)
     }
 
@@ -138,7 +138,7 @@ impl BlockedCommandQueue {
         node: NodeId,
         part: &[u8],
         keyspace: &mut Keyspace,
-    ) -> Result<(), EntryError> {
+    ) -> Result<(), EntryDecodeError> {
         let (parts, command) = entry::check_waiting(part)?;
         let args = parts.args(&command);
         let blocked_on =
@@ -166,7 +166,7 @@ impl BlockedCommandQueue {
             part: part.to_vec(),
             keys,
             most,
-            turn: AttemptState::Free,
+            turn: BlockedCommandRetryState::Free,
             reservations: 0,
             may_miss: false,
             goes_first: false,
@@ -288,15 +288,15 @@ impl BlockedCommandQueue {
                 continue;
             }
             left = left.saturating_sub(of_ticket.most);
-            if of_ticket.turn == AttemptState::Free {
+            if of_ticket.turn == BlockedCommandRetryState::Free {
                 self.ready.insert(*ticket);
             }
         }
     }
 
     /// Takes up to `count` attempts for the next entry, the oldest first.
-    pub(crate) fn take_ready(&mut self, count: usize) -> RetryBatch {
-        let mut attempts = RetryBatch::default();
+    pub(crate) fn take_ready(&mut self, count: usize) -> BlockedRetryBatch {
+        let mut attempts = BlockedRetryBatch::default();
         while attempts.tickets.len() < count
             && !is_enough(attempts.work)
             && let Some(ticket) = self.ready.pop_first()
@@ -304,7 +304,7 @@ impl BlockedCommandQueue {
             let Some(of_ticket) = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket) else {
                 continue;
             };
-            (of_ticket.turn, of_ticket.may_miss) = (AttemptState::Attempted, true);
+            (of_ticket.turn, of_ticket.may_miss) = (BlockedCommandRetryState::Attempted, true);
             entry::put_attempt(&mut attempts.parts, ticket, &of_ticket.part);
             attempts.work.add(WorkEstimate::of_parts(&of_ticket.part));
             attempts.tickets.push(ticket);
@@ -330,10 +330,12 @@ impl BlockedCommandQueue {
 
     /// Adds the `carried` tickets, which an entry attempts directly after its pushes, to the
     /// entry's `attempts`. A later attempt for any ticket in `attempts` needs a new probe.
-    pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut RetryBatch) {
+    pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut BlockedRetryBatch) {
         for ticket in carried.iter().filter(|_| !planted::is(Planted::CarriedTwice)) {
             let entry = Arc::make_mut(&mut self.waiting).tickets.entry(*ticket);
-            entry.and_modify(|it| (it.turn, it.may_miss) = (AttemptState::Attempted, false));
+            entry.and_modify(|it| {
+                (it.turn, it.may_miss) = (BlockedCommandRetryState::Attempted, false);
+            });
             self.ready.remove(ticket);
         }
         attempts.tickets.extend(carried);
@@ -353,18 +355,18 @@ impl BlockedCommandQueue {
 
     /// Returns false if a ticket in `attempts` has been suspended or dropped since the attempts
     /// were taken. The node of a dropped ticket was promised that no attempt follows.
-    pub(crate) fn still_wants(&self, attempts: &RetryBatch) -> bool {
+    pub(crate) fn still_wants(&self, attempts: &BlockedRetryBatch) -> bool {
         attempts.tickets.iter().all(|ticket| {
             self.waiting.heard(*ticket).is_some_and(BlockedCommandRecord::is_attempted)
         })
     }
 
     /// Puts `attempts` that were certainly not proposed back into the queue.
-    pub(crate) fn give_back(&mut self, attempts: &RetryBatch) {
+    pub(crate) fn give_back(&mut self, attempts: &BlockedRetryBatch) {
         for ticket in &attempts.tickets {
             let BlockedCommandIndex { tickets, silent, .. } = Arc::make_mut(&mut self.waiting);
             if let Some(of_ticket) = tickets.get_mut(ticket) {
-                of_ticket.turn = AttemptState::Free;
+                of_ticket.turn = BlockedCommandRetryState::Free;
                 if silent.contains(&of_ticket.node) {
                     self.stirred.extend(of_ticket.keys.iter().cloned());
                 } else {
@@ -389,7 +391,7 @@ impl BlockedCommandQueue {
         } else {
             // The command keeps waiting. A later write to one of its keys schedules another
             // attempt.
-            (of_ticket.turn, of_ticket.goes_first) = (AttemptState::Free, false);
+            (of_ticket.turn, of_ticket.goes_first) = (BlockedCommandRetryState::Free, false);
         }
         Some(node)
     }

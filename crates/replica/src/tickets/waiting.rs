@@ -18,7 +18,7 @@ pub(crate) type AwaitedKey = (DbKey, AwaitedKind);
 /// | `Reserved` | the probe stays unanswered for an election timeout | `Unreachable` |
 /// | `Reserved`, `Unreachable` | the client's node answers the probe | `Free` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AttemptState {
+pub(super) enum BlockedCommandRetryState {
     Free,
     Attempted,
     /// Newer blocked commands must leave enough elements for this command.
@@ -35,7 +35,7 @@ pub(crate) struct BlockedCommandRecord {
     pub(super) keys: Vec<AwaitedKey>,
     /// The most elements that the command takes.
     pub(crate) most: u64,
-    pub(super) turn: AttemptState,
+    pub(super) turn: BlockedCommandRetryState,
     /// How often an element was reserved for the command.
     pub(super) reservations: u32,
     /// True if the attempt in progress does not follow a push in the same entry, so that an earlier
@@ -49,7 +49,7 @@ pub(crate) struct BlockedCommandRecord {
 impl BlockedCommandRecord {
     /// Returns whether an attempt exists whose outcome is not known yet.
     pub(super) fn is_attempted(&self) -> bool {
-        self.turn == AttemptState::Attempted
+        self.turn == BlockedCommandRetryState::Attempted
     }
 }
 
@@ -66,14 +66,14 @@ impl BlockedCommandIndex {
     /// Returns the ticket with this number, unless attempts for it are suspended.
     pub(super) fn heard(&self, ticket: u64) -> Option<&BlockedCommandRecord> {
         let is_heard = |it: &&BlockedCommandRecord| {
-            it.turn != AttemptState::Unreachable && !self.silent.contains(&it.node)
+            it.turn != BlockedCommandRetryState::Unreachable && !self.silent.contains(&it.node)
         };
         self.tickets.get(&ticket).filter(is_heard)
     }
 
     /// Returns the ticket with this number, unless it is suspended, reserved or being attempted.
     pub(crate) fn free(&self, ticket: u64) -> Option<&BlockedCommandRecord> {
-        self.heard(ticket).filter(|it| it.turn == AttemptState::Free)
+        self.heard(ticket).filter(|it| it.turn == BlockedCommandRetryState::Free)
     }
 
     pub(crate) fn places_at(&self, key: DbKey) -> impl Iterator<Item = &AwaitedKey> + use<'_> {

@@ -15,17 +15,19 @@ use quorate_consensus::{Group, Index, NodeId, Term};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-use self::lifecycle::{Submission, WaitState};
+use self::lifecycle::{BatchTimeoutState, FirstAttemptOrRetry};
 pub(crate) use self::pending::PendingWrites;
-use crate::entry::{self, Command, EntryCost, Part, WorkEstimate};
-use crate::propose::free_space::GrowthBounds;
+use crate::entry::{self, ApplyDurationClass, Command, Part, WorkEstimate};
+use crate::propose::free_space::EntryGrowthBounds;
 use crate::session::ReplyHandle;
-use crate::tickets::queue::RetryBatch;
-use crate::write::placed::{InterleavedReads, KeysLoadedByWrites, ReadRequirement, each_command};
+use crate::tickets::queue::BlockedRetryBatch;
+use crate::write::placed::{
+    InterleavedReadNeeds, InterleavedReads, KeysLoadedByWrites, each_command,
+};
 
 /// Encoded commands from this node's own sessions, and the waiters that receive the replies.
 #[derive(Debug, Default)]
-pub(crate) struct Batch {
+pub(crate) struct LocalWriteBatch {
     /// The encoded write commands.
     pub(crate) parts: Vec<u8>,
     /// The waiters of the writes and of the reads pipelined between them, in reply order.
@@ -44,15 +46,15 @@ pub(crate) struct Batch {
     pub(crate) since: Mono,
     /// The batch's position in the order of all this node's batches, proposed or forwarded.
     position: u64,
-    pub(crate) submission: Submission,
-    /// The length of `parts`, if [`EntryBatches::encode_in_place`] has moved that buffer into the
-    /// entry.
+    pub(crate) submission: FirstAttemptOrRetry,
+    /// The length of `parts`, if [`NextEntryBatches::encode_in_place`] has moved that buffer into
+    /// the entry.
     moved_bytes: usize,
     /// The batch accepts no more commands, although it is not full.
     is_closed: bool,
 }
 
-impl Batch {
+impl LocalWriteBatch {
     /// Appends one request, which is a command or a transaction of `commands` commands.
     #[inline]
     fn push(&mut self, commands: usize, waiter: ReplyHandle, encode: impl FnOnce(&mut Vec<u8>)) {
@@ -81,7 +83,7 @@ impl Batch {
                 insert_read(
                     &mut half.waiters,
                     &mut half.placed,
-                    ReadPlacement::After,
+                    PipelinedReadOrder::After,
                     waiter,
                     read,
                     true,
@@ -97,7 +99,7 @@ impl Batch {
 
     /// Removes the writes that may grow the data, and returns their waiters. Reads stay beside the
     /// remaining writes.
-    pub(crate) fn take_growing(&mut self) -> Option<LostBatch> {
+    pub(crate) fn take_growing(&mut self) -> Option<LostBatchWaiters> {
         match entry::requests(&self.parts).filter(|(_, part)| part.needs_free_space()).count() {
             0 => None,
             all if all == self.writes() => Some(std::mem::take(self).into()),
@@ -127,7 +129,7 @@ impl Batch {
 
 /// A batch that a member has forwarded to this leader.
 #[derive(Debug)]
-pub(crate) struct InboundBatch {
+pub(crate) struct BatchFromFollower {
     pub(crate) from: NodeId,
     /// The sequence number of the batch's first write. The other writes are numbered consecutively,
     /// so after a split, both members know the number of the second half.
@@ -142,7 +144,7 @@ pub(crate) struct InboundBatch {
     pub(crate) starts_entry: bool,
 }
 
-impl InboundBatch {
+impl BatchFromFollower {
     /// Splits off everything after the first `kept` writes.
     fn split_off(&mut self, kept: usize) -> Self {
         let bytes = entry::requests(&self.parts).take(kept).map(|(bytes, _)| bytes.len()).sum();
@@ -155,17 +157,17 @@ impl InboundBatch {
 
 /// The batches that were removed from the queues to form the next entry.
 #[derive(Debug, Default)]
-pub(crate) struct EntryBatches {
-    pub(crate) attempts: RetryBatch,
+pub(crate) struct NextEntryBatches {
+    pub(crate) attempts: BlockedRetryBatch,
     /// The batch of this node's own sessions.
-    pub(crate) batch: Batch,
+    pub(crate) batch: LocalWriteBatch,
     /// The batches that members have forwarded.
-    pub(crate) inbound: Vec<InboundBatch>,
+    pub(crate) inbound: Vec<BatchFromFollower>,
 }
 
-impl EntryBatches {
+impl NextEntryBatches {
     /// Adds the retries of blocked commands with which the entry begins.
-    pub(crate) fn with_attempts(self, attempts: RetryBatch) -> Self {
+    pub(crate) fn with_attempts(self, attempts: BlockedRetryBatch) -> Self {
         Self { attempts, ..self }
     }
 
@@ -182,7 +184,7 @@ impl EntryBatches {
     /// Encodes the entry without timestamp and seed. Retries of blocked commands (attempts) come
     /// first, because they have waited longest. `carried` is the cost of the attempts that will be
     /// inserted after pushes.
-    pub(crate) fn encode(&self, carried: EntryCost) -> Vec<u8> {
+    pub(crate) fn encode(&self, carried: ApplyDurationClass) -> Vec<u8> {
         let (attempts, parts) = (&self.attempts, &self.batch.parts);
         let inbound: usize = self.inbound.iter().map(|one| one.parts.len() + 32).sum();
         let mut bytes = Vec::with_capacity(
@@ -203,7 +205,7 @@ impl EntryBatches {
     /// Like `encode`, for batches that will never be requeued. If the entry consists of one large
     /// batch, the entry reuses that batch's buffer, because fresh memory costs the event loop more
     /// than moving the bytes.
-    pub(crate) fn encode_in_place(&mut self, carried: EntryCost) -> Vec<u8> {
+    pub(crate) fn encode_in_place(&mut self, carried: ApplyDurationClass) -> Vec<u8> {
         let is_alone = self.attempts.parts.is_empty() && self.inbound.is_empty();
         if self.batch.parts.len() <= SPARE_BYTES_MAX || !is_alone {
             return self.encode(carried);
@@ -225,42 +227,43 @@ pub(crate) struct ProposedEntry {
     pub(crate) waiters: Vec<ReplyHandle>,
     pub(crate) placed: Option<Arc<InterleavedReads>>,
     /// `None` if the writes must not be submitted again.
-    pub(crate) retained: Option<RetainedBatch>,
+    pub(crate) retained: Option<BatchKeptForRetry>,
     /// How many replies the entry will produce, for local clients and for other members.
     pub(crate) answers: usize,
     /// The Pub/Sub messages of the entry's scripts, which are published when the entry is applied.
     pub(crate) messages: Vec<Message>,
-    pub(crate) bounds: GrowthBounds,
+    pub(crate) bounds: EntryGrowthBounds,
     pub(crate) since: Mono,
-    pub(crate) wait: WaitState,
+    pub(crate) wait: BatchTimeoutState,
 }
 
 impl ProposedEntry {
     /// Rebuilds this node's batch from an entry that can never commit. Fails if the writes must
     /// not be submitted again, for example because their clients have received a timeout.
-    pub(crate) fn into_batch(mut self) -> Result<Batch, LostBatch> {
-        let is_awaited = self.wait == WaitState::Waiting && !self.waiters.is_empty();
-        let Some(RetainedBatch { mut batch, moved }) = self.retained.take().filter(|_| is_awaited)
+    pub(crate) fn into_batch(mut self) -> Result<LocalWriteBatch, LostBatchWaiters> {
+        let is_awaited = self.wait == BatchTimeoutState::Waiting && !self.waiters.is_empty();
+        let Some(BatchKeptForRetry { mut batch, moved }) =
+            self.retained.take().filter(|_| is_awaited)
         else {
             return Err(self.into());
         };
         batch.parts.extend_from_slice(&moved);
-        Ok(Batch { waiters: self.waiters, placed: self.placed, ..batch })
+        Ok(LocalWriteBatch { waiters: self.waiters, placed: self.placed, ..batch })
     }
 }
 
 /// The leader's own batch in a proposed entry, which goes to the next leader if the entry is lost.
 #[derive(Debug)]
-pub(crate) struct RetainedBatch {
+pub(crate) struct BatchKeptForRetry {
     /// The batch without its waiters and placed reads.
-    pub(crate) batch: Batch,
+    pub(crate) batch: LocalWriteBatch,
     /// The writes of a large batch, which share the entry's buffer.
     moved: Bytes,
 }
 
-impl RetainedBatch {
+impl BatchKeptForRetry {
     /// Retains `batch`, whose entry `group` has just appended.
-    pub(crate) fn new(mut batch: Batch, group: &Group) -> Option<Self> {
+    pub(crate) fn new(mut batch: LocalWriteBatch, group: &Group) -> Option<Self> {
         debug_assert!(
             batch.waiters.is_empty() && batch.placed.is_none(),
             "the proposed entry owns the waiters and the pipelined reads"
@@ -277,36 +280,36 @@ impl RetainedBatch {
 
 /// A batch that was sent to the leader of `term`.
 #[derive(Debug)]
-pub(crate) struct SentBatch {
+pub(crate) struct BatchSentToLeader {
     pub(crate) leader: NodeId,
     pub(crate) term: Term,
-    pub(crate) batch: Batch,
+    pub(crate) batch: LocalWriteBatch,
     pub(crate) since: Mono,
-    pub(crate) wait: WaitState,
+    pub(crate) wait: BatchTimeoutState,
 }
 
-impl SentBatch {
+impl BatchSentToLeader {
     /// Records that `batch` was sent to `leader` at the time `since`.
     #[inline]
-    pub(crate) fn new(leader: NodeId, term: Term, batch: Batch, since: Mono) -> Self {
-        Self { leader, term, batch, since, wait: WaitState::Waiting }
+    pub(crate) fn new(leader: NodeId, term: Term, batch: LocalWriteBatch, since: Mono) -> Self {
+        Self { leader, term, batch, since, wait: BatchTimeoutState::Waiting }
     }
 }
 
 /// The waiters of a batch that was refused or lost, so that no applied entry will answer them.
 #[derive(Debug)]
-pub(crate) struct LostBatch {
+pub(crate) struct LostBatchWaiters {
     pub(crate) waiters: Vec<ReplyHandle>,
     pub(crate) placed: Option<Arc<InterleavedReads>>,
 }
 
-impl From<Batch> for LostBatch {
-    fn from(Batch { waiters, placed, .. }: Batch) -> Self {
+impl From<LocalWriteBatch> for LostBatchWaiters {
+    fn from(LocalWriteBatch { waiters, placed, .. }: LocalWriteBatch) -> Self {
         Self { waiters, placed }
     }
 }
 
-impl From<ProposedEntry> for LostBatch {
+impl From<ProposedEntry> for LostBatchWaiters {
     fn from(ProposedEntry { waiters, placed, .. }: ProposedEntry) -> Self {
         Self { waiters, placed }
     }
@@ -314,7 +317,7 @@ impl From<ProposedEntry> for LostBatch {
 
 /// The position of a pipelined read relative to the last write of the open batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReadPlacement {
+pub(crate) enum PipelinedReadOrder {
     /// Before the last write of the open batch.
     Before,
     /// After the last write of the open batch.
@@ -333,7 +336,7 @@ const SCRIPTS_MAX: usize = 2048;
 /// cannot span entries, so the scripts' writes and replies must fit into one entry.
 const FORWARDED_SCRIPTS_MAX: usize = 32;
 
-impl Batch {
+impl LocalWriteBatch {
     /// Returns the number of writes in the batch. A transaction counts as one write.
     pub(crate) fn writes(&self) -> usize {
         self.waiters.len() - self.placed.as_ref().map_or(0, |placed| placed.len())
@@ -350,7 +353,7 @@ impl Batch {
     /// size, so both count towards the limits.
     fn is_complete(&self) -> bool {
         let placed_bytes = self.placed.as_ref().map_or(0, |placed| placed.bytes());
-        self.submission == Submission::Retry
+        self.submission == FirstAttemptOrRetry::Retry
             || self.is_closed
             || self.parts.len() + placed_bytes >= ENTRY_BYTES_TARGET
             || self.cold_keys >= COLD_KEYS_MAX
@@ -367,20 +370,25 @@ impl Batch {
         let is_unbounded = |(_, part): (_, Part)| {
             let is_wide = |one: &Command| one.spec.flags.has(flags);
             part.commands().iter().any(is_wide)
-                || WorkEstimate::of(&part, 0).cost == EntryCost::Long
+                || WorkEstimate::of(&part, 0).cost == ApplyDurationClass::Long
         };
         entry::requests(&self.parts).any(is_unbounded)
     }
 
     /// Counts the keys of a read that are not in memory. Returns whether the read needs a prefetch
     /// because the preceding writes do not load all of its keys.
-    fn count_cold_keys(&mut self, side: ReadPlacement, part: &[u8], keyspace: &Keyspace) -> bool {
+    fn count_cold_keys(
+        &mut self,
+        side: PipelinedReadOrder,
+        part: &[u8],
+        keyspace: &Keyspace,
+    ) -> bool {
         let mut wants_keys = false;
         self.loaded_keys.catch_up(&self.parts);
         each_command(part, |command, args| {
             for at in command.spec.key_positions(args) {
                 let (db, key) = (command.db, args.at(at));
-                if side == ReadPlacement::Before || !self.loaded_keys.has(db, key) {
+                if side == PipelinedReadOrder::Before || !self.loaded_keys.has(db, key) {
                     wants_keys = true;
                     self.cold_keys += usize::from(!keyspace.knows(db, key));
                 }
@@ -394,17 +402,17 @@ impl Batch {
 fn insert_read(
     waiters: &mut Vec<ReplyHandle>,
     placed: &mut Option<Arc<InterleavedReads>>,
-    side: ReadPlacement,
+    side: PipelinedReadOrder,
     waiter: ReplyHandle,
     part: &[u8],
     wants_keys: bool,
 ) {
     let placed = Arc::make_mut(placed.get_or_insert_default());
-    let before = usize::from(side == ReadPlacement::Before);
+    let before = usize::from(side == PipelinedReadOrder::Before);
     let needs = match wants_keys {
-        _ if waiter.kind().is_wide() => ReadRequirement::View,
-        true => ReadRequirement::Keys,
-        false => ReadRequirement::Nothing,
+        _ if waiter.kind().is_wide() => InterleavedReadNeeds::View,
+        true => InterleavedReadNeeds::Keys,
+        false => InterleavedReadNeeds::Nothing,
     };
     placed.push(part, waiters.len() - placed.len() - before, needs);
     waiters.insert(waiters.len() - before, waiter);

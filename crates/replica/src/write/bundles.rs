@@ -36,12 +36,12 @@ const HURRY_TIME: Duration = Duration::from_secs(1);
 
 /// The appends that are held back, by follower.
 pub(crate) struct DelayedAppends<T> {
-    followers: BTreeMap<NodeId, AppendBundle<T>>,
+    followers: BTreeMap<NodeId, CoalescedAppends<T>>,
     /// The index of an uncommitted entry, and a timer that fires when its commit is overdue.
     timer: Option<(Index, Sleep)>,
 }
 
-struct AppendBundle<T> {
+struct CoalescedAppends<T> {
     appends: Vec<T>,
     bytes: usize,
     /// When the last bundle was sent.
@@ -131,14 +131,14 @@ impl<T> DelayedAppends<T> {
         self.followers.remove(&node);
     }
 
-    fn of(&mut self, node: NodeId) -> &mut AppendBundle<T> {
+    fn of(&mut self, node: NodeId) -> &mut CoalescedAppends<T> {
         let (sent_at, hurried_until) = Default::default();
-        let empty = AppendBundle { appends: Vec::new(), bytes: 0, sent_at, hurried_until };
+        let empty = CoalescedAppends { appends: Vec::new(), bytes: 0, sent_at, hurried_until };
         self.followers.entry(node).or_insert(empty)
     }
 }
 
-impl<T> AppendBundle<T> {
+impl<T> CoalescedAppends<T> {
     fn release(&mut self, now: Mono, out: &mut Vec<T>) {
         out.append(&mut self.appends);
         (self.bytes, self.sent_at) = (0, now);

@@ -16,8 +16,8 @@ use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::Indexing;
 
-use crate::entry::CleanupLimits;
-use crate::jobs::JobResult;
+use crate::entry::ExpiryCleanupLimits;
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::scrub::is_scrub_due;
 
@@ -65,7 +65,7 @@ const TIMES_WRITTEN_MAX_ON_DISK: usize = 16;
 
 /// Limits background work to a share of the event loop's time.
 #[derive(Debug)]
-pub(crate) struct TimeBudget {
+pub(crate) struct BackgroundWorkBudget {
     window: Duration,
     /// The work may take 1/`share` of the time.
     share: u32,
@@ -73,7 +73,7 @@ pub(crate) struct TimeBudget {
     earned_at: Mono,
 }
 
-impl TimeBudget {
+impl BackgroundWorkBudget {
     fn new(window: Duration) -> Self {
         Self { window, share: SHARE, earned_at: Mono::default() }
     }
@@ -110,12 +110,12 @@ pub(crate) fn indexing_step(on: &ReplicaContext, records_max: usize) -> Option<I
 /// Schedules the leader's housekeeping rounds. Only one round is in progress at a time, except for
 /// rounds attached to client writes.
 #[derive(Debug)]
-pub(crate) struct CleanupScheduler {
+pub(crate) struct ExpiryCleanupScheduler {
     /// A round should begin.
     pub(crate) is_due: bool,
     /// When a worker thread may next check whether a round is due. `None` during a check.
     ask_at: Option<Mono>,
-    allowance: TimeBudget,
+    allowance: BackgroundWorkBudget,
     /// The index of the entry that contains the current round, until that entry is applied.
     under_way: Option<Index>,
     /// When the entry with the current round was proposed.
@@ -140,7 +140,7 @@ pub(crate) struct CleanupScheduler {
     records_put: u64,
 }
 
-impl CleanupScheduler {
+impl ExpiryCleanupScheduler {
     pub(crate) fn new(may_be_cold: bool) -> Self {
         let (times_written_max, short_round) = if may_be_cold {
             (TIMES_WRITTEN_MAX_ON_DISK, SHORT_ROUND_ON_DISK)
@@ -150,7 +150,7 @@ impl CleanupScheduler {
         Self {
             is_due: false,
             ask_at: Some(Mono::default()),
-            allowance: TimeBudget::new(ROUNDS_WINDOW),
+            allowance: BackgroundWorkBudget::new(ROUNDS_WINDOW),
             under_way: None,
             proposed_at: Mono::default(),
             fetched_since: None,
@@ -211,7 +211,7 @@ impl CleanupScheduler {
             let dry_run = on.keyspace().dry_run();
             on.read_elsewhere(move || {
                 let (due, fetched) = dry_run.run(|keyspace| keyspace.housekeeping_due(now_ms));
-                JobResult::HousekeepingDue(due, fetched)
+                BackgroundJobResult::HousekeepingDue(due, fetched)
             });
         }
         Ok(())
@@ -231,7 +231,12 @@ impl CleanupScheduler {
     }
 
     /// Starts the round for the entry at `index`. `records_put` counts what clients have added.
-    pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> CleanupLimits {
+    pub(crate) fn begin(
+        &mut self,
+        index: Index,
+        now: Mono,
+        records_put: u64,
+    ) -> ExpiryCleanupLimits {
         self.is_due = false;
         // If rounds overlap, only the first one is tracked to learn whether garbage remains.
         if self.under_way.is_none() {
@@ -248,7 +253,7 @@ impl CleanupScheduler {
         let clear_max = for_writes.max(CLEAR_MAX * self.clear_times);
         self.owed = self.owed.saturating_sub(clear_max);
         let expire_max = EXPIRE_MAX * self.times.max(self.times_written);
-        CleanupLimits { expire_max, clear_max, indexing: Indexing::default() }
+        ExpiryCleanupLimits { expire_max, clear_max, indexing: Indexing::default() }
     }
 
     /// Returns whether the entry at `index` contains the round in progress.
@@ -308,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_quarter_of_the_time_may_be_spent_and_little_is_saved_up() {
-        let mut allowance = TimeBudget::new(20 * MS);
+        let mut allowance = BackgroundWorkBudget::new(20 * MS);
         let (mut now, mut spent) = (Mono::default() + 1000 * MS, Duration::ZERO);
         let end = now + 1000 * MS;
         while now < end {
@@ -345,7 +350,7 @@ mod tests {
             }
         }
         let clock = FixedClock(Mono::default() + 1000 * MS);
-        let mut rounds = CleanupScheduler::new(ON_DISK);
+        let mut rounds = ExpiryCleanupScheduler::new(ON_DISK);
         assert!(!rounds.are_on() && !rounds.go_on(&clock));
         let mut sizes = Vec::new();
         for index in 1..=5 {
@@ -366,7 +371,7 @@ mod tests {
 
     /// Returns the time that rounds use within `seconds`, if each takes `round` and leaves garbage.
     fn spent(
-        rounds: &mut CleanupScheduler,
+        rounds: &mut ExpiryCleanupScheduler,
         now: &mut Mono,
         seconds: u32,
         round: Duration,
@@ -387,7 +392,8 @@ mod tests {
 
     #[test]
     fn rounds_that_fall_behind_for_seconds_get_half_of_the_time_until_all_is_done() {
-        let (mut rounds, mut now) = (CleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) =
+            (ExpiryCleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
         let first = spent(&mut rounds, &mut now, 1, 2 * MS);
         assert!((240 * MS..300 * MS).contains(&first), "{first:?}");
         spent(&mut rounds, &mut now, 2, 2 * MS);
@@ -401,7 +407,7 @@ mod tests {
 
     #[test]
     fn more_garbage_is_removed_at_once_while_that_is_quick_or_commits_are_slow() {
-        let mut rounds = CleanupScheduler::new(!ON_DISK);
+        let mut rounds = ExpiryCleanupScheduler::new(!ON_DISK);
         let mut times = |(took, commit)| {
             let round = rounds.begin(Index(1), Mono::default(), 0);
             rounds.end(took, Mono::default() + commit + took, true);
@@ -414,7 +420,7 @@ mod tests {
 
     #[test]
     fn the_time_for_reading_a_rounds_records_counts_as_its_own() {
-        let (mut rounds, now) = (CleanupScheduler::new(ON_DISK), Mono::default() + 1000 * MS);
+        let (mut rounds, now) = (ExpiryCleanupScheduler::new(ON_DISK), Mono::default() + 1000 * MS);
         rounds.begin(Index(1), now, 0);
         rounds.fetch(Index(1), now + MS);
         rounds.end(MS / 2, now + 20 * MS, true);
@@ -424,7 +430,7 @@ mod tests {
 
     #[test]
     fn a_round_beside_writes_removes_twice_the_records_that_they_add() {
-        let (mut rounds, now) = (CleanupScheduler::new(ON_DISK), Mono::default());
+        let (mut rounds, now) = (ExpiryCleanupScheduler::new(ON_DISK), Mono::default());
         rounds.begin(Index(0), now, 1_000_000);
         rounds.end(10 * MS, now, true);
         let removed = [0, 1024, 2048, 5048, 5048].map(|added| {
@@ -441,7 +447,8 @@ mod tests {
     #[test]
     fn what_waits_does_not_grow_however_much_clients_write() {
         const SET_BYTES: usize = 24;
-        let (mut rounds, mut now) = (CleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) =
+            (ExpiryCleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
         let (mut waiting, mut most) = (0_usize, 0);
         rounds.begin(Index(0), Mono::default(), 0);
         rounds.end(1000 * MS, now, true);

@@ -19,10 +19,10 @@ use quorate_keyspace::{Usage, Victims};
 
 use crate::entry;
 use crate::frames::Frame;
-use crate::jobs::JobResult;
+use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::write::batch::PendingWrites;
-use crate::write::cleaning::CleanupScheduler;
+use crate::write::cleaning::ExpiryCleanupScheduler;
 use crate::write::own::{own_rights, put_own};
 
 /// A round evicts an extra 1/`SLACK_SHARE` of the limit, so that not every write needs a round.
@@ -63,7 +63,7 @@ struct ReportedDataSize {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Eviction {
+pub(crate) struct EvictionCoordinator {
     step: EvictionRoundState,
     /// The data size that another member reported most recently.
     told: Option<ReportedDataSize>,
@@ -90,14 +90,14 @@ pub(crate) struct Eviction {
 }
 
 /// Methods that only the leader uses.
-impl Eviction {
+impl EvictionCoordinator {
     /// Returns whether the next entry's writes must wait for eviction, or `None` if nothing can be
     /// evicted. `is_busy` is true while a worker thread applies an expensive entry.
     pub(crate) fn holds_writes(
         &mut self,
         on: &ReplicaContext,
         writes: &PendingWrites,
-        cleanup: &mut CleanupScheduler,
+        cleanup: &mut ExpiryCleanupScheduler,
         is_busy: bool,
     ) -> Option<bool> {
         self.admits_at = None;
@@ -182,7 +182,7 @@ impl Eviction {
     fn begin_round(
         &mut self,
         on: &ReplicaContext,
-        cleanup: &mut CleanupScheduler,
+        cleanup: &mut ExpiryCleanupScheduler,
         live: ReportedDataSize,
         is_busy: bool,
     ) {
@@ -213,7 +213,9 @@ impl Eviction {
         let bytes = live.bytes - limit + (limit / SLACK_SHARE).min(SLACK_BYTES_MAX);
         let (frozen, seed) = (on.keyspace().freeze(), on.env.rng.next_u64());
         self.step = EvictionRoundState::Choosing;
-        on.read_elsewhere(move || JobResult::Victims(frozen.victims(bytes, live.bytes, seed)));
+        on.read_elsewhere(move || {
+            BackgroundJobResult::Victims(frozen.victims(bytes, live.bytes, seed))
+        });
     }
 
     /// Returns the size above which keys are evicted, or `None` if no round may begin now.
@@ -289,7 +291,7 @@ impl Eviction {
 }
 
 /// Methods that every member uses.
-impl Eviction {
+impl EvictionCoordinator {
     /// Called on each tick. Replicates the leader's policy, and reports and ages key usage.
     pub(crate) fn on_tick(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
         // The leader makes the policy in its own settings the cluster's policy, unless the last
@@ -326,7 +328,7 @@ impl Eviction {
         let keys = on.keyspace().databases().iter().map(|row| row.keys).sum();
         if !usage.fits(keys) && !std::mem::replace(&mut self.is_growing, true) {
             on.read_elsewhere(move || {
-                JobResult::UsageGrown(Box::new(usage.resized_for(keys)), usage)
+                BackgroundJobResult::UsageGrown(Box::new(usage.resized_for(keys)), usage)
             });
         }
     }

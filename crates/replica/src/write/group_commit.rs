@@ -31,7 +31,7 @@ const SKIPS_MAX: u32 = 255;
 pub(crate) struct GroupCommit {
     timer: Option<Sleep>,
     is_over: bool,
-    returning: Option<NextWritesWait>,
+    returning: Option<GroupCommitDelay>,
     /// How many more entries skip the wait for answered clients to write again.
     skips_left: u32,
     /// The next value of `skips_left`. It doubles when a wait times out, and halves on success.
@@ -39,7 +39,7 @@ pub(crate) struct GroupCommit {
 }
 
 /// A wait for the clients that have just received replies to send their next writes.
-struct NextWritesWait {
+struct GroupCommitDelay {
     /// The number of accumulated commands that ends the wait.
     expected: usize,
     until: Mono,
@@ -56,7 +56,7 @@ impl GroupCommit {
         }
         let expected = expected - expected / STRAGGLERS;
         let until = now + took.min(GATHER_TIME);
-        self.returning = Some(NextWritesWait { expected, until, timer: None });
+        self.returning = Some(GroupCommitDelay { expected, until, timer: None });
     }
 
     /// Returns whether the `accumulated` commands should wait for more, given the number of

@@ -3,10 +3,10 @@
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, command};
 use quorate_env::Mono;
 
-use crate::entry::{self, Preconditions};
+use crate::entry::{self, AclPreconditions};
 use crate::local::ReplicaContext;
-use crate::session::{CommandKind, Pipeline, ReplyHandle, StartDecision};
-use crate::users::UserAndConditions;
+use crate::session::{CommandKind, CommandStartDecision, ReplyHandle, SharedSessionState};
+use crate::users::UserAndAclPreconditions;
 use crate::write::batch::PendingWrites;
 
 impl PendingWrites {
@@ -15,7 +15,7 @@ impl PendingWrites {
         &mut self,
         on: &ReplicaContext,
         waiter: ReplyHandle,
-        (conditions, db): (Preconditions, u8),
+        (conditions, db): (AclPreconditions, u8),
         id: CommandId,
         args: Args<'_>,
     ) {
@@ -25,7 +25,7 @@ impl PendingWrites {
     /// Queues a write of the node itself, for whose answer nobody waits.
     pub(crate) fn push_own(&mut self, on: &ReplicaContext, id: CommandId, args: &[&str]) {
         let args = OwnedArgs::new([command::spec(id).name].iter().chain(args));
-        let waiter = write_in(&Pipeline::default());
+        let waiter = write_in(&SharedSessionState::default());
         self.push_command(on, waiter, (own_rights(on), 0), id, args.as_args());
     }
 
@@ -39,7 +39,7 @@ impl PendingWrites {
             own_rights(on).put(out);
             encode(out);
         };
-        self.push(|| on.now(), 1, write_in(&Pipeline::default()), put);
+        self.push(|| on.now(), 1, write_in(&SharedSessionState::default()), put);
     }
 
     /// On a leader, queues a write that replicates one of the leader's settings to the cluster.
@@ -60,14 +60,14 @@ impl PendingWrites {
 }
 
 /// Returns the preconditions (ACL version) for the writes that the node itself generates.
-pub(super) fn own_rights(on: &ReplicaContext) -> Preconditions {
-    UserAndConditions::of(on.keyspace(), &Pipeline::default()).conditions
+pub(super) fn own_rights(on: &ReplicaContext) -> AclPreconditions {
+    UserAndAclPreconditions::of(on.keyspace(), &SharedSessionState::default()).conditions
 }
 
 /// Appends a command as a part.
 pub(super) fn put_own(
     out: &mut Vec<u8>,
-    (conditions, db): (Preconditions, u8),
+    (conditions, db): (AclPreconditions, u8),
     id: CommandId,
     args: Args<'_>,
 ) {
@@ -77,8 +77,8 @@ pub(super) fn put_own(
 }
 
 /// Registers a write in an internal session that never reads, and returns the write's waiter.
-pub(super) fn write_in(session: &Pipeline) -> ReplyHandle {
-    let StartDecision::Go(waiter) = session.enter(CommandKind::Write) else {
+pub(super) fn write_in(session: &SharedSessionState) -> ReplyHandle {
+    let CommandStartDecision::Go(waiter) = session.enter(CommandKind::Write) else {
         unreachable!("a write does not wait for writes")
     };
     waiter

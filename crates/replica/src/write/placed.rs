@@ -30,20 +30,22 @@ use quorate_api::Args;
 use quorate_keyspace::{Frozen, Keyspace, leaves_keys_known};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::apply::machine::ReplyOwner;
-use crate::entry::{self, Command, EntryCost, EntryError, Part, PartDecoder, WorkEstimate};
+use crate::apply::machine::ReplyDestination;
+use crate::entry::{
+    self, ApplyDurationClass, Command, EntryDecodeError, Part, PartDecoder, WorkEstimate,
+};
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
-struct ReadPosition {
+struct ReadPositionInBatch {
     /// How many writes of the batch precede the read.
     writes: usize,
-    needs: ReadRequirement,
+    needs: InterleavedReadNeeds,
 }
 
 /// What a read between pipelined writes needs when their entry is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReadRequirement {
+pub(crate) enum InterleavedReadNeeds {
     Nothing,
     /// A prefetch, because the preceding writes do not load all of the read's keys from disk.
     Keys,
@@ -63,19 +65,19 @@ pub(crate) struct InterleavedReadView {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InterleavedReads {
     parts: Vec<u8>,
-    places: Vec<ReadPosition>,
+    places: Vec<ReadPositionInBatch>,
     /// The cost class of the most expensive read.
-    pub(crate) cost: EntryCost,
+    pub(crate) cost: ApplyDurationClass,
     args: usize,
 }
 
 impl InterleavedReads {
     /// Adds a read that follows `writes` writes and all reads added so far.
-    pub(crate) fn push(&mut self, part: &[u8], writes: usize, needs: ReadRequirement) {
+    pub(crate) fn push(&mut self, part: &[u8], writes: usize, needs: InterleavedReadNeeds) {
         self.parts.extend_from_slice(part);
         let work = WorkEstimate::of_parts(part);
         (self.cost, self.args) = (self.cost.max(work.cost), self.args + work.args);
-        self.places.push(ReadPosition { writes, needs });
+        self.places.push(ReadPositionInBatch { writes, needs });
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -99,7 +101,7 @@ impl InterleavedReads {
     /// Visits the keys that may have to be read from disk.
     pub(crate) fn wanted_keys(&self, visit: &mut dyn FnMut(u8, &[u8])) {
         for (place, part) in self.places.iter().zip(self.cut()) {
-            if place.needs == ReadRequirement::Keys {
+            if place.needs == InterleavedReadNeeds::Keys {
                 each_command(part, |command, args| {
                     for at in command.spec.key_positions(args) {
                         visit(command.db, args.at(at));
@@ -111,13 +113,13 @@ impl InterleavedReads {
 }
 
 /// The pipelined reads of a batch, and the owner that identifies the batch within its entry.
-pub(crate) type BatchReads = (ReplyOwner, Arc<InterleavedReads>);
+pub(crate) type BatchInterleavedReads = (ReplyDestination, Arc<InterleavedReads>);
 
 /// Iterates over the placed reads while an entry is applied.
 pub(crate) struct InterleavedReadCursor<'a> {
-    all: &'a [BatchReads],
+    all: &'a [BatchInterleavedReads],
     /// The placed reads of the batch whose parts are being applied.
-    current: Option<(Peekable<Iter<'a, ReadPosition>>, PartDecoder<'a>)>,
+    current: Option<(Peekable<Iter<'a, ReadPositionInBatch>>, PartDecoder<'a>)>,
     /// The encoded read that `next` last returned, if that read needs a view of the state.
     wide: Option<&'a [u8]>,
     /// How many writes of the current batch are applied.
@@ -126,14 +128,14 @@ pub(crate) struct InterleavedReadCursor<'a> {
 
 impl<'a> InterleavedReadCursor<'a> {
     /// Creates an iterator positioned before the first part of an entry.
-    pub(crate) fn new(all: &'a [BatchReads]) -> Self {
+    pub(crate) fn new(all: &'a [BatchInterleavedReads]) -> Self {
         let mut visit = Self { all, current: None, wide: None, writes: 0 };
-        visit.enter(ReplyOwner::Proposer);
+        visit.enter(ReplyDestination::Proposer);
         visit
     }
 
     /// Switches to the reads of `owner`'s batch, whose writes are applied next.
-    pub(crate) fn enter(&mut self, owner: ReplyOwner) {
+    pub(crate) fn enter(&mut self, owner: ReplyDestination) {
         self.writes = 0;
         let found = self.all.iter().find(|(of, _)| *of == owner);
         self.current = found.map(|(_, placed)| {
@@ -148,14 +150,14 @@ impl<'a> InterleavedReadCursor<'a> {
 
     /// Returns the next read that is placed at the current position.
     /// [`InterleavedReadCursor::parts`] finds its arguments until the next call.
-    pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
+    pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryDecodeError> {
         let Some((places, parts)) = &mut self.current else { return Ok(None) };
         let Some(place) = places.next_if(|place| place.writes <= self.writes) else {
             return Ok(None);
         };
         let start = parts.position();
         let part = parts.next()?;
-        self.wide = (place.needs == ReadRequirement::View).then(|| parts.since(start));
+        self.wide = (place.needs == InterleavedReadNeeds::View).then(|| parts.since(start));
         Ok(part)
     }
 

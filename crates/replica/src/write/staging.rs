@@ -29,13 +29,13 @@ use quorate_engine::EngineError;
 use quorate_env::Mono;
 use quorate_keyspace::{DropStep, FetchedRecords, Keyspace, Plan, Planned};
 
-use self::index_drop::IndexDrop;
+use self::index_drop::RunningSearchIndexDrop;
 use crate::effects::FatalError;
-use crate::entry::{self, Part, PartDecoder, Preconditions};
-use crate::jobs::JobResult;
-use crate::line::{ExclusiveWorkQueue, QueuePosition};
+use crate::entry::{self, AclPreconditions, Part, PartDecoder};
+use crate::jobs::BackgroundJobResult;
+use crate::line::{ExclusiveWorkQueue, ExclusiveWorkTicket};
 use crate::local::ReplicaContext;
-use crate::session::{Pipeline, ReplyHandle};
+use crate::session::{ReplyHandle, SharedSessionState};
 use crate::write::batch::PendingWrites;
 use crate::write::own::write_in;
 
@@ -43,17 +43,17 @@ use crate::write::own::write_in;
 const ATTEMPTS_MAX: u32 = 3;
 
 /// A client's command that may have to be staged, that is, executed as many short writes.
-struct StagedRequest {
+struct MultiStepWriteRequest {
     waiter: ReplyHandle,
     db: u8,
     spec: &'static Spec,
     args: OwnedArgs,
-    conditions: Preconditions,
+    conditions: AclPreconditions,
     since: Mono,
 }
 
 /// The step of a staged command whose result is awaited.
-enum StagingStep {
+enum MultiStepWritePhase {
     Begin,
     Plan,
     /// The answer to STAGE.PUT for the first of the plan's remaining pieces.
@@ -62,29 +62,29 @@ enum StagingStep {
 }
 
 /// The command that is being staged.
-struct ActiveStaging {
-    request: StagedRequest,
-    step: StagingStep,
+struct ActiveMultiStepWrite {
+    request: MultiStepWriteRequest,
+    step: MultiStepWritePhase,
     /// The ID of the staged value: the reply to STAGE.BEGIN, which is also that write's revision.
     object: Option<u64>,
     /// Receives the answers to the steps.
-    session: Pipeline,
+    session: SharedSessionState,
     attempts: u32,
     cancelled: Arc<AtomicBool>,
-    _first: QueuePosition,
+    _first: ExclusiveWorkTicket,
 }
 
 #[derive(Default)]
-pub(crate) struct StagingQueue {
+pub(crate) struct MultiStepWriteQueue {
     /// Commands whose source keys are being read from disk to learn their sizes, by job number.
-    measuring: BTreeMap<u64, StagedRequest>,
+    measuring: BTreeMap<u64, MultiStepWriteRequest>,
     /// The last job number that was used in `measuring`.
     measured: u64,
-    waiting: VecDeque<(QueuePosition, StagedRequest)>,
-    build: Option<Box<ActiveStaging>>,
+    waiting: VecDeque<(ExclusiveWorkTicket, MultiStepWriteRequest)>,
+    build: Option<Box<ActiveMultiStepWrite>>,
     /// The running FT.DROPINDEX commands. They need no plan, so they wait neither for `build` nor
     /// for each other.
-    index_drops: Vec<IndexDrop>,
+    index_drops: Vec<RunningSearchIndexDrop>,
     /// A FIFO queue of the running and waiting staged commands of all replicas in this process, so
     /// that a shard with many such commands can't starve another shard.
     pub(crate) staged: ExclusiveWorkQueue,
@@ -123,7 +123,7 @@ pub(crate) fn refusal_unstaged(
     on.keyspace().refusal_unstaged(db, spec, args, on.spare_bytes())
 }
 
-impl StagingQueue {
+impl MultiStepWriteQueue {
     /// Returns whether no command is being staged or waiting to be staged.
     pub(crate) fn is_idle(&self) -> bool {
         self.build.is_none()
@@ -144,7 +144,7 @@ impl StagingQueue {
         let Ok(Some(Part::Command(command))) = parts.next() else {
             unreachable!("only single commands are staged")
         };
-        let request = StagedRequest {
+        let request = MultiStepWriteRequest {
             waiter,
             db: command.db,
             spec: command.spec,
@@ -153,7 +153,7 @@ impl StagingQueue {
             since: on.now(),
         };
         if DropStep::applies_to(on.keyspace(), request.spec, request.args.as_args()) {
-            return self.index_drops.push(IndexDrop::start(on, writes, request));
+            return self.index_drops.push(RunningSearchIndexDrop::start(on, writes, request));
         }
         let (db, spec, args) = (request.db, request.spec, request.args.as_args());
         let Some(fetch) = on.machine.keyspace_mut().fetch_sources(db, spec, args) else {
@@ -162,7 +162,7 @@ impl StagingQueue {
         self.measured += 1;
         let number = self.measured;
         self.measuring.insert(number, request);
-        on.read_elsewhere(move || JobResult::SourcesRead(number, fetch.run().into()));
+        on.read_elsewhere(move || BackgroundJobResult::SourcesRead(number, fetch.run().into()));
     }
 
     /// Caches the source records that a worker thread has read, and routes command `number`.
@@ -183,7 +183,7 @@ impl StagingQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
-        request: StagedRequest,
+        request: MultiStepWriteRequest,
     ) {
         if stores_much(on.keyspace(), request.db, request.spec, request.args.as_args()) {
             self.waiting.push_back((self.staged.join(), request));
@@ -220,8 +220,8 @@ impl StagingQueue {
                 let next = self.waiting.pop_front_if(|(place, _)| place.is_first());
                 let Some((first, request)) = next else { return };
                 let (step, session, cancelled) =
-                    (StagingStep::Begin, Pipeline::default(), Arc::default());
-                let build = ActiveStaging {
+                    (MultiStepWritePhase::Begin, SharedSessionState::default(), Arc::default());
+                let build = ActiveMultiStepWrite {
                     request,
                     step,
                     object: None,
@@ -241,20 +241,20 @@ impl StagingQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
-        mut build: Box<ActiveStaging>,
+        mut build: Box<ActiveMultiStepWrite>,
         answer: Answer,
     ) {
-        match (answer, std::mem::replace(&mut build.step, StagingStep::Plan)) {
-            (Ok(Reply::Int(object)), StagingStep::Begin) => {
+        match (answer, std::mem::replace(&mut build.step, MultiStepWritePhase::Plan)) {
+            (Ok(Reply::Int(object)), MultiStepWritePhase::Begin) => {
                 self.plan(on, build, object.cast_unsigned());
             }
-            (Ok(Reply::Ok), StagingStep::Put(mut plan)) => {
+            (Ok(Reply::Ok), MultiStepWritePhase::Put(mut plan)) => {
                 // Free the piece on a worker thread: freeing a large block makes the allocator
                 // merge the millions of small blocks that the plan has left in the same arena.
                 on.free(Box::new(plan.pieces.pop_front()));
                 self.follow_plan(on, writes, build, plan);
             }
-            (Ok(Reply::Ok), StagingStep::Publish(plan)) => {
+            (Ok(Reply::Ok), MultiStepWritePhase::Publish(plan)) => {
                 on.free(Box::new(plan.pieces));
                 on.answer(build.request.waiter, Ok(plan.reply));
             }
@@ -272,13 +272,13 @@ impl StagingQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
-        build: Box<ActiveStaging>,
+        build: Box<ActiveMultiStepWrite>,
         error: Error,
     ) {
         let error = match (error, &build.step) {
             // STAGE.PUBLISH must not be repeated: a nil reply would not tell whether the first
             // attempt took effect.
-            (unknown @ Error::Unknown { .. }, StagingStep::Publish(_)) => unknown,
+            (unknown @ Error::Unknown { .. }, MultiStepWritePhase::Publish(_)) => unknown,
             _ if build.attempts < ATTEMPTS_MAX && on.leader().is_some() => {
                 return self.send_step(on, writes, build);
             }
@@ -292,12 +292,12 @@ impl StagingQueue {
 
     /// Starts computing the plan on a worker thread. This node has applied STAGE.BEGIN, so its
     /// state is recent enough.
-    fn plan(&mut self, on: &ReplicaContext, mut build: Box<ActiveStaging>, object: u64) {
+    fn plan(&mut self, on: &ReplicaContext, mut build: Box<ActiveMultiStepWrite>, object: u64) {
         build.object = Some(object);
         let command = (build.request.db, build.request.spec, build.request.args.clone());
         let cancelled = Arc::clone(&build.cancelled);
         let plan = on.keyspace().planner(object, command, on.spare_bytes(), cancelled);
-        on.jobs.run(&*on.lanes.staging, move || JobResult::Planned(object, plan()));
+        on.jobs.run(&*on.lanes.staging, move || BackgroundJobResult::Planned(object, plan()));
         self.build = Some(build);
     }
 
@@ -328,14 +328,14 @@ impl StagingQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
-        mut build: Box<ActiveStaging>,
+        mut build: Box<ActiveMultiStepWrite>,
         plan: Plan,
     ) {
         build.attempts = 0;
         build.step = if plan.pieces.is_empty() {
-            StagingStep::Publish(plan)
+            MultiStepWritePhase::Publish(plan)
         } else {
-            StagingStep::Put(plan)
+            MultiStepWritePhase::Put(plan)
         };
         if build.is_outdated(on) {
             build.fall_back(on, writes);
@@ -348,18 +348,18 @@ impl StagingQueue {
         &mut self,
         on: &ReplicaContext,
         writes: &mut PendingWrites,
-        mut build: Box<ActiveStaging>,
+        mut build: Box<ActiveMultiStepWrite>,
     ) {
         let begin = OwnedArgs::new([command::spec(CommandId::StageBegin).name]);
         let (id, args) = match &build.step {
-            StagingStep::Begin => (CommandId::StageBegin, &begin),
-            StagingStep::Put(plan) => {
+            MultiStepWritePhase::Begin => (CommandId::StageBegin, &begin),
+            MultiStepWritePhase::Put(plan) => {
                 (CommandId::StagePut, plan.pieces.front().expect("a piece is left"))
             }
-            StagingStep::Publish(plan) => (CommandId::StagePublish, &plan.publish),
-            StagingStep::Plan => unreachable!("a plan is not sent"),
+            MultiStepWritePhase::Publish(plan) => (CommandId::StagePublish, &plan.publish),
+            MultiStepWritePhase::Plan => unreachable!("a plan is not sent"),
         };
-        let StagedRequest { db, conditions, .. } = build.request;
+        let MultiStepWriteRequest { db, conditions, .. } = build.request;
         writes.push_command(on, write_in(&build.session), (conditions, db), id, args.as_args());
         build.attempts += 1;
         self.build = Some(build);
@@ -368,8 +368,8 @@ impl StagingQueue {
     /// On each tick: gives up a plan whose sources have changed, and executes commands that have
     /// waited too long without staging.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
-        let is_useless = |build: &ActiveStaging| {
-            matches!(build.step, StagingStep::Plan) && build.is_outdated(on)
+        let is_useless = |build: &ActiveMultiStepWrite| {
+            matches!(build.step, MultiStepWritePhase::Plan) && build.is_outdated(on)
         };
         if self.build.as_deref().is_some_and(is_useless)
             && let Some(build) = self.build.take()
@@ -381,7 +381,7 @@ impl StagingQueue {
         let (now, is_leaderless) = (on.now(), on.is_leaderless());
         let patience = on.wait_max();
         let is_over =
-            |request: &StagedRequest| is_leaderless || now.since(request.since) > patience;
+            |request: &MultiStepWriteRequest| is_leaderless || now.since(request.since) > patience;
         while let Some((_, request)) = self.waiting.pop_front_if(|(_, request)| is_over(request)) {
             request.push(on, writes);
         }
@@ -391,8 +391,11 @@ impl StagingQueue {
     pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, stopped: &Error, unknown: &Error) {
         if let Some(build) = self.build.take() {
             build.cancelled.store(true, Ordering::Relaxed);
-            let error =
-                if matches!(build.step, StagingStep::Publish(_)) { unknown } else { stopped };
+            let error = if matches!(build.step, MultiStepWritePhase::Publish(_)) {
+                unknown
+            } else {
+                stopped
+            };
             on.answer(build.request.waiter, Err(error.clone()));
         }
         for index_drop in self.index_drops.drain(..) {
@@ -405,7 +408,7 @@ impl StagingQueue {
     }
 }
 
-impl StagedRequest {
+impl MultiStepWriteRequest {
     /// Executes the command as one long entry, unless its result is too large for that.
     fn push(self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
         match refusal_unstaged(on, self.db, self.spec, self.args.as_args()) {
@@ -420,9 +423,9 @@ impl StagedRequest {
     }
 }
 
-impl ActiveStaging {
+impl ActiveMultiStepWrite {
     fn is_outdated(&self, on: &ReplicaContext) -> bool {
-        let StagedRequest { db, spec, args, .. } = &self.request;
+        let MultiStepWriteRequest { db, spec, args, .. } = &self.request;
         self.object.is_some_and(|at| on.keyspace().has_newer_source(*db, spec, args.as_args(), at))
     }
 
@@ -434,7 +437,7 @@ impl ActiveStaging {
 
     /// Cancels staging, and submits STAGE.DROP to delete the pieces written so far. Nobody waits
     /// for that write: if it fails, housekeeping deletes the pieces later.
-    fn give_up(self, on: &ReplicaContext, writes: &mut PendingWrites) -> StagedRequest {
+    fn give_up(self, on: &ReplicaContext, writes: &mut PendingWrites) -> MultiStepWriteRequest {
         self.cancelled.store(true, Ordering::Relaxed);
         on.free(Box::new(self.step));
         if let Some(object) = self.object {

@@ -13,8 +13,8 @@ use crate::entry;
 use crate::local::ReplicaContext;
 use crate::session::ReplyHandle;
 use crate::tickets::lifecycle::awaits_outcome;
-use crate::write::batch::lifecycle::{Submission, WaitState};
-use crate::write::batch::{LostBatch, PendingWrites};
+use crate::write::batch::lifecycle::{BatchTimeoutState, FirstAttemptOrRetry};
+use crate::write::batch::{LostBatchWaiters, PendingWrites};
 use crate::write::placed::InterleavedReads;
 use crate::write::writes::answer_lost;
 
@@ -41,7 +41,7 @@ impl PendingWrites {
         if planted::is(Planted::ForwardRetried) {
             let hasty = |since: Mono| now.since(since) > on.settings.patience / 4;
             for (_, mut sent) in self.take_sent(|sent| hasty(sent.since)) {
-                sent.batch.submission = Submission::First;
+                sent.batch.submission = FirstAttemptOrRetry::First;
                 self.restore(sent.batch);
             }
         }
@@ -59,14 +59,14 @@ impl PendingWrites {
             }
             // The entry stays in the queue, because it may still be applied.
             let waiters = std::mem::take(&mut proposed.waiters);
-            late.push(LostBatch { waiters, placed: proposed.placed.take() });
+            late.push(LostBatchWaiters { waiters, placed: proposed.placed.take() });
         }
         let gone = self.take_sent(|sent| {
             let batch = (&mut *sent.batch.waiters, &sent.batch.placed);
             overdue(sent.since)
                 && !expire_partly(on, batch, (sent.since, &mut sent.wait), &mut late)
         });
-        late.extend(gone.into_iter().map(|(_, sent)| LostBatch::from(sent.batch)));
+        late.extend(gone.into_iter().map(|(_, sent)| LostBatchWaiters::from(sent.batch)));
         let has_late = late.iter().any(|lost| !lost.waiters.is_empty());
         answer_lost(on, late, &unknown);
         self.resolve_lost_batches(on);
@@ -91,8 +91,8 @@ impl PendingWrites {
 fn expire_partly(
     on: &ReplicaContext,
     (waiters, placed): (&mut [ReplyHandle], &Option<Arc<InterleavedReads>>),
-    (since, wait): (Mono, &mut WaitState),
-    late: &mut Vec<LostBatch>,
+    (since, wait): (Mono, &mut BatchTimeoutState),
+    late: &mut Vec<LostBatchWaiters>,
 ) -> bool {
     let pops = waiters.iter().filter(|waiter| waiter.guards_element());
     let awaits_pops = pops.filter(|pop| awaits_outcome(on, pop, since)).count() > 0;
@@ -104,7 +104,8 @@ fn expire_partly(
         return false;
     }
     // After the first timeout, the batch also contains placeholders, which are abandoned.
-    let is_first = std::mem::replace(wait, WaitState::PartlyTimedOut) == WaitState::Waiting;
+    let is_first =
+        std::mem::replace(wait, BatchTimeoutState::PartlyTimedOut) == BatchTimeoutState::Waiting;
     let has_expired =
         |waiter: &ReplyHandle| !is_awaited(waiter) && (is_first || !waiter.is_abandoned());
     if !waiters.iter().any(has_expired) {
@@ -119,7 +120,7 @@ fn expire_partly(
             expired.push(waiter.placeholder());
         }
     }
-    late.push(LostBatch { waiters: expired, placed: placed.clone() });
+    late.push(LostBatchWaiters { waiters: expired, placed: placed.clone() });
     true
 }
 

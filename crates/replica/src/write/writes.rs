@@ -15,7 +15,9 @@ use crate::frames::{ForwardRefusal, Frame};
 use crate::local::ReplicaContext;
 use crate::session::ReplyHandle;
 use crate::write::batch::lifecycle::{self, INTERRUPTED, LeaderChangeAction, RejectionAction};
-use crate::write::batch::{Batch, InboundBatch, LostBatch, PendingWrites, SentBatch};
+use crate::write::batch::{
+    BatchFromFollower, BatchSentToLeader, LocalWriteBatch, LostBatchWaiters, PendingWrites,
+};
 
 /// The error for a full disk. Writes that may grow the data get it first, so that space is left for
 /// deletions.
@@ -87,7 +89,11 @@ impl PendingWrites {
     }
 
     /// Fails the batches that were lost on their way to the leader while later ones were applied.
-    pub(crate) fn refuse_overtaken(&mut self, on: &mut ReplicaContext, overtaken: Vec<Batch>) {
+    pub(crate) fn refuse_overtaken(
+        &mut self,
+        on: &mut ReplicaContext,
+        overtaken: Vec<LocalWriteBatch>,
+    ) {
         if !overtaken.is_empty() {
             answer_lost(on, overtaken, &Error::not_applied(INTERRUPTED));
         }
@@ -100,7 +106,7 @@ impl PendingWrites {
              of this write",
         );
         let sent = self.take_sent(|_| true).into_iter().map(|(_, sent)| sent.batch.into());
-        answer_lost(on, sent.chain(self.proposed.drain(..).map(LostBatch::from)), &unknown);
+        answer_lost(on, sent.chain(self.proposed.drain(..).map(LostBatchWaiters::from)), &unknown);
     }
 
     /// Fails all of this node's unanswered writes, because the node has stopped.
@@ -169,7 +175,7 @@ impl PendingWrites {
             }
             self.forwarded += batch.writes() as u64;
             let since = on.now();
-            self.insert_sent(number, SentBatch::new(leader, term, batch, since));
+            self.insert_sent(number, BatchSentToLeader::new(leader, term, batch, since));
             any = true;
         }
         any
@@ -197,7 +203,7 @@ impl PendingWrites {
             Ok((answers, work)) => {
                 on.count_arguments(work.args);
                 let forwarded =
-                    InboundBatch { from, number, answers, work, parts, starts_entry: false };
+                    BatchFromFollower { from, number, answers, work, parts, starts_entry: false };
                 if self.accept_inbound(forwarded) {
                     return;
                 }
@@ -268,7 +274,7 @@ impl PendingWrites {
     /// Returns true if the leader stopped responding while it held `sent`. A leadership transfer
     /// does not count, because the old leader keeps sending heartbeats. Nor does a leader that had
     /// already missed a heartbeat when the batch was sent: the batch was not the cause.
-    fn did_leader_fail_during(&self, on: &ReplicaContext, sent: &SentBatch) -> bool {
+    fn did_leader_fail_during(&self, on: &ReplicaContext, sent: &BatchSentToLeader) -> bool {
         let pace = on.settings.pace;
         self.heard_at.get(&sent.leader).is_some_and(|at| {
             on.now().since(*at) > on.election_timeout() / 2
@@ -294,11 +300,11 @@ impl PendingWrites {
 /// to run on their own, unless a later write of their session has overtaken them.
 pub(crate) fn answer_lost(
     on: &mut ReplicaContext,
-    lost: impl IntoIterator<Item = impl Into<LostBatch>>,
+    lost: impl IntoIterator<Item = impl Into<LostBatchWaiters>>,
     error: &Error,
 ) {
     let mut reads = Vec::new();
-    for LostBatch { waiters, placed } in lost.into_iter().map(Into::into) {
+    for LostBatchWaiters { waiters, placed } in lost.into_iter().map(Into::into) {
         let Some(placed) = placed else {
             on.answer_all(waiters, error);
             continue;
@@ -323,8 +329,8 @@ pub(crate) fn answer_lost(
 }
 
 /// Tells members that their batches were certainly not proposed.
-pub(crate) fn refuse(on: &ReplicaContext, batches: Vec<InboundBatch>, why: ForwardRefusal) {
-    for InboundBatch { from, number, .. } in batches {
+pub(crate) fn refuse(on: &ReplicaContext, batches: Vec<BatchFromFollower>, why: ForwardRefusal) {
+    for BatchFromFollower { from, number, .. } in batches {
         on.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
     }
 }

@@ -14,11 +14,11 @@ use quorate_api::command::{self, CATEGORIES, Categories, subcommand};
 use quorate_api::{Answer, Args, CommandId, Error, OwnedArgs, Reply};
 
 use self::set_user::PendingSetUser;
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::commands::help;
 use crate::decode::integer;
-use crate::replies::{CommandKind, PendingResponse};
+use crate::replies::{CommandKind, PendingResponseHandling};
 use crate::session::Session;
 use crate::words::{is, shown};
 
@@ -45,7 +45,7 @@ impl From<&Arc<Known>> for NamedAclUser {
 
 impl Session {
     /// Executes ACL. The caller has validated the subcommand and the argument count.
-    pub(crate) fn acl(&mut self, of: StatsIndex, args: Args<'_>) {
+    pub(crate) fn acl(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let name = args.at(1).to_ascii_uppercase();
         let reply = match name.as_slice() {
             b"SETUSER" => return self.set_user(of, args),
@@ -90,7 +90,7 @@ impl Session {
     }
 
     /// Replies with one `line` for each user, sorted by user name.
-    fn list_users(&mut self, of: StatsIndex, line: fn(&Bytes, &User) -> Bytes) {
+    fn list_users(&mut self, of: CommandStatsIndex, line: fn(&Bytes, &User) -> Bytes) {
         let (server, users) = (Rc::clone(&self.server), self.server.users());
         let implied = (!users.has_default()).then(|| self.implied_default());
         let are_many = users.iter().nth(LISTED_HERE_MAX).is_some();
@@ -109,11 +109,11 @@ impl Session {
         let listing = async move { Ok(server.shared.worker.work(&*server.env.tasks, list).await) };
         self.replies.await_told((Box::pin(listing), of, self.muted));
         // Block later commands, because no memory limit counts this large reply while it is queued.
-        self.blocked = BlockReason::Answers;
+        self.blocked = StallReason::Answers;
     }
 
     /// Executes ACL SETUSER: computes the user's new rules, and submits them to the node.
-    fn set_user(&mut self, of: StatsIndex, args: Args<'_>) {
+    fn set_user(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let change = match self.change(args) {
             Ok(change) => change,
             Err(reply) => return self.reply(reply),
@@ -128,12 +128,17 @@ impl Session {
         }
     }
 
-    fn put_user(&mut self, of: StatsIndex, request: Box<PendingSetUser>, change: &OwnedArgs) {
+    fn put_user(
+        &mut self,
+        of: CommandStatsIndex,
+        request: Box<PendingSetUser>,
+        change: &OwnedArgs,
+    ) {
         self.change_users(CommandId::AclPut, change);
-        self.replies.await_other(PendingResponse::User { of, request, muted: self.muted });
+        self.replies.await_other(PendingResponseHandling::User { of, request, muted: self.muted });
     }
 
-    fn delete_users(&mut self, of: StatsIndex, args: Args<'_>) {
+    fn delete_users(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         if args.iter_from(2).any(|name| name == DEFAULT_USER) {
             return self.reply(Reply::err("The 'default' user cannot be removed"));
         }
@@ -149,13 +154,13 @@ impl Session {
             Err(error) => return self.answer(&Err(error)),
         };
         self.change_users(CommandId::AclDelete, &words);
-        self.replies.await_other(PendingResponse::Change { of, record, muted: self.muted });
+        self.replies.await_other(PendingResponseHandling::Change { of, record, muted: self.muted });
     }
 
     fn change_users(&mut self, id: CommandId, words: &OwnedArgs) {
         self.submit(command::spec(id), words.as_args());
         // Order matters: later commands may depend on the new permissions.
-        self.blocked = BlockReason::Answers;
+        self.blocked = StallReason::Answers;
     }
 
     /// Builds the internal ACL.PUT command that applies an ACL SETUSER.
@@ -188,7 +193,7 @@ impl Session {
     /// same user concurrently, in which case the change is recomputed and retried.
     pub(crate) fn user_set(
         &mut self,
-        of: StatsIndex,
+        of: CommandStatsIndex,
         mut request: Box<PendingSetUser>,
         answer: Answer,
     ) {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use quorate_api::api::Administering;
 use quorate_api::{AdminRequest, Args, CommandId, Reply};
 
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::decode::integer;
 use crate::error;
 use crate::registry::{ClientInfo, UnblockMode};
@@ -65,7 +65,7 @@ impl Session {
             Ok(WaitArgs { replicas, timeout_ms }) => {
                 let index = self.node.seen_index();
                 let request = AdminRequest::Wait { index, replicas, timeout_ms };
-                self.blocked = BlockReason::Replicas {
+                self.blocked = StallReason::Replicas {
                     command,
                     administering: self.server.api().administer(request),
                     muted: self.muted,
@@ -85,7 +85,7 @@ impl Session {
         if !self.replies.all_answered() {
             return DispatchResult::Later;
         }
-        self.blocked = BlockReason::Kill {
+        self.blocked = StallReason::Kill {
             administering: self.server.api().administer(AdminRequest::KillScript),
             muted: self.muted,
         };
@@ -102,7 +102,7 @@ impl Session {
     ///
     /// A blocking command first looks for an element, which takes a commit. In Redis that attempt
     /// is instantaneous, so an application that has sent BLPOP expects one CLIENT UNBLOCK to work.
-    pub(crate) fn unblock_after_first_attempt(&mut self, of: StatsIndex, args: Args<'_>) {
+    pub(crate) fn unblock_after_first_attempt(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let (target, how) = match self.parse_unblock(args) {
             Ok(Some(request)) => request,
             Ok(None) => return self.reply(Reply::Int(0)),
@@ -126,7 +126,7 @@ impl Session {
             }
         };
         self.replies.await_told((Box::pin(unblocking), of, self.muted));
-        self.blocked = BlockReason::Answers;
+        self.blocked = StallReason::Answers;
     }
 
     /// Parses CLIENT UNBLOCK client-id [TIMEOUT | ERROR]. Returns `None` if no client has that ID.
@@ -152,8 +152,8 @@ impl Session {
     /// Interrupts this connection's WAIT or blocking command. Returns true if the command has
     /// ended, and false if its reply is still pending.
     pub(crate) fn end_wait(&mut self, how: UnblockMode) -> bool {
-        if how == UnblockMode::Close && matches!(self.blocked, BlockReason::Replicas { .. }) {
-            (self.blocked, self.ending) = (BlockReason::No, true);
+        if how == UnblockMode::Close && matches!(self.blocked, StallReason::Replicas { .. }) {
+            (self.blocked, self.ending) = (StallReason::No, true);
             return true;
         }
         // Don't close while the node may have popped an element for the client, or it would be
@@ -161,18 +161,18 @@ impl Session {
         if how == UnblockMode::Close && (!self.waits_for_element() || self.node.may_be_served()) {
             return false;
         }
-        if let BlockReason::Waiting { ended, .. } = &mut self.blocked {
+        if let StallReason::Waiting { ended, .. } = &mut self.blocked {
             *ended = Some(how);
             self.node.cut_short();
             return false;
         }
-        let BlockReason::Replicas { command, muted, .. } = self.blocked else { return false };
+        let StallReason::Replicas { command, muted, .. } = self.blocked else { return false };
         if how == UnblockMode::Timeout {
             let administering = self.count_replicas();
-            self.blocked = BlockReason::Replicas { command, administering, muted, forever: false };
+            self.blocked = StallReason::Replicas { command, administering, muted, forever: false };
             return false;
         }
-        self.blocked = BlockReason::No;
+        self.blocked = StallReason::No;
         self.profile.blocked.set(false);
         self.muted = muted;
         self.tell_unblocked();

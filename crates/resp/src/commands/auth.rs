@@ -4,7 +4,7 @@ use quorate_api::acl::{DEFAULT_USER, LOGIN_WAIT_MAX, Proof, catch_up_for_login};
 use quorate_api::{Args, CommandId as Id, Reply, Spec};
 
 use super::hello;
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 use crate::error;
 use crate::session::Session;
 
@@ -30,7 +30,7 @@ impl Session {
         }
         let barrier = self.server.api().catch_up();
         let timeout = self.server.env.clock.sleep(LOGIN_WAIT_MAX);
-        self.blocked = BlockReason::Login(Box::pin(catch_up_for_login(barrier, timeout)));
+        self.blocked = StallReason::Login(Box::pin(catch_up_for_login(barrier, timeout)));
         self.access.has_waited = true;
         true
     }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use quorate_api::acl::DEFAULT_USER;
 use quorate_api::{Args, Consistency, Reply};
 
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::commands::{help, text};
 use crate::decode::integer;
 use crate::registry::ClientInfo;
@@ -149,14 +149,16 @@ impl Session {
             Some(_) => return Err(Reply::syntax()),
         }
         let now = self.server.env.clock.now();
-        let (sight, own) =
-            (crate::diagnostics::sight::ViewPermissions::of(&self.access), self.access.name());
+        let (sight, own) = (
+            crate::diagnostics::sight::DiagnosticsViewPermissions::of(&self.access),
+            self.access.name(),
+        );
         Ok(text(profiles.iter().map(|it| sight.client_line(it.line(now), &own) + "\n").collect()))
     }
 
     /// Runs CLIENT KILL, and replies when the front threads have closed the connections. Until
     /// then, a blocked command of such a connection could still pop an element.
-    pub(crate) fn kill_and_wait(&mut self, of: StatsIndex, args: Args<'_>) {
+    pub(crate) fn kill_and_wait(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let reply = self.kill(args).unwrap_or_else(|error| error);
         let shared = Arc::clone(&self.server.shared);
         let closing = async move {
@@ -164,7 +166,7 @@ impl Session {
             Ok(reply)
         };
         self.replies.await_told((Box::pin(closing), of, self.muted));
-        self.blocked = BlockReason::Answers;
+        self.blocked = StallReason::Answers;
     }
 
     fn kill(&mut self, args: Args<'_>) -> Result<Reply, Reply> {

@@ -8,12 +8,12 @@ use quorate_api::slot::{SLOTS, slot};
 use quorate_api::topology::{Master, Member, Topology};
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Status, command};
 
-use crate::calls::StatsIndex;
+use crate::calls::CommandStatsIndex;
 use crate::commands::help::help;
 use crate::commands::role::host_and_port;
 use crate::commands::text;
-use crate::replies::{CommandKind, PendingResponse};
-use crate::server::Server;
+use crate::replies::{CommandKind, PendingResponseHandling};
+use crate::server::PerThreadServer;
 use crate::session::Session;
 use crate::words::{is, shown};
 
@@ -22,7 +22,7 @@ use crate::words::{is, shown};
 const DISABLED: &str =
     "This instance has cluster support disabled; start the nodes with the setting cluster-mode";
 
-impl Server {
+impl PerThreadServer {
     /// Returns true if Cluster clients see the leaders of the shards as masters
     /// (`docs/design/clients.md`).
     fn routes_directly(&self, status: &Status) -> bool {
@@ -85,7 +85,7 @@ impl Session {
     }
 
     /// Submits CLUSTER COUNTKEYSINSLOT or GETKEYSINSLOT to the node.
-    pub(crate) fn ask_for_keys(&mut self, of: StatsIndex, args: Args<'_>) {
+    pub(crate) fn ask_for_keys(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let counts = is(args.at(1), "COUNTKEYSINSLOT");
         let spec = command::spec(if counts { Id::SlotCount } else { Id::SlotKeys });
         if spec.format > self.format() {
@@ -96,7 +96,7 @@ impl Session {
         let asked = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(2)));
         self.submit(spec, asked.as_args());
         if self.muted {
-            self.replies.await_other(PendingResponse::Dropped(of));
+            self.replies.await_other(PendingResponseHandling::Dropped(of));
         } else {
             self.replies.await_answer(of, CommandKind::List);
         }

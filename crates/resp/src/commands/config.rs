@@ -6,11 +6,11 @@ use quorate_api::settings::{ALL, find_by_redis_name};
 use quorate_api::status::Role;
 use quorate_api::{Args, CommandId, EvictionSettings, KeyEvents, OwnedArgs, Reply, Spec, command};
 
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::commands::help;
 use crate::commands::role::{host_and_port, leading};
-use crate::replies::PendingResponse;
+use crate::replies::PendingResponseHandling;
 use crate::session::Session;
 use crate::settings;
 use crate::words::{fits_name, is, shown};
@@ -53,7 +53,7 @@ impl Session {
     }
 
     /// Executes CONFIG SET for a cluster-wide setting, which is replicated through the Raft log.
-    pub(crate) fn set_shared(&mut self, of: StatsIndex, args: Args<'_>) {
+    pub(crate) fn set_shared(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         if sets_key_events(args) {
             self.set_key_events(of, args);
         } else if let Err(reply) = self.set_eviction(of, args) {
@@ -63,7 +63,7 @@ impl Session {
 
     /// Submits the cluster-wide eviction settings in a CONFIG SET. Per-node settings in the same
     /// command, such as `maxmemory`, are changed immediately.
-    fn set_eviction(&mut self, of: StatsIndex, args: Args<'_>) -> Result<(), Reply> {
+    fn set_eviction(&mut self, of: CommandStatsIndex, args: Args<'_>) -> Result<(), Reply> {
         let spec = command::spec(CommandId::EvictionSet);
         let pairs = self.pairs(args)?;
         if self.format() < spec.format {
@@ -98,18 +98,18 @@ impl Session {
 
     fn submit_setting(
         &mut self,
-        of: StatsIndex,
+        of: CommandStatsIndex,
         record: OpenRecord,
         spec: &'static Spec,
         args: &OwnedArgs,
     ) {
         self.submit(spec, args.as_args());
-        self.replies.await_other(PendingResponse::Change { of, record, muted: self.muted });
+        self.replies.await_other(PendingResponseHandling::Change { of, record, muted: self.muted });
         // Order matters: the next command may read the setting.
-        self.blocked = BlockReason::Answers;
+        self.blocked = StallReason::Answers;
     }
 
-    fn set_key_events(&mut self, of: StatsIndex, args: Args<'_>) {
+    fn set_key_events(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let Some(events) = KeyEvents::parse(args.at(3)) else {
             let reason = "Invalid event class character. Use 'Ag$lshzxetdnocKE'.";
             return self.reply(failed(settings::KEY_EVENTS, reason));

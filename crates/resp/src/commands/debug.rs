@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_api::{Args, Reply};
 
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 use crate::commands::{help, text};
 use crate::encode::{self, Protocol};
 use crate::error;
@@ -135,7 +135,7 @@ impl Session {
     }
 
     fn sleep(&mut self, duration: Duration, muted: bool) {
-        self.blocked = BlockReason::Sleep { sleep: self.server.env.clock.sleep(duration), muted };
+        self.blocked = StallReason::Sleep { sleep: self.server.env.clock.sleep(duration), muted };
         self.profile.blocked.set(true);
     }
 }

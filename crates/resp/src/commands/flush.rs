@@ -11,9 +11,9 @@ use quorate_api::{
     command,
 };
 
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
-use crate::replies::{CommandKind, PendingResponse};
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
+use crate::replies::{CommandKind, PendingResponseHandling};
 use crate::session::Session;
 
 /// Returns true if the flush must be resubmitted without the transaction: either a watched key had
@@ -23,7 +23,12 @@ fn is_left_undone(reply: &Reply) -> bool {
 }
 
 impl Session {
-    pub(crate) fn flush_watched(&mut self, spec: &'static Spec, of: StatsIndex, args: Args<'_>) {
+    pub(crate) fn flush_watched(
+        &mut self,
+        spec: &'static Spec,
+        of: CommandStatsIndex,
+        args: Args<'_>,
+    ) {
         if self.server.tap.is_active() {
             self.tap_command(spec, args);
         }
@@ -40,13 +45,17 @@ impl Session {
         }
         let watches = self.watches.of_absent();
         self.node.transact(Transaction { watches, calls, idempotency: None });
-        self.replies.await_other(PendingResponse::Flush { of, call: flush, muted: self.muted });
+        self.replies.await_other(PendingResponseHandling::Flush {
+            of,
+            call: flush,
+            muted: self.muted,
+        });
         // Order matters: EXEC needs the new revisions.
-        self.blocked = BlockReason::Answers;
+        self.blocked = StallReason::Answers;
     }
 
     /// Handles the response to the transaction that `flush_watched` has submitted.
-    pub(crate) fn flushed(&mut self, of: StatsIndex, call: &OwnedCall, answer: Answer) {
+    pub(crate) fn flushed(&mut self, of: CommandStatsIndex, call: &OwnedCall, answer: Answer) {
         let answer = match answer {
             Ok(Reply::Array(replies)) => {
                 let mut replies = replies.into_iter();
@@ -59,7 +68,7 @@ impl Session {
                 let args = args.as_args();
                 self.node.submit(Call { spec, db, args, consistency, idempotency: None });
                 if self.muted {
-                    self.replies.await_other(PendingResponse::Dropped(of));
+                    self.replies.await_other(PendingResponseHandling::Dropped(of));
                 } else {
                     self.replies.await_answer(of, CommandKind::Write);
                 }

@@ -23,7 +23,7 @@ use crate::commands::role::{host_and_port, leading};
 use crate::commands::sentinel::summary;
 use crate::commands::text;
 use crate::denials::DenialReason;
-use crate::diagnostics::sight::{SensitiveInfo, ViewPermissions};
+use crate::diagnostics::sight::{DiagnosticsViewPermissions, SensitiveDataCategory};
 use crate::session::Session;
 use crate::stats::Stats;
 use crate::words::is;
@@ -38,10 +38,10 @@ struct InfoData<'a> {
 }
 
 /// Writes a section's lines.
-type SectionWriter = fn(&InfoData<'_>, &mut InfoLines);
+type InfoSectionWriterFn = fn(&InfoData<'_>, &mut InfoLines);
 
 /// The sections in their order. By default INFO shows all except [`ON_REQUEST`].
-const SECTIONS: [(&str, SectionWriter); 18] = [
+const SECTIONS: [(&str, InfoSectionWriterFn); 18] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
@@ -546,7 +546,8 @@ fn members(lines: &mut InfoLines, status: &Status) {
 
 /// Writes every metric of the `/metrics` endpoint. The samples of a labelled metric are numbered.
 fn metrics(facts: &InfoData<'_>, lines: &mut InfoLines) {
-    let shows_users = ViewPermissions::of(&facts.session.access).has(SensitiveInfo::Users);
+    let shows_users =
+        DiagnosticsViewPermissions::of(&facts.session.access).has(SensitiveDataCategory::Users);
     for Figure { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {
         for (at, (labels, value)) in samples.iter().chain(of_shards).enumerate() {
             if !shows_users && labels.iter().any(|(label, _)| *label == "user") {

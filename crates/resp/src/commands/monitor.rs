@@ -4,7 +4,7 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{CommandId, OwnedArgs, Reply, command};
 
 use crate::diagnostics::monitors::MONITORS_MAX;
-use crate::diagnostics::sight::ViewPermissions;
+use crate::diagnostics::sight::DiagnosticsViewPermissions;
 use crate::session::{DispatchResult, Session};
 
 impl Session {
@@ -19,7 +19,7 @@ impl Session {
                 .shared
                 .diagnostics
                 .monitors
-                .add(&self.profile, ViewPermissions::of(&self.access));
+                .add(&self.profile, DiagnosticsViewPermissions::of(&self.access));
         }
         self.reply(match self.feed {
             Some(_) => Reply::Ok,
@@ -44,7 +44,10 @@ impl Session {
         let is_denied =
             !self.access.is_known() || self.access.denial(spec, args.as_args()).is_some();
         if is_denied
-            || self.feed.as_ref().is_some_and(|it| it.sight != ViewPermissions::of(&self.access))
+            || self
+                .feed
+                .as_ref()
+                .is_some_and(|it| it.sight != DiagnosticsViewPermissions::of(&self.access))
         {
             // The user's permissions have changed since MONITOR started, so close the connection.
             (self.feed, self.ending) = (None, true);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_api::{Args, CommandId, Reply, Spec, command::Flags};
 
 use self::state::ClientPause;
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 use crate::commands::subcommands;
 use crate::decode::integer;
 use crate::session::Session;
@@ -87,7 +87,7 @@ impl Session {
             _ => may_write(spec, args),
         };
         if waits {
-            self.blocked = BlockReason::Pause(clock.sleep_until(pause.until));
+            self.blocked = StallReason::Pause(clock.sleep_until(pause.until));
             self.profile.blocked.set(true);
         }
         waits

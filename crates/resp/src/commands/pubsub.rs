@@ -10,8 +10,8 @@ use quorate_api::{
     TopicKind,
 };
 
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::commands::help;
 use crate::encode::{self, Protocol};
 use crate::error;
@@ -122,7 +122,7 @@ impl Session {
 
     /// PUBLISH and SPUBLISH. The message is sent after the connection's earlier commands are
     /// answered.
-    pub(crate) fn publish(&mut self, spec: &'static Spec, of: StatsIndex, args: Args<'_>) {
+    pub(crate) fn publish(&mut self, spec: &'static Spec, of: CommandStatsIndex, args: Args<'_>) {
         let message = match message(spec, args) {
             Ok(message) => message,
             Err(reply) => return self.reply(reply),
@@ -155,7 +155,7 @@ impl Session {
 
     /// Replies to the current command with the result of a pub/sub operation, which may be
     /// deferred.
-    fn tell(&mut self, of: StatsIndex, told: Told) {
+    fn tell(&mut self, of: CommandStatsIndex, told: Told) {
         match told {
             Told::Now(Ok(reply)) => self.reply(reply),
             Told::Now(failure) => self.answer(&failure),
@@ -186,11 +186,11 @@ impl Session {
     }
 
     /// Executes PUBSUB. The caller has validated the subcommand and the argument count.
-    pub(crate) fn pubsub(&mut self, of: StatsIndex, args: Args<'_>) {
+    pub(crate) fn pubsub(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let told = self.inquire(args);
         if matches!(told, Told::Later(_)) {
             // Order matters: the reply must not include subscriptions that later commands create.
-            self.blocked = BlockReason::Answers;
+            self.blocked = StallReason::Answers;
         }
         self.tell(of, told);
     }
@@ -240,7 +240,7 @@ impl Session {
     /// because a transaction with front-end commands blocks the connection until EXEC completes.
     pub(crate) fn await_transaction(
         &mut self,
-        exec: StatsIndex,
+        exec: CommandStatsIndex,
         answer: Answer,
         missing: PendingPubSubReplies,
     ) {
@@ -262,8 +262,8 @@ impl Session {
             Ok(Reply::Array(replies))
         };
         self.replies.await_told((Box::pin(completed), exec, self.muted));
-        if matches!(self.blocked, BlockReason::No) {
-            self.blocked = BlockReason::Answers;
+        if matches!(self.blocked, StallReason::No) {
+            self.blocked = StallReason::Answers;
         }
     }
 }

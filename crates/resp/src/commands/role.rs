@@ -4,7 +4,7 @@
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::{Reply, Status};
 
-use crate::server::Server;
+use crate::server::PerThreadServer;
 
 /// Splits `host:port`. Redis shows IPv6 addresses without brackets.
 pub(crate) fn host_and_port(addr: &str) -> (&str, &str) {
@@ -35,7 +35,7 @@ fn offset(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }
 
-impl Server {
+impl PerThreadServer {
     /// Returns the replicas to report, or `None` if this node does not report itself as a master.
     /// In cluster mode, every node with shards is a master without replicas, as is a node that
     /// always reports itself as a primary.
@@ -51,7 +51,7 @@ impl Server {
 }
 
 /// Builds the reply to ROLE.
-pub(crate) fn role(server: &Server) -> Reply {
+pub(crate) fn role(server: &PerThreadServer) -> Reply {
     let status = &server.api().status();
     if let Some(others) = server.replicas(status) {
         // As in Redis, a replica is listed only after it has caught up.

@@ -3,17 +3,17 @@
 use quorate_api::command::Routing;
 use quorate_api::{Args, Spec};
 
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
-use crate::replies::{CommandKind, PendingResponse};
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
+use crate::replies::{CommandKind, PendingResponseHandling};
 use crate::session::Session;
 
 impl Session {
-    pub(crate) fn search(&mut self, spec: &'static Spec, of: StatsIndex, args: Args<'_>) {
+    pub(crate) fn search(&mut self, spec: &'static Spec, of: CommandStatsIndex, args: Args<'_>) {
         let restricted = self.access.restrict_search(spec, args);
         self.submit(spec, restricted.as_args());
         if self.muted {
-            self.replies.await_other(PendingResponse::Dropped(of));
+            self.replies.await_other(PendingResponseHandling::Dropped(of));
         } else {
             self.replies.await_answer(
                 of,
@@ -23,7 +23,7 @@ impl Session {
         // Order matters: creating an index can take several steps, which a search must not
         // overtake.
         if spec.routing == Routing::NewIndex {
-            self.blocked = BlockReason::Answers;
+            self.blocked = StallReason::Answers;
         }
     }
 }

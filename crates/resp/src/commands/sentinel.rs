@@ -9,7 +9,7 @@ use quorate_api::{Args, ErrorCode, Reply, ReplyError};
 
 use crate::commands::help::help;
 use crate::commands::role::host_and_port;
-use crate::server::Server;
+use crate::server::PerThreadServer;
 use crate::session::Session;
 use crate::words::is;
 
@@ -17,7 +17,7 @@ use crate::words::is;
 /// means that it is never promoted to master.
 const PRIORITY: u32 = 100;
 
-impl Server {
+impl PerThreadServer {
     /// Returns the replicas to offer to Sentinel clients. Some clients verify a replica with ROLE,
     /// and would fail on a follower that reports itself as a primary.
     fn sentinel_replicas<'a>(&self, group: &'a Group) -> &'a [Member] {
@@ -68,7 +68,7 @@ impl Session {
 }
 
 /// The line of `INFO sentinel` about the master.
-pub(crate) fn summary(server: &Server, group: &Group, is_cut_off: bool) -> String {
+pub(crate) fn summary(server: &PerThreadServer, group: &Group, is_cut_off: bool) -> String {
     let status = if is_cut_off || group.leader.is_down { "sdown" } else { "ok" };
     let (host, port) = host_and_port(&group.leader.addr);
     let (name, replicas) = (&server.master_name, server.sentinel_replicas(group).len());

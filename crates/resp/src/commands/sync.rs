@@ -11,7 +11,7 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{Args, Consistency, Reply};
 
 use self::state::{RdbTransferProgress, SyncOptions};
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 use crate::decode::integer;
 use crate::replies::CommandKind;
 use crate::server::random_id;
@@ -97,7 +97,7 @@ impl Session {
                     consistency.or(self.consistency).unwrap_or(Consistency::Linearizable);
                 let backing = self.server.api().export(export, consistency);
                 self.blocked =
-                    BlockReason::Sync(Box::new(RdbTransferProgress::Asked(backing, Some(record))));
+                    StallReason::Sync(Box::new(RdbTransferProgress::Asked(backing, Some(record))));
             }
         }
         DispatchResult::Done
@@ -108,7 +108,7 @@ impl Session {
     pub(crate) fn is_sending_file(&self) -> bool {
         matches!(
             &self.blocked,
-            BlockReason::Sync(sending) if !matches!(**sending, RdbTransferProgress::Asked(..))
+            StallReason::Sync(sending) if !matches!(**sending, RdbTransferProgress::Asked(..))
         )
     }
 
@@ -124,7 +124,7 @@ impl Session {
     }
 
     fn poll_next_part(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let BlockReason::Sync(sending) = &mut self.blocked else { return Poll::Pending };
+        let StallReason::Sync(sending) = &mut self.blocked else { return Poll::Pending };
         let bytes = match &mut **sending {
             RdbTransferProgress::Asked(backing, record) => {
                 let answer = ready!(backing.as_mut().poll(cx));
@@ -133,7 +133,7 @@ impl Session {
                 let file = match answer {
                     Ok(file) => file,
                     Err(error) => {
-                        self.blocked = BlockReason::No;
+                        self.blocked = StallReason::No;
                         self.send(None, Err(error), CommandKind::Write);
                         return Poll::Ready(());
                     }

@@ -14,7 +14,7 @@ use crate::commands::pubsub::within_transaction;
 use crate::decode::integer;
 use crate::session::Session;
 use crate::tracking::{
-    CachingChoice, LastRequestKind, TrackingMode, TrackingOptions, TrackingState,
+    ClientCachingState, LastRequestKind, TrackingMode, TrackingOptions, TrackingState,
 };
 use crate::words::{is, shown};
 
@@ -189,7 +189,7 @@ impl Session {
         // Pass the limit to the node again, because it may have been set before the node had
         // loaded.
         self.server.api().limit_tracking(self.server.tracked_keys_max.get());
-        let (prefixes, caching) = (BTreeSet::new(), CachingChoice::Unsaid);
+        let (prefixes, caching) = (BTreeSet::new(), ClientCachingState::Unsaid);
         Ok(Box::new(TrackingState { tracker, queue, options, prefixes, caching }))
     }
 
@@ -214,7 +214,7 @@ impl Session {
         // Within a transaction, CLIENT CACHING has already been applied to that transaction's
         // reads.
         if self.executed == LastRequestKind::Command {
-            tracking.caching = CachingChoice::Said;
+            tracking.caching = ClientCachingState::Said;
         }
         Ok(Reply::Ok)
     }
@@ -228,7 +228,7 @@ impl Session {
     pub(crate) fn tracking_info(&self) -> Reply {
         let flags = self.tracking.as_ref().map_or(vec!["off"], |tracking| {
             let TrackingOptions { mode, no_loop, is_broken, .. } = tracking.options;
-            let is_said = tracking.caching == CachingChoice::Said;
+            let is_said = tracking.caching == ClientCachingState::Said;
             let flags = [
                 (true, "on"),
                 (mode == TrackingMode::Broadcast, "bcast"),

@@ -9,11 +9,11 @@ use quorate_api::{
     Answer, Args, Call, CommandId, Consistency, OwnedCall, Reply, Spec, Transaction, Watch, command,
 };
 
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::commands::pubsub::subscribes;
 use crate::error;
-use crate::replies::{CommandKind, PendingResponse};
+use crate::replies::{CommandKind, PendingResponseHandling};
 use crate::session::{DispatchResult, Session};
 use crate::transaction::QueuedTransaction;
 use crate::translated::import;
@@ -37,7 +37,7 @@ impl Session {
     pub(crate) fn queue(
         &mut self,
         spec: &'static Spec,
-        of: StatsIndex,
+        of: CommandStatsIndex,
         args: Args<'_>,
     ) -> DispatchResult {
         // EXEC's reply is one array with a fixed length and protocol. CLIENT REPLY would omit
@@ -123,9 +123,9 @@ impl Session {
         if !splice.is_remote() {
             // Block later commands, because the transaction may change the connection's state
             // (SELECT), but only if it commits.
-            self.blocked = BlockReason::Answers;
+            self.blocked = StallReason::Answers;
         }
-        self.replies.await_other(PendingResponse::Multi { splice, due, muted });
+        self.replies.await_other(PendingResponseHandling::Multi { splice, due, muted });
     }
 
     /// Submits a separate check for each slot of `watches` but one, and returns the remaining
@@ -145,7 +145,7 @@ impl Session {
                 self.tap_transaction(&check);
             }
             self.node.transact(check);
-            self.replies.await_other(PendingResponse::WatchCheck);
+            self.replies.await_other(PendingResponseHandling::WatchCheck);
         }
         groups.flatten().collect()
     }
@@ -184,13 +184,13 @@ impl Session {
         let consistency = Consistency::Linearizable;
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
         let keys = args.iter_from(1).map(Bytes::copy_from_slice).collect();
-        self.replies.await_other(PendingResponse::Revisions {
+        self.replies.await_other(PendingResponseHandling::Revisions {
             db: self.db,
             keys,
             muted: self.muted,
         });
         // Order matters: a read after WATCH must not see an older state than WATCH did.
-        self.blocked = BlockReason::Answers;
+        self.blocked = StallReason::Answers;
     }
 
     /// Handles the node's response to WATCH: stores the revisions of `keys`, and returns the reply.

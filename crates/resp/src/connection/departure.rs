@@ -26,8 +26,8 @@ const STORM_TIME: Duration = Duration::from_secs(1);
 const DOUBTFUL_WAIT: Duration = Duration::from_secs(1);
 
 /// The state of a client that has stopped sending while some of its commands awaited replies.
-pub(super) struct DisconnectTracker {
-    state: DisconnectState,
+pub(super) struct HalfClosedClientTracker {
+    state: HalfClosedClientState,
     since: Mono,
     /// The number of responses that the connection had received from the node when the input ended.
     taken: u64,
@@ -41,7 +41,7 @@ pub(super) struct DisconnectTracker {
 /// | `Doubtful` | clients are timing out, and this client has waited long enough | `Withdrawn` |
 /// | `Doubtful`, `Withdrawn` | the last reply is sent, and it was late | `AwaitingReset` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum DisconnectState {
+enum HalfClosedClientState {
     /// The client has closed after a period of inactivity, and its queued writes are cancelled.
     GaveUp,
     /// The client may still be reading.
@@ -73,18 +73,18 @@ impl Connection {
         let taken = session.replies.taken;
         let state = if self.is_drained && !is_active && silence >= SILENCE_MIN {
             self.record_departure();
-            DisconnectState::GaveUp
+            HalfClosedClientState::GaveUp
         } else if was_queued && self.are_clients_timing_out() {
-            DisconnectState::Withdrawn
+            HalfClosedClientState::Withdrawn
         } else {
-            DisconnectState::Doubtful
+            HalfClosedClientState::Doubtful
         };
-        if state != DisconnectState::Doubtful {
+        if state != HalfClosedClientState::Doubtful {
             self.session.node.withdraw();
         }
         let timer = self.server.env.clock.sleep(SILENCE_MIN);
         self.departure =
-            Some(Box::new(DisconnectTracker { state, since: now, taken, was_queued, timer }));
+            Some(Box::new(HalfClosedClientTracker { state, since: now, taken, was_queued, timer }));
     }
 
     /// Informs the buffer pool if the client gave up while this connection was waiting for memory.
@@ -124,18 +124,18 @@ impl Connection {
             ready!(departure.timer.as_mut().poll(cx));
             departure.timer = clock.sleep(SILENCE_MIN);
             if self.session.replies.awaits_long_read() {
-                if departure.state == DisconnectState::GaveUp {
+                if departure.state == HalfClosedClientState::GaveUp {
                     return Poll::Ready(());
                 }
                 continue;
             }
             let has_waited =
                 departure.was_queued || clock.now().since(departure.since) >= DOUBTFUL_WAIT;
-            if departure.state == DisconnectState::Doubtful && is_storm && has_waited {
-                departure.state = DisconnectState::Withdrawn;
+            if departure.state == HalfClosedClientState::Doubtful && is_storm && has_waited {
+                departure.state = HalfClosedClientState::Withdrawn;
             }
             // Repeat the cancellation, because the node ignores it while no other client waits.
-            if departure.state != DisconnectState::Doubtful {
+            if departure.state != HalfClosedClientState::Doubtful {
                 self.session.node.withdraw();
             }
         }
@@ -149,13 +149,15 @@ impl Connection {
         let Some(departure) = &mut self.departure else { return Poll::Ready(()) };
         let clock = &self.server.env.clock;
         let was_late = departure.was_queued || clock.now().since(departure.since) >= SILENCE_MIN;
-        if matches!(departure.state, DisconnectState::Doubtful | DisconnectState::Withdrawn)
-            && was_late
+        if matches!(
+            departure.state,
+            HalfClosedClientState::Doubtful | HalfClosedClientState::Withdrawn
+        ) && was_late
         {
-            departure.state = DisconnectState::AwaitingReset;
+            departure.state = HalfClosedClientState::AwaitingReset;
             departure.timer = clock.sleep(RESET_TIMEOUT);
         }
-        if departure.state == DisconnectState::AwaitingReset {
+        if departure.state == HalfClosedClientState::AwaitingReset {
             if self.stream.peer_state() != PeerState::Reset {
                 ready!(departure.timer.as_mut().poll(cx));
             }

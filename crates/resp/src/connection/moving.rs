@@ -12,23 +12,23 @@ use crate::buffers::BufferAccounting;
 use crate::commands::sync::state::SyncOptions;
 use crate::decode::Decoder;
 use crate::fronts::placement::ThreadMigrationHeuristic;
-use crate::input::{DetachedInput, InputBuffer};
-use crate::output::DetachedOutput;
+use crate::input::{InputBuffer, MigratingInputBuffer};
+use crate::output::MigratingOutputBuffer;
 use crate::registry::ClientInfo;
-use crate::server::Server;
+use crate::server::PerThreadServer;
 use crate::session::Session;
 use crate::transaction::QueuedTransaction;
 use crate::watches::WatchedKeys;
 
 /// A connection that is moving between two threads. The node has responded to all its commands.
-pub(crate) struct DetachedConnection {
+pub(crate) struct MigratingConnection {
     /// Also carries the selected database, the protocol version and the read consistency.
     pub(crate) profile: Arc<ClientInfo>,
     stream: Box<dyn Stream>,
-    input: DetachedInput,
+    input: MigratingInputBuffer,
     /// Waiting for the client to read this output could deadlock, because some clients send a whole
     /// pipeline first.
-    output: (DetachedOutput, BufferAccounting),
+    output: (MigratingOutputBuffer, BufferAccounting),
     decoder: Decoder,
     spans: Vec<Span>,
     is_at_end: bool,
@@ -42,10 +42,10 @@ pub(crate) struct DetachedConnection {
 
 impl Connection {
     /// Returns the connection's state, and its session with the node, which cannot change threads.
-    pub(crate) fn detach(self) -> (Box<DetachedConnection>, Box<dyn quorate_api::Session>) {
+    pub(crate) fn detach(self) -> (Box<MigratingConnection>, Box<dyn quorate_api::Session>) {
         let Self { stream, session, input, decoder, spans, is_at_end, .. } = self;
         assert_eq!(session.node.outstanding(), 0, "a connection moves only between requests");
-        let detached = DetachedConnection {
+        let detached = MigratingConnection {
             profile: session.profile,
             stream,
             input: input.detach(),
@@ -66,8 +66,8 @@ impl Connection {
     /// Resumes a connection on the calling thread. The first poll checks the user's permissions
     /// again, and notices a CLIENT KILL that ran during the move.
     pub(crate) fn attach(
-        server: Rc<Server>,
-        mut detached: DetachedConnection,
+        server: Rc<PerThreadServer>,
+        mut detached: MigratingConnection,
         node: Box<dyn quorate_api::Session>,
     ) -> Self {
         if let Err(error) = detached.stream.move_to_this_thread() {

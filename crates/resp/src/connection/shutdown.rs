@@ -8,7 +8,7 @@ use std::io;
 use std::task::Context;
 
 use super::{Connection, PollBudget};
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 use crate::session::ReplyMode;
 
 impl Connection {
@@ -26,7 +26,7 @@ impl Connection {
         }
         // A client that writes its whole pipeline first would never make space for more replies.
         let is_paused = self.session.replies.is_output_full()
-            && matches!(self.session.blocked, BlockReason::No | BlockReason::Answers);
+            && matches!(self.session.blocked, StallReason::No | StallReason::Answers);
         if !is_paused && !self.is_done() {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use quorate_api::{Args, Spec};
 
-use super::sight::ViewPermissions;
+use super::sight::DiagnosticsViewPermissions;
 use super::{REDACTED, secrets_from};
 use crate::atomic::ThreadSafeCell;
 use crate::registry::ClientInfo;
@@ -22,7 +22,7 @@ const LINE_BYTES_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct MonitorFeed {
     profile: Arc<ClientInfo>,
-    pub(crate) sight: ViewPermissions,
+    pub(crate) sight: DiagnosticsViewPermissions,
     pub(crate) lines: Mutex<Vec<u8>>,
 }
 
@@ -49,7 +49,7 @@ impl MonitorRegistry {
     pub(crate) fn add(
         &self,
         profile: &Arc<ClientInfo>,
-        sight: ViewPermissions,
+        sight: DiagnosticsViewPermissions,
     ) -> Option<Arc<MonitorFeed>> {
         let mut feeds = self.feeds.lock();
         feeds.retain(|feed| feed.strong_count() > 0);
@@ -99,7 +99,7 @@ fn line(
     wall_us: u64,
     client: &ClientInfo,
     (spec, args): (&Spec, Args<'_>),
-    sight: ViewPermissions,
+    sight: DiagnosticsViewPermissions,
 ) -> Vec<u8> {
     let (seconds, us, db) = (wall_us / 1_000_000, wall_us % 1_000_000, client.db.get());
     let mut line = format!("+{seconds}.{us:06} [{db} {}]", sight.addr(&client.addr)).into_bytes();

@@ -26,7 +26,7 @@ pub(crate) const HIDDEN_ADDR: &str = "?:0";
 
 /// A category of information that diagnostics can reveal about the activity of all users.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum SensitiveInfo {
+pub(crate) enum SensitiveDataCategory {
     /// Keys with their values.
     Keys,
     KeyNames,
@@ -41,58 +41,60 @@ pub(crate) enum SensitiveInfo {
     Functions,
 }
 
-/// The set of information categories that a user may see, with one bit for each `SensitiveInfo`.
+/// The set of information categories that a user may see, with one bit for each
+/// `SensitiveDataCategory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ViewPermissions(u16);
+pub(crate) struct DiagnosticsViewPermissions(u16);
 
-impl ViewPermissions {
+impl DiagnosticsViewPermissions {
     pub(crate) fn of(access: &AuthState) -> Self {
         let may = |id, args: OwnedArgs| {
             access.is_known() && access.denial(command::spec(id), args.as_args()).is_none()
         };
         let runs = |id, word| may(id, OwnedArgs::new([command::spec(id).name, word, "*"]));
         let kinds = [
-            (SensitiveInfo::Keys, access.reads_all_keys()),
-            (SensitiveInfo::KeyNames, runs(Id::Scan, "0") || runs(Id::Keys, "*")),
+            (SensitiveDataCategory::Keys, access.reads_all_keys()),
+            (SensitiveDataCategory::KeyNames, runs(Id::Scan, "0") || runs(Id::Keys, "*")),
             (
-                SensitiveInfo::VersionedKeys,
+                SensitiveDataCategory::VersionedKeys,
                 may(Id::VkvRange, RangeRequest::new(KeyRange::all()).args()),
             ),
-            (SensitiveInfo::Channels, access.hears_all_channels()),
-            (SensitiveInfo::ChannelNames, runs(Id::Pubsub, "CHANNELS")),
-            (SensitiveInfo::Users, runs(Id::Acl, "USERS") || runs(Id::Acl, "LIST")),
-            (SensitiveInfo::Clients, runs(Id::Client, "LIST")),
-            (SensitiveInfo::Settings, runs(Id::Config, "GET")),
-            (SensitiveInfo::Functions, runs(Id::Function, "LIST")),
+            (SensitiveDataCategory::Channels, access.hears_all_channels()),
+            (SensitiveDataCategory::ChannelNames, runs(Id::Pubsub, "CHANNELS")),
+            (SensitiveDataCategory::Users, runs(Id::Acl, "USERS") || runs(Id::Acl, "LIST")),
+            (SensitiveDataCategory::Clients, runs(Id::Client, "LIST")),
+            (SensitiveDataCategory::Settings, runs(Id::Config, "GET")),
+            (SensitiveDataCategory::Functions, runs(Id::Function, "LIST")),
         ];
         Self(kinds.into_iter().map(|(kind, sees)| u16::from(sees) << kind as u8).sum())
     }
 
-    pub(crate) fn has(self, kind: SensitiveInfo) -> bool {
+    pub(crate) fn has(self, kind: SensitiveDataCategory) -> bool {
         self.0 & (1 << kind as u8) != 0
     }
 
     /// Returns true if the user may see the arguments of another client's command. Any argument may
     /// be a key or a value.
     pub(crate) fn has_arguments_of(self, spec: &Spec) -> bool {
-        self.has(SensitiveInfo::Keys)
+        self.has(SensitiveDataCategory::Keys)
             && match (spec.family, spec.id) {
-                (Family::Versioned, _) => self.has(SensitiveInfo::VersionedKeys),
-                (Family::PubSub, _) => self.has(SensitiveInfo::Channels),
-                (_, Id::Acl) => self.has(SensitiveInfo::Users),
+                (Family::Versioned, _) => self.has(SensitiveDataCategory::VersionedKeys),
+                (Family::PubSub, _) => self.has(SensitiveDataCategory::Channels),
+                (_, Id::Acl) => self.has(SensitiveDataCategory::Users),
                 // CLIENT KILL may name a user.
                 (_, Id::Client | Id::Hello) => {
-                    self.has(SensitiveInfo::Clients) && self.has(SensitiveInfo::Users)
+                    self.has(SensitiveDataCategory::Clients)
+                        && self.has(SensitiveDataCategory::Users)
                 }
-                (_, Id::Config) => self.has(SensitiveInfo::Settings),
-                (_, Id::Function) => self.has(SensitiveInfo::Functions),
+                (_, Id::Config) => self.has(SensitiveDataCategory::Settings),
+                (_, Id::Function) => self.has(SensitiveDataCategory::Functions),
                 _ => true,
             }
     }
 
     /// Returns another client's address, or a placeholder if the user may not see it.
     pub(crate) fn addr(self, addr: &str) -> &str {
-        if self.has(SensitiveInfo::Clients) { addr } else { HIDDEN_ADDR }
+        if self.has(SensitiveDataCategory::Clients) { addr } else { HIDDEN_ADDR }
     }
 
     /// Redacts the user name in a line of CLIENT LIST, unless the name is the viewer's `own` or the
@@ -100,7 +102,7 @@ impl ViewPermissions {
     pub(crate) fn client_line(self, line: String, own: &[u8]) -> String {
         let Some((before, rest)) = line.split_once(" user=") else { return line };
         let (user, after) = rest.split_once(' ').unwrap_or((rest, ""));
-        if self.has(SensitiveInfo::Users) || user.as_bytes() == own {
+        if self.has(SensitiveDataCategory::Users) || user.as_bytes() == own {
             return line;
         }
         format!("{before} user=(redacted) {after}")

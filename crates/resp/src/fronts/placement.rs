@@ -4,7 +4,7 @@
 use quorate_api::command::{Family, Flags};
 use quorate_api::{CommandId as Id, Consistency, Spec};
 
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 use crate::encode::Protocol;
 use crate::server::ThreadRole;
 use crate::session::{ReplyMode, Session};
@@ -44,7 +44,7 @@ impl ThreadMigrationHeuristic {
     }
 }
 
-/// Returns true if the command needs only a [`FrontThreadApi`](super::FrontThreadApi).
+/// Returns true if the command needs only a [`ConnectionThreadApi`](super::ConnectionThreadApi).
 #[inline]
 fn runs_on_front(spec: &Spec) -> bool {
     match spec.family {
@@ -73,7 +73,7 @@ impl Session {
             }
         };
         if moves {
-            self.blocked = BlockReason::Moving;
+            self.blocked = StallReason::Moving;
         } else {
             self.placement.streak = if is_eligible { streak.saturating_add(1) } else { 0 };
         }
@@ -120,11 +120,11 @@ impl Session {
     pub(crate) fn is_ready_to_move(&mut self) -> bool {
         if self.profile.is_redirect_target.get()
             && self.server.is_front()
-            && matches!(self.blocked, BlockReason::No)
+            && matches!(self.blocked, StallReason::No)
         {
-            self.blocked = BlockReason::Moving;
+            self.blocked = StallReason::Moving;
         }
-        matches!(self.blocked, BlockReason::Moving) && self.replies.all_answered() && !self.ending
+        matches!(self.blocked, StallReason::Moving) && self.replies.all_answered() && !self.ending
     }
 }
 

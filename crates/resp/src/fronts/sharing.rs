@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quorate_api::acl::Users;
 
 use crate::commands::pause::state::ClientPause;
-use crate::server::{Server, ThreadRole};
+use crate::server::{PerThreadServer, ThreadRole};
 
 /// The main thread's state that also governs the connections on front threads.
 #[derive(Clone, Default)]
@@ -23,7 +23,7 @@ pub(crate) struct MainThreadSnapshot {
     resets: u64,
 }
 
-impl Server {
+impl PerThreadServer {
     /// Publishes the main thread's [`MainThreadSnapshot`]. Call this method after each change, and
     /// before waking any connection.
     pub(crate) fn publish_controls(&self) {

@@ -9,12 +9,12 @@ use quorate_api::{Answer, Args, CommandId as Id, Error, Reply, Spec, command};
 
 use super::Session;
 use super::offloading::has_many_items;
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::encode::{self, Protocol};
 use crate::large::MapEncoding;
 use crate::output::PIECE_BYTES;
-use crate::replies::{CommandKind, NextReplyKind, PendingResponse};
+use crate::replies::{CommandKind, NextReplyKind, PendingResponseHandling};
 use crate::transaction::ExecReplyMerger;
 use crate::translated;
 
@@ -56,7 +56,7 @@ impl Session {
 
     /// Replies to the latest command, which may have taken several polls of the connection. Such a
     /// command was already counted as a call after its first poll, so it is not counted twice.
-    pub(crate) fn answer_late(&mut self, of: StatsIndex, answer: &Answer) {
+    pub(crate) fn answer_late(&mut self, of: CommandStatsIndex, answer: &Answer) {
         if self.under_way.replace(of).is_none() {
             self.server.counters.calls.take_back(of);
         }
@@ -105,43 +105,43 @@ impl Session {
     }
 
     /// Handles one response from the node, as `awaited` specifies.
-    fn take_answer(&mut self, awaited: PendingResponse, answer: Answer) {
+    fn take_answer(&mut self, awaited: PendingResponseHandling, answer: Answer) {
         match awaited {
-            PendingResponse::Sent(of, due) => {
+            PendingResponseHandling::Sent(of, due) => {
                 self.meter.answered(of);
                 self.send_shaped(of, answer, due);
             }
-            PendingResponse::Dropped(of) => {
+            PendingResponseHandling::Dropped(of) => {
                 self.meter.answered(of);
                 self.count(Some(of), &answer);
                 self.forget(answer);
             }
-            PendingResponse::Revisions { db, keys, muted } => {
+            PendingResponseHandling::Revisions { db, keys, muted } => {
                 self.muted = muted;
-                let of = StatsIndex::command(command::spec(Id::Watch));
+                let of = CommandStatsIndex::command(command::spec(Id::Watch));
                 self.meter.answered(of);
                 let answer = self.watched(db, keys, answer);
                 self.deliver(of, answer, CommandKind::Write);
             }
-            PendingResponse::Flush { of, call, muted } => {
+            PendingResponseHandling::Flush { of, call, muted } => {
                 self.muted = muted;
                 self.flushed(of, &call, answer);
             }
-            PendingResponse::User { of, request, muted } => {
+            PendingResponseHandling::User { of, request, muted } => {
                 self.muted = muted;
                 self.user_set(of, request, answer);
             }
-            PendingResponse::Change { of, record, muted } => {
+            PendingResponseHandling::Change { of, record, muted } => {
                 record.end(Outcome::of(&answer));
                 self.muted = muted;
                 self.meter.answered(of);
                 self.deliver(of, answer, CommandKind::Write);
             }
-            PendingResponse::Waiting { of, due, muted } => {
+            PendingResponseHandling::Waiting { of, due, muted } => {
                 self.muted = muted;
                 self.end_waiting(of, due, answer);
             }
-            PendingResponse::Translated { of, finish, due, muted } => {
+            PendingResponseHandling::Translated { of, finish, due, muted } => {
                 // `muted` may already belong to a later command.
                 let muted_now = std::mem::replace(&mut self.muted, muted);
                 self.meter.answered(of);
@@ -150,20 +150,20 @@ impl Session {
                 self.deliver(of, answer, due);
                 self.muted = muted_now;
             }
-            PendingResponse::WatchCheck => {
+            PendingResponseHandling::WatchCheck => {
                 if !matches!(answer, Ok(Reply::Array(_))) {
                     self.failed_watch_check = Some(Box::new(answer));
                 }
             }
-            PendingResponse::Multi { splice, muted, .. }
+            PendingResponseHandling::Multi { splice, muted, .. }
                 if splice.counts_replicas()
                     && self.failed_watch_check.is_none()
                     && matches!(answer, Ok(Reply::Array(_))) =>
             {
                 let administering = self.count_replicas();
-                self.blocked = BlockReason::Multi { administering, answer, splice, muted };
+                self.blocked = StallReason::Multi { administering, answer, splice, muted };
             }
-            PendingResponse::Multi { splice, due, muted } => {
+            PendingResponseHandling::Multi { splice, due, muted } => {
                 self.muted = muted;
                 let answer = self.failed_watch_check.take().map_or(answer, |failed| *failed);
                 self.deliver_transaction(&splice, answer, due, Self::local);
@@ -174,13 +174,13 @@ impl Session {
     /// Moves queued pub/sub messages to the output buffer, as long as that buffer holds few bytes.
     pub(crate) fn move_messages(&mut self) {
         // Order matters: a message must not overtake the confirmation of its subscription.
-        if !matches!(self.blocked, BlockReason::Subscribing(_)) {
+        if !matches!(self.blocked, StallReason::Subscribing(_)) {
             self.replies.move_messages(&mut self.subscriptions);
         }
     }
 
     /// Sends `answer` to the client. If the command is muted, only updates the error statistics.
-    pub(crate) fn deliver(&mut self, of: StatsIndex, answer: Answer, due: CommandKind) {
+    pub(crate) fn deliver(&mut self, of: CommandStatsIndex, answer: Answer, due: CommandKind) {
         if self.muted {
             self.count(Some(of), &answer);
             self.forget(answer);
@@ -229,7 +229,7 @@ impl Session {
     }
 
     /// Sends the reply to a data command, converted to its RESP3 form if the connection uses RESP3.
-    pub(crate) fn send_shaped(&mut self, of: StatsIndex, answer: Answer, due: CommandKind) {
+    pub(crate) fn send_shaped(&mut self, of: CommandStatsIndex, answer: Answer, due: CommandKind) {
         match answer {
             answer if self.replies.protocol != Protocol::Resp3 => self.send(Some(of), answer, due),
             // The encoder turns each pair of this large map into an array while it sends the reply.
@@ -246,14 +246,14 @@ impl Session {
     }
 
     /// Encodes `answer` into the output buffer. All earlier replies must already be in that buffer.
-    pub(crate) fn send(&mut self, of: Option<StatsIndex>, answer: Answer, due: CommandKind) {
+    pub(crate) fn send(&mut self, of: Option<CommandStatsIndex>, answer: Answer, due: CommandKind) {
         self.send_as(MapEncoding::AsItIs, of, answer, due);
     }
 
     fn send_as(
         &mut self,
         shape: MapEncoding,
-        of: Option<StatsIndex>,
+        of: Option<CommandStatsIndex>,
         answer: Answer,
         due: CommandKind,
     ) {

@@ -4,13 +4,13 @@ use quorate_api::scope::is_cross_slot;
 use quorate_api::{Answer, CommandId as Id, Error, ErrorCode, Reply, ReplyError, command};
 
 use super::Session;
-use crate::calls::StatsIndex;
+use crate::calls::CommandStatsIndex;
 use crate::error;
 use crate::transaction::ExecReplyMerger;
 
 impl Session {
     /// Counts the current command as executed.
-    pub(crate) fn end_command(&mut self) -> Option<StatsIndex> {
+    pub(crate) fn end_command(&mut self) -> Option<CommandStatsIndex> {
         let of = self.under_way.take()?;
         self.server.counters.calls.begin(of);
         self.meter.answered(of);
@@ -23,8 +23,8 @@ impl Session {
         &mut self,
         splice: &ExecReplyMerger,
         answer: &Answer,
-    ) -> StatsIndex {
-        let exec = StatsIndex::command(command::spec(Id::Exec));
+    ) -> CommandStatsIndex {
+        let exec = CommandStatsIndex::command(command::spec(Id::Exec));
         let mut commands = 0;
         if let Ok(Reply::Array(replies)) = answer {
             for (of, reply) in splice.counted().zip(replies) {
@@ -45,7 +45,7 @@ impl Session {
 
     /// If `answer` is an error, counts it, and counts the command `of` as failed or rejected.
     #[inline]
-    pub(super) fn count(&self, of: Option<StatsIndex>, answer: &Answer) {
+    pub(super) fn count(&self, of: Option<CommandStatsIndex>, answer: &Answer) {
         let counters = &self.server.counters;
         let is_executed = match answer {
             Ok(Reply::Error(error)) => {
@@ -75,7 +75,7 @@ impl Session {
     /// Records a CROSSSLOT error for `quorate doctor`. Only the command's name is kept, because
     /// every user who may run INFO can read the record.
     #[cold]
-    fn note_cross_slot(&self, of: Option<StatsIndex>, error: &ReplyError) {
+    fn note_cross_slot(&self, of: Option<CommandStatsIndex>, error: &ReplyError) {
         if !is_cross_slot(error) {
             return;
         }

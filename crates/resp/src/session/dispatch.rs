@@ -12,15 +12,15 @@ use quorate_api::{
 };
 
 use super::{DispatchResult, ReplyMode, Session};
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::commands::config;
 use crate::commands::subcommands::{self, Subcommand};
 use crate::error;
-use crate::replies::{CommandKind, PendingResponse};
+use crate::replies::{CommandKind, PendingResponseHandling};
 use crate::tracking::LastRequestKind;
 use crate::transaction::QueuedTransaction;
-use crate::translated::{self, Translation};
+use crate::translated::{self, RewrittenCommand};
 use crate::words::{is, is_about_node};
 
 /// The flags that mark a data command, which the node executes instead of the front-end.
@@ -56,7 +56,7 @@ impl Session {
             && self.access.is_free(self.server.users_version.get())
         {
             self.profile.command.set(Some(spec));
-            let of = StatsIndex::command(spec);
+            let of = CommandStatsIndex::command(spec);
             self.server.counters.calls.begin(of);
             self.submit(spec, args);
             self.replies.await_answer(of, due(spec, args));
@@ -75,8 +75,8 @@ impl Session {
         match flow {
             DispatchResult::Later => {
                 self.replying = replying;
-                if matches!(self.blocked, BlockReason::No) {
-                    self.blocked = BlockReason::Answers;
+                if matches!(self.blocked, StallReason::No) {
+                    self.blocked = StallReason::Answers;
                 }
                 flow
             }
@@ -99,7 +99,8 @@ impl Session {
             return self.unknown(args);
         };
         let (subcommand, checked) = subcommands::check(spec, args);
-        let of = subcommand.map_or_else(|| StatsIndex::command(spec), StatsIndex::subcommand);
+        let of = subcommand
+            .map_or_else(|| CommandStatsIndex::command(spec), CommandStatsIndex::subcommand);
         if let Err(reply) = checked {
             return self.refuse(spec, of, Ok(reply));
         }
@@ -158,7 +159,12 @@ impl Session {
     }
 
     /// Executes a command that is neither refused nor queued.
-    fn carry_out(&mut self, spec: &'static Spec, of: StatsIndex, args: Args<'_>) -> DispatchResult {
+    fn carry_out(
+        &mut self,
+        spec: &'static Spec,
+        of: CommandStatsIndex,
+        args: Args<'_>,
+    ) -> DispatchResult {
         match spec.id {
             Id::Multi => self.multi(),
             // Order matters: a PUBLISH or a function change in the transaction must not overtake
@@ -229,7 +235,7 @@ impl Session {
     fn carry_out_data(
         &mut self,
         spec: &'static Spec,
-        of: StatsIndex,
+        of: CommandStatsIndex,
         args: Args<'_>,
     ) -> DispatchResult {
         if spec.family == Family::Search {
@@ -243,17 +249,17 @@ impl Session {
             self.begin_delivery(spec, args);
             self.submit(spec, args);
             let (due, muted) = (due(spec, args), self.muted);
-            self.replies.await_other(PendingResponse::Waiting { of, due, muted });
+            self.replies.await_other(PendingResponseHandling::Waiting { of, due, muted });
             self.invalidate_after_wait(spec, args);
-            let multi_key = super::tapping::MultiKeyWait::of(self.db, spec, args);
-            self.blocked = BlockReason::Waiting { ended: None, multi_key };
+            let multi_key = super::tapping::MultiKeyBlockingCommand::of(self.db, spec, args);
+            self.blocked = StallReason::Waiting { ended: None, multi_key };
             self.profile.first_attempt.set(self.replies.asked);
             return DispatchResult::Done;
         }
         let read = self.track_read(spec, args);
         self.submit(spec, args);
         if self.muted {
-            self.replies.await_other(PendingResponse::Dropped(of));
+            self.replies.await_other(PendingResponseHandling::Dropped(of));
         } else {
             self.replies.await_answer(of, due(spec, args));
         }
@@ -289,7 +295,7 @@ impl Session {
     fn submit_translated(
         &mut self,
         spec: &'static Spec,
-        of: StatsIndex,
+        of: CommandStatsIndex,
         args: Args<'_>,
     ) -> DispatchResult {
         if !self.may_translate(translated::bytes_at_most(spec, args)) {
@@ -306,12 +312,12 @@ impl Session {
     pub(super) fn submit_translation(
         &mut self,
         spec: &'static Spec,
-        of: StatsIndex,
+        of: CommandStatsIndex,
         args: Args<'_>,
-        translation: Translation,
+        translation: RewrittenCommand,
     ) {
         let is_copied = changes_shared(translation.spec.id) && self.has_shards();
-        let Translation { spec: asked, args: asked_args, finish } =
+        let RewrittenCommand { spec: asked, args: asked_args, finish } =
             if is_copied && self.server.is_cluster_mode {
                 translated::function::repeatable(translation)
             } else {
@@ -323,9 +329,9 @@ impl Session {
         // Block later commands, because building the reply keeps the node's thread busy, or because
         // the next command may call a function that the shards have yet to copy.
         if finish.is_work() || is_copied {
-            self.blocked = BlockReason::Answers;
+            self.blocked = StallReason::Answers;
         }
-        self.replies.await_other(PendingResponse::Translated { of, finish, due, muted });
+        self.replies.await_other(PendingResponseHandling::Translated { of, finish, due, muted });
         self.await_tracked(read);
     }
 
@@ -362,7 +368,7 @@ impl Session {
     pub(crate) fn refuse(
         &mut self,
         spec: &'static Spec,
-        of: StatsIndex,
+        of: CommandStatsIndex,
         answer: Answer,
     ) -> DispatchResult {
         self.server.counters.calls.reject(of);

@@ -7,7 +7,7 @@ use quorate_api::{Args, CommandId, OwnedArgs, Spec};
 use quorate_env::Mono;
 
 use super::Session;
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 use crate::commands::subcommands;
 use crate::diagnostics::slow_log::SlowLogEntry;
 use crate::diagnostics::unanswered::{ARGUMENTS_MAX, SlowCommand};
@@ -82,7 +82,7 @@ impl Session {
     /// Registers an executed command for the slow log. The time for which a blocking command waits
     /// does not count.
     pub(super) fn time_command(&mut self, spec: &'static Spec, args: Args<'_>) {
-        let waits = matches!(self.blocked, BlockReason::Waiting { .. });
+        let waits = matches!(self.blocked, StallReason::Waiting { .. });
         self.note_unanswered(spec, args, if waits { 0 } else { self.replies.asked });
     }
 
@@ -98,7 +98,7 @@ impl Session {
     pub(super) fn time_answered(&mut self, now: Mono) {
         let is_last_under_way = matches!(
             self.blocked,
-            BlockReason::Translating(_) | BlockReason::Subscribing(_) | BlockReason::Sleep { .. }
+            StallReason::Translating(_) | StallReason::Subscribing(_) | StallReason::Sleep { .. }
         );
         let count = self.unanswered.answered(self.replies.taken, is_last_under_way);
         if count > 0 {

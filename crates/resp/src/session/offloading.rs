@@ -6,12 +6,12 @@ use std::task::{Context, Poll, ready};
 use quorate_api::{Answer, Args, OwnedArgs, Reply, Spec};
 
 use super::{DispatchResult, Session};
-use crate::blocked::BlockReason;
-use crate::calls::StatsIndex;
+use crate::blocked::StallReason;
+use crate::calls::CommandStatsIndex;
 use crate::encode;
-use crate::replies::PendingResponse;
+use crate::replies::PendingResponseHandling;
 use crate::transaction::QueuedTransaction;
-use crate::translated::{self, LcsBudget, ReplyConversion, Translation};
+use crate::translated::{self, LcsBudget, ReplyConversion, RewrittenCommand};
 use crate::worker::{Job, Permit};
 
 /// The worker thread computes the encoded size of a response that has more items than this.
@@ -27,10 +27,10 @@ const TURN_TRANSLATED_BYTES_MAX: usize = 256 * 1024;
 pub(crate) type ResponseWithSize = (Answer, usize);
 
 /// A command that the worker thread is translating into a node command.
-pub(crate) struct TranslationJob {
-    job: Job<(OwnedArgs, Result<Translation, Reply>)>,
+pub(crate) struct CommandRewriteJob {
+    job: Job<(OwnedArgs, Result<RewrittenCommand, Reply>)>,
     spec: &'static Spec,
-    of: StatsIndex,
+    of: CommandStatsIndex,
     muted: bool,
 }
 
@@ -74,7 +74,7 @@ impl Session {
         // The size is not final for a transaction, if the front-end has yet to add its own replies.
         let may_grow = matches!(
             self.replies.next_other(),
-            Some(PendingResponse::Multi { splice, .. }) if !splice.is_remote()
+            Some(PendingResponseHandling::Multi { splice, .. }) if !splice.is_remote()
         );
         self.measured_bytes = (!may_grow).then_some(bytes);
         Poll::Ready(answer)
@@ -96,16 +96,16 @@ impl Session {
     /// LCS.
     fn is_next_made_here(&mut self) -> bool {
         match self.replies.next_other() {
-            Some(PendingResponse::Translated { finish, .. }) => finish.is_work(),
-            Some(PendingResponse::Multi { splice, .. }) => splice.has_work(),
+            Some(PendingResponseHandling::Translated { finish, .. }) => finish.is_work(),
+            Some(PendingResponseHandling::Multi { splice, .. }) => splice.has_work(),
             _ => false,
         }
     }
 
     fn prepare(&mut self, mut reply: Reply) -> Job<ResponseWithSize> {
         let (whole, each) = match self.replies.next_other() {
-            Some(PendingResponse::Translated { finish, .. }) => (finish.take(), Vec::new()),
-            Some(PendingResponse::Multi { splice, .. }) => {
+            Some(PendingResponseHandling::Translated { finish, .. }) => (finish.take(), Vec::new()),
+            Some(PendingResponseHandling::Multi { splice, .. }) => {
                 (ReplyConversion::Plain, splice.take_finishes())
             }
             _ => (ReplyConversion::Plain, Vec::new()),
@@ -141,7 +141,7 @@ impl Session {
     fn take_permit(&mut self) -> Option<Permit> {
         let permit = self.permit.take().or_else(|| self.server.shared.worker.permit());
         if permit.is_none() {
-            self.blocked = BlockReason::Worker(self.server.shared.worker.queue());
+            self.blocked = StallReason::Worker(self.server.shared.worker.queue());
         }
         permit
     }
@@ -150,7 +150,7 @@ impl Session {
     pub(super) fn translate_elsewhere(
         &mut self,
         spec: &'static Spec,
-        of: StatsIndex,
+        of: CommandStatsIndex,
         args: Args<'_>,
     ) -> DispatchResult {
         let permit @ Some(_) = self.take_permit() else { return DispatchResult::Later };
@@ -160,7 +160,7 @@ impl Session {
             (args, translation)
         });
         self.blocked =
-            BlockReason::Translating(TranslationJob { job, spec, of, muted: self.muted });
+            StallReason::Translating(CommandRewriteJob { job, spec, of, muted: self.muted });
         DispatchResult::Done
     }
 
@@ -176,7 +176,7 @@ impl Session {
             multi.translate(|| format);
             multi
         });
-        self.blocked = BlockReason::TranslatingMulti(job);
+        self.blocked = StallReason::TranslatingMulti(job);
         true
     }
 
@@ -184,25 +184,25 @@ impl Session {
     /// wait.
     pub(crate) fn poll_worker(&mut self, cx: &mut Context<'_>) -> bool {
         match &mut self.blocked {
-            BlockReason::TranslatingMulti(job) => {
+            StallReason::TranslatingMulti(job) => {
                 let Poll::Ready(multi) = job.poll(cx) else { return false };
                 self.multi = Some(multi);
             }
-            BlockReason::Worker(queueing) => {
+            StallReason::Worker(queueing) => {
                 let Poll::Ready(permit) = queueing.as_mut().poll(cx) else { return false };
                 self.permit = Some(permit);
             }
             _ => return self.poll_translating(cx),
         }
-        self.blocked = BlockReason::No;
+        self.blocked = StallReason::No;
         true
     }
 
     fn poll_translating(&mut self, cx: &mut Context<'_>) -> bool {
-        let BlockReason::Translating(waiting) = &mut self.blocked else { return false };
+        let StallReason::Translating(waiting) = &mut self.blocked else { return false };
         let Poll::Ready((args, translation)) = waiting.job.poll(cx) else { return false };
         let (spec, of, args) = (waiting.spec, waiting.of, args.as_args());
-        (self.muted, self.blocked) = (waiting.muted, BlockReason::No);
+        (self.muted, self.blocked) = (waiting.muted, StallReason::No);
         if self.ending {
             return true;
         }

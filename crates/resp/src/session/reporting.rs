@@ -8,7 +8,7 @@ use quorate_api::reply::ReplyClass;
 use quorate_api::{Args, CommandId, Error, ReplyError, Spec, command};
 
 use super::Session;
-use crate::calls::StatsIndex;
+use crate::calls::CommandStatsIndex;
 use crate::denials::{Denial, DenialReason};
 
 impl Session {
@@ -105,7 +105,7 @@ impl Session {
     /// Writes an audit record for a flush whose outcome is unknown. If the flush is applied later,
     /// the node no longer knows which client sent it.
     #[cold]
-    pub(super) fn note_unknown_flush(&self, of: Option<StatsIndex>, failure: &Error) {
+    pub(super) fn note_unknown_flush(&self, of: Option<CommandStatsIndex>, failure: &Error) {
         let flushes = [CommandId::Flushall, CommandId::Flushdb, CommandId::Swapdb];
         let id = flushes.into_iter().find(|id| of.is_some_and(|of| of.is(*id)));
         if let (Some(id), Error::Unknown { .. }) = (id, failure) {

@@ -4,17 +4,17 @@ use quorate_api::traffic::{BlockedGuard, Observed, Origin};
 use quorate_api::{Args, Call, Consistency, OwnedCall, Spec, Transaction};
 
 use super::Session;
-use crate::blocked::BlockReason;
+use crate::blocked::StallReason;
 
 /// A blocking command with several keys. A traffic observer (`quorate shard plan`) must see the
 /// command even if the observer starts while the command is already blocked.
-pub(crate) struct MultiKeyWait {
+pub(crate) struct MultiKeyBlockingCommand {
     /// The command, until it blocks. On a busy queue, most commands never block.
     call: Option<OwnedCall>,
     guard: Option<BlockedGuard>,
 }
 
-impl MultiKeyWait {
+impl MultiKeyBlockingCommand {
     /// Returns `None` for a command with one key, because a shard split cannot make it cross
     /// shards.
     pub(crate) fn of(db: u8, spec: &'static Spec, args: Args<'_>) -> Option<Box<Self>> {
@@ -43,10 +43,10 @@ impl Session {
 
     /// Registers the connection's multi-key command, if any, once that command has blocked.
     pub(crate) fn tap_blocked_command(&mut self) {
-        let BlockReason::Waiting { multi_key: Some(wait), .. } = &mut self.blocked else { return };
+        let StallReason::Waiting { multi_key: Some(wait), .. } = &mut self.blocked else { return };
         let Some(call) = wait.call.take() else { return };
         let guard = self.with_origin(|origin| self.server.tap.remember_blocked(origin, call));
-        if let BlockReason::Waiting { multi_key: Some(wait), .. } = &mut self.blocked {
+        if let StallReason::Waiting { multi_key: Some(wait), .. } = &mut self.blocked {
             wait.guard.replace(guard);
         }
     }

@@ -4,15 +4,15 @@
 use quorate_api::{Args, CommandId, Kind, OwnedArgs, Reply, command};
 use quorate_rdb::{Field, Piece, words};
 
-use super::{ReplyConversion, Translation};
+use super::{ReplyConversion, RewrittenCommand};
 
 /// Translates DUMP into KV.CONTENT. If the cluster's format version supports only strings, the
 /// translation is GET instead, which older members implement.
-pub(super) fn translate(args: Args<'_>, format: u64) -> Translation {
+pub(super) fn translate(args: Args<'_>, format: u64) -> RewrittenCommand {
     let content = command::spec(CommandId::KvContent);
     let spec = if format < content.format { command::spec(CommandId::Get) } else { content };
     let args = OwnedArgs::new([spec.name.as_bytes(), args.at(1)]);
-    Translation { spec, args, finish: ReplyConversion::Dump }
+    RewrittenCommand { spec, args, finish: ReplyConversion::Dump }
 }
 
 pub(super) fn reply(value: &Reply) -> Reply {

@@ -6,17 +6,17 @@ use quorate_api::limits::{ARGS_MAX, LIBRARIES_BYTES_MAX};
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 use quorate_rdb::{Cause, libraries};
 
-use super::{ReplyConversion, Translation};
+use super::{ReplyConversion, RewrittenCommand};
 use crate::commands::help;
 use crate::words::{is, shown};
 
-pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
+pub(super) fn translate(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     match args.at(1) {
         name if is(name, "LOAD") => load(args),
         name if is(name, "DELETE") => Ok(ask(CommandId::FunctionDelete, &[args.at(2)])),
         name if is(name, "FLUSH") => flush(args),
         name if is(name, "LIST") => list(args),
-        name if is(name, "DUMP") => Ok(Translation {
+        name if is(name, "DUMP") => Ok(RewrittenCommand {
             finish: ReplyConversion::FunctionDump,
             ..ask(CommandId::FunctionDump, &[])
         }),
@@ -27,15 +27,15 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     }
 }
 
-fn ask(id: CommandId, words: &[&[u8]]) -> Translation {
+fn ask(id: CommandId, words: &[&[u8]]) -> RewrittenCommand {
     let spec = command::spec(id);
     let args = OwnedArgs::new([spec.name.as_bytes()].iter().chain(words));
-    Translation { spec, args, finish: ReplyConversion::Plain }
+    RewrittenCommand { spec, args, finish: ReplyConversion::Plain }
 }
 
 /// Rewrites a library change so that it succeeds if it has already been applied. Cluster clients
 /// send the change to every master, but the masters of a sharded cluster share their libraries.
-pub(crate) fn repeatable(translation: Translation) -> Translation {
+pub(crate) fn repeatable(translation: RewrittenCommand) -> RewrittenCommand {
     let args = translation.args.as_args();
     match translation.spec.id {
         id @ (CommandId::FunctionLoad | CommandId::FunctionRestore)
@@ -44,7 +44,7 @@ pub(crate) fn repeatable(translation: Translation) -> Translation {
             ask(id, &Vec::from_iter([functions::REPEAT].into_iter().chain(args.iter_from(2))))
         }
         CommandId::FunctionDelete => {
-            Translation { finish: ReplyConversion::FunctionGone, ..translation }
+            RewrittenCommand { finish: ReplyConversion::FunctionGone, ..translation }
         }
         _ => translation,
     }
@@ -57,7 +57,7 @@ fn too_many_arguments(args: Args<'_>) -> Reply {
     ))
 }
 
-fn load(args: Args<'_>) -> Result<Translation, Reply> {
+fn load(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     let mut options = args.iter_from(2).take(args.len() - 3);
     if let Some(unknown) = options.find(|option| !is(option, "REPLACE")) {
         return Err(Reply::err(format!("Unknown option given: {}", shown(unknown))));
@@ -66,7 +66,7 @@ fn load(args: Args<'_>) -> Result<Translation, Reply> {
     Ok(ask(CommandId::FunctionLoad, &[policy.word(), args.at(args.len() - 1)]))
 }
 
-fn flush(args: Args<'_>) -> Result<Translation, Reply> {
+fn flush(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     if args.len() > 3 {
         return Err(too_many_arguments(args));
     }
@@ -76,7 +76,7 @@ fn flush(args: Args<'_>) -> Result<Translation, Reply> {
     Ok(ask(CommandId::FunctionFlush, &[]))
 }
 
-fn list(args: Args<'_>) -> Result<Translation, Reply> {
+fn list(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     let (mut options, mut pattern, mut with_code) = (args.iter_from(2), None, None);
     while let Some(option) = options.next() {
         if with_code.is_none() && is(option, "WITHCODE") {
@@ -92,7 +92,7 @@ fn list(args: Args<'_>) -> Result<Translation, Reply> {
     Ok(ask(CommandId::FunctionList, &Vec::from_iter(words)))
 }
 
-fn restore(args: Args<'_>) -> Result<Translation, Reply> {
+fn restore(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     if args.len() > 4 {
         return Err(too_many_arguments(args));
     }
@@ -125,14 +125,14 @@ pub(super) fn dumped(reply: Reply) -> Reply {
 }
 
 /// Translates FUNCTION STATS. `running` is the function that the node is executing, if any.
-pub(crate) fn stats(mut running: Option<Running>, shows_arguments: bool) -> Translation {
+pub(crate) fn stats(mut running: Option<Running>, shows_arguments: bool) -> RewrittenCommand {
     // Redact everything after FCALL and the function's name: these are another client's keys and
     // values.
     if let Some(running) = running.as_mut().filter(|it| !shows_arguments && it.command.len() > 2) {
         running.command.splice(2.., [crate::diagnostics::REDACTED.into()]);
     }
     let finish = ReplyConversion::FunctionStats(running.map(Box::new));
-    Translation { finish, ..ask(CommandId::FunctionStats, &[]) }
+    RewrittenCommand { finish, ..ask(CommandId::FunctionStats, &[]) }
 }
 
 /// Builds the reply to FUNCTION STATS from the node's `counts` of libraries and functions.

@@ -3,12 +3,12 @@
 use quorate_api::prefix::Prefix;
 use quorate_api::{Args, CommandId, OwnedArgs, OwnedCall, Reply, Watch, command};
 
-use super::{ReplyConversion, Translation};
+use super::{ReplyConversion, RewrittenCommand};
 use crate::commands::help;
 use crate::decode::integer;
 use crate::words::is;
 
-pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
+pub(super) fn translate(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     let id = match args.at(1) {
         name if is(name, "CACHES") => CommandId::CacheList,
         name if is(name, "STATUS") => CommandId::ImportStatus,
@@ -20,7 +20,7 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     let args = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(2)));
     let finish =
         if id == CommandId::CacheList { ReplyConversion::Caches } else { ReplyConversion::Plain };
-    Ok(Translation { spec, args, finish })
+    Ok(RewrittenCommand { spec, args, finish })
 }
 
 /// Converts the encoded cache list into pairs of a database and a prefix.

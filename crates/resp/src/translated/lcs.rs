@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 
-use super::{LcsBudget, ReplyConversion, Translation};
+use super::{LcsBudget, ReplyConversion, RewrittenCommand};
 use crate::decode::integer;
 use crate::words::is;
 
@@ -22,7 +22,7 @@ pub(crate) struct LcsOptions {
     with_match_lengths: bool,
 }
 
-pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
+pub(super) fn translate(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     let mut lcs = LcsOptions::default();
     let mut words = args.iter_from(3);
     while let Some(word) = words.next() {
@@ -45,7 +45,7 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     }
     let spec = command::spec(CommandId::Mget);
     let args = OwnedArgs::new([spec.name.as_bytes(), args.at(1), args.at(2)]);
-    Ok(Translation { spec, args, finish: ReplyConversion::Lcs(lcs) })
+    Ok(RewrittenCommand { spec, args, finish: ReplyConversion::Lcs(lcs) })
 }
 
 /// A run of `length` bytes that occurs at offset `a` in one value and at offset `b` in the other.

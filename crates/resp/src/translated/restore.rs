@@ -5,7 +5,7 @@ use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTE
 use quorate_api::{Args, CommandId, ErrorCode, Kind, OwnedArgs, Reply, command, stream_fields};
 use quorate_rdb::{Cause, Dump, Piece, words};
 
-use super::{ReplyConversion, Translation};
+use super::{ReplyConversion, RewrittenCommand};
 use crate::decode::integer;
 use crate::words::is;
 
@@ -55,14 +55,17 @@ fn options(args: Args<'_>) -> Result<RestoreOptions, Reply> {
 }
 
 /// The decoded value of a payload, in the form that the node command requires.
-enum DecodedPayload {
+enum DecodedDumpPayload {
     /// Decoded pieces, which are written with SET or KV.RESTORE.
     Pieces(Vec<Piece>),
     /// Pieces that are each packed into one argument of KV.LOAD.
     Packed(Vec<Vec<u8>>),
 }
 
-pub(super) fn translate(args: Args<'_>, format: impl Fn() -> u64) -> Result<Translation, Reply> {
+pub(super) fn translate(
+    args: Args<'_>,
+    format: impl Fn() -> u64,
+) -> Result<RewrittenCommand, Reply> {
     let options = options(args)?;
     let key = args.at(1);
     let ttl = integer(args.at(2)).ok_or_else(Reply::not_an_integer).and_then(|ttl| match ttl {
@@ -74,7 +77,7 @@ pub(super) fn translate(args: Args<'_>, format: impl Fn() -> u64) -> Result<Tran
             // As in Redis, the error for an existing key comes first.
             let spec = command::spec(CommandId::Exists);
             let args = OwnedArgs::new([spec.name.as_bytes(), key]);
-            Ok(Translation { spec, args, finish: ReplyConversion::NotRestored(why) })
+            Ok(RewrittenCommand { spec, args, finish: ReplyConversion::NotRestored(why) })
         }
         translation => translation.map(|write| with_uses(write, &options, format)),
     }
@@ -83,10 +86,10 @@ pub(super) fn translate(args: Args<'_>, format: impl Fn() -> u64) -> Result<Tran
 /// Adds IDLETIME or FREQ to a write. If the cluster's format version is too old for these options,
 /// they are ignored, because such a cluster evicts nothing.
 fn with_uses(
-    write: Translation,
+    write: RewrittenCommand,
     options: &RestoreOptions,
     format: impl FnOnce() -> u64,
-) -> Translation {
+) -> RewrittenCommand {
     let (spec, uses) =
         (command::spec(CommandId::KvUsed), [options.idle_seconds, options.frequency]);
     if uses == [None; 2] || format() < spec.format {
@@ -96,19 +99,19 @@ fn with_uses(
     let inner = write.args.as_args();
     let head = [spec.name.as_bytes(), inner.at(1), seconds.as_bytes(), frequency.as_bytes()];
     let args = OwnedArgs::new(head.into_iter().chain(inner.iter_from(0)));
-    Translation { spec, args, finish: write.finish }
+    RewrittenCommand { spec, args, finish: write.finish }
 }
 
 fn write(
     key: &[u8],
     ttl: &str,
     options: &RestoreOptions,
-    value: &DecodedPayload,
-) -> Result<Translation, Reply> {
+    value: &DecodedDumpPayload,
+) -> Result<RewrittenCommand, Reply> {
     let mut unpacked = Vec::new();
     let (id, elements) = match value {
-        DecodedPayload::Packed(pieces) => (CommandId::KvLoad, pieces),
-        DecodedPayload::Pieces(pieces) => {
+        DecodedDumpPayload::Packed(pieces) => (CommandId::KvLoad, pieces),
+        DecodedDumpPayload::Pieces(pieces) => {
             if let [Piece::String(value)] = pieces.as_slice() {
                 return Ok(set(key, ttl, options, value));
             }
@@ -128,10 +131,10 @@ fn write(
         return Err(too_large());
     }
     let args = OwnedArgs::new(head.into_iter().chain(elements.iter().map(Vec::as_slice)));
-    Ok(Translation { spec, args, finish: ReplyConversion::Restore })
+    Ok(RewrittenCommand { spec, args, finish: ReplyConversion::Restore })
 }
 
-fn set(key: &[u8], ttl: &str, options: &RestoreOptions, value: &[u8]) -> Translation {
+fn set(key: &[u8], ttl: &str, options: &RestoreOptions, value: &[u8]) -> RewrittenCommand {
     let spec = command::spec(CommandId::Set);
     let mut words = vec![spec.name.as_bytes(), key, value];
     if ttl != "0" {
@@ -141,11 +144,11 @@ fn set(key: &[u8], ttl: &str, options: &RestoreOptions, value: &[u8]) -> Transla
     if !options.replaces {
         words.push(b"NX");
     }
-    Translation { spec, args: OwnedArgs::new(words), finish: ReplyConversion::Restore }
+    RewrittenCommand { spec, args: OwnedArgs::new(words), finish: ReplyConversion::Restore }
 }
 
 /// Decodes a payload within size limits, because a short payload can decompress to a huge value.
-fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DecodedPayload, Reply> {
+fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DecodedDumpPayload, Reply> {
     let mut dump =
         Dump::within(payload, UNPACKED_BYTES_MAX).map_err(|error| refusal(&error.cause))?;
     let is_document = dump.kind() == quorate_rdb::Kind::Json;
@@ -157,7 +160,7 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DecodedPayload,
         }
         // Submit a document as KV.LOAD. Validating a large document takes long, and only KV.LOAD
         // has a work budget for that validation, whereas KV.RESTORE has none.
-        return packed(rest).map(DecodedPayload::Packed);
+        return packed(rest).map(DecodedDumpPayload::Packed);
     }
     let (mut pieces, mut bytes, mut elements) = (Vec::new(), 0, 0);
     let mut format = Some(format);
@@ -174,7 +177,7 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DecodedPayload,
         if pieces.len() > FEW_PIECES
             && format.take().is_some_and(|it| it() >= command::spec(CommandId::KvLoad).format)
         {
-            return packed(pieces.into_iter().map(Ok).chain(rest)).map(DecodedPayload::Packed);
+            return packed(pieces.into_iter().map(Ok).chain(rest)).map(DecodedDumpPayload::Packed);
         }
     }
     // KV.RESTORE requires a stream's consumer groups last, sorted by name.
@@ -182,7 +185,7 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<DecodedPayload,
         Piece::Group(group) => Some(group.name.clone()),
         _ => None,
     });
-    Ok(DecodedPayload::Pieces(pieces))
+    Ok(DecodedDumpPayload::Pieces(pieces))
 }
 
 fn packed(pieces: impl Iterator<Item = Result<Piece, Reply>>) -> Result<Vec<Vec<u8>>, Reply> {

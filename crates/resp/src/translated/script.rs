@@ -3,11 +3,11 @@
 
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 
-use super::{ReplyConversion, Translation};
+use super::{ReplyConversion, RewrittenCommand};
 use crate::commands::help;
 use crate::words::is;
 
-pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
+pub(super) fn translate(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     let name = args.at(1);
     let id = match name {
         _ if is(name, "LOAD") => CommandId::ScriptLoad,
@@ -25,5 +25,5 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     let spec = command::spec(id);
     let words = if id == CommandId::ScriptFlush { args.len() } else { 2 };
     let args = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(words)));
-    Ok(Translation { spec, args, finish: ReplyConversion::Plain })
+    Ok(RewrittenCommand { spec, args, finish: ReplyConversion::Plain })
 }

@@ -8,7 +8,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use quorate_resp::{Options, Setting};
+use quorate_resp::{ConfigParameter, Options};
 
 use crate::support::TestHarness;
 
@@ -165,10 +165,10 @@ fn options(script: &str) -> Options {
     let mut options = Options {
         version: "9.9.9".to_owned(),
         settings: vec![
-            Setting::fixed("port", "7000"),
-            Setting::fixed("bind", "10.0.0.1"),
-            Setting::fixed("proto-max-bulk-len", "1024"),
-            Setting::changeable("maxmemory", "0", memory, drop),
+            ConfigParameter::fixed("port", "7000"),
+            ConfigParameter::fixed("bind", "10.0.0.1"),
+            ConfigParameter::fixed("proto-max-bulk-len", "1024"),
+            ConfigParameter::changeable("maxmemory", "0", memory, drop),
         ],
         facts: vec![("executable".to_owned(), "/usr/bin/quorate".to_owned())],
         ..Options::default()

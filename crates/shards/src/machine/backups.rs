@@ -18,7 +18,7 @@ use quorate_node::Node;
 use quorate_node::backup::{
     CENSUS_FORMAT, Contents, Frozen, Holding, Part, Reader, put_census, read_census,
 };
-use quorate_node::shards::links::{DecodeError, Reader as Decoder, put_varint};
+use quorate_node::shards::links::{DecodeError, WireReader as Decoder, put_varint};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Machine;

@@ -24,7 +24,9 @@ use quorate_api::{AdminReply, AdminRequest, Api as _, CommandId, Consistency, Er
 use quorate_api::{OwnedArgs, OwnedCall, Reply, command};
 use quorate_env::{Env, Mono};
 use quorate_node::Node;
-use quorate_node::shards::{Layout, NO_SHARDS, RequestedSplitOutcome, SplitReport, Stage};
+use quorate_node::shards::{
+    Layout, NO_SHARDS, RequestedSplitOutcome, ShardSplitPhase, SplitReport,
+};
 
 use self::capacity::Capacity;
 use self::checks::Checks;
@@ -416,9 +418,13 @@ fn progress_of(report: SplitReport) -> Option<SplitProgress> {
         (name, learner.and_then(|learner| learner.lacks_bytes))
     };
     let (step, learners) = match report.stage {
-        Stage::Joining => (SplitStep::Copying, machines.into_iter().map(missing_bytes).collect()),
-        Stage::Made { .. } => (SplitStep::Forking, Vec::new()),
-        Stage::Ended | Stage::Cancelled | Stage::Forked { .. } => return None,
+        ShardSplitPhase::Joining => {
+            (SplitStep::Copying, machines.into_iter().map(missing_bytes).collect())
+        }
+        ShardSplitPhase::Made { .. } => (SplitStep::Forking, Vec::new()),
+        ShardSplitPhase::Ended | ShardSplitPhase::Cancelled | ShardSplitPhase::Forked { .. } => {
+            return None;
+        }
     };
     Some(SplitProgress { number, parent, child, step, learners })
 }

@@ -18,7 +18,7 @@
 use std::sync::Arc;
 
 use quorate_api::shards::Split;
-use quorate_node::shards::{Layout, RequestedSplitOutcome, SplitReport, Stage};
+use quorate_node::shards::{Layout, RequestedSplitOutcome, ShardSplitPhase, SplitReport};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -43,10 +43,10 @@ impl Phase {
         }
         let has_child_committed = child.is_some_and(|child| child.has_begun);
         match parent.map(|parent| parent.stage) {
-            Some(Stage::Cancelled) => Self::Aborted,
+            Some(ShardSplitPhase::Cancelled) => Self::Aborted,
             _ if has_child_committed => Self::ChildServing,
-            Some(Stage::Made { .. } | Stage::Ended) => Self::SlotsReleased,
-            Some(Stage::Joining | Stage::Forked { .. }) | None => Self::Copying,
+            Some(ShardSplitPhase::Made { .. } | ShardSplitPhase::Ended) => Self::SlotsReleased,
+            Some(ShardSplitPhase::Joining | ShardSplitPhase::Forked { .. }) | None => Self::Copying,
         }
     }
 

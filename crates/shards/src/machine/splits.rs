@@ -14,7 +14,7 @@ use quorate_api::status::Role;
 use quorate_api::versioned::first;
 use quorate_api::{AdminReply, Api as _, Error};
 use quorate_node::planted::{self, Planted};
-use quorate_node::shards::{Layout, RequestedSplitOutcome, SplitReport, Stage};
+use quorate_node::shards::{Layout, RequestedSplitOutcome, ShardSplitPhase, SplitReport};
 
 use super::Machine;
 use super::split_phase::Phase;
@@ -61,7 +61,7 @@ impl Machine {
     /// and the split has neither ended nor been reverted there.
     fn has_released_slots(&self, plan: &Split) -> bool {
         self.report_of(plan.parent, plan)
-            .is_some_and(|report| matches!(report.stage, Stage::Made { .. }))
+            .is_some_and(|report| matches!(report.stage, ShardSplitPhase::Made { .. }))
     }
 
     /// Cancels the split in progress and any further splits requested by `shard grow`. If the

@@ -21,7 +21,7 @@ use quorate_api::{Answer, Args, Call, Error, Transaction};
 use quorate_env::Env;
 use quorate_env::clock::Sleep;
 use quorate_keyspace::reply_size::bytes_of;
-use quorate_node::shards::Share;
+use quorate_node::shards::ReplicaResourceShare;
 use tokio::sync::watch;
 
 use super::client_table::BATCH_BYTES;
@@ -188,7 +188,7 @@ impl Relay {
 
     /// Limits the cache invalidations queued in this relay to the member's `share` of the node-wide
     /// memory limit.
-    pub(super) fn with_memory_share(self, share: Share) -> Self {
+    pub(super) fn with_memory_share(self, share: ReplicaResourceShare) -> Self {
         let other_members_bytes = INVALIDATIONS_BYTES_MAX - share.of(INVALIDATIONS_BYTES_MAX);
         self.invalidation_bytes.set(other_members_bytes);
         self

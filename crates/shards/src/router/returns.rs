@@ -16,7 +16,7 @@ use bytes::Bytes;
 use quorate_api::Session;
 use quorate_api::delivery::{Pop, Popped, Undelivered};
 use quorate_env::{Env, Mono};
-use quorate_node::shards::links::{Reader, put_varint};
+use quorate_node::shards::links::{WireReader, put_varint};
 use tokio::sync::Notify;
 
 use super::session::RoutedSession;
@@ -46,7 +46,7 @@ impl Receipt {
 
     /// Returns `None` if `message` is not a receipt.
     pub(crate) fn decode(message: Bytes) -> Option<Self> {
-        let mut reader = Reader::new(message);
+        let mut reader = WireReader::new(message);
         reader.u8().ok().filter(|tag| *tag == RECEIPT)?;
         let receipt = Self { link: reader.varint().ok()?, responses: reader.varint().ok()? };
         reader.end().ok().map(|()| receipt)

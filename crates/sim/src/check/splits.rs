@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::shards::{KeySet, ShardId, Slots};
 use quorate_node::Node;
-use quorate_node::shards::{Layout, Stage};
+use quorate_node::shards::{Layout, ShardSplitPhase};
 
 use super::ownership::compare;
 use super::violation::Violation;
@@ -57,8 +57,8 @@ fn overlap(one: &Slots, other: &Slots) -> bool {
 }
 
 /// A learner forks from a state at `index`, which has this `stage`.
-pub fn fork(stage: Option<Stage>, index: u64) -> Option<Violation> {
-    let is_at_split = matches!(stage, Some(Stage::Made { at, .. }) if at.0 == index);
+pub fn fork(stage: Option<ShardSplitPhase>, index: u64) -> Option<Violation> {
+    let is_at_split = matches!(stage, Some(ShardSplitPhase::Made { at, .. }) if at.0 == index);
     let evidence = || format!("a learner forks at {index}, and its split is {stage:?}");
     (!is_at_split).then(|| Violation::new("fork", evidence()))
 }

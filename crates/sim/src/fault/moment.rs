@@ -71,13 +71,13 @@ impl Moment {
     }
 }
 
-impl From<observer::CriticalPoint> for Moment {
-    fn from(moment: observer::CriticalPoint) -> Self {
+impl From<observer::FaultInjectionPoint> for Moment {
+    fn from(moment: observer::FaultInjectionPoint) -> Self {
         match moment {
-            observer::CriticalPoint::HandsOver => Self::HandsOver,
-            observer::CriticalPoint::ChangesMembers => Self::ChangesMembers,
-            observer::CriticalPoint::CutsLog => Self::CutsLog,
-            observer::CriticalPoint::AsksQuorum => Self::AsksQuorum,
+            observer::FaultInjectionPoint::HandsOver => Self::HandsOver,
+            observer::FaultInjectionPoint::ChangesMembers => Self::ChangesMembers,
+            observer::FaultInjectionPoint::CutsLog => Self::CutsLog,
+            observer::FaultInjectionPoint::AsksQuorum => Self::AsksQuorum,
         }
     }
 }

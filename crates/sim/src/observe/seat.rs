@@ -10,11 +10,11 @@ use std::rc::Rc;
 
 use quorate_api::shards::ShardId;
 use quorate_consensus::observer::{self, AppendedEntry, GroupObserver};
-use quorate_consensus::{Configuration, Index, NodeId, Term};
+use quorate_consensus::{Index, MembershipConfig, NodeId, Term};
 use quorate_keyspace::snapshot::export;
 use quorate_keyspace::{Keyspace, Spent};
-use quorate_node::observer::{AppliedEntryId, Catalog, Observer};
-use quorate_node::shards::Stage;
+use quorate_node::observer::{AppliedEntryId, ReplicatedGroupMetadata, SimulationObserver};
+use quorate_node::shards::ShardSplitPhase;
 
 use super::standing::Standing;
 use super::{Checks, Hashing, Watch};
@@ -116,7 +116,7 @@ impl Seat {
             (checks.newest, checks.copied) = (state.applied(), Some(Copied::of(state)));
             let had_foreign = std::mem::replace(&mut checks.has_foreign, state.has_foreign());
             let looks = looks_at_keys || (had_foreign && !checks.has_foreign);
-            let serves = *stage != Some(Stage::Forked { at: Index(state.applied()) });
+            let serves = *stage != Some(ShardSplitPhase::Forked { at: Index(state.applied()) });
             let twice = serves.then(|| self.watch.owners.borrow_mut().see(group, keys));
             twice.flatten().or_else(|| looks.then(|| ownership::check(keys, state))?)
         });
@@ -125,10 +125,11 @@ impl Seat {
     /// With shards, notes the step of a split or a move that the entry at `index` is.
     fn note_step(&self, index: Index, before: Option<&Standing>) {
         let now = &*self.standing.borrow();
-        let begins = matches!(now.stage, Some(Stage::Forked { at }) if at.next() == index);
+        let begins =
+            matches!(now.stage, Some(ShardSplitPhase::Forked { at }) if at.next() == index);
         let moment = begins.then_some(Moment::ChildCommits).or_else(|| now.moment_since(before?));
         let Some((moment, group)) = moment.zip(self.group.and(now.group)) else { return };
-        if now.stage == Some(Stage::Cancelled) && before.is_some_and(Standing::is_made) {
+        if now.stage == Some(ShardSplitPhase::Cancelled) && before.is_some_and(Standing::is_made) {
             self.watch.adopted.set(Some(group));
         }
         let newest = self.watch.groups.borrow().get(&group).map_or(0, |checks| checks.newest);
@@ -159,13 +160,18 @@ impl GroupObserver for Seat {
         }
     }
 
-    fn at(&self, _: NodeId, moment: observer::CriticalPoint) {
+    fn at(&self, _: NodeId, moment: observer::FaultInjectionPoint) {
         self.note(moment.into());
     }
 }
 
-impl Observer for Seat {
-    fn has_catalog(&self, _: NodeId, catalog: &Catalog, configuration: &Configuration) {
+impl SimulationObserver for Seat {
+    fn has_catalog(
+        &self,
+        _: NodeId,
+        catalog: &ReplicatedGroupMetadata,
+        configuration: &MembershipConfig,
+    ) {
         self.watch.most_voters.update(|most| most.max(configuration.voters.len()));
         if self.group == Some(ShardId::ROOT) {
             let layouts =
@@ -173,7 +179,7 @@ impl Observer for Seat {
             self.watch.applied_layout.replace(layouts.max_by_key(|layout| layout.version));
         }
         let now = Standing::of((self.own(), self.first_shards), catalog, configuration);
-        let split = matches!(now.stage, Some(Stage::Forked { .. })).then_some(now.split);
+        let split = matches!(now.stage, Some(ShardSplitPhase::Forked { .. })).then_some(now.split);
         self.before.replace(Some(self.standing.replace(now)));
         self.check_state(|checks| {
             // The number of a child that was given up goes to the next one.
@@ -225,8 +231,8 @@ impl Observer for Seat {
     fn applied(&self, node: NodeId, entry: AppliedEntryId, state: &Keyspace) {
         let (AppliedEntryId { index, term, known_in }, before) = (entry, self.before.take());
         let (now, is_own) = (self.standing.borrow().stage, self.has_own_state());
-        let has_forked = now == Some(Stage::Forked { at: index });
-        let is_split = matches!(now, Some(Stage::Made { at, .. }) if at == index);
+        let has_forked = now == Some(ShardSplitPhase::Forked { at: index });
+        let is_split = matches!(now, Some(ShardSplitPhase::Made { at, .. }) if at == index);
         let looks = match self.watch.hashing.get() {
             Hashing::Never => false,
             Hashing::Sometimes => index.0.is_multiple_of(CONTENT_EVERY) || is_split || has_forked,

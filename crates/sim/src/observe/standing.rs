@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use quorate_api::shards::{KeySet, ShardId};
-use quorate_consensus::Configuration;
-use quorate_node::observer::Catalog;
-use quorate_node::shards::Stage;
+use quorate_consensus::MembershipConfig;
+use quorate_node::observer::ReplicatedGroupMetadata;
+use quorate_node::shards::ShardSplitPhase;
 
 use crate::fault::Moment;
 
@@ -19,7 +19,7 @@ pub(super) struct Standing {
     pub(super) keys: KeySet,
     /// The number of the group's last split.
     pub(super) split: u64,
-    pub(super) stage: Option<Stage>,
+    pub(super) stage: Option<ShardSplitPhase>,
     has_all_learners: bool,
     /// In a root: the number of the split that is planned, and that of the shards.
     planned: Option<u64>,
@@ -33,12 +33,13 @@ impl Standing {
     /// For a member of `own`, in a cluster that has begun with `first_shards`.
     pub(super) fn of(
         (own, first_shards): (ShardId, u16),
-        catalog: &Catalog,
-        configuration: &Configuration,
+        catalog: &ReplicatedGroupMetadata,
+        configuration: &MembershipConfig,
     ) -> Self {
         let (record, layout) = (catalog.split(), catalog.layout());
         let stage = record.map(|record| record.stage);
-        let has_given = matches!(stage, Some(Stage::Made { .. } | Stage::Ended));
+        let has_given =
+            matches!(stage, Some(ShardSplitPhase::Made { .. } | ShardSplitPhase::Ended));
         let (group, keys) = match catalog.ownership() {
             Some(owner) => (Some(owner.shard), owner.keys()),
             None if first_shards > 0 => ((own.0 <= first_shards).then_some(own), KeySet::default()),
@@ -62,7 +63,7 @@ impl Standing {
     }
 
     pub(super) fn is_made(&self) -> bool {
-        matches!(self.stage, Some(Stage::Made { .. }))
+        matches!(self.stage, Some(ShardSplitPhase::Made { .. }))
     }
 
     /// The moment that an entry is, if it has led from `before` to this.
@@ -75,7 +76,11 @@ impl Standing {
             (self.has_all_learners && !before.has_all_learners, Moment::LearnersJoined),
             (is_new && self.is_made(), Moment::SplitApplied),
             (
-                is_new && matches!(self.stage, Some(Stage::Ended | Stage::Cancelled)),
+                is_new
+                    && matches!(
+                        self.stage,
+                        Some(ShardSplitPhase::Ended | ShardSplitPhase::Cancelled)
+                    ),
                 Moment::SplitEnded,
             ),
             (is_shard && self.members > before.members, Moment::Added),

@@ -12,7 +12,7 @@ use quorate_api::versioned::{LeaseGrant, Put};
 use quorate_engine::EngineKind;
 use quorate_env::tasks::Task;
 use quorate_node::Config;
-use quorate_node::shards::{Layout, Sharding};
+use quorate_node::shards::{Layout, NodeShardingRole};
 use quorate_sim::check::judge;
 use quorate_sim::client::{Clients, Trust, web, within, workload};
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
@@ -38,8 +38,8 @@ pub(crate) fn three(
     adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
 ) -> Sim {
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
-        if config.sharding == Sharding::Unsupported {
-            config.sharding = Sharding::None;
+        if config.sharding == NodeShardingRole::Unsupported {
+            config.sharding = NodeShardingRole::None;
         }
         adjust(spec, config);
     };
@@ -335,7 +335,7 @@ fn three_machines_become_six_with_one_more_shard_and_three_again() {
 fn the_first_split_is_refused_while_anything_speaks_against_it() {
     let sim = &mut three(1, 0, |spec, config| {
         if spec.number == 4 {
-            config.sharding = Sharding::Unsupported;
+            config.sharding = NodeShardingRole::Unsupported;
         }
     });
     is_refused(sim, "SPLIT 1", "no shards");

@@ -8,7 +8,7 @@ use quorate_api::Api as _;
 use quorate_api::shards::{ShardId, Slots, Split};
 use quorate_engine::EngineKind;
 use quorate_node::Config;
-use quorate_node::shards::{Layout, Stage};
+use quorate_node::shards::{Layout, ShardSplitPhase};
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
 use quorate_sim::resp::Frame;
 use quorate_sim::world::disk::Failure;
@@ -188,7 +188,7 @@ pub(crate) fn grow_under_faults<Scene>(
 }
 
 fn until_split(sim: &mut Sim) {
-    let is_made = |stage: &Stage| matches!(stage, Stage::Made { .. });
+    let is_made = |stage: &ShardSplitPhase| matches!(stage, ShardSplitPhase::Made { .. });
     right_when(sim, "SPLIT", |sim| stages(sim, ShardId::FIRST).iter().any(is_made));
 }
 

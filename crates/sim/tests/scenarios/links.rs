@@ -9,7 +9,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_consensus::peers::{
-    AdmissionPolicy, ClusterId, Event, FrameKind, Hello, Inbox, LinkKind, NodeInfo, Peers, Secret,
+    ClusterId, FrameKind, Hello, Inbox, LinkKind, NodeInfo, PeerAdmissionPolicy, PeerEvent, Peers,
+    Secret,
 };
 use quorate_consensus::{NodeId, Pace};
 use quorate_env::tasks::Task;
@@ -24,7 +25,7 @@ const NOTICED: Duration = Duration::from_millis(360 * 7);
 /// Accepts every peer.
 struct Open(u64);
 
-impl AdmissionPolicy for Open {
+impl PeerAdmissionPolicy for Open {
     fn info(&self) -> NodeInfo {
         NodeInfo { cluster: ClusterId(1), node: NodeId(self.0), ..NodeInfo::default() }
     }
@@ -49,7 +50,7 @@ impl AdmissionPolicy for Open {
 struct Seen {
     inbox: Inbox,
     peers: Rc<RefCell<Option<Rc<Peers>>>>,
-    events: Rc<RefCell<Vec<Event>>>,
+    events: Rc<RefCell<Vec<PeerEvent>>>,
 }
 
 impl Seen {
@@ -71,14 +72,14 @@ impl Seen {
 
     /// The number of bytes that have arrived in frames of this kind.
     fn bytes(&self, wanted: FrameKind) -> usize {
-        let bytes = |event: &Event| match event {
-            Event::Frame { kind, payload, .. } if *kind == wanted => payload.len(),
+        let bytes = |event: &PeerEvent| match event {
+            PeerEvent::Frame { kind, payload, .. } if *kind == wanted => payload.len(),
             _ => 0,
         };
         self.events.borrow().iter().map(bytes).sum()
     }
 
-    fn count(&self, wanted: &Event) -> usize {
+    fn count(&self, wanted: &PeerEvent) -> usize {
         self.events.borrow().iter().filter(|event| *event == wanted).count()
     }
 }
@@ -144,7 +145,7 @@ fn links_on_which_nobody_has_anything_to_say_stay_up() {
     for (seen, other) in pair.seen.iter().zip([2, 1]) {
         assert!(seen.is_up(other));
         for link_kind in [LinkKind::Control, LinkKind::Bulk] {
-            assert_eq!(seen.count(&Event::Down(NodeId(other), link_kind)), 0);
+            assert_eq!(seen.count(&PeerEvent::Down(NodeId(other), link_kind)), 0);
         }
     }
 }
@@ -204,7 +205,7 @@ fn links_survive_a_pause_that_is_shorter_than_the_silence_allowed() {
     pair.run_for(Duration::from_secs(3));
     for (seen, other) in pair.seen.iter().zip([2, 1]) {
         assert!(seen.is_up(other));
-        assert_eq!(seen.count(&Event::Down(NodeId(other), LinkKind::Control)), 0);
+        assert_eq!(seen.count(&PeerEvent::Down(NodeId(other), LinkKind::Control)), 0);
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_api::shards::ShardId;
 use quorate_engine::EngineKind;
 use quorate_node::Config;
-use quorate_node::shards::Sharding;
+use quorate_node::shards::NodeShardingRole;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::observe::Hashing;
 use quorate_sim::resp::Frame;
@@ -254,7 +254,8 @@ fn a_member_counts_on_its_machine_from_its_settings_on_and_no_longer_than_those(
 /// Three nodes without shards. The third runs inside of a program.
 fn without_shards() -> Sim {
     let adjust = |spec: &NodeSpec, config: &mut Config| {
-        config.sharding = if spec.number == 3 { Sharding::Unsupported } else { Sharding::None };
+        config.sharding =
+            if spec.number == 3 { NodeShardingRole::Unsupported } else { NodeShardingRole::None };
     };
     Sim::with(1, 3, |_| (), adjust, |_| ())
 }

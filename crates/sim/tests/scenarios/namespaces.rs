@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_engine::EngineKind;
-use quorate_node::shards::Stage;
+use quorate_node::shards::ShardSplitPhase;
 use quorate_sim::resp::Frame;
 
 use crate::growth_faults::{comes_to_rest_with, cut_group, growable};
@@ -66,7 +66,7 @@ pub(crate) fn await_split_entry(sim: &mut Sim) {
     right_when(sim, "a member applies SPLIT", |sim| {
         let members = sim.cluster.watch().members();
         let mut reports = members.iter().filter_map(|(.., node)| node.split_report());
-        reports.any(|report| matches!(report.stage, Stage::Made { .. }))
+        reports.any(|report| matches!(report.stage, ShardSplitPhase::Made { .. }))
     });
 }
 

@@ -14,7 +14,7 @@ use quorate_api::slot::slot;
 use quorate_api::{AdminReply, Answer, Api as _, Error, OwnedCall, Reply};
 use quorate_engine::EngineKind;
 use quorate_node::Node;
-use quorate_node::shards::{Layout, RequestedSplitOutcome, Sharding, Stage};
+use quorate_node::shards::{Layout, NodeShardingRole, RequestedSplitOutcome, ShardSplitPhase};
 use quorate_sim::world::Kill;
 
 use crate::sim::{LONG, Sim, ok};
@@ -42,8 +42,8 @@ fn with_keys(seed: u64, machines: u64, engine: EngineKind, shards: u16) -> Sim {
         machines,
         move |spec| (spec.engine, spec.shards) = (engine, shards),
         |_, config| {
-            if config.sharding == Sharding::Unsupported {
-                config.sharding = Sharding::None;
+            if config.sharding == NodeShardingRole::Unsupported {
+                config.sharding = NodeShardingRole::None;
             }
         },
         |_| (),
@@ -83,13 +83,13 @@ pub(crate) fn members(sim: &Sim, group: ShardId) -> Vec<Node> {
     all.map(|(.., node)| node).filter(|node| node.status().stopped.is_none()).collect()
 }
 
-pub(crate) fn stages(sim: &Sim, group: ShardId) -> Vec<Stage> {
+pub(crate) fn stages(sim: &Sim, group: ShardId) -> Vec<ShardSplitPhase> {
     let all = sim.cluster.watch().members().into_iter().filter(|(_, of, _)| *of == group);
     all.filter_map(|(.., node)| Some(node.split_report()?.stage)).collect()
 }
 
 fn is_made(sim: &Sim, parent: ShardId) -> bool {
-    stages(sim, parent).iter().any(|stage| matches!(stage, Stage::Made { .. }))
+    stages(sim, parent).iter().any(|stage| matches!(stage, ShardSplitPhase::Made { .. }))
 }
 
 pub(crate) fn layout(sim: &Sim) -> Layout {
@@ -271,7 +271,8 @@ fn keep_writing(sim: &mut Sim, parent: ShardId, seed: usize) {
         if session.poll_answer(&mut Context::from_waker(Waker::noop())).is_ready() {
             session = submit(&node, &["SET", STAYS, STAYS]);
         }
-        let has_split = || stages(sim, parent).iter().any(|stage| *stage != Stage::Joining);
+        let has_split =
+            || stages(sim, parent).iter().any(|stage| *stage != ShardSplitPhase::Joining);
         if is_early || has_split() {
             let Some(fewer) = left.checked_sub(1) else { return };
             left = fewer;

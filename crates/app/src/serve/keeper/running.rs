@@ -24,7 +24,7 @@ pub(crate) struct Running {
     pub(super) memory_capacity_bytes: u64,
     /// With shards, this speaks for all members of the process.
     api: Rc<dyn Api>,
-    pub(super) resp: Rc<quorate_resp::Server>,
+    pub(super) resp: Rc<quorate_resp::PerThreadServer>,
     pub(super) http: Arc<quorate_http::Server>,
     refilter: Refilter,
     backups: Schedules,

@@ -70,7 +70,9 @@ impl WriteQueue {
     /// Returns true if throttling must be skipped: writes are waiting or being rejected until a
     /// spare segment exists, or the ballast file needs a refill, which also waits for the spare.
     fn is_in_a_hurry(&self) -> bool {
-        self.wanted > 0 || self.spare_retry.is_some() || self.ballast != ballast::BallastState::Full
+        self.wanted > 0
+            || self.spare_retry.is_some()
+            || self.ballast != ballast::EmergencySpaceState::Full
     }
 
     fn owes_whole_spare(&self) -> bool {

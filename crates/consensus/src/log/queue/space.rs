@@ -2,11 +2,11 @@
 //! the next segment must be, and whether another segment is allowed.
 
 use super::{WriteQueue, WriterState};
-use crate::Share;
+use crate::ReplicaResourceShare;
 use crate::log::ballast;
 use crate::log::draft::ZeroFillProgress;
 use crate::log::encoder::END_BYTES;
-use crate::log::files::BallastAction;
+use crate::log::files::EmergencySpaceAction;
 use crate::log::record::record_bytes;
 use crate::log::segment::SEGMENT_HEADER_BYTES;
 use crate::log::state::STATE_BYTES;
@@ -23,7 +23,7 @@ const ROUND_BYTES: u64 = 4096;
 
 /// Whether the file worker should create the next segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NextSegmentAction {
+pub(super) enum SegmentPreallocationDecision {
     /// A large enough spare segment already exists.
     IsThere,
     /// Another segment would exceed the log's size limit, so the log must be compacted first.
@@ -39,18 +39,21 @@ impl WriteQueue {
         self.bytes_max = bytes;
     }
 
-    pub(in crate::log) fn share(&self) -> Share {
+    pub(in crate::log) fn share(&self) -> ReplicaResourceShare {
         self.config.share
     }
 
-    pub(in crate::log) fn keep_to(&mut self, share: Share) {
+    pub(in crate::log) fn keep_to(&mut self, share: ReplicaResourceShare) {
         self.config.share = share;
     }
 
     pub(in crate::log) fn usual_bytes(&self) -> u64 {
         let share = self.config.share;
-        let of_many =
-            if share == Share::WHOLE { u64::MAX } else { share.of_u64(self.config.segment_bytes) };
+        let of_many = if share == ReplicaResourceShare::WHOLE {
+            u64::MAX
+        } else {
+            share.of_u64(self.config.segment_bytes)
+        };
         let part = of_many.min(self.bytes_max / PARTS) / ROUND_BYTES * ROUND_BYTES;
         part.clamp(self.least_bytes(), self.config.segment_bytes)
     }
@@ -63,9 +66,13 @@ impl WriteQueue {
 
     /// Decides whether to create the next segment, assuming that the segments in `removed` are
     /// gone.
-    pub(super) fn next_segment(&self, removed: &[u64], groups: usize) -> NextSegmentAction {
+    pub(super) fn next_segment(
+        &self,
+        removed: &[u64],
+        groups: usize,
+    ) -> SegmentPreallocationDecision {
         if let Some(draft) = self.draft {
-            return NextSegmentAction::Continue(draft);
+            return SegmentPreallocationDecision::Continue(draft);
         }
         let spare = self.spare.as_ref().map(|spare| spare.name);
         let needed = match self.wanted {
@@ -73,7 +80,7 @@ impl WriteQueue {
             wanted => overhead(groups) + wanted + self.config.reserve_bytes,
         };
         if spare.is_some_and(|spare| needed <= u64::from(spare.bytes)) {
-            return NextSegmentAction::IsThere;
+            return SegmentPreallocationDecision::IsThere;
         }
         let size = needed.next_multiple_of(ROUND_BYTES).max(self.usual_bytes());
         let size = size.min(self.config.segment_bytes);
@@ -88,13 +95,14 @@ impl WriteQueue {
         // One segment besides the active one is always allowed. Without it the log could neither
         // grow nor remove the active segment after compaction.
         if count > 1 && bytes + size + unwritten > self.bytes_max {
-            return NextSegmentAction::IsTooMuch;
+            return SegmentPreallocationDecision::IsTooMuch;
         }
-        u32::try_from(size).map_or(NextSegmentAction::IsTooMuch, NextSegmentAction::Make)
+        u32::try_from(size)
+            .map_or(SegmentPreallocationDecision::IsTooMuch, SegmentPreallocationDecision::Make)
     }
 
     pub(in crate::log) fn is_limited(&self, groups: usize) -> bool {
-        self.next_segment(&[], groups) == NextSegmentAction::IsTooMuch
+        self.next_segment(&[], groups) == SegmentPreallocationDecision::IsTooMuch
     }
 
     pub(super) fn active_space(&self) -> u64 {
@@ -133,9 +141,9 @@ impl WriteQueue {
     }
 
     /// Decides whether the file worker should now empty or refill the ballast file.
-    pub(super) fn ballast_needs(&mut self) -> Option<BallastAction> {
-        if self.ballast == ballast::BallastState::Full {
-            return self.is_stuck().then_some(BallastAction::Empty);
+    pub(super) fn ballast_needs(&mut self) -> Option<EmergencySpaceAction> {
+        if self.ballast == ballast::EmergencySpaceState::Full {
+            return self.is_stuck().then_some(EmergencySpaceAction::Empty);
         }
         let now = self.clock.now();
         let due = self.ballast_retry.is_none_or(|retry| now >= retry);
@@ -144,15 +152,16 @@ impl WriteQueue {
             return None;
         }
         self.ballast_retry = Some(now + self.config.retry_after);
-        Some(BallastAction::Fill)
+        Some(EmergencySpaceAction::Fill)
     }
 
     /// Records the ballast state that the file worker has reported. If the file was just emptied, a
     /// write that failed on the full disk is retried immediately.
-    pub(super) fn note_ballast(&mut self, found: ballast::BallastState) {
+    pub(super) fn note_ballast(&mut self, found: ballast::EmergencySpaceState) {
         let now = self.clock.now();
         if let WriterState::Refused(.., retry) = &mut self.writer
-            && (self.ballast, found) == (ballast::BallastState::Full, ballast::BallastState::Empty)
+            && (self.ballast, found)
+                == (ballast::EmergencySpaceState::Full, ballast::EmergencySpaceState::Empty)
         {
             *retry = now;
         }
@@ -171,7 +180,9 @@ impl WriteQueue {
 
     /// Returns true if an entry of `bytes` fits after all queued batches and `granted` more bytes.
     pub(in crate::log) fn fits_after(&self, granted: u64, bytes: u64, groups: usize) -> bool {
-        if self.failure.is_some() || self.is_stuck() || self.ballast == ballast::BallastState::Empty
+        if self.failure.is_some()
+            || self.is_stuck()
+            || self.ballast == ballast::EmergencySpaceState::Empty
         {
             return false;
         }
@@ -195,7 +206,7 @@ impl WriteQueue {
     pub(in crate::log) fn is_disk_full(&self) -> bool {
         (self.spare_retry.is_some() && !self.short_of_files)
             || self.is_stuck()
-            || self.ballast == ballast::BallastState::Empty
+            || self.ballast == ballast::EmergencySpaceState::Empty
     }
 
     pub(in crate::log) fn stats(&self) -> LogStats {

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use super::world::{GROUP, World, drain, entries, entry, hard, read, write};
 use crate::id::{GroupId, Index, NodeId, Term};
-use crate::log::{HardState, LogBatch, LogConfig, LogError, SubmitError, WriteTicket};
+use crate::log::{HardState, LogBatch, LogConfig, LogError, LogWriteId, SubmitError};
 
 #[test]
 fn an_empty_log_starts_at_index_one() {
@@ -73,7 +73,7 @@ fn batches_that_wait_become_one_write_and_one_fsync() {
     assert_eq!(drain(&mut log).len(), 1, "the first was written alone");
     assert!(world.run_job());
     let done: Vec<_> = drain(&mut log).into_iter().map(|done| done.ticket).collect();
-    assert_eq!(done, (2..=20).map(WriteTicket).collect::<Vec<_>>());
+    assert_eq!(done, (2..=20).map(LogWriteId).collect::<Vec<_>>());
     assert_eq!((log.stats().fsyncs, log.in_flight()), (2, 0));
 }
 
@@ -114,7 +114,7 @@ fn a_completion_wakes_the_caller_once() {
     log.submit(entries(2, 3, 1)).unwrap();
     world.run_job();
     assert_eq!(count.0.load(Ordering::Relaxed), 1, "woken though nobody polled after the submit");
-    assert!(matches!(log.poll_done(&mut cx), Poll::Ready(done) if done.ticket == WriteTicket(1)));
+    assert!(matches!(log.poll_done(&mut cx), Poll::Ready(done) if done.ticket == LogWriteId(1)));
     assert!(log.poll_done(&mut cx).is_pending());
     world.run_job();
     assert_eq!(count.0.load(Ordering::Relaxed), 2);

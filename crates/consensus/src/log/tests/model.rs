@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::disk::Random;
 use super::world::{World, drain, read};
 use crate::id::{GroupId, Index, NodeId, Term};
-use crate::log::{HardState, Log, LogBatch, LogEntry, LogError, RecoveryReport, WriteTicket};
+use crate::log::{HardState, Log, LogBatch, LogEntry, LogError, LogWriteId, RecoveryReport};
 
 /// The entries, hard state and purge point of one Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Oracle {
         self.ends.push(self.steps.len());
     }
 
-    pub(super) fn acknowledged(&mut self, ticket: WriteTicket) {
+    pub(super) fn acknowledged(&mut self, ticket: LogWriteId) {
         self.acknowledged = self.ends[usize::try_from(ticket.0).unwrap() - 1];
     }
 

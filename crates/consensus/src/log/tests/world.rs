@@ -100,7 +100,7 @@ impl World {
     pub(super) fn on(disk: FaultyDisk) -> Self {
         let config = LogConfig {
             segment_bytes: 4096,
-            share: crate::Share::WHOLE,
+            share: crate::ReplicaResourceShare::WHOLE,
             reserve_bytes: 512,
             retry_after: Duration::from_secs(1),
         };

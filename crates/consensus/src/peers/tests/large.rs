@@ -103,7 +103,7 @@ fn a_large_entry_is_checked_sent_and_received_in_pieces_and_never_copied() {
         let entry = Bytes::from(b"0123456789a".repeat(ENTRY_BYTES / 11));
         let (addr, link_kind) = (String::new(), LinkKind::Bulk);
         let to = link::LinkTarget { node: NodeId(2), instance: 1, addr, link_kind };
-        let link = link::Link::new(to, crate::Share::WHOLE);
+        let link = link::ReconnectingPeerLink::new(to, crate::ReplicaResourceShare::WHOLE);
         link.up.set(true);
         for tail in [Bytes::from_static(b"before"), entry.clone(), Bytes::from_static(b"after")] {
             assert!(link.push(FrameKind::Raft, |out| out.push(b'>'), Some(&tail)));
@@ -123,7 +123,7 @@ fn a_large_entry_is_checked_sent_and_received_in_pieces_and_never_copied() {
         let received = receiver.turns(reading);
         assert!(received.iter().all(|bytes| *bytes <= TURN_BYTES_MAX), "{received:?}");
         let payloads = Vec::from_iter(std::iter::from_fn(|| match inbox.pop()? {
-            Event::Frame { payload, .. } => Some(payload),
+            PeerEvent::Frame { payload, .. } => Some(payload),
             other => panic!("{other:?}"),
         }));
         assert!(payloads == [b">before", &[b">", &*entry].concat()[..], b">after"]);

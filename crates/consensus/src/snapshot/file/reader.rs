@@ -4,10 +4,10 @@ use bytes::{Bytes, BytesMut};
 use quorate_env::DiskFile;
 
 use super::{CHUNK_BYTES_MAX, FORMAT, HEADER_BYTES_MAX, MAGIC, SnapshotError, chunk_sum};
-use crate::codec::Reader;
-use crate::configuration::Configuration;
+use crate::codec::WireReader;
+use crate::configuration::MembershipConfig;
 use crate::exact::read_exact;
-use crate::tail::SnapshotMark;
+use crate::tail::SnapshotMetadata;
 use crate::{GroupId, Index, Term};
 
 /// A buffer of this size always contains the complete file header or the complete next chunk.
@@ -27,7 +27,7 @@ pub struct SnapshotReader {
     offset: u64,
     chunks: u64,
     bytes: u64,
-    mark: SnapshotMark,
+    mark: SnapshotMetadata,
 }
 
 impl std::fmt::Debug for SnapshotReader {
@@ -38,11 +38,11 @@ impl std::fmt::Debug for SnapshotReader {
 
 impl SnapshotReader {
     pub(super) fn of(source: SnapshotInput, name: String) -> Self {
-        Self { source, name, offset: 0, chunks: 0, bytes: 0, mark: SnapshotMark::default() }
+        Self { source, name, offset: 0, chunks: 0, bytes: 0, mark: SnapshotMetadata::default() }
     }
 
     /// Returns the index and term of the snapshot's last entry, and its member configuration.
-    pub fn mark(&self) -> &SnapshotMark {
+    pub fn mark(&self) -> &SnapshotMetadata {
         &self.mark
     }
 
@@ -125,13 +125,13 @@ impl SnapshotReader {
             });
         }
         let header = header?;
-        let mut reader = Reader::new(header);
-        let mut parse = || -> Result<(u64, SnapshotMark), crate::codec::DecodeError> {
+        let mut reader = WireReader::new(header);
+        let mut parse = || -> Result<(u64, SnapshotMetadata), crate::codec::DecodeError> {
             let group = reader.varint()?;
             let (index, term) = (Index(reader.varint()?), Term(reader.varint()?));
-            let configuration = Configuration::decode(reader.bytes()?)?;
+            let configuration = MembershipConfig::decode(reader.bytes()?)?;
             reader.end()?;
-            Ok((group, SnapshotMark { index, term, configuration }))
+            Ok((group, SnapshotMetadata { index, term, configuration }))
         };
         let (of, mark) = parse().map_err(|_| self.damage("invalid header content"))?;
         if of != group.0 {
@@ -171,12 +171,12 @@ impl SnapshotReader {
 
 /// Reads a snapshot from its pieces, without a file. The reader buffers at most two chunks.
 #[derive(Debug)]
-pub struct PieceReader {
+pub struct StreamingSnapshotReader {
     reader: SnapshotReader,
     group: GroupId,
 }
 
-impl PieceReader {
+impl StreamingSnapshotReader {
     pub(super) fn new(group: GroupId, name: String) -> Self {
         Self { reader: SnapshotReader::of(SnapshotInput::Pieces(BytesMut::new()), name), group }
     }

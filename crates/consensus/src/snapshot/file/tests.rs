@@ -58,7 +58,11 @@ fn all_snapshots_but_the_newest_are_removed_gently() {
     let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/snapshots"), GroupId(1));
     let store = store.unwrap();
     for index in [3, 20, 100].map(Index) {
-        store.writer(&SnapshotMark { index, ..SnapshotMark::default() }).unwrap().finish().unwrap();
+        store
+            .writer(&SnapshotMetadata { index, ..SnapshotMetadata::default() })
+            .unwrap()
+            .finish()
+            .unwrap();
     }
     store.prune().unwrap();
     assert_eq!((store.list().unwrap().len(), store.newest().unwrap()), (1, Some(Index(100))));
@@ -67,7 +71,7 @@ fn all_snapshots_but_the_newest_are_removed_gently() {
 
 #[test]
 fn little_of_a_snapshot_is_ever_written_and_not_synced() {
-    let (writer, synced) = (store().writer(&SnapshotMark::default()).unwrap(), Arc::default());
+    let (writer, synced) = (store().writer(&SnapshotMetadata::default()).unwrap(), Arc::default());
     let file = Box::new(SyncRecordingFile {
         file: writer.file,
         synced: Arc::clone(&synced),
@@ -84,7 +88,7 @@ fn little_of_a_snapshot_is_ever_written_and_not_synced() {
 #[test]
 fn a_snapshot_whose_end_does_not_fit_leaves_no_file() {
     let store = store();
-    let mut writer = store.writer(&SnapshotMark::default()).unwrap();
+    let mut writer = store.writer(&SnapshotMetadata::default()).unwrap();
     writer.write(&vec![1; 3 * CHUNK_BYTES]).unwrap();
     let file = Box::new(SyncRecordingFile {
         file: writer.file,
@@ -95,7 +99,7 @@ fn a_snapshot_whose_end_does_not_fit_leaves_no_file() {
     assert_eq!(store.list().unwrap(), [""; 0]);
 }
 
-fn encoded(mark: &SnapshotMark, content: &[u8]) -> Vec<u8> {
+fn encoded(mark: &SnapshotMetadata, content: &[u8]) -> Vec<u8> {
     let (mut encoder, mut bytes) = SnapshotEncoder::start(GroupId(1), mark);
     encoder.push(content, &mut bytes);
     encoder.end(&mut bytes);
@@ -103,7 +107,10 @@ fn encoded(mark: &SnapshotMark, content: &[u8]) -> Vec<u8> {
 }
 
 /// Decodes the snapshot `bytes` in pieces of `piece_bytes`, and returns its metadata and content.
-fn from_pieces(bytes: &[u8], piece_bytes: usize) -> Result<(SnapshotMark, Vec<u8>), SnapshotError> {
+fn from_pieces(
+    bytes: &[u8],
+    piece_bytes: usize,
+) -> Result<(SnapshotMetadata, Vec<u8>), SnapshotError> {
     let (mut reader, mut content) = (store().piece_reader("pieces".to_owned()), Vec::new());
     let count = bytes.len().div_ceil(piece_bytes);
     for (at, piece) in bytes.chunks(piece_bytes).enumerate() {
@@ -119,7 +126,7 @@ fn from_pieces(bytes: &[u8], piece_bytes: usize) -> Result<(SnapshotMark, Vec<u8
 
 #[test]
 fn pieces_of_any_size_give_what_was_written() {
-    let mark = SnapshotMark { index: Index(7), ..SnapshotMark::default() };
+    let mark = SnapshotMetadata { index: Index(7), ..SnapshotMetadata::default() };
     for len in [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, 3 * CHUNK_BYTES + 5] {
         let content: Vec<u8> = (0..251).cycle().take(len).collect();
         for piece_bytes in [7, CHUNK_BYTES, CHUNK_BYTES + 8, usize::MAX] {
@@ -131,7 +138,7 @@ fn pieces_of_any_size_give_what_was_written() {
 
 #[test]
 fn pieces_that_are_changed_or_too_few_or_too_many_are_damage() {
-    let whole = encoded(&SnapshotMark::default(), &vec![1; 2 * CHUNK_BYTES]);
+    let whole = encoded(&SnapshotMetadata::default(), &vec![1; 2 * CHUNK_BYTES]);
     let is_damage =
         |bytes: &[u8]| matches!(from_pieces(bytes, CHUNK_BYTES), Err(SnapshotError::Damage { .. }));
     for at in (0..60).chain([CHUNK_BYTES]).chain(whole.len() - 30..whole.len()) {

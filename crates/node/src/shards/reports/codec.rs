@@ -10,7 +10,7 @@ use quorate_api::limits::SHARDS_MAX;
 use quorate_api::placement::MachineLoad;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
-use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_engine::EngineKind;
 
 use super::{ArchiveRow, Row, Table};
@@ -25,7 +25,7 @@ fn put_flags(out: &mut Vec<u8>, flags: &[bool]) {
     out.push(flags.iter().rev().fold(0, |all, flag| all << 1 | u8::from(*flag)));
 }
 
-fn read_flags<const N: usize>(reader: &mut Reader) -> Result<[bool; N], DecodeError> {
+fn read_flags<const N: usize>(reader: &mut WireReader) -> Result<[bool; N], DecodeError> {
     let all = reader.u8()?;
     Ok(std::array::from_fn(|at| all >> at & 1 == 1))
 }
@@ -58,7 +58,7 @@ impl Table {
     }
 
     pub(super) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let reader = &mut Reader::new(bytes);
+        let reader = &mut WireReader::new(bytes);
         let obstacle = Some(reader.text()?).filter(|text| !text.is_empty());
         let mut table = Self { obstacle, asked: reader.varint()?, ..Self::default() };
         for _ in 0..reader.count(8)? {
@@ -86,7 +86,7 @@ impl Table {
     }
 }
 
-fn read_shard(reader: &mut Reader) -> Result<ShardId, DecodeError> {
+fn read_shard(reader: &mut WireReader) -> Result<ShardId, DecodeError> {
     let shard = u16::try_from(reader.varint()?).ok();
     shard.filter(|it| usize::from(*it) <= SHARDS_MAX).map(ShardId).ok_or(DecodeError::Range)
 }
@@ -97,7 +97,7 @@ pub(crate) fn put_load(out: &mut Vec<u8>, it: &MachineLoad) {
     put_numbers(out, &[it.disk_bytes, it.free_disk_bytes, it.arriving_bytes]);
 }
 
-pub(crate) fn read_load(reader: &mut Reader) -> Result<MachineLoad, DecodeError> {
+pub(crate) fn read_load(reader: &mut WireReader) -> Result<MachineLoad, DecodeError> {
     Ok(MachineLoad {
         name: reader.text()?,
         shards: reader.varint()?,
@@ -119,8 +119,8 @@ fn put_progress(out: &mut Vec<u8>, it: &SplitProgress) {
     }
 }
 
-fn read_progress(reader: &mut Reader) -> Result<SplitProgress, DecodeError> {
-    let learner = |reader: &mut Reader| Ok((reader.text()?, reader.varint()?.checked_sub(1)));
+fn read_progress(reader: &mut WireReader) -> Result<SplitProgress, DecodeError> {
+    let learner = |reader: &mut WireReader| Ok((reader.text()?, reader.varint()?.checked_sub(1)));
     Ok(SplitProgress {
         number: reader.varint()?,
         parent: read_shard(reader)?,
@@ -161,7 +161,7 @@ fn put_row(out: &mut Vec<u8>, row: &Row) {
     }
 }
 
-fn read_row(reader: &mut Reader) -> Result<Row, DecodeError> {
+fn read_row(reader: &mut WireReader) -> Result<Row, DecodeError> {
     let id = reader.text()?;
     let [lacks_copy, is_on_disk, holds_expiry, has_garbage, is_in_split, is_cache] =
         read_flags(reader)?;

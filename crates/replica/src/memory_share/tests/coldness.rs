@@ -3,7 +3,7 @@
 use quorate_keyspace::COLDNESS_CLASSES;
 
 use super::{LIMIT, MIB, TestNode, TestShard, member};
-use crate::memory_share::{ColdnessHistogram, MemoryPressure, NodeUsageCounters};
+use crate::memory_share::{EvictableBytesHistogram, NodeMemoryUsage, NodeUsageCounters};
 
 const WARM: usize = 2;
 const COLD: usize = 12;
@@ -12,7 +12,7 @@ const COLD: usize = 12;
 fn sample(shard: &mut TestShard, class: usize) {
     let mut classes = vec![0; COLDNESS_CLASSES];
     classes[class] = shard.cached;
-    shard.share.part.profile = Some(ColdnessHistogram::new(classes, shard.held()));
+    shard.share.part.profile = Some(EvictableBytesHistogram::new(classes, shard.held()));
     shard.look();
 }
 
@@ -103,7 +103,7 @@ fn a_leader_also_waits_for_a_cache_that_only_a_follower_has_as_its_neighbour() {
     leader.tell(super::data(700, false), 0);
     for (part, waits) in [(950, true), (700, false)] {
         let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 300 * MIB, part * MIB);
-        let load = MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 };
+        let load = NodeMemoryUsage { limit_bytes, others_bytes, part_bytes, shards: 2 };
         leader.hear([load].into_iter());
         leader.take_limit(true, true);
         assert_eq!(leader.relies_on_neighbours, waits);
@@ -115,7 +115,7 @@ fn a_queue_grows_into_its_part_of_a_full_node_only_after_eviction() {
     let (mut leader, _counted) = member(&NodeUsageCounters::default(), false, 0);
     leader.tell(super::data(10, false), 0);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 990 * MIB, 500 * MIB);
-    let full = MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 };
+    let full = NodeMemoryUsage { limit_bytes, others_bytes, part_bytes, shards: 2 };
     leader.hear([full].into_iter());
     assert!(leader.take_limit(true, true) < 100 * MIB);
     leader.hear([full.after_eviction()].into_iter());

@@ -15,11 +15,11 @@ use quorate_keyspace::scripts::SHA_DIGITS;
 use quorate_keyspace::{Budget, Keyspace, reply_size};
 use quorate_script::{Halt, Host, LogLevel};
 
-use super::{PartAbortReason, TrialInputs, log};
+use super::{RequestAbortReason, TrialExecutionContext, log};
 use crate::apply::carry;
 use crate::entry::{self, Part, PartDecoder};
 use crate::scripts::budget::ScriptBudget;
-use crate::scripts::context::{CallAction, ScriptContext};
+use crate::scripts::context::{RedisCallDisposition, ScriptContext};
 
 /// On a worker thread, a script's calls check for SCRIPT KILL only after this many records of work,
 /// so that a short script does not consume a kill meant for a later, slow script.
@@ -27,14 +27,14 @@ const ASKED_EVERY_RECORDS: u64 = 16 * 1024;
 
 /// The space that a script has left in its entry.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct EntrySpace {
+pub(super) struct RemainingEntrySpace {
     pub(super) bytes: usize,
     /// The limit on a command's position within the entry.
     pub(super) position: u64,
 }
 
 /// Executes the commands of one part, and collects the commands that changed the data.
-pub(super) struct CallExecutor<'t> {
+pub(super) struct TrialCommandExecutor<'t> {
     pub(super) keyspace: &'t mut Keyspace,
     pub(super) out: Vec<u8>,
     pub(super) count: usize,
@@ -45,7 +45,7 @@ pub(super) struct CallExecutor<'t> {
     pub(super) grows: bool,
     /// The budget of each read.
     budget: Budget,
-    space: EntrySpace,
+    space: RemainingEntrySpace,
     /// The memory of the messages that all parts have published so far.
     pub(super) published_bytes: usize,
     pub(super) messages: Vec<Message>,
@@ -58,7 +58,7 @@ pub(super) struct CallExecutor<'t> {
     draws: u64,
 }
 
-impl<'t> CallExecutor<'t> {
+impl<'t> TrialCommandExecutor<'t> {
     pub(super) fn new(keyspace: &'t mut Keyspace, memory: u64) -> Self {
         Self {
             keyspace,
@@ -68,7 +68,7 @@ impl<'t> CallExecutor<'t> {
             has_written: false,
             grows: false,
             budget: Budget::of_memory(memory.min(OUTPUT_BYTES_MAX as u64)),
-            space: EntrySpace::default(),
+            space: RemainingEntrySpace::default(),
             published_bytes: 0,
             messages: Vec::new(),
             last_script: None,
@@ -83,22 +83,22 @@ impl<'t> CallExecutor<'t> {
         db: u8,
         spec: &'static Spec,
         words: &[impl AsRef<[u8]>],
-    ) -> Result<Reply, PartAbortReason> {
+    ) -> Result<Reply, RequestAbortReason> {
         let (start, mut spans) = (self.out.len(), std::mem::take(&mut self.spans));
         if !entry::put_words(&mut self.out, db, spec.id, words, &mut spans) {
-            return Err(PartAbortReason::Full);
+            return Err(RequestAbortReason::Full);
         }
         self.draws += 1;
         let reply = self.carry_out((start, db), spec, &spans, self.draws)?;
         self.spans = spans;
         // SORT has reached another namespace, so its script or transaction must have no effect.
         if matches!(&reply, Reply::Error(error) if is_cross_slot(error)) {
-            return Err(PartAbortReason::Refused(reply));
+            return Err(RequestAbortReason::Refused(reply));
         }
-        if self.is_full() { Err(PartAbortReason::Full) } else { Ok(reply) }
+        if self.is_full() { Err(RequestAbortReason::Full) } else { Ok(reply) }
     }
 
-    pub(super) fn begin(&mut self, space: EntrySpace) {
+    pub(super) fn begin(&mut self, space: RemainingEntrySpace) {
         self.out.clear();
         (self.count, self.args, self.space) = (0, 0, space);
         (self.has_written, self.grows) = (false, false);
@@ -109,7 +109,7 @@ impl<'t> CallExecutor<'t> {
         &mut self,
         db: u8,
         sha: &[u8],
-    ) -> Result<Option<Bytes>, PartAbortReason> {
+    ) -> Result<Option<Bytes>, RequestAbortReason> {
         if let Some((_, body)) = self.last_script.as_ref().filter(|(last, _)| last == sha) {
             return Ok(Some(body.clone()));
         }
@@ -239,22 +239,22 @@ impl<'t> CallExecutor<'t> {
 
 /// The host interface through which a running script calls commands.
 pub(super) struct TrialScriptHost<'c, 't> {
-    calls: &'c RefCell<CallExecutor<'t>>,
+    calls: &'c RefCell<TrialCommandExecutor<'t>>,
     around: ScriptContext,
-    inputs: &'c TrialInputs<'c>,
+    inputs: &'c TrialExecutionContext<'c>,
     /// The script's work budget on the event loop. `None` on a worker thread.
     budget: Option<ScriptBudget<'c>>,
     /// On a worker thread: the work count beyond which the next call checks whether the script must
     /// stop.
     asks_at: u64,
-    pub(super) why: Option<PartAbortReason>,
+    pub(super) why: Option<RequestAbortReason>,
 }
 
 impl<'c, 't> TrialScriptHost<'c, 't> {
     pub(super) fn new(
-        calls: &'c RefCell<CallExecutor<'t>>,
+        calls: &'c RefCell<TrialCommandExecutor<'t>>,
         around: ScriptContext,
-        inputs: &'c TrialInputs<'c>,
+        inputs: &'c TrialExecutionContext<'c>,
     ) -> Self {
         let budget = inputs.loop_since.map(|it| ScriptBudget::new(calls.borrow().keyspace, it));
         let asks_at = calls.borrow().keyspace.spent().records + ASKED_EVERY_RECORDS;
@@ -262,7 +262,7 @@ impl<'c, 't> TrialScriptHost<'c, 't> {
     }
 }
 
-impl TrialInputs<'_> {
+impl TrialExecutionContext<'_> {
     /// Halts the script if it was killed or the leader has abandoned the trial.
     fn unless_ended(&self) -> Result<(), Halt> {
         // Stop the whole trial. A mere kill would continue with other scripts, which may never end.
@@ -288,29 +288,31 @@ impl TrialScriptHost<'_, '_> {
             self.inputs.unless_ended()?;
         }
         match self.around.call(words, node) {
-            CallAction::Answered(reply) => Ok(reply),
-            CallAction::Aborted(reply) => {
-                self.why = Some(PartAbortReason::Refused(reply));
+            RedisCallDisposition::Answered(reply) => Ok(reply),
+            RedisCallDisposition::Aborted(reply) => {
+                self.why = Some(RequestAbortReason::Refused(reply));
                 Err(Halt::Killed)
             }
-            CallAction::Message(message) if !calls.publish(&message) => {
-                self.why = Some(PartAbortReason::Full);
+            RedisCallDisposition::Message(message) if !calls.publish(&message) => {
+                self.why = Some(RequestAbortReason::Full);
                 Err(Halt::Killed)
             }
-            CallAction::Message(message) => {
+            RedisCallDisposition::Message(message) => {
                 let inquiry = Inquiry::Receivers(message.topic.clone());
                 calls.messages.push(message);
                 drop(calls);
                 node.inquire(&inquiry, || self.go_on())
             }
-            CallAction::Inquiry(inquiry) => {
+            RedisCallDisposition::Inquiry(inquiry) => {
                 drop(calls);
                 node.inquire(&inquiry, || self.go_on())
             }
-            CallAction::Command(spec) => calls.call(self.around.db, spec, words).map_err(|why| {
-                self.why = Some(why);
-                Halt::Killed
-            }),
+            RedisCallDisposition::Command(spec) => {
+                calls.call(self.around.db, spec, words).map_err(|why| {
+                    self.why = Some(why);
+                    Halt::Killed
+                })
+            }
         }
     }
 }

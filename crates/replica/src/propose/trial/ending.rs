@@ -7,7 +7,7 @@ use quorate_api::{Reply, ReplyError};
 use quorate_consensus::NodeId;
 use quorate_consensus::planted::{self, Planted};
 
-use super::{TrialExit, TrialRun, put_reply};
+use super::{TrialExecutionState, TrialStopReason, put_reply};
 use crate::entry::{self, Part, PartDecoder};
 use crate::scripts::budget::ENTRY_RECORDS;
 
@@ -25,7 +25,7 @@ const BEHIND_A_REFUSAL: &str = "TRYAGAIN nothing was changed: a write that was s
 
 /// The position of one forwarded batch within the log entry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ForwardedSpan {
+pub(super) struct ForwardedBatchRange {
     node: NodeId,
     forward: u64,
     /// The byte range of the batch's origin marker in the entry.
@@ -36,17 +36,17 @@ pub(super) struct ForwardedSpan {
 
 /// A point at which the entry can be cut: the lengths of everything that the run has collected.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct CutPoint {
+pub(super) struct EntryTruncationPoint {
     requests: usize,
     bytes: usize,
     messages: usize,
     carried: usize,
-    origin: Option<ForwardedSpan>,
+    origin: Option<ForwardedBatchRange>,
 }
 
-impl TrialRun<'_, '_, '_, '_> {
-    pub(super) fn here(&self) -> CutPoint {
-        CutPoint {
+impl TrialExecutionState<'_, '_, '_, '_> {
+    pub(super) fn here(&self) -> EntryTruncationPoint {
+        EntryTruncationPoint {
             requests: self.requests,
             bytes: self.out.len(),
             messages: self.calls.borrow().messages.len(),
@@ -57,7 +57,7 @@ impl TrialRun<'_, '_, '_, '_> {
 
     /// Truncates the entry to the point `to`. The trial's temporary state keeps the removed writes,
     /// so no part may execute afterwards.
-    pub(super) fn go_back(&mut self, to: CutPoint) {
+    pub(super) fn go_back(&mut self, to: EntryTruncationPoint) {
         self.out.truncate(to.bytes);
         self.calls.borrow_mut().messages.truncate(to.messages);
         self.served.carried.truncate(to.carried);
@@ -68,7 +68,7 @@ impl TrialRun<'_, '_, '_, '_> {
         entry::put_origin(&mut self.out, node, forward, parts);
         let requests = [self.requests, self.requests.saturating_add(parts)];
         self.origin =
-            Some(ForwardedSpan { node, forward, bytes: [start, self.out.len()], requests });
+            Some(ForwardedBatchRange { node, forward, bytes: [start, self.out.len()], requests });
     }
 
     /// Returns how many more requests of the current forwarded batch the entry must include before
@@ -80,13 +80,13 @@ impl TrialRun<'_, '_, '_, '_> {
     }
 
     /// If the entry may end before the next part, records that point and returns it.
-    pub(super) fn mark_ending(&mut self) -> Option<CutPoint> {
+    pub(super) fn mark_ending(&mut self) -> Option<EntryTruncationPoint> {
         (self.requests > 0 && self.owed() == 0).then(|| *self.ending.insert(self.here()))
     }
 
     /// Like `mark_ending`, for the request at byte `taken` of the input. Ends the entry here if
     /// scripts have made it large or have run for a long time, because that delays all clients.
-    pub(super) fn may_end(&mut self, taken: usize) -> Result<(), TrialExit> {
+    pub(super) fn may_end(&mut self, taken: usize) -> Result<(), TrialStopReason> {
         let Some(ending) = self.mark_ending() else { return Ok(()) };
         let calls = self.calls.borrow();
         let is_large = ending.bytes + calls.published_bytes > taken + ENTRY_BYTES_TARGET;
@@ -96,17 +96,17 @@ impl TrialRun<'_, '_, '_, '_> {
                 self.inputs.loop_since.is_some() && calls.keyspace.spent().records > ENTRY_RECORDS
             }
         };
-        if is_large || is_long { Err(TrialExit::Ends(ending)) } else { Ok(()) }
+        if is_large || is_long { Err(TrialStopReason::Ends(ending)) } else { Ok(()) }
     }
 
     /// Handles a part that has executed but does not fit. The entry ends before that part if
     /// possible, so only a first part is rejected with `refusal`.
-    pub(super) fn does_not_fit(&self, refusal: Reply) -> TrialExit {
-        self.ending.map_or(TrialExit::Refused(refusal), TrialExit::Ends)
+    pub(super) fn does_not_fit(&self, refusal: Reply) -> TrialStopReason {
+        self.ending.map_or(TrialStopReason::Refused(refusal), TrialStopReason::Ends)
     }
 
     /// Ends the entry at the earliest permitted point, without executing another part.
-    pub(super) fn end_after_refusal(&mut self, parts: &mut PartDecoder<'_>) -> TrialExit {
+    pub(super) fn end_after_refusal(&mut self, parts: &mut PartDecoder<'_>) -> TrialStopReason {
         while self.owed() > 0 {
             match parts.next() {
                 Ok(Some(Part::Once { .. })) => continue,
@@ -118,14 +118,18 @@ impl TrialRun<'_, '_, '_, '_> {
             put_reply(&mut self.out, parts.conditions(), &refusal);
             self.requests += 1;
         }
-        TrialExit::Ends(self.here())
+        TrialStopReason::Ends(self.here())
     }
 
     /// Cuts the entry, and returns how many requests it has.
-    pub(super) fn end_at(&mut self, ending: CutPoint) -> usize {
+    pub(super) fn end_at(&mut self, ending: EntryTruncationPoint) -> usize {
         self.go_back(ending);
-        if let Some(ForwardedSpan { node, forward, bytes: [start, end], requests: [first, last] }) =
-            ending.origin
+        if let Some(ForwardedBatchRange {
+            node,
+            forward,
+            bytes: [start, end],
+            requests: [first, last],
+        }) = ending.origin
             && ending.requests < last
         {
             let mut shorter = Vec::new();

@@ -11,38 +11,38 @@ use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
 use quorate_script::{Halt, sha1_hex};
 
 use super::calls::TrialScriptHost;
-use super::{PartAbortReason, TrialRun};
-use crate::scripts::code::{CodeRef, LuaCode, reply_to};
+use super::{RequestAbortReason, TrialExecutionState};
+use crate::scripts::code::{LuaCode, LuaCodeRef, reply_to};
 use crate::scripts::context::ScriptContext;
 
-impl From<Reply> for PartAbortReason {
+impl From<Reply> for RequestAbortReason {
     fn from(reply: Reply) -> Self {
         Self::Answered(reply)
     }
 }
 
-impl From<ReplyError> for PartAbortReason {
+impl From<ReplyError> for RequestAbortReason {
     fn from(error: ReplyError) -> Self {
         Self::Answered(Reply::Error(error))
     }
 }
 
 /// Returns why Lua was halted, preferring the more precise reason that `caller` has recorded.
-fn why(halt: Halt, caller: &mut TrialScriptHost<'_, '_>) -> PartAbortReason {
+fn why(halt: Halt, caller: &mut TrialScriptHost<'_, '_>) -> RequestAbortReason {
     caller.why.take().unwrap_or_else(|| {
-        reply_to(halt).map_or_else(PartAbortReason::Failed, PartAbortReason::Refused)
+        reply_to(halt).map_or_else(RequestAbortReason::Failed, RequestAbortReason::Refused)
     })
 }
 
-impl<'c, 't> TrialRun<'_, '_, 'c, 't> {
+impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
     /// Executes a command that needs Lua, which the flag `TRIED` indicates.
     pub(super) fn with_lua(
         &mut self,
         db: u8,
         spec: &Spec,
         args: Args<'_>,
-    ) -> Result<Reply, PartAbortReason> {
-        let outcome = match (spec.id, CodeRef::of(spec, args)) {
+    ) -> Result<Reply, RequestAbortReason> {
+        let outcome = match (spec.id, LuaCodeRef::of(spec, args)) {
             (_, Some(wanted)) => self.call(db, spec, wanted, args),
             (CommandId::ScriptLoad, _) => self.keep_script(db, spec, args.at(1), Origin::Load),
             (CommandId::FunctionLoad | CommandId::FunctionRestore, _) => {
@@ -51,7 +51,7 @@ impl<'c, 't> TrialRun<'_, '_, 'c, 't> {
             _ => unreachable!("{} has no Lua", spec.name),
         };
         match outcome {
-            Ok(reply) | Err(PartAbortReason::Answered(reply)) => Ok(reply),
+            Ok(reply) | Err(RequestAbortReason::Answered(reply)) => Ok(reply),
             halted => halted,
         }
     }
@@ -77,9 +77,9 @@ impl<'c, 't> TrialRun<'_, '_, 'c, 't> {
         &mut self,
         db: u8,
         spec: &Spec,
-        wanted: CodeRef<'_>,
+        wanted: LuaCodeRef<'_>,
         args: Args<'_>,
-    ) -> Result<Reply, PartAbortReason> {
+    ) -> Result<Reply, RequestAbortReason> {
         let code = self.find(db, spec, wanted)?;
         let invocation = code.invocation(args)?;
         let mut around = self.surroundings(db, spec);
@@ -96,21 +96,22 @@ impl<'c, 't> TrialRun<'_, '_, 'c, 't> {
         ran.map_err(|halt| why(halt, &mut caller))
     }
 
-    /// Like [`CodeRef::find`], but also marks a script as recently used, and stores a new script.
+    /// Like [`LuaCodeRef::find`], but also marks a script as recently used, and stores a new
+    /// script.
     fn find<'a>(
         &mut self,
         db: u8,
         spec: &Spec,
-        wanted: CodeRef<'a>,
-    ) -> Result<LuaCode<'a>, PartAbortReason> {
+        wanted: LuaCodeRef<'a>,
+    ) -> Result<LuaCode<'a>, RequestAbortReason> {
         match wanted {
-            CodeRef::Sha(sha) => {
+            LuaCodeRef::Sha(sha) => {
                 return Ok(LuaCode::stored(self.calls.borrow_mut().use_script(db, sha)?)?);
             }
-            CodeRef::Text(body) if !self.calls.borrow().is_last_script(body) => {
+            LuaCodeRef::Text(body) if !self.calls.borrow().is_last_script(body) => {
                 self.keep_script(db, spec, body, Origin::Eval)?;
             }
-            CodeRef::Text(_) | CodeRef::Function(_) => {}
+            LuaCodeRef::Text(_) | LuaCodeRef::Function(_) => {}
         }
         Ok(wanted.find(self.calls.borrow().keyspace.code())??)
     }
@@ -122,7 +123,7 @@ impl<'c, 't> TrialRun<'_, '_, 'c, 't> {
         spec: &Spec,
         body: &[u8],
         origin: Origin,
-    ) -> Result<Reply, PartAbortReason> {
+    ) -> Result<Reply, RequestAbortReason> {
         let sha = sha1_hex(body);
         if origin == Origin::Load || self.calls.borrow_mut().use_script(db, &sha)?.is_none() {
             let caller = self.caller(self.surroundings(db, spec));
@@ -145,7 +146,7 @@ impl<'c, 't> TrialRun<'_, '_, 'c, 't> {
         db: u8,
         spec: &Spec,
         args: Args<'_>,
-    ) -> Result<Reply, PartAbortReason> {
+    ) -> Result<Reply, RequestAbortReason> {
         let policy = if args.at(1) == functions::REPEAT {
             let stored = self.calls.borrow().keyspace.code().libraries()?;
             let stored = BTreeSet::from_iter(stored.iter().map(|code| &**code));

@@ -6,7 +6,7 @@ use quorate_api::{ErrorCode, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::Sizes;
 
-use super::{TrialExit, TrialRun};
+use super::{TrialExecutionState, TrialStopReason};
 use crate::entry::{Part, PartDecoder, WorkEstimate};
 
 /// Returns the OOM error for a request that needs more memory than is free.
@@ -16,7 +16,7 @@ pub(super) fn too_large() -> Reply {
     Reply::error(ErrorCode::Oom, text)
 }
 
-impl TrialRun<'_, '_, '_, '_> {
+impl TrialExecutionState<'_, '_, '_, '_> {
     /// Returns whether the data, including the trial's writes so far, has reached the limit.
     pub(super) fn is_full(&self) -> bool {
         let below_limit = self.inputs.space.below_limit.max(self.versioned_bytes);
@@ -48,7 +48,7 @@ impl TrialRun<'_, '_, '_, '_> {
         &mut self,
         (parts, part): (&PartDecoder<'_>, &Part),
         work: WorkEstimate,
-    ) -> Result<Option<Reply>, TrialExit> {
+    ) -> Result<Option<Reply>, TrialStopReason> {
         let (space, commands) = (&self.inputs.space, part.commands());
         let is_versioned = commands.iter().all(|one| one.spec.family == Family::Versioned);
         self.versioned_bytes = if is_versioned { space.for_versioned } else { 0 };
@@ -56,7 +56,7 @@ impl TrialRun<'_, '_, '_, '_> {
         // than they added, or eviction may make space, so the part may fit into the next entry.
         let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);
         if let Some(ending) = ending.filter(|_| work.scripts > 0 && self.is_full()) {
-            return Err(TrialExit::Ends(ending));
+            return Err(TrialStopReason::Ends(ending));
         }
         let keyspace = &mut *self.calls.borrow_mut().keyspace;
         let memory_max = space.memory.saturating_add(work.memory_bytes());
@@ -74,7 +74,7 @@ impl TrialRun<'_, '_, '_, '_> {
             keyspace.limit_memory(memory_max);
             return Ok(None);
         };
-        ending.map_or(Ok(Some(refusal)), |ending| Err(TrialExit::Ends(ending)))
+        ending.map_or(Ok(Some(refusal)), |ending| Err(TrialStopReason::Ends(ending)))
     }
 
     /// Checks that the part that has just executed did not grow the data too much. `grows` is true
@@ -83,7 +83,7 @@ impl TrialRun<'_, '_, '_, '_> {
         &mut self,
         work: WorkEstimate,
         grows: bool,
-    ) -> Result<(), TrialExit> {
+    ) -> Result<(), TrialStopReason> {
         let growth = self.calls.borrow().keyspace.growth(self.inputs.space.below_limit);
         let growth_max = self.growth_max(work);
         // A job queue worker that frees more than it adds must not be rejected. Checking that needs
@@ -100,7 +100,7 @@ impl TrialRun<'_, '_, '_, '_> {
     }
 
     /// Ends the entry or rejects the current part, because that part has used too much memory.
-    pub(super) fn out_of_memory(&self) -> TrialExit {
+    pub(super) fn out_of_memory(&self) -> TrialStopReason {
         let why = self.inputs.space.why;
         let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };
         self.does_not_fit(reply)

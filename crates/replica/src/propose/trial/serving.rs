@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use quorate_consensus::planted::{self, Planted};
 
-use super::{TrialExit, TrialRequest, TrialRun};
+use super::{TrialClientRequest, TrialExecutionState, TrialStopReason};
 use crate::apply::machine::is_nothing;
 use crate::entry::{self, PartDecoder, WorkEstimate};
-use crate::propose::carried::RetrySelector;
+use crate::propose::carried::BlockedRetrySelector;
 use crate::tickets::waiting::{AwaitedKey, BlockedCommandIndex, BlockedCommandRecord};
 
 /// The blocked clients, as they were when the trial began.
@@ -24,7 +24,7 @@ pub(crate) struct BlockedClientsView {
 
 /// Describes which blocked clients an entry serves.
 #[derive(Debug, Default)]
-pub(crate) struct ServedClients {
+pub(crate) struct ServedBlockedClients {
     /// The tickets of the blocked commands that the entry retries after other parts.
     pub(crate) carried: Vec<u64>,
     /// The entry ends at a point where another client could be served.
@@ -36,21 +36,27 @@ pub(crate) struct ServedClients {
 }
 
 impl BlockedClientsView {
-    pub(super) fn carrier(&self) -> RetrySelector<'_> {
-        RetrySelector::new(&self.waiting, WorkEstimate::default(), &self.supplied)
+    pub(super) fn carrier(&self) -> BlockedRetrySelector<'_> {
+        BlockedRetrySelector::new(&self.waiting, WorkEstimate::default(), &self.supplied)
     }
 }
 
-impl<'c> TrialRun<'_, '_, 'c, '_> {
+impl<'c> TrialExecutionState<'_, '_, 'c, '_> {
     /// Retries all blocked commands that can be served after `request`, the oldest first. If a
     /// retry does not fit, the entry ends, so that no later write takes that client's element.
-    pub(super) fn serve_clients(&mut self, request: &TrialRequest<'_>) -> Result<(), TrialExit> {
+    pub(super) fn serve_clients(
+        &mut self,
+        request: &TrialClientRequest<'_>,
+    ) -> Result<(), TrialStopReason> {
         let had_left = self.served.has_left;
         while let Some((number, ticket)) = self.next_client() {
             let ending = self.mark_ending();
             self.served.has_left = true;
             if !self.has_space(request, ticket) || !self.attempt(request, number, ticket)? {
-                return self.mark_ending().or(ending).map_or(Ok(()), |it| Err(TrialExit::Ends(it)));
+                return self
+                    .mark_ending()
+                    .or(ending)
+                    .map_or(Ok(()), |it| Err(TrialStopReason::Ends(it)));
             }
             self.served.has_left = had_left;
         }
@@ -63,7 +69,11 @@ impl<'c> TrialRun<'_, '_, 'c, '_> {
         carrier.next(|((db, key), kind), _| keyspace.has_supply_within(*db, key, kind))
     }
 
-    fn has_space(&mut self, request: &TrialRequest<'_>, ticket: &BlockedCommandRecord) -> bool {
+    fn has_space(
+        &mut self,
+        request: &TrialClientRequest<'_>,
+        ticket: &BlockedCommandRecord,
+    ) -> bool {
         let space = self.space_for(request);
         self.inputs.clients.is_some_and(|clients| clients.may_carry)
             && !ticket.goes_first
@@ -76,21 +86,21 @@ impl<'c> TrialRun<'_, '_, 'c, '_> {
     /// blocked, and a later push in this entry would skip that client.
     fn attempt(
         &mut self,
-        behind: &TrialRequest<'_>,
+        behind: &TrialClientRequest<'_>,
         number: u64,
         ticket: &BlockedCommandRecord,
-    ) -> Result<bool, TrialExit> {
+    ) -> Result<bool, TrialStopReason> {
         let (before, mut encoded) = (self.here(), Vec::new());
         entry::put_attempt(&mut encoded, number, &ticket.part);
         let mut parts = PartDecoder::bare(&encoded, Vec::new());
         let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
-        let request = TrialRequest { name: None, encoded: [&[], &encoded], ..*behind };
+        let request = TrialClientRequest { name: None, encoded: [&[], &encoded], ..*behind };
         match self.take_part(&request, (&parts, &part)) {
             Ok(reply) => {
                 self.served.carried.push(number);
                 Ok(!reply.as_ref().is_some_and(is_nothing))
             }
-            Err(TrialExit::Ends(_)) if planted::is(Planted::AttemptRefusedBehindPush) => {
+            Err(TrialStopReason::Ends(_)) if planted::is(Planted::AttemptRefusedBehindPush) => {
                 self.go_back(before);
                 self.put_refusal((&parts, &part), &super::memory::too_large());
                 self.served.carried.push(number);

@@ -73,8 +73,8 @@ struct TrialFixture {
     runs: u64,
     is_given_up: AtomicBool,
     lane_clock: Option<ScriptClock>,
-    space: FreeSpace,
-    known: Option<free_space::GrowthBounds>,
+    space: DataGrowthAllowance,
+    known: Option<free_space::EntryGrowthBounds>,
 }
 
 impl Default for TrialFixture {
@@ -92,7 +92,7 @@ impl Default for TrialFixture {
             runs: 0,
             lane_clock: None,
             is_given_up: AtomicBool::new(false),
-            space: FreeSpace {
+            space: DataGrowthAllowance {
                 evictable: 0,
                 below_limit: u64::MAX,
                 below_ceiling: u64::MAX,
@@ -100,7 +100,7 @@ impl Default for TrialFixture {
                 memory: u64::MAX,
                 why: "full",
             },
-            known: Some(free_space::GrowthBounds::default()),
+            known: Some(free_space::EntryGrowthBounds::default()),
         }
     }
 }
@@ -157,7 +157,7 @@ impl TrialFixture {
         self.timestamp_ms += 10;
         entry::seal(&mut input, self.timestamp_ms, 0x5eed);
         let unobserved = AtomicBool::new(false);
-        let inputs = TrialInputs {
+        let inputs = TrialExecutionContext {
             loop_since: clock.map(|clock| (clock, clock.now())),
             lane_since: self.lane_clock.as_ref().map(|clock| (clock as &dyn Clock, clock.now())),
             has_ended_script: self

@@ -7,11 +7,14 @@ use super::*;
 
 #[test]
 fn sessions_take_turns_and_each_has_one_read_out_at_a_time() {
-    let (mut reads, sessions) = (ForwardedReads::default(), [(); 3].map(|()| Pipeline::default()));
-    let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
+    let (mut reads, sessions) =
+        (ForwardedReads::default(), [(); 3].map(|()| SharedSessionState::default()));
+    let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
     for (session, pipeline) in (0..).zip(&sessions) {
         for nth in 0..3 {
-            let StartDecision::Go(waiter) = pipeline.enter(kind) else { panic!("a read is held") };
+            let CommandStartDecision::Go(waiter) = pipeline.enter(kind) else {
+                panic!("a read is held")
+            };
             reads.push(&[session, nth], waiter, Mono::default());
         }
     }

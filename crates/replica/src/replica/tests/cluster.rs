@@ -7,11 +7,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 use quorate_consensus::NodeId;
 use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::snapshot::{PIECE_BYTES, Piece};
+use quorate_consensus::snapshot::{PIECE_BYTES, SnapshotTransferPiece};
 
 use super::world::{ROUNDS_MAX, ReplicaFixture, ReplicaSetup, TICK_MS};
 use crate::frames::Frame;
-use crate::{PayloadWriter, Transport};
+use crate::{FramePayloadWriter, Transport};
 
 /// The number of ticks between two comparisons of the nodes' digests: about one second.
 const GOSSIP_TICKS: u64 = 33;
@@ -30,7 +30,13 @@ struct Network {
 struct TestTransport(NodeId, Rc<Network>);
 
 impl Transport for TestTransport {
-    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: PayloadWriter<'_>) -> bool {
+    fn send(
+        &self,
+        to: NodeId,
+        link: LinkKind,
+        kind: FrameKind,
+        write: FramePayloadWriter<'_>,
+    ) -> bool {
         if !self.is_up(to, link) {
             return false;
         }
@@ -112,7 +118,8 @@ impl Cluster {
 
     fn deliver(&mut self, from: NodeId, to: NodeId, kind: FrameKind, payload: Bytes) {
         if kind == FrameKind::Snapshot && self.receiver(from, to).is_some() {
-            let Piece { index, offset, total_bytes, .. } = Piece::decode(payload.clone()).unwrap();
+            let SnapshotTransferPiece { index, offset, total_bytes, .. } =
+                SnapshotTransferPiece::decode(payload.clone()).unwrap();
             let (nth, all) =
                 (offset / PIECE_BYTES as u64 + 1, total_bytes.div_ceil(PIECE_BYTES as u64));
             self.show(

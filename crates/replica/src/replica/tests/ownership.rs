@@ -8,7 +8,7 @@ use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::{Answer, Error, Idempotency, OwnedCall, Reply};
 
 use super::world::{ReplicaFixture, ReplicaSetup};
-use crate::shards::{Ownership, ShardRecord};
+use crate::shards::{GroupShardingRole, Ownership};
 
 const OWN: Scope = Scope::Slots { first: 8192, last: 16_383 };
 
@@ -32,8 +32,11 @@ fn ask(world: &mut ReplicaFixture, requests: &[(Scope, &str)]) -> Vec<Answer> {
 #[test]
 fn a_request_for_data_that_the_shard_does_not_own_is_not_applied_and_not_remembered() {
     let slots = ShardMap::even(2).slots(ShardId(2)).unwrap().clone();
-    let shards =
-        Some(ShardRecord::Shard(Ownership { shard: ShardId(2), slots, ..Ownership::default() }));
+    let shards = Some(GroupShardingRole::Shard(Ownership {
+        shard: ShardId(2),
+        slots,
+        ..Ownership::default()
+    }));
     let mut world = ReplicaFixture::alone(ReplicaSetup { shards, ..ReplicaSetup::new(1) });
     world.pass_ms(1500);
     let script = "EVAL return(redis.call('INCR','a')) 1 a";

@@ -19,7 +19,7 @@ use quorate_env::disk::{OpenMode, read_file};
 
 use super::cluster::Cluster;
 use super::world::{DIR, ReplicaFixture, ReplicaSetup, member};
-use crate::members::{DesiredRole, Member, MetadataChange};
+use crate::members::{ConfChangeMetadata, DesiredRole, Member};
 
 #[derive(Default)]
 struct ScriptRunner {
@@ -154,7 +154,7 @@ impl ScriptRunner {
                 let steps = vec![MemberChange::AddLearner(id(name))];
                 let change = ConfigurationChange {
                     steps,
-                    context: MetadataChange::Put(id(name), learner).encode(),
+                    context: ConfChangeMetadata::Put(id(name), learner).encode(),
                 };
                 cluster.nodes[0].replica.change_members(&change).unwrap();
             }

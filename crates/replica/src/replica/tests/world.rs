@@ -18,7 +18,7 @@ use quorate_api::{AdminReply, Call, Consistency, Error, OwnedCall, Reply, Status
 use quorate_consensus::log::{Log, LogConfig};
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::snapshot::SnapshotStore;
-use quorate_consensus::{GroupId, Index, NodeId, Pace, SnapshotMark, Term};
+use quorate_consensus::{GroupId, Index, NodeId, Pace, SnapshotMetadata, Term};
 use quorate_engine::{Engine, MemoryEngine, MemoryFactory};
 use quorate_env::clock::Sleep;
 use quorate_env::local::MemoryDisk;
@@ -27,13 +27,13 @@ use quorate_env::tasks::{Job as Work, Task};
 use quorate_env::{Clock, Disk, Env, Listener, Mono, Net, Rng, Tasks};
 use quorate_keyspace::KeyChange;
 
-use crate::effects::Effect;
+use crate::effects::NodeEffect;
 use crate::members::Member;
-use crate::shards::ShardRecord;
+use crate::shards::GroupShardingRole;
 use crate::snapshots::DiskUsage;
 use crate::{
-    FatalError, JobReport, JobRunner, Pipeline, Replica, ReplicaInit, Settings, StateMachine,
-    SubscriberCounts, WorkerThreads,
+    FatalError, JobRunner, OpaqueJobResult, Replica, ReplicaInit, Settings, SharedSessionState,
+    StateMachine, SubscriberCounts, WorkerThreads,
 };
 
 /// The wall clock at the beginning of every script.
@@ -141,7 +141,7 @@ fn settings() -> Settings {
             history_bytes: None,
             busy_reply_threshold: Duration::from_secs(5),
         },
-        share: quorate_consensus::Share::WHOLE,
+        share: quorate_consensus::ReplicaResourceShare::WHOLE,
         snapshot_log_bytes: 256 << 20,
         entries_kept: 1024,
         scrub_every: Duration::from_secs(86_400),
@@ -178,7 +178,7 @@ pub(super) struct ReplicaSetup {
     pub(super) engine: Box<dyn Engine>,
     /// The first voters of its cluster.
     pub(super) members: Vec<(NodeId, Member)>,
-    pub(super) shards: Option<ShardRecord>,
+    pub(super) shards: Option<GroupShardingRole>,
 }
 
 impl ReplicaSetup {
@@ -199,9 +199,9 @@ pub(super) struct ReplicaFixture {
     log: Rc<RefCell<Log>>,
     pub(super) outside: Arc<TestEnv>,
     pub(super) replica: Replica,
-    pub(super) finished: mpsc::Receiver<JobReport>,
+    pub(super) finished: mpsc::Receiver<OpaqueJobResult>,
     /// The client sessions, with the names that the test script gives them.
-    pub(super) clients: Vec<(String, Pipeline)>,
+    pub(super) clients: Vec<(String, SharedSessionState)>,
     current: usize,
     /// The commands since MULTI.
     multi: Option<Vec<OwnedCall>>,
@@ -254,7 +254,7 @@ impl ReplicaFixture {
         let mark = hard_state.map(|_| {
             machine.bootstrap(&members, FORMAT_NEWEST, shards.clone(), None).unwrap();
             let configuration = machine.configuration().clone();
-            SnapshotMark { index: Index(1), term: Term(1), configuration }
+            SnapshotMetadata { index: Index(1), term: Term(1), configuration }
         });
         let start = ReplicaInit {
             id: GroupId(1),
@@ -351,7 +351,7 @@ impl ReplicaFixture {
     pub(super) fn heed(&mut self) {
         while let Some(effect) = self.replica.next_effect() {
             match effect {
-                Effect::Applied(applied) => {
+                NodeEffect::Applied(applied) => {
                     if let Some(before) = applied.before {
                         let (before, after) = (before.members.len(), self.replica.members().len());
                         self.line(&format!("members: {before} before, {after} now"));
@@ -362,12 +362,12 @@ impl ReplicaFixture {
                         self.line("leads");
                     }
                 }
-                Effect::RoleChanged => {
+                NodeEffect::RoleChanged => {
                     if !self.replica.is_elected() && std::mem::take(&mut self.leads) {
                         self.line("leads no more");
                     }
                 }
-                Effect::Publish(message) => {
+                NodeEffect::Publish(message) => {
                     let (topic, payload) = (message.topic.name, message.payload);
                     let text = format!(
                         "published to {}: {}",
@@ -376,7 +376,7 @@ impl ReplicaFixture {
                     );
                     self.line(&text);
                 }
-                Effect::Changed(changed) => {
+                NodeEffect::Changed(changed) => {
                     for change in changed.changes {
                         if let quorate_keyspace::Change::Key {
                             key,
@@ -388,17 +388,17 @@ impl ReplicaFixture {
                         }
                     }
                 }
-                Effect::Installed(installed) => {
+                NodeEffect::Installed(installed) => {
                     self.line(&format!("installs the snapshot of entry {}", installed.1.index));
                 }
-                Effect::Note(verdict) => {
+                NodeEffect::Note(verdict) => {
                     verdict
                         .into_iter()
                         .for_each(|it| self.line(&format!("saves the verdict {it:?}")));
                     self.replica.verdict_noted(Ok(()));
                 }
-                Effect::PieceTaken(_) | Effect::Flushed(_) => {}
-                Effect::Stop(why) => self.stop(why),
+                NodeEffect::PieceTaken(_) | NodeEffect::Flushed(_) => {}
+                NodeEffect::Stop(why) => self.stop(why),
             }
             self.replica.proceed().unwrap();
         }

@@ -11,14 +11,16 @@ use std::sync::Arc;
 
 use quorate_api::size;
 use quorate_consensus::Index;
-use quorate_consensus::snapshot::{Piece, PieceReader, Sink, SnapshotError, SnapshotStore};
+use quorate_consensus::snapshot::{
+    SnapshotError, SnapshotPieceSink, SnapshotStore, SnapshotTransferPiece, StreamingSnapshotReader,
+};
 use quorate_engine::{EngineError, EngineFactory};
 use quorate_env::DiskFile;
 
 use crate::snapshots::file::{RestoredState, SnapshotLoader, note_of};
 
 /// The storage in which a [`SnapshotSink`] is created for each incoming snapshot.
-pub(super) struct ReceiveStorage {
+pub(super) struct IncomingSnapshotStorage {
     pub(super) store: SnapshotStore,
     pub(super) factory: Arc<dyn EngineFactory>,
     pub(super) engine_dir: PathBuf,
@@ -29,7 +31,7 @@ pub(super) struct ReceiveStorage {
 /// The destination of an incoming snapshot: a temporary file, or a new engine that is being loaded.
 pub(crate) enum SnapshotSink {
     File(TemporaryFile),
-    State(Box<(PieceReader, SnapshotLoader)>),
+    State(Box<(StreamingSnapshotReader, SnapshotLoader)>),
 }
 
 /// A temporary file that is removed on drop, unless it has been published under its final name.
@@ -49,16 +51,16 @@ impl Drop for TemporaryFile {
 }
 
 impl TemporaryFile {
-    fn write(&self, piece: &Piece) -> io::Result<()> {
+    fn write(&self, piece: &SnapshotTransferPiece) -> io::Result<()> {
         self.file.write_at(&[IoSlice::new(&piece.bytes)], piece.offset)?;
         if piece.is_last() { self.file.sync_all() } else { Ok(()) }
     }
 }
 
-impl Sink for SnapshotSink {
+impl SnapshotPieceSink for SnapshotSink {
     type Error = ReceiveError;
 
-    fn take(&mut self, piece: &Piece) -> Result<(), ReceiveError> {
+    fn take(&mut self, piece: &SnapshotTransferPiece) -> Result<(), ReceiveError> {
         let taken = match self {
             Self::File(temporary) => temporary.write(piece).map_err(|source| SnapshotError::Io {
                 file: temporary.path.display().to_string(),
@@ -73,7 +75,7 @@ impl Sink for SnapshotSink {
     }
 }
 
-impl ReceiveStorage {
+impl IncomingSnapshotStorage {
     /// Creates the destination of a transfer when its first piece arrives.
     pub(super) fn open(&self) -> Result<SnapshotSink, ReceiveError> {
         let Self { store, factory, engine_dir, is_durable } = self;

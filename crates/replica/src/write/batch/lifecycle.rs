@@ -3,11 +3,14 @@
 //!
 //! Each state is a type that owns the batch's waiters, so a batch is in exactly one state:
 //!
-//! - *queued*: a [`Batch`](super::Batch) in the queue of [`PendingWrites`](super::PendingWrites).
-//! - *selected*: part of the [`EntryBatches`](super::EntryBatches) of the entry being built.
+//! - *queued*: a [`LocalWriteBatch`](super::LocalWriteBatch) in the queue of
+//!   [`PendingWrites`](super::PendingWrites).
+//! - *selected*: part of the [`NextEntryBatches`](super::NextEntryBatches) of the entry being
+//!   built.
 //! - *proposed*: a [`ProposedEntry`](super::ProposedEntry) in the log of this node.
-//! - *forwarded*: a [`SentBatch`](super::SentBatch) that this node has sent to the leader.
-//! - *failed*: a [`LostBatch`](super::LostBatch), whose writes receive an error.
+//! - *forwarded*: a [`BatchSentToLeader`](super::BatchSentToLeader) that this node has sent to the
+//!   leader.
+//! - *failed*: a [`LostBatchWaiters`](super::LostBatchWaiters), whose writes receive an error.
 //!
 //! | from | event | to |
 //! | --- | --- | --- |
@@ -23,7 +26,7 @@
 //! | forwarded | an entry of a later term is applied first | see [`after_leader_change`] |
 //! | forwarded | the leader rejects the batch | see [`after_rejection`] |
 //! | queued, forwarded | a later forwarded batch is applied first | failed |
-//! | proposed, forwarded | a timeout, while some writes may wait longer | see [`WaitState`] |
+//! | proposed, forwarded | a timeout, while some writes may wait longer | see [`BatchTimeoutState`] |
 //! | proposed, forwarded | any other timeout, or a snapshot is installed | failed, as *unknown* |
 //! | any | the node stops | failed |
 //!
@@ -46,7 +49,7 @@ pub(crate) const INTERRUPTED: &str = "the connection to the leader was interrupt
 
 /// Whether a batch has been submitted before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Submission {
+pub(crate) enum FirstAttemptOrRetry {
     /// The batch has never been proposed or forwarded.
     #[default]
     First,
@@ -61,7 +64,7 @@ pub(crate) enum Submission {
 /// | --- | --- | --- |
 /// | `Waiting` | a timeout, while a pop or a job queue worker may wait longer | `PartlyTimedOut` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WaitState {
+pub(crate) enum BatchTimeoutState {
     /// The batch has not outlived a timeout. All of its remaining waiters expect a reply.
     Waiting,
     /// The writes have timed out, except for blocking pops and the writes of job queue workers. The
@@ -82,13 +85,15 @@ pub(crate) enum RejectionAction {
 }
 
 /// Decides what happens to a forwarded batch that the leader has rejected for the reason `why`.
-pub(crate) fn after_rejection(why: ForwardRefusal, wait: WaitState) -> RejectionAction {
+pub(crate) fn after_rejection(why: ForwardRefusal, wait: BatchTimeoutState) -> RejectionAction {
     let error = match (why, wait) {
-        (ForwardRefusal::NotLeader, WaitState::Waiting) => {
+        (ForwardRefusal::NotLeader, BatchTimeoutState::Waiting) => {
             return RejectionAction::RetryOnNextLeader;
         }
-        (ForwardRefusal::Full, WaitState::Waiting) => return RejectionAction::RetryWithoutGrowth,
-        (ForwardRefusal::NotLeader | ForwardRefusal::Full, WaitState::PartlyTimedOut)
+        (ForwardRefusal::Full, BatchTimeoutState::Waiting) => {
+            return RejectionAction::RetryWithoutGrowth;
+        }
+        (ForwardRefusal::NotLeader | ForwardRefusal::Full, BatchTimeoutState::PartlyTimedOut)
         | (ForwardRefusal::Unusable, _) => Error::not_applied(INTERRUPTED),
         (ForwardRefusal::Script, _) => Error::busy(),
         (ForwardRefusal::Busy, _) => Error::Overloaded {
@@ -113,11 +118,11 @@ pub(crate) enum LeaderChangeAction {
 
 /// Decides what happens to a forwarded batch that can no longer commit in its term. `is_suspect` is
 /// true if the batch is a likely cause of the old leader's failure.
-pub(crate) fn after_leader_change(wait: WaitState, is_suspect: bool) -> LeaderChangeAction {
+pub(crate) fn after_leader_change(wait: BatchTimeoutState, is_suspect: bool) -> LeaderChangeAction {
     match wait {
         _ if is_suspect => LeaderChangeAction::FailAsSuspect,
-        WaitState::PartlyTimedOut => LeaderChangeAction::FailAsTimedOut,
-        WaitState::Waiting => LeaderChangeAction::Retry,
+        BatchTimeoutState::PartlyTimedOut => LeaderChangeAction::FailAsTimedOut,
+        BatchTimeoutState::Waiting => LeaderChangeAction::Retry,
     }
 }
 

@@ -13,18 +13,18 @@ use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-use super::lifecycle::Submission;
+use super::lifecycle::FirstAttemptOrRetry;
 use super::{
-    Batch, EntryBatches, InboundBatch, LostBatch, ProposedEntry, ReadPlacement, SPARE_BYTES_MAX,
-    SentBatch, insert_read,
+    BatchFromFollower, BatchSentToLeader, LocalWriteBatch, LostBatchWaiters, NextEntryBatches,
+    PipelinedReadOrder, ProposedEntry, SPARE_BYTES_MAX, insert_read,
 };
-use crate::apply::machine::ReplyOwner;
+use crate::apply::machine::ReplyDestination;
 use crate::entry::{self, WorkEstimate};
 use crate::session::ReplyHandle;
-use crate::tickets::queue::{ATTEMPTS_MAX, RetryBatch};
+use crate::tickets::queue::{ATTEMPTS_MAX, BlockedRetryBatch};
 use crate::write::group_commit::GroupCommit;
 use crate::write::origins::WritesPerMember;
-use crate::write::placed::{BatchReads, InterleavedReads};
+use crate::write::placed::{BatchInterleavedReads, InterleavedReads};
 
 /// The maximum size of the forwarded batches in one entry. The first batch may exceed it.
 const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
@@ -49,13 +49,13 @@ const _: () = assert!(
 #[derive(Default)]
 pub(crate) struct PendingWrites {
     /// The batches that are neither proposed nor forwarded. New writes join the last batch.
-    open: VecDeque<Batch>,
+    open: VecDeque<LocalWriteBatch>,
     /// The batches that other members have forwarded to this leader, until they are proposed.
-    pub(crate) inbound: Vec<InboundBatch>,
+    pub(crate) inbound: Vec<BatchFromFollower>,
     /// The entries that this node has proposed but not applied, the oldest first.
     pub(crate) proposed: VecDeque<ProposedEntry>,
     /// The batches that this node has forwarded, by the sequence number of their first write.
-    sent: BTreeMap<u64, SentBatch>,
+    sent: BTreeMap<u64, BatchSentToLeader>,
     /// The number of the last batch accepted from each member. A late, older batch is rejected.
     last_accepted: BTreeMap<NodeId, u64>,
     /// The total size of the batches in `inbound`.
@@ -142,7 +142,7 @@ impl PendingWrites {
         }
         // Forwarded batches that do not fit are left for a later entry.
         let mut work = WorkEstimate::default();
-        let fits = |(nth, one): &(usize, &InboundBatch)| {
+        let fits = |(nth, one): &(usize, &BatchFromFollower)| {
             let has_space = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
             work.add(WorkEstimate { bytes: one.parts.len(), ..one.work });
             *nth == 0 || (has_space && !one.starts_entry)
@@ -190,14 +190,20 @@ impl PendingWrites {
         waiter: ReplyHandle,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
-        let fits =
-            |batch: &Batch| !batch.is_complete() && batch.commands + commands < ENTRY_COMMANDS_MAX;
+        let fits = |batch: &LocalWriteBatch| {
+            !batch.is_complete() && batch.commands + commands < ENTRY_COMMANDS_MAX
+        };
         if !self.open.back().is_some_and(fits) {
             let parts = self.spare.pop().unwrap_or_default();
             // Leave a gap, so that a batch can be split later.
             self.last_position += ENTRY_COMMANDS_MAX as u64;
             let position = self.last_position;
-            self.open.push_back(Batch { parts, position, since: now(), ..Batch::default() });
+            self.open.push_back(LocalWriteBatch {
+                parts,
+                position,
+                since: now(),
+                ..LocalWriteBatch::default()
+            });
         }
         let Some(batch) = self.open.back_mut() else { return };
         batch.push(commands, waiter, encode);
@@ -215,13 +221,13 @@ impl PendingWrites {
     /// disk.
     pub(crate) fn place(
         &mut self,
-        side: ReadPlacement,
+        side: PipelinedReadOrder,
         waiter: ReplyHandle,
         part: &[u8],
         keyspace: Option<&Keyspace>,
     ) {
         if planted::is(Planted::ReadPlacedTooLate)
-            && self.open.back().is_none_or(Batch::is_complete)
+            && self.open.back().is_none_or(LocalWriteBatch::is_complete)
             && let Some((waiters, placed)) = self.last_submitted()
         {
             return insert_read(waiters, placed, side, waiter, part, true);
@@ -230,7 +236,7 @@ impl PendingWrites {
         let Some(batch) = self.open.back_mut() else { return };
         debug_assert_eq!(
             batch.submission,
-            Submission::First,
+            FirstAttemptOrRetry::First,
             "a read in a batch that was sent may miss later writes"
         );
         let keyspace = keyspace.filter(|_| !waiter.kind().is_wide());
@@ -252,25 +258,31 @@ impl PendingWrites {
 
     /// Returns the local clients' reads that execute between the writes of the entry with this
     /// `index` and `term`.
-    pub(crate) fn placed_in(&self, own: NodeId, index: Index, term: Term) -> Vec<BatchReads> {
+    pub(crate) fn placed_in(
+        &self,
+        own: NodeId,
+        index: Index,
+        term: Term,
+    ) -> Vec<BatchInterleavedReads> {
         let ours = self.proposed.iter().find(|one| (one.index, one.term) == (index, term));
-        let ours = ours.and_then(|one| one.placed.clone()).map(|it| (ReplyOwner::Proposer, it));
+        let ours =
+            ours.and_then(|one| one.placed.clone()).map(|it| (ReplyDestination::Proposer, it));
         // A forwarded batch can only appear in an entry of the term in which it was sent.
         let sent = self.sent.iter().filter(|(_, sent)| sent.term == term);
         let sent = sent.filter_map(|(number, sent)| {
-            let owner = ReplyOwner::Origin { node: own, forward: *number };
+            let owner = ReplyDestination::Origin { node: own, forward: *number };
             Some((owner, sent.batch.placed.clone()?))
         });
         ours.into_iter().chain(sent).collect()
     }
 
     /// Removes the oldest batch that is neither proposed nor forwarded.
-    pub(crate) fn pop(&mut self) -> Option<Batch> {
+    pub(crate) fn pop(&mut self) -> Option<LocalWriteBatch> {
         self.open.pop_front()
     }
 
     /// Removes the oldest unsent batch in order to forward it. A batch with many scripts is split.
-    pub(crate) fn pop_for_leader(&mut self) -> Option<Batch> {
+    pub(crate) fn pop_for_leader(&mut self) -> Option<LocalWriteBatch> {
         let mut batch = self.pop()?;
         if let Some(rest) = batch.split_scripts() {
             self.restore(rest);
@@ -279,7 +291,7 @@ impl PendingWrites {
     }
 
     /// Removes the unsent writes that may grow the data, and returns their waiters.
-    pub(crate) fn take_growing(&mut self) -> Vec<LostBatch> {
+    pub(crate) fn take_growing(&mut self) -> Vec<LostBatchWaiters> {
         let mut lost = Vec::new();
         for batch in &mut self.open {
             lost.extend(batch.take_growing());
@@ -289,8 +301,8 @@ impl PendingWrites {
     }
 
     /// Removes the forwarded batches that may grow the data, each as a whole.
-    pub(crate) fn take_growing_inbound(&mut self) -> Vec<InboundBatch> {
-        let grows = |one: &mut InboundBatch| {
+    pub(crate) fn take_growing_inbound(&mut self) -> Vec<BatchFromFollower> {
+        let grows = |one: &mut BatchFromFollower| {
             entry::requests(&one.parts).any(|(_, part)| part.needs_free_space())
         };
         let growing: Vec<_> = self.inbound.extract_if(.., grows).collect();
@@ -299,16 +311,16 @@ impl PendingWrites {
     }
 
     /// Requeues a batch whose submission can never be applied, so that it is submitted again.
-    pub(crate) fn requeue_for_retry(&mut self, mut batch: Batch) {
-        batch.submission = Submission::Retry;
+    pub(crate) fn requeue_for_retry(&mut self, mut batch: LocalWriteBatch) {
+        batch.submission = FirstAttemptOrRetry::Retry;
         self.restore(batch);
     }
 
     /// Returns a batch to its original position in the queue, without marking it as a retry.
-    pub(crate) fn restore(&mut self, batch: Batch) {
+    pub(crate) fn restore(&mut self, batch: LocalWriteBatch) {
         debug_assert!(batch.writes() > 0, "no entry is made for reads alone");
         debug_assert_eq!(batch.moved_bytes, 0, "an entry still owns the writes of this batch");
-        let later = |other: &Batch| other.position > batch.position;
+        let later = |other: &LocalWriteBatch| other.position > batch.position;
         let at = self.open.iter().position(later).unwrap_or(self.open.len());
         self.open.insert(at, batch);
         debug_assert!(
@@ -318,7 +330,7 @@ impl PendingWrites {
     }
 
     /// Records a batch that has been forwarded to the leader.
-    pub(crate) fn insert_sent(&mut self, number: u64, sent: SentBatch) {
+    pub(crate) fn insert_sent(&mut self, number: u64, sent: BatchSentToLeader) {
         debug_assert!(sent.batch.writes() > 0, "no entry is made for reads alone");
         debug_assert!(
             !self.any_sent(|other| other.term != sent.term),
@@ -333,14 +345,19 @@ impl PendingWrites {
         let Some((first, sent)) = self.sent.range_mut(..number).next_back() else { return };
         let kept = usize::try_from(number - first).unwrap_or(usize::MAX);
         if let Some(batch) = sent.batch.split_off(kept) {
-            let rest = SentBatch { batch, ..*sent };
+            let rest = BatchSentToLeader { batch, ..*sent };
             self.sent.insert(number, rest);
         }
     }
 
     /// Removes the `count` forwarded writes that start at `number`, because an applied entry
     /// contains them. The rest of their batch, including its pipelined reads, keeps waiting.
-    pub(crate) fn take_applied(&mut self, number: u64, count: u64, now: Mono) -> Option<SentBatch> {
+    pub(crate) fn take_applied(
+        &mut self,
+        number: u64,
+        count: u64,
+        now: Mono,
+    ) -> Option<BatchSentToLeader> {
         let (rest, before) = (number.wrapping_add(count), self.sent.len());
         self.split_sent(rest);
         if self.sent.len() > before {
@@ -355,7 +372,7 @@ impl PendingWrites {
     }
 
     /// Removes the forwarded batch, or the remainder of a batch, that begins with write `number`.
-    pub(crate) fn remove_sent(&mut self, number: u64) -> Option<SentBatch> {
+    pub(crate) fn remove_sent(&mut self, number: u64) -> Option<BatchSentToLeader> {
         self.split_sent(number);
         self.sent.remove(&number)
     }
@@ -363,14 +380,14 @@ impl PendingWrites {
     /// Removes the forwarded batches for which `fits` is true, and returns them with their numbers.
     pub(crate) fn take_sent(
         &mut self,
-        mut fits: impl FnMut(&mut SentBatch) -> bool,
-    ) -> Vec<(u64, SentBatch)> {
+        mut fits: impl FnMut(&mut BatchSentToLeader) -> bool,
+    ) -> Vec<(u64, BatchSentToLeader)> {
         self.sent.extract_if(.., |_, sent| fits(sent)).collect()
     }
 
     /// Removes the batches that precede `applied` but were not applied. The leader preserves the
     /// order of batches, so these were lost, and resending them would reorder writes.
-    pub(crate) fn take_overtaken(&mut self, applied: &Batch) -> Vec<Batch> {
+    pub(crate) fn take_overtaken(&mut self, applied: &LocalWriteBatch) -> Vec<LocalWriteBatch> {
         let sent = self.take_sent(|sent| sent.batch.position < applied.position);
         let mut overtaken: Vec<_> = sent.into_iter().map(|(_, sent)| sent.batch).collect();
         while self.open.front().is_some_and(|batch| batch.position < applied.position) {
@@ -380,13 +397,13 @@ impl PendingWrites {
     }
 
     /// Returns true if `fits` is true for any batch that this node has forwarded.
-    pub(crate) fn any_sent(&self, fits: impl Fn(&SentBatch) -> bool) -> bool {
+    pub(crate) fn any_sent(&self, fits: impl Fn(&BatchSentToLeader) -> bool) -> bool {
         self.sent.values().any(fits)
     }
 
     /// Queues a batch from another member. Returns false if the batch is a duplicate, or arrives
     /// after a later batch from the same member.
-    pub(crate) fn accept_inbound(&mut self, forwarded: InboundBatch) -> bool {
+    pub(crate) fn accept_inbound(&mut self, forwarded: BatchFromFollower) -> bool {
         // A number less than this far behind the last one is a duplicate or late. The numbers of a
         // member that has restarted are further away.
         const NEAR: u64 = 1 << 31;
@@ -406,7 +423,7 @@ impl PendingWrites {
     }
 
     /// Removes all batches that other members have forwarded and that are not proposed yet.
-    pub(crate) fn take_inbound(&mut self) -> Vec<InboundBatch> {
+    pub(crate) fn take_inbound(&mut self) -> Vec<BatchFromFollower> {
         self.inbound_bytes = 0;
         std::mem::take(&mut self.inbound)
     }
@@ -417,7 +434,7 @@ impl PendingWrites {
     }
 
     /// Assigns sequence numbers to the writes of a batch to forward, and returns the first number.
-    pub(crate) fn assign_numbers(&mut self, epoch: u64, batch: &Batch) -> u64 {
+    pub(crate) fn assign_numbers(&mut self, epoch: u64, batch: &LocalWriteBatch) -> u64 {
         let first = self.numbers_assigned + 1;
         self.numbers_assigned += batch.writes() as u64;
         // The epoch keeps a restarted node from mistaking earlier batches for its new batches.
@@ -451,7 +468,7 @@ impl PendingWrites {
 
     /// Removes the local and forwarded batches for the next entry. Returns `None` if none is
     /// queued.
-    pub(crate) fn take_next(&mut self) -> Option<EntryBatches> {
+    pub(crate) fn take_next(&mut self) -> Option<NextEntryBatches> {
         if !self.has_any() {
             return None;
         }
@@ -460,12 +477,12 @@ impl PendingWrites {
         let batch = if takes_own { self.pop() } else { None }.unwrap_or_default();
         let inbound: Vec<_> = self.inbound.drain(..count).collect();
         self.inbound_bytes -= inbound.iter().map(|one| one.parts.len()).sum::<usize>();
-        Some(EntryBatches { attempts: RetryBatch::default(), batch, inbound })
+        Some(NextEntryBatches { attempts: BlockedRetryBatch::default(), batch, inbound })
     }
 
     /// Returns the batches of an entry that was not proposed to their queues.
-    pub(crate) fn restore_batches(&mut self, taken: EntryBatches) {
-        let EntryBatches { batch, mut inbound, .. } = taken;
+    pub(crate) fn restore_batches(&mut self, taken: NextEntryBatches) {
+        let NextEntryBatches { batch, mut inbound, .. } = taken;
         if !batch.waiters.is_empty() {
             self.restore(batch);
         }
@@ -476,11 +493,12 @@ impl PendingWrites {
 
     /// Requeues the writes of `taken` after the first `kept`, because the entry was cut short
     /// there.
-    pub(crate) fn restore_after(&mut self, taken: &mut EntryBatches, kept: usize, now: Mono) {
+    pub(crate) fn restore_after(&mut self, taken: &mut NextEntryBatches, kept: usize, now: Mono) {
         let own = taken.batch.writes();
         // New writes can join the remainder of the batch. With the old start time, they would time
         // out on arrival.
-        let batch = Batch { since: now, ..taken.batch.split_off(kept).unwrap_or_default() };
+        let batch =
+            LocalWriteBatch { since: now, ..taken.batch.split_off(kept).unwrap_or_default() };
         let (mut left, mut inbound) = (kept.saturating_sub(own), Vec::new());
         for mut one in std::mem::take(&mut taken.inbound) {
             if left == 0 {
@@ -495,7 +513,7 @@ impl PendingWrites {
         if let Some(first) = inbound.first_mut().filter(|_| kept >= own) {
             first.starts_entry = true;
         }
-        self.restore_batches(EntryBatches { batch, inbound, ..EntryBatches::default() });
+        self.restore_batches(NextEntryBatches { batch, inbound, ..NextEntryBatches::default() });
         // A batch may need one entry per write. Move this member's batches to the back, so that
         // other members get their turn in between.
         let member = taken.inbound.last().map(|one| one.from);

@@ -30,10 +30,10 @@ fn part(lines: &[&str]) -> Vec<u8> {
 }
 
 fn between(reads: &[(usize, &[&str])]) -> Arc<InterleavedReads> {
-    between_with(reads, ReadRequirement::Keys)
+    between_with(reads, InterleavedReadNeeds::Keys)
 }
 
-fn between_with(reads: &[(usize, &[&str])], needs: ReadRequirement) -> Arc<InterleavedReads> {
+fn between_with(reads: &[(usize, &[&str])], needs: InterleavedReadNeeds) -> Arc<InterleavedReads> {
     let mut placed = InterleavedReads::default();
     reads.iter().for_each(|(writes, lines)| placed.push(&part(lines), *writes, needs));
     Arc::new(placed)
@@ -48,7 +48,7 @@ fn entry() -> CommittedEntry {
     bytes.extend([part(&["INCR k"]), part(&["APPEND k !"])].concat());
     entry::put_housekeep(
         &mut bytes,
-        entry::CleanupLimits {
+        entry::ExpiryCleanupLimits {
             expire_max: 16,
             clear_max: 16,
             indexing: quorate_keyspace::Indexing::default(),
@@ -58,7 +58,7 @@ fn entry() -> CommittedEntry {
     CommittedEntry { index: Index(1), term: Term(1), body: EntryBody::Normal(bytes.into()) }
 }
 
-fn apply(placed: &[BatchReads]) -> (StateMachine, Vec<(ReplyOwner, Answer)>) {
+fn apply(placed: &[BatchInterleavedReads]) -> (StateMachine, Vec<(ReplyDestination, Answer)>) {
     let mut machine = StateMachine::open(Box::new(MemoryEngine::new())).unwrap();
     let mut answers = Vec::new();
     machine
@@ -76,18 +76,19 @@ fn apply(placed: &[BatchReads]) -> (StateMachine, Vec<(ReplyOwner, Answer)>) {
 #[test]
 fn each_read_is_answered_at_its_place_among_the_answers_of_its_batch() {
     let ours = between(&[(0, &["GET k"]), (1, &["GET k"]), (1, &["DBSIZE"]), (2, &["GET k"])]);
-    let origin = ReplyOwner::Origin { node: NodeId(2), forward: 7 };
+    let origin = ReplyDestination::Origin { node: NodeId(2), forward: 7 };
     let theirs = between(&[(0, &["STRLEN k"]), (1, &["GET k", "TTL k"]), (2, &["GET k"])]);
-    let other = (ReplyOwner::Origin { node: NodeId(2), forward: 8 }, between(&[(0, &["GET k"])]));
-    let (_, answers) = apply(&[(ReplyOwner::Proposer, ours), other, (origin, theirs)]);
-    let of = |owner: ReplyOwner| {
+    let other =
+        (ReplyDestination::Origin { node: NodeId(2), forward: 8 }, between(&[(0, &["GET k"])]));
+    let (_, answers) = apply(&[(ReplyDestination::Proposer, ours), other, (origin, theirs)]);
+    let of = |owner: ReplyDestination| {
         let of = answers.iter().filter(|(of, _)| *of == owner);
         of.map(|(_, answer)| answer.clone().unwrap()).collect::<Vec<_>>()
     };
     let bulk = |text: &str| Reply::bulk(text.as_bytes());
     let int = Reply::Int;
     let expected = [Reply::Nil, Reply::Ok, bulk("1"), int(1), int(2), bulk("2")];
-    assert_eq!(of(ReplyOwner::Proposer), expected);
+    assert_eq!(of(ReplyDestination::Proposer), expected);
     let block = Reply::Array(vec![bulk("3"), int(-1)]);
     assert_eq!(of(origin), [int(1), int(3), block, int(2), bulk("3!")]);
     assert_eq!(answers.len(), 11, "batch 8 is in another entry");
@@ -105,10 +106,10 @@ fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
             ]
         })
         .collect();
-    let (_, in_place) = apply(&[(ReplyOwner::Proposer, between(&reads))]);
+    let (_, in_place) = apply(&[(ReplyDestination::Proposer, between(&reads))]);
     let (mut machine, mut all_told) =
         (StateMachine::open(Box::new(MemoryEngine::new())).unwrap(), Vec::new());
-    let placed = [(ReplyOwner::Proposer, between_with(&reads, ReadRequirement::View))];
+    let placed = [(ReplyDestination::Proposer, between_with(&reads, InterleavedReadNeeds::View))];
     machine.apply(&entry(), &placed, &mut |owner, told| all_told.push((owner, told))).unwrap();
     all_told.retain(|(_, told)| !matches!(told, ApplyOutput::Batch(_)));
     assert_eq!(machine.keyspace().engine().stats().views, 12);
@@ -134,7 +135,7 @@ fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
 fn placed_reads_leave_no_trace() {
     let reads: [(usize, &[&str]); 3] =
         [(0, &["GET k"]), (1, &["REVISIONS k"]), (2, &["GET k", "KV.GET k"])];
-    let (with, _) = apply(&[(ReplyOwner::Proposer, between(&reads))]);
+    let (with, _) = apply(&[(ReplyDestination::Proposer, between(&reads))]);
     let (without, _) = apply(&[]);
     assert_eq!(with.keyspace().digest(), without.keyspace().digest());
     assert_eq!((with.writes, with.entries), (without.writes, without.entries));

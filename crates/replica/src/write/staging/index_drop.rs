@@ -8,9 +8,9 @@ use std::time::Duration;
 use quorate_api::{Answer, Error, Reply};
 use quorate_keyspace::DropStep;
 
-use super::{ATTEMPTS_MAX, StagedRequest};
+use super::{ATTEMPTS_MAX, MultiStepWriteRequest};
 use crate::local::ReplicaContext;
-use crate::session::Pipeline;
+use crate::session::SharedSessionState;
 use crate::write::batch::PendingWrites;
 use crate::write::own::write_in;
 
@@ -18,29 +18,33 @@ use crate::write::own::write_in;
 const DURATION_MAX: Duration = Duration::from_secs(3600);
 
 /// A running FT.DROPINDEX command, which has one step in progress.
-pub(super) struct IndexDrop {
-    pub(super) request: StagedRequest,
+pub(super) struct RunningSearchIndexDrop {
+    pub(super) request: MultiStepWriteRequest,
     step: DropStep,
     /// Receives the replies to the steps.
-    session: Pipeline,
+    session: SharedSessionState,
     /// How often the current step has been submitted.
     attempts: u32,
 }
 
-impl IndexDrop {
+impl RunningSearchIndexDrop {
     pub(super) fn start(
         on: &ReplicaContext,
         writes: &mut PendingWrites,
-        request: StagedRequest,
+        request: MultiStepWriteRequest,
     ) -> Self {
-        let mut started =
-            Self { request, step: DropStep::default(), session: Pipeline::default(), attempts: 0 };
+        let mut started = Self {
+            request,
+            step: DropStep::default(),
+            session: SharedSessionState::default(),
+            attempts: 0,
+        };
         started.submit_step(on, writes);
         started
     }
 
     fn submit_step(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
-        let StagedRequest { db, spec, conditions, .. } = self.request;
+        let MultiStepWriteRequest { db, spec, conditions, .. } = self.request;
         let args = self.step.command(self.request.args.as_args());
         writes.push_command(on, write_in(&self.session), (conditions, db), spec.id, args.as_args());
         self.attempts += 1;

@@ -5,9 +5,9 @@ use quorate_api::search::{Request, declared_prefixes, restrict};
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, Reply};
 
 use super::NamedAclUser;
-use crate::calls::StatsIndex;
+use crate::calls::CommandStatsIndex;
 use crate::commands::subcommands;
-use crate::replies::{CommandKind, PendingResponse};
+use crate::replies::{CommandKind, PendingResponseHandling};
 use crate::session::Session;
 use crate::translated::ReplyConversion;
 use crate::words::shown;
@@ -24,7 +24,7 @@ enum DryRunResult {
 }
 
 impl Session {
-    pub(super) fn dry_run(&mut self, of: StatsIndex, args: Args<'_>) {
+    pub(super) fn dry_run(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         match self.verdict(args) {
             Ok(DryRunResult::Final(reply)) | Err(reply) => self.reply(reply),
             Ok(DryRunResult::DependsOnIndex { probe, denial }) => {
@@ -37,7 +37,7 @@ impl Session {
                     idempotency: None,
                 });
                 let (finish, muted) = (ReplyConversion::DryRun(denial), self.muted);
-                self.replies.await_other(PendingResponse::Translated {
+                self.replies.await_other(PendingResponseHandling::Translated {
                     of,
                     finish,
                     due: CommandKind::Read,

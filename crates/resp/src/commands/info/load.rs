@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use quorate_api::Figures;
 
 use super::{InfoData, InfoLines};
-use crate::diagnostics::sight::{SensitiveInfo, ViewPermissions};
+use crate::diagnostics::sight::{DiagnosticsViewPermissions, SensitiveDataCategory};
 
 const POOL_METRICS: [&str; 3] =
     ["buffer_pool_used_bytes", "buffer_pool_limit_bytes", "buffer_pool_evictions_total"];
 
 pub(super) fn describe(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let access = &facts.session.access;
-    let (shows_users, own) = (ViewPermissions::of(access).has(SensitiveInfo::Users), access.name());
+    let (shows_users, own) =
+        (DiagnosticsViewPermissions::of(access).has(SensitiveDataCategory::Users), access.name());
     // A label with an escape sequence differs from the name that the label represents.
     let is_own = |user: &str| user.as_bytes() == own && !user.contains('\\');
     write(&facts.session.server.api().figures(), |user| shows_users || is_own(user), lines);

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
 use quorate_env::Stream;
-use quorate_resp::{Options, Server, serve};
+use quorate_resp::{Options, PerThreadServer, serve};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 
 pub use env::FakeClock;
@@ -110,7 +110,7 @@ struct TestConnection {
 pub struct TestHarness {
     pub fake: Rc<FakeNode>,
     pub clock: Arc<FakeClock>,
-    pub server: Rc<Server>,
+    pub server: Rc<PerThreadServer>,
     links: Vec<TestConnection>,
     /// How many times the harness has polled a connection.
     pub turns: usize,
@@ -123,7 +123,7 @@ impl TestHarness {
         let fake = Rc::new(FakeNode::default());
         let clock = Arc::new(FakeClock::default());
         let api: Rc<dyn quorate_api::Api> = Rc::new(fake::api(&fake));
-        let server = Server::new(api, env::fake(Arc::clone(&clock)), options);
+        let server = PerThreadServer::new(api, env::fake(Arc::clone(&clock)), options);
         server.number_connections_from_one();
         Self { fake, clock, server, links: Vec::new(), turns: 0, jobs: 0 }
     }

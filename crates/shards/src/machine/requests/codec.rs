@@ -10,7 +10,7 @@ use quorate_api::namespace::Namespaces;
 use quorate_api::{AdminReply, AdminRequest, Error};
 use quorate_env::Mono;
 use quorate_node::shards::links::{
-    DecodeError, Position, Reader, Start, decode_outcome, decode_request, encode_outcome,
+    DecodeError, Position, Start, WireReader, decode_outcome, decode_request, encode_outcome,
     encode_request, failure, put_bytes, put_varint,
 };
 
@@ -89,7 +89,7 @@ impl ShardRequest {
     /// Decodes a request. An encoded age is converted to a timestamp relative to `began`, a local
     /// time before the sender encoded the request. The result can thus be early, but never late.
     pub(in crate::machine) fn decode(bytes: Bytes, began: Mono) -> Result<Self, DecodeError> {
-        let reader = &mut Reader::new(bytes);
+        let reader = &mut WireReader::new(bytes);
         let request = match reader.u8()? {
             ADMIN => Self::Admin(decode_request(reader.rest()).ok_or(DecodeError::Range)?),
             WAIT => Self::Admin(AdminRequest::Wait {
@@ -128,7 +128,7 @@ impl ShardRequest {
     }
 }
 
-fn read_export(reader: &mut Reader) -> Result<Option<Export>, DecodeError> {
+fn read_export(reader: &mut WireReader) -> Result<Option<Export>, DecodeError> {
     let Some(at) = read_size::<usize>(reader)?.checked_sub(1) else { return Ok(None) };
     let target = *Target::ALL.get(at).ok_or(DecodeError::Range)?;
     Ok(Some(Export { target, is_functions_only: false }))
@@ -149,7 +149,7 @@ pub(super) fn encode_item(item: &Item) -> Vec<u8> {
 }
 
 pub(super) fn decode_item(bytes: Bytes) -> Item {
-    let reader = &mut Reader::new(bytes);
+    let reader = &mut WireReader::new(bytes);
     match reader.u8().map_err(unreadable)? {
         PIECE => Ok(Some(reader.rest())),
         END => Ok(None),
@@ -165,7 +165,7 @@ pub(super) fn encode_median((slot, bytes): (u16, u64)) -> Bytes {
 }
 
 pub(in crate::machine) fn decode_median(bytes: Bytes) -> Result<(u16, u64), Error> {
-    let reader = &mut Reader::new(bytes);
+    let reader = &mut WireReader::new(bytes);
     Ok((read_size(reader).map_err(unreadable)?, reader.varint().map_err(unreadable)?))
 }
 
@@ -176,7 +176,7 @@ pub(super) fn encode_size(bytes: u64) -> Bytes {
 }
 
 pub(in crate::machine) fn decode_size(bytes: Bytes) -> Result<u64, Error> {
-    Reader::new(bytes).varint().map_err(unreadable)
+    WireReader::new(bytes).varint().map_err(unreadable)
 }
 
 pub(super) fn encode_reply(reply: AdminReply) -> Bytes {
@@ -192,7 +192,7 @@ pub(super) fn encode_reply(reply: AdminReply) -> Bytes {
 }
 
 pub(super) fn decode_reply(bytes: Bytes) -> Result<AdminReply, Error> {
-    let reader = &mut Reader::new(bytes);
+    let reader = &mut WireReader::new(bytes);
     match reader.u8().map_err(unreadable)? {
         ADMIN => decode_outcome(reader.rest()),
         WAIT => reader.varint().map(AdminReply::Replicas).map_err(unreadable),
@@ -214,23 +214,23 @@ fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
     });
 }
 
-fn read_excerpt(reader: &mut Reader) -> Result<Excerpt, DecodeError> {
-    let command = |reader: &mut Reader| {
+fn read_excerpt(reader: &mut WireReader) -> Result<Excerpt, DecodeError> {
+    let command = |reader: &mut WireReader| {
         Ok(Command {
             db: reader.u8()?,
             is_cut: reader.bool()?,
-            args: read_list(reader, Reader::bytes)?,
+            args: read_list(reader, WireReader::bytes)?,
         })
     };
-    let entry = |reader: &mut Reader| {
+    let entry = |reader: &mut WireReader| {
         Ok(Entry {
             index: reader.varint()?,
             term: reader.varint()?,
             bytes: read_size(reader)?,
             more: read_size(reader)?,
             kind: read_word(reader, ENTRY_KINDS)?,
-            at_ms: read_option(reader, Reader::varint)?,
-            text: read_option(reader, Reader::text)?,
+            at_ms: read_option(reader, WireReader::varint)?,
+            text: read_option(reader, WireReader::text)?,
             commands: read_list(reader, command)?,
         })
     };

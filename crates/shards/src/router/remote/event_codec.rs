@@ -11,7 +11,7 @@ use quorate_api::reply::ReplyCause;
 use quorate_api::{Answer, OwnedArgs, Reply};
 use quorate_keyspace::reply_codec;
 use quorate_keyspace::reply_size::bytes_of;
-use quorate_node::shards::links::{DecodeError, Reader, failure, put_bytes, put_varint};
+use quorate_node::shards::links::{DecodeError, WireReader, failure, put_bytes, put_varint};
 
 use super::request_codec::{put_actor, put_session, read_actor, read_copy, read_session};
 use crate::fields::{put_list, put_option, put_time, read_list, read_option, read_size, read_time};
@@ -112,18 +112,18 @@ impl MemberMessage {
     }
 
     pub(super) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let running = |reader: &mut Reader| {
+        let running = |reader: &mut WireReader| {
             let name = read_copy(reader)?;
             let command = read_list(reader, read_copy)?;
             Ok(Running { name, command, duration: read_time(reader)? })
         };
-        let flush = |reader: &mut Reader| {
+        let flush = |reader: &mut WireReader| {
             let actor = read_option(reader, read_actor)?;
-            let db = read_option(reader, Reader::u8)?;
-            let detail = read_option(reader, Reader::text)?;
+            let db = read_option(reader, WireReader::u8)?;
+            let detail = read_option(reader, WireReader::text)?;
             Ok(Record { actor, db, detail, ..Record::new(Subject::Flush, reader.text()?) })
         };
-        let reader = &mut Reader::new(bytes);
+        let reader = &mut WireReader::new(bytes);
         let message = Self {
             answers_probe: reader.bool()?,
             is_leaving: reader.bool()?,
@@ -185,7 +185,7 @@ impl RemoteEvent {
         }
     }
 
-    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+    fn read(reader: &mut WireReader) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             ANSWER => {
                 let answer = match reader.u8()? {
@@ -230,7 +230,7 @@ fn put_reply(out: &mut Vec<u8>, reply: &Reply) {
     }
 }
 
-fn read_reply(reader: &mut Reader) -> Result<Reply, DecodeError> {
+fn read_reply(reader: &mut WireReader) -> Result<Reply, DecodeError> {
     let length = u32::from_le_bytes([reader.u8()?, reader.u8()?, reader.u8()?, reader.u8()?]);
     reply_codec::decode(&reader.take(length as usize)?).ok_or(DecodeError::Range)
 }

@@ -11,7 +11,7 @@ use quorate_api::scope::{FullScope, Scope};
 use quorate_api::{
     Args, Consistency, Idempotency, OwnedArgs, OwnedCall, Span, Spec, Transaction, Watch,
 };
-use quorate_node::shards::links::{DecodeError, Reader, put_bytes, put_varint};
+use quorate_node::shards::links::{DecodeError, WireReader, put_bytes, put_varint};
 
 use crate::fields::{
     put_consistency, put_list, put_option, read_consistency, read_list, read_option, read_size,
@@ -96,7 +96,7 @@ impl RouterMessage {
     }
 
     pub(super) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let reader = &mut Reader::new(bytes);
+        let reader = &mut WireReader::new(bytes);
         let bytes = reader.clone().rest();
         let message = match reader.u8()? {
             WORK => Self::Work {
@@ -105,7 +105,7 @@ impl RouterMessage {
             },
             REST => Self::Rest,
             WAKE => Self::Wake,
-            PRESENCE => Self::Presence(read_list(reader, Reader::bool)?),
+            PRESENCE => Self::Presence(read_list(reader, WireReader::bool)?),
             tag => return Err(DecodeError::Tag(tag.into())),
         };
         reader.end().map(|()| message)
@@ -122,14 +122,14 @@ pub(super) fn put_session(out: &mut Vec<u8>, id: SessionId) {
     put_varint(out, id.generation);
 }
 
-pub(super) fn read_session(reader: &mut Reader) -> Result<SessionId, DecodeError> {
+pub(super) fn read_session(reader: &mut WireReader) -> Result<SessionId, DecodeError> {
     let id = SessionId { index: read_size(reader)?, generation: reader.varint()? };
     if id.index < SESSIONS_MAX { Ok(id) } else { Err(DecodeError::Range) }
 }
 
 /// Decodes a batch of requests. The batch stores one copy of the whole `message`, and command
 /// arguments are offsets into that copy.
-fn read_batch(reader: &mut Reader, message: &[u8]) -> Result<Batch, DecodeError> {
+fn read_batch(reader: &mut WireReader, message: &[u8]) -> Result<Batch, DecodeError> {
     let mut spans = Vec::new();
     let requests = read_list(reader, |reader| {
         let id = read_session(reader)?;
@@ -194,8 +194,8 @@ fn put_boxed(out: &mut Vec<u8>, boxed: &BoxedRequest) {
     }
 }
 
-fn read_boxed(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError> {
-    let watch = |reader: &mut Reader| {
+fn read_boxed(reader: &mut WireReader, tag: u8) -> Result<BoxedRequest, DecodeError> {
+    let watch = |reader: &mut WireReader| {
         let db = read_db(reader)?;
         let key = read_copy(reader)?;
         Ok(Watch { db, key, revision: reader.varint()?, seen: reader.varint()? })
@@ -203,7 +203,7 @@ fn read_boxed(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError>
     Ok(match tag {
         CALLER => BoxedRequest::Caller(Caller {
             consistency: read_option(reader, read_consistency)?,
-            acl_version: read_option(reader, Reader::varint)?.map(AclVersion),
+            acl_version: read_option(reader, WireReader::varint)?.map(AclVersion),
             sender: read_option(reader, read_actor)?
                 .map(|actor| Sender { actor, audit: Audit::default() }),
         }),
@@ -220,7 +220,9 @@ fn read_boxed(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError>
         RECIPIENT => BoxedRequest::Recipient(None),
         CLOSE => BoxedRequest::Close,
         BEGIN_TRACKING => BoxedRequest::BeginTracking,
-        TRACK_KEYS => BoxedRequest::TrackKeys(OwnedArgs::new(read_list(reader, Reader::bytes)?)),
+        TRACK_KEYS => {
+            BoxedRequest::TrackKeys(OwnedArgs::new(read_list(reader, WireReader::bytes)?))
+        }
         TRACK_PREFIXES => BoxedRequest::TrackPrefixes(read_list(reader, read_copy)?),
         HEAR_OWN_WRITES => BoxedRequest::HearOwnWrites(reader.bool()?),
         END_TRACKING => BoxedRequest::EndTracking,
@@ -230,11 +232,11 @@ fn read_boxed(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError>
 
 /// Decodes a byte string into its own allocation, so that a long-lived value does not keep the
 /// whole message in memory.
-pub(super) fn read_copy(reader: &mut Reader) -> Result<Bytes, DecodeError> {
+pub(super) fn read_copy(reader: &mut WireReader) -> Result<Bytes, DecodeError> {
     reader.bytes().map(|bytes| Bytes::copy_from_slice(&bytes))
 }
 
-fn read_db(reader: &mut Reader) -> Result<u8, DecodeError> {
+fn read_db(reader: &mut WireReader) -> Result<u8, DecodeError> {
     let db = reader.u8()?;
     if db < DATABASES { Ok(db) } else { Err(DecodeError::Range) }
 }
@@ -252,7 +254,7 @@ fn put_call(out: &mut Vec<u8>, (spec, db, consistency): Header, args: Args<'_>) 
 
 /// Decodes a command's header and its argument count. Validates both, because the session that
 /// executes the command assumes that they are valid.
-fn read_header(reader: &mut Reader) -> Result<(Header, usize), DecodeError> {
+fn read_header(reader: &mut WireReader) -> Result<(Header, usize), DecodeError> {
     let id: u16 = read_size(reader)?;
     let spec = by_id(id).ok_or(DecodeError::Tag(id.into()))?;
     let header = (spec, read_db(reader)?, read_consistency(reader)?);
@@ -266,7 +268,7 @@ fn put_owned_call(out: &mut Vec<u8>, call: &OwnedCall) {
     put_option(out, call.idempotency.as_ref(), put_idempotency);
 }
 
-fn read_owned_call(reader: &mut Reader) -> Result<OwnedCall, DecodeError> {
+fn read_owned_call(reader: &mut WireReader) -> Result<OwnedCall, DecodeError> {
     let ((spec, db, consistency), count) = read_header(reader)?;
     let args = OwnedArgs::new((0..count).map(|_| reader.bytes()).collect::<Result<Vec<_>, _>>()?);
     Ok(OwnedCall {
@@ -283,7 +285,7 @@ fn put_idempotency(out: &mut Vec<u8>, idempotency: &Idempotency) {
     put_varint(out, idempotency.sequence);
 }
 
-fn read_idempotency(reader: &mut Reader) -> Result<Idempotency, DecodeError> {
+fn read_idempotency(reader: &mut WireReader) -> Result<Idempotency, DecodeError> {
     Ok(Idempotency { client: read_copy(reader)?, sequence: reader.varint()? })
 }
 
@@ -301,7 +303,7 @@ fn put_scope(out: &mut Vec<u8>, tag: u8, scope: FullScope) {
 
 /// Decodes a request's scope. Rejects `Scope::Root`, because requests for the root group are never
 /// sent to a shard.
-fn read_scope(reader: &mut Reader) -> Result<FullScope, DecodeError> {
+fn read_scope(reader: &mut WireReader) -> Result<FullScope, DecodeError> {
     let first: u16 = read_size(reader)?;
     let full = FullScope::from_numbers(first, read_size(reader)?);
     let mut full = full.filter(|full| full.scope != Scope::Root).ok_or(DecodeError::Range)?;
@@ -318,7 +320,7 @@ pub(super) fn put_actor(out: &mut Vec<u8>, actor: &Actor) {
     put_option(out, actor.user.as_deref(), put_bytes);
 }
 
-pub(super) fn read_actor(reader: &mut Reader) -> Result<Actor, DecodeError> {
+pub(super) fn read_actor(reader: &mut WireReader) -> Result<Actor, DecodeError> {
     let protocol = read_word(reader, &["resp", "http", "etcd"])?;
     Ok(Actor { protocol, addr: reader.text()?, user: read_option(reader, read_copy)? })
 }

@@ -9,7 +9,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::{Api, Consistency};
 use quorate_backup::archive::{self, ArchiveError, Target};
 use quorate_env::tasks::Task;
-use quorate_node::shards::Stage;
+use quorate_node::shards::ShardSplitPhase;
 use quorate_node::{Config, Node};
 use quorate_offline::archive::Replay;
 use quorate_offline::backup::restore;
@@ -46,13 +46,15 @@ impl Progress {
         let report = member(sim, node, ShardId::FIRST).and_then(|parent| parent.split_report());
         let stage = report.map(|report| report.stage);
         match self {
-            Self::Copying => stage == Some(Stage::Joining),
-            Self::Released => matches!(stage, Some(Stage::Made { .. })),
+            Self::Copying => stage == Some(ShardSplitPhase::Joining),
+            Self::Released => matches!(stage, Some(ShardSplitPhase::Made { .. })),
             Self::Mapped => {
                 sim.node(node).layout().is_some_and(|layout| layout.map.count() == CHILD.0)
                     && member(sim, node, CHILD).is_some_and(|child| child.shard_report().serves)
             }
-            Self::Ended => stage == Some(Stage::Ended) && Self::Mapped.is_reached(sim, node),
+            Self::Ended => {
+                stage == Some(ShardSplitPhase::Ended) && Self::Mapped.is_reached(sim, node)
+            }
         }
     }
 

@@ -7,21 +7,23 @@ use bytes::Bytes;
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use super::*;
-use crate::entry::{EntryCost, PartDecoder};
+use crate::entry::{ApplyDurationClass, PartDecoder};
 use crate::session::{
-    CommandKind, HeldCommand, Pipeline, ReadCost, ReadViewCounter, StartDecision,
+    CommandAwaitingPredecessors, CommandKind, CommandStartDecision, PipelinedWideReadCounter,
+    ReadSizeClass, SharedSessionState,
 };
 use crate::write::batch::SCRIPTS_MAX;
 
 fn push(writes: &mut PendingWrites, bytes: &[u8]) {
-    let StartDecision::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else {
+    let CommandStartDecision::Go(waiter) = SharedSessionState::default().enter(CommandKind::Write)
+    else {
         panic!("held")
     };
     writes.push(Mono::default, 1, waiter, |out| out.extend_from_slice(bytes));
 }
 
-fn forwarded(number: u64) -> InboundBatch {
-    InboundBatch {
+fn forwarded(number: u64) -> BatchFromFollower {
+    BatchFromFollower {
         from: NodeId(2),
         number,
         answers: 1,
@@ -52,7 +54,10 @@ fn what_was_lost_on_its_way_does_not_follow_what_was_applied() {
     let send = |writes: &mut PendingWrites, number: u64| {
         push(writes, format!("{number}").as_bytes());
         let batch = writes.pop().unwrap();
-        writes.insert_sent(number, SentBatch::new(NodeId(2), Term(1), batch, Mono::default()));
+        writes.insert_sent(
+            number,
+            BatchSentToLeader::new(NodeId(2), Term(1), batch, Mono::default()),
+        );
     };
     (1..=4).for_each(|number| send(&mut writes, number));
     let came_back = writes.remove_sent(1).unwrap().batch;
@@ -76,8 +81,9 @@ fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
     assert!(writes.accept_inbound(forwarded((5 << 32) + 1)), "the member has restarted");
 }
 
-fn place(writes: &mut PendingWrites, side: ReadPlacement, part: &[u8]) {
-    let StartDecision::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else {
+fn place(writes: &mut PendingWrites, side: PipelinedReadOrder, part: &[u8]) {
+    let CommandStartDecision::Go(waiter) = SharedSessionState::default().enter(CommandKind::Write)
+    else {
         panic!("held")
     };
     writes.place(side, waiter, part, None);
@@ -115,7 +121,7 @@ fn a_batch_of_an_abandoned_entry_accepts_commands_unless_it_is_a_retry() {
 fn reads_count_like_writes_of_their_size_when_a_batch_is_closed() {
     let mut writes = PendingWrites::default();
     push(&mut writes, b"first");
-    place(&mut writes, ReadPlacement::After, &vec![0; ENTRY_BYTES_TARGET]);
+    place(&mut writes, PipelinedReadOrder::After, &vec![0; ENTRY_BYTES_TARGET]);
     assert!(!writes.accepts_reads());
     push(&mut writes, b"second");
     assert_eq!(writes.pop().unwrap().parts, b"first");
@@ -125,16 +131,16 @@ fn reads_count_like_writes_of_their_size_when_a_batch_is_closed() {
 fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
     let mut writes = PendingWrites::default();
     push(&mut writes, b"first");
-    place(&mut writes, ReadPlacement::After, b"behind the first");
+    place(&mut writes, PipelinedReadOrder::After, b"behind the first");
     push(&mut writes, b"second");
-    place(&mut writes, ReadPlacement::Before, b"before the second");
+    place(&mut writes, PipelinedReadOrder::Before, b"before the second");
     let batch = writes.pop().unwrap();
     assert_eq!(batch.waiters.len(), 4);
-    writes.insert_sent(3, SentBatch::new(NodeId(2), Term(2), batch, Mono::default()));
+    writes.insert_sent(3, BatchSentToLeader::new(NodeId(2), Term(2), batch, Mono::default()));
     assert!(writes.placed_in(NodeId(1), Index(9), Term(3)).is_empty(), "sent in another term");
     let placed = writes.placed_in(NodeId(1), Index(9), Term(2));
     let [(owner, placed)] = &*placed else { panic!("{placed:?}") };
-    assert_eq!(*owner, ReplyOwner::Origin { node: NodeId(1), forward: 3 });
+    assert_eq!(*owner, ReplyDestination::Origin { node: NodeId(1), forward: 3 });
     assert_eq!(placed.bytes(), b"behind the firstbefore the second".len());
 }
 
@@ -171,9 +177,11 @@ fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
     push(&mut writes, &smallest(0, 1));
     let parts = Bytes::from(smallest(0, 2));
     for number in 1..=8 {
-        assert!(writes.accept_inbound(InboundBatch { parts: parts.clone(), ..forwarded(number) }));
+        assert!(
+            writes.accept_inbound(BatchFromFollower { parts: parts.clone(), ..forwarded(number) })
+        );
     }
-    let entry = writes.take_next().unwrap().encode(EntryCost::Short);
+    let entry = writes.take_next().unwrap().encode(ApplyDurationClass::Short);
     let (_, _, mut all) = PartDecoder::of_entry(&entry, Vec::new()).unwrap();
     let mut commands = 0;
     while let Some(part) = all.next().unwrap() {
@@ -187,12 +195,12 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
     for (own, entries) in [(1, 1), (30 << 20, 2)] {
         let mut writes = PendingWrites::default();
         let parts = Bytes::from(vec![0; 20 << 20]);
-        assert!(writes.accept_inbound(InboundBatch { parts, ..forwarded(1) }));
+        assert!(writes.accept_inbound(BatchFromFollower { parts, ..forwarded(1) }));
         for entry in 1.. {
             push(&mut writes, &vec![0; own]);
             let bytes = writes.next_bytes();
             let taken = writes.take_next().unwrap();
-            assert_eq!(taken.encode(EntryCost::Short).len() / 1000, bytes / 1000);
+            assert_eq!(taken.encode(ApplyDurationClass::Short).len() / 1000, bytes / 1000);
             assert!(bytes <= ENTRY_BYTES_MAX);
             if taken.forwarded().count() > 0 {
                 assert_eq!(entry, entries);
@@ -206,23 +214,25 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
 
 /// Queues a write followed by a read, both from the same session.
 fn push_pair(writes: &mut PendingWrites, write: &[&str], read: &str) {
-    let pipeline = Pipeline::default();
-    let StartDecision::Go(waiter) = pipeline.enter(CommandKind::Write) else { panic!("held") };
+    let pipeline = SharedSessionState::default();
+    let CommandStartDecision::Go(waiter) = pipeline.enter(CommandKind::Write) else {
+        panic!("held")
+    };
     let call = OwnedCall::new(write).unwrap();
     writes.push(Mono::default, 1, waiter, |out| entry::put_command(out, &call.as_call()));
-    let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
-    let StartDecision::Hold(number) = pipeline.enter(kind) else { panic!("it has to wait") };
+    let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
+    let CommandStartDecision::Hold(number) = pipeline.enter(kind) else { panic!("it has to wait") };
     let mut part = Vec::new();
     entry::put_command(&mut part, &OwnedCall::new(["GET", read]).unwrap().as_call());
-    pipeline.hold(HeldCommand {
+    pipeline.hold(CommandAwaitingPredecessors {
         kind,
         number,
         part,
-        demand: crate::admission::demand::WriteDemand::default(),
+        demand: crate::admission::demand::WriteCostAndPriority::default(),
     });
     let (waiter, part) =
-        pipeline.release(writes.accepts_reads(), &ReadViewCounter::default()).unwrap();
-    writes.place(ReadPlacement::After, waiter, &part, None);
+        pipeline.release(writes.accepts_reads(), &PipelinedWideReadCounter::default()).unwrap();
+    writes.place(PipelinedReadOrder::After, waiter, &part, None);
 }
 
 #[test]
@@ -233,7 +243,7 @@ fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order
     }
     let all = writes.open[0].parts.clone();
     let batches: Vec<_> = std::iter::from_fn(|| writes.pop_for_leader()).collect();
-    assert_eq!(batches.iter().map(Batch::writes).collect::<Vec<_>>(), [32, 32, 32, 4]);
+    assert_eq!(batches.iter().map(LocalWriteBatch::writes).collect::<Vec<_>>(), [32, 32, 32, 4]);
     assert_eq!(batches.iter().flat_map(|batch| batch.parts.clone()).collect::<Vec<_>>(), all);
     assert!(batches.is_sorted_by(|one, next| one.position < next.position));
     let mut reads = Vec::new();
@@ -251,12 +261,12 @@ fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order
 }
 
 /// A batch of `count` writes from the member `from`.
-fn of_member(from: u64, number: u64, count: usize) -> InboundBatch {
+fn of_member(from: u64, number: u64, count: usize) -> BatchFromFollower {
     let mut parts = Vec::new();
     let call = OwnedCall::new(["DEL", "k"]).unwrap();
     (0..count).for_each(|_| entry::put_command(&mut parts, &call.as_call()));
     let (answers, work) = entry::check_forwarded(&parts).unwrap();
-    InboundBatch {
+    BatchFromFollower {
         from: NodeId(from),
         number,
         answers,
@@ -290,7 +300,7 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
 #[test]
 fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() {
     let mut writes = PendingWrites::default();
-    assert!(writes.accept_inbound(InboundBatch { starts_entry: true, ..of_member(2, 10, 1) }));
+    assert!(writes.accept_inbound(BatchFromFollower { starts_entry: true, ..of_member(2, 10, 1) }));
     let numbers = [(); 2].map(|()| {
         push_pair(&mut writes, &["EVAL", "return 1", "0"], "k");
         let mut taken = writes.take_next().unwrap();
@@ -315,14 +325,15 @@ fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first(
     (0..5).for_each(|n| push_pair(&mut writes, &["DEL", "k"], &n.to_string()));
     let batch = writes.pop().unwrap();
     let first = writes.assign_numbers(7 << 32, &batch);
-    writes.insert_sent(first, SentBatch::new(NodeId(2), Term(1), batch, Mono::default()));
-    let counts =
-        |sent: Option<SentBatch>| sent.map(|it| (it.batch.writes(), it.batch.waiters.len()));
+    writes.insert_sent(first, BatchSentToLeader::new(NodeId(2), Term(1), batch, Mono::default()));
+    let counts = |sent: Option<BatchSentToLeader>| {
+        sent.map(|it| (it.batch.writes(), it.batch.waiters.len()))
+    };
     // The refusal of the last two overtakes the entries with the first three.
     assert_eq!(counts(writes.remove_sent(first + 3)), Some((2, 4)));
     assert_eq!(counts(writes.take_applied(first, 1, Mono::default())), Some((1, 2)));
     let placed = writes.placed_in(NodeId(1), Index(9), Term(1));
-    assert_eq!(placed[0].0, ReplyOwner::Origin { node: NodeId(1), forward: first + 1 });
+    assert_eq!(placed[0].0, ReplyDestination::Origin { node: NodeId(1), forward: first + 1 });
     assert_eq!(counts(writes.take_applied(first + 1, 2, Mono::default())), Some((2, 4)));
     assert_eq!(writes.sent.len(), 0);
 }
@@ -332,9 +343,11 @@ fn a_large_batch_becomes_its_entry_without_a_copy() {
     let mut parts = Vec::with_capacity(2 * SPARE_BYTES_MAX);
     parts.extend(b"abc".repeat(SPARE_BYTES_MAX / 2));
     let address = parts.as_ptr();
-    let mut taken =
-        EntryBatches { batch: Batch { parts, ..Batch::default() }, ..EntryBatches::default() };
-    let copied = taken.encode(EntryCost::ByState);
-    let moved = taken.encode_in_place(EntryCost::ByState);
+    let mut taken = NextEntryBatches {
+        batch: LocalWriteBatch { parts, ..LocalWriteBatch::default() },
+        ..NextEntryBatches::default()
+    };
+    let copied = taken.encode(ApplyDurationClass::ByState);
+    let moved = taken.encode_in_place(ApplyDurationClass::ByState);
     assert!(moved == copied && moved.as_ptr() == address);
 }
