@@ -23,9 +23,10 @@ use tokio::sync::{Notify, oneshot};
 use file::RotatingFile;
 use queue::Queue;
 
-/// The pause between writes. It limits fsyncs, which compete with the Raft log for the device.
+/// The pause between two writes to the audit log file. The pause limits the number of fsyncs, which
+/// compete with the Raft log for the disk.
 const WRITE_PAUSE: Duration = Duration::from_millis(50);
-/// The pause after a write has failed.
+/// The pause before a failed write to the audit log file is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The configuration of an audit log. Pass it to [`crate::Builder::audit_log`].
@@ -113,7 +114,8 @@ impl AuditLogWriter {
 
     fn try_flush(&self) -> io::Result<()> {
         let mut file = locked(&self.file);
-        // Finish the previous batch first, so that new lines stay in the bounded queue on failure.
+        // First write the lines that an earlier failed write left over. If that fails again, the
+        // newer lines stay in the queue, whose size is limited.
         let written = file.finish()?;
         let mut queue = locked(&self.queue);
         queue.stats.written += written;

@@ -56,10 +56,11 @@ const CACHE_BYTES: u64 = 256 * 1024 * 1024;
 pub(crate) const LOCAL_PORT: u16 = 7400;
 /// The default time limit for a new node to finish joining the cluster.
 const JOIN_TIME: Duration = Duration::from_secs(60);
-/// With an in-memory disk, the Raft log size at which the node snapshots and compacts the log.
+/// The highest default for the Raft log size at which a node with an in-memory disk takes a
+/// snapshot and compacts the log.
 const MEMORY_LOG_BYTES: u64 = 16 * 1024 * 1024;
-/// How long a command waits for a leader before the node rejects it. The wait is short because
-/// `Store` handles retry automatically.
+/// How long a command waits for a leader before the node rejects the command, if the node has no
+/// listeners. The wait is short because `Store` handles retry automatically.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Configures and starts an embedded node, which is a cluster member that runs inside your
@@ -75,8 +76,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
 /// ```
 ///
-/// The next node stores its data on disk, joins an existing cluster, and accepts connections from
-/// clients and other nodes:
+/// The node in the following example stores its data on disk, joins an existing cluster, and
+/// accepts connections from clients and other nodes:
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -423,15 +424,15 @@ impl Builder {
         self
     }
 
-    /// Sets how long old revisions of versioned keys are retained before they are compacted. The
-    /// default is one hour.
+    /// Sets how long old revisions of versioned (etcd) keys are retained before they are compacted.
+    /// The default is one hour.
     #[must_use]
     pub fn history_time(mut self, time: Duration) -> Self {
         self.config.node.history_time = time;
         self
     }
 
-    /// Limits the size of the history of versioned keys. Above this size, old revisions are
+    /// Limits the size of the history of versioned (etcd) keys. Above this size, old revisions are
     /// compacted even before [`Builder::history_time`] has passed. The default is a quarter of the
     /// memory limit, or 1 GiB without a memory limit.
     #[must_use]
@@ -460,9 +461,9 @@ impl Builder {
     /// Starts the node on a dedicated thread, and waits until the node is ready.
     ///
     /// A node that bootstraps a cluster is ready when it is the leader. A joining node is ready
-    /// when it has caught up and become a voter, or when it has been added as a learner or spare
-    /// that will not be promoted. A node that waits for [`crate::Store::add_member`] is ready as
-    /// soon as it runs.
+    /// when it has caught up and become a voter, or when it has been added as a non-voting member
+    /// (a learner or a spare) that will not be promoted. A node that waits for
+    /// [`crate::Store::add_member`] is ready as soon as it runs.
     ///
     /// A restarted member can be ready before a majority is available. Its operations then wait for
     /// a majority, up to their timeout.
@@ -567,7 +568,8 @@ impl Builder {
             let given = guard::Setting { place: "advertise", text };
             let advertised = Advertised::of(&exposures(&config)?, Some(&given), None);
             let Advertised { client, peer } = advertised.map_err(invalid)?;
-            // On an in-process network, other members address this node by its name instead.
+            // On an in-process network, other members address this node by its name, so the
+            // advertised peer address does not apply.
             if self.network.is_none() {
                 config.node.peer_addr = peer;
             }
@@ -579,7 +581,8 @@ impl Builder {
         for ConfigOverride(change) in &self.changes {
             change(&mut config);
         }
-        // Network clients do not retry automatically, so restore the default wait for a leader.
+        // Unlike `Store` handles, network clients do not retry automatically. If the node has
+        // listeners, undo the shortening of the time for which a command waits for a leader.
         if config.node.patience == brief && !config.listeners.is_empty() {
             config.node.patience = usual;
         }

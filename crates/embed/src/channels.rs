@@ -136,7 +136,8 @@ impl Subscription {
     }
 }
 
-/// Subscribes to all `topics`, or to none on failure. Yields between batches if the node is busy.
+/// Subscribes to all `topics`, or to none on failure. Subscribes in batches, and yields to other
+/// tasks while many subscriptions are changing on the node.
 pub(crate) async fn subscribe(
     env: &Env,
     channels: &dyn Channels,
@@ -158,7 +159,8 @@ pub(crate) async fn subscribe(
     Ok(subscriber)
 }
 
-/// Forwards messages to a `Subscription` until it is dropped or the node cancels it.
+/// Forwards messages to a `Subscription` until the application drops the subscription, or the node
+/// cancels the subscription because too many messages are unread.
 pub(crate) async fn relay(
     mut subscriber: Box<dyn Subscriber>,
     messages: mpsc::Sender<Result<Message, Error>>,

@@ -44,7 +44,7 @@ impl CommandArgs {
 
 /// Converts a command's reply to the result of a typed method such as `hget`.
 trait FromReply: Sized {
-    /// Returns `None` if the reply has a different shape.
+    /// Decodes `reply`. Returns `None` if the reply's type does not match `Self`.
     fn from_reply(reply: &Reply) -> Option<Self>;
 }
 

@@ -1,5 +1,6 @@
-//! Implements the library's duties of [`quorate_api::delivery`], which make a blocking pop
-//! cancel-safe: if the caller drops the future or times out, the element returns to its key.
+//! Makes the library's blocking pops, such as `BLPOP`, cancel-safe, as [`quorate_api::delivery`]
+//! requires. If the caller drops the future or times out, the node pushes the popped element back
+//! to its key.
 
 use std::sync::Arc;
 
@@ -9,8 +10,8 @@ use quorate_env::Env;
 use tokio::sync::{Notify, watch};
 
 /// The caller's handle for confirming that it has received a blocking command's reply. Dropping the
-/// receipt without [`BlockingReplyAckHandle::confirm`] means that the caller will never see the
-/// reply.
+/// handle without calling [`BlockingReplyAckHandle::confirm`] means that the caller will never see
+/// the reply.
 pub(crate) struct BlockingReplyAckHandle(watch::Sender<bool>);
 
 impl BlockingReplyAckHandle {
@@ -25,12 +26,14 @@ impl BlockingReplyAckHandle {
 pub(crate) struct BlockingReplyAckTracker {
     pop: Option<Pop>,
     has_received: watch::Receiver<bool>,
-    /// Notified when the node gives up on confirming the command's outcome, which fails the call.
+    /// Notified when the node has waited too long for a majority to confirm the blocking command's
+    /// outcome. The caller then receives `Error::Unknown`.
     pub(crate) timed_out: Notify,
 }
 
 impl BlockingReplyAckTracker {
-    /// Creates the node's recipient and the caller's receipt for one blocking command.
+    /// Creates the tracker for one blocking command, and the handle with which the caller confirms
+    /// that it has received the reply.
     pub(crate) fn new(pop: Option<Pop>) -> (Arc<Self>, BlockingReplyAckHandle) {
         let (receipt, has_received) = watch::channel(false);
         (
@@ -40,8 +43,8 @@ impl BlockingReplyAckTracker {
     }
 
     /// Pushes popped elements back to their key unless the caller confirms that it received
-    /// `reply`. If there is no reply yet, does the same for the command that is outstanding in
-    /// `session`.
+    /// `reply`. If `reply` is `None`, pushes back the elements that the unanswered command in
+    /// `session` turns out to have popped.
     pub(crate) async fn settle(&self, env: &Env, session: &mut dyn Session, reply: Option<Reply>) {
         let Some(pop) = self.pop.clone() else { return };
         let mut undelivered = Undelivered::default();

@@ -27,8 +27,8 @@ pub enum Error {
         /// Why the outcome is unknown.
         reason: Cow<'static, str>,
     },
-    /// A resource limit was exceeded for as long as the library retried the operation. No data was
-    /// changed.
+    /// The node rejected the operation because of a resource limit, and the library's retries did
+    /// not succeed before the timeout. No data was changed.
     #[error("overloaded: {reason}")]
     Overloaded {
         /// A description of the limit that was exceeded.
@@ -53,8 +53,9 @@ pub enum Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The operation had no effect. The library has retried it until the timeout, unless it may
-    /// have crashed the leader. You can retry it later or on another node.
+    /// The operation had no effect. The library has retried the operation until the timeout, unless
+    /// the cluster suspects that executing the operation crashed the leader. You can retry the
+    /// operation later or on another node.
     NotApplied,
     /// The write may or may not take effect. Read the data to check, or retry with the same
     /// [`crate::Store::idempotency_key`] if you set one for the first attempt.

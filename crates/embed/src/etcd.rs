@@ -42,7 +42,8 @@ pub(crate) fn server(
     Server::new(api, env.clone(), options)
 }
 
-/// Returns the HTTP mount for the JSON gateway's paths, and the receiver of the mount's requests.
+/// Returns the `Mount` through which the HTTP server hands over requests for the etcd JSON
+/// gateway's paths, and the receiver of these requests.
 pub(crate) fn mount() -> (Mount, mpsc::Receiver<Mounted>) {
     let (requests, arriving) = mpsc::channel(REQUESTS_MAX);
     (Mount { takes: gateway::takes, is_open_ended: gateway::is_open_ended, requests }, arriving)

@@ -1,4 +1,5 @@
-//! Starts the front threads of a sharded node, each with a Redis server and a router.
+//! Starts the front threads of a sharded node: additional threads that serve busy Redis
+//! connections. Each thread has its own Redis server and its own router to the shards.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,10 +13,12 @@ use quorate_shards::{FrontRouter, MainThread};
 
 use crate::member::NodeApiProxy;
 
-/// How often a starting node checks whether its router is ready.
+/// How often a starting node checks whether its shard router is ready, before the node starts the
+/// additional threads for Redis connections.
 const READY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Lets a front thread's Redis server open sessions on that thread's shard router.
+/// Lets the Redis server of an additional connection thread open sessions on that thread's shard
+/// router.
 struct RouterSessionOpener(FrontRouter);
 
 impl ConnectionThreadApi for RouterSessionOpener {
@@ -28,8 +31,8 @@ impl ConnectionThreadApi for RouterSessionOpener {
     }
 }
 
-/// Waits until the node serves shards, which may never happen, and then runs `count` front threads.
-/// Dropping the future stops the threads.
+/// Waits until the node serves shards, which may never happen, and then runs `count` additional
+/// threads for Redis connections. Dropping the future stops the threads.
 pub(crate) async fn run(
     env: Env,
     member: NodeApiProxy,

@@ -149,7 +149,8 @@ pub struct Advertised {
 /// A listener and its index in the list of listeners, or `None` if no listener matches.
 type IndexedListener<'a> = Option<(usize, &'a Exposure)>;
 
-/// Returns the listeners whose addresses the node advertises to clients and to members.
+/// Returns the listener whose address the node advertises to clients, and the listener whose
+/// address it advertises to other members.
 fn told_of(exposures: &[Exposure]) -> (IndexedListener<'_>, IndexedListener<'_>) {
     let takes = |protocol: Protocol| {
         exposures.iter().enumerate().find(move |(_, exposure)| exposure.takes(protocol))

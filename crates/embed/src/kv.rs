@@ -310,9 +310,9 @@ impl Store {
         swap(&self.call(OwnedArgs::new(parts)).await?)
     }
 
-    /// Executes `put` if the key's value is `wanted`, using one transaction that does not depend on
-    /// the current data. If this method read the value first and built the write from the result, a
-    /// repeated call could send a different request under the same idempotency key.
+    /// Executes `put` if the key's value is `wanted`. The comparison and the write are one
+    /// transaction (`SET ... IFEQ`). If this method read the value first and built the write from
+    /// the result, a repeated call could send a different request under the same idempotency key.
     async fn put_over(&self, put: &Put, wanted: &[u8], ttl: Option<u64>) -> Result<Swap, Error> {
         if put.value.len() + wanted.len() > COMMAND_BYTES_MAX {
             let text = "the new and the expected value together exceed the command size limit; \

@@ -51,7 +51,7 @@ impl Listen {
     }
 }
 
-/// The protocol servers (front-ends), and the state that their connections share.
+/// The Redis, HTTP and etcd servers, and the state that their connections share.
 #[derive(Clone)]
 pub(crate) struct ProtocolServers {
     pub(crate) member: NodeApiProxy,
@@ -65,7 +65,8 @@ pub(crate) struct ProtocolServers {
     pub(crate) pacer: Rc<ConnectionTaskThrottle>,
     pub(crate) io_threads: Rc<IoThreads>,
     pub(crate) audit: Audit,
-    /// True for the listener that serves only health checks and metrics.
+    /// True if this copy of the struct belongs to the listener that serves only health checks and
+    /// metrics.
     pub(crate) is_for_probes: bool,
 }
 
@@ -74,14 +75,15 @@ pub(crate) struct ProtocolServers {
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long a new connection may take to complete its handshake and send its first bytes.
 const FIRST_BYTES_TIME: Duration = Duration::from_secs(60);
-/// How long a new client connection waits for the node to load its data. Most nodes load faster, so
-/// their first clients see no error. The wait is short because health checks time out after 1 s.
+/// How long a new client connection waits for the node to load its data. Most nodes finish loading
+/// within this time, so their first clients see no loading error. The wait is short because health
+/// checks time out after 1 s.
 const START_TIME: Duration = Duration::from_millis(300);
 /// How long a connection from another member waits for the node to load its data. The other member
 /// waits equally long for a response.
 const MEMBER_TIME: Duration = Duration::from_secs(3);
-/// The time limit for a connection that only gets a rejection, a health check response or the
-/// response to a forwarded HTTP request.
+/// The time limit for serving a short-lived connection: a connection that the node rejects, a
+/// health check, or an HTTP request that another member has forwarded.
 const GOODBYE_TIME: Duration = Duration::from_secs(10);
 
 /// Accepts connections indefinitely, and spawns a task for each connection.
@@ -145,7 +147,8 @@ async fn serve_client(env: Env, client: Detected, fronts: ProtocolServers) {
         return;
     }
     if protocol == Protocol::Resp {
-        // With shards, front threads replace the I/O threads.
+        // A sharded node does not offload socket I/O to the I/O threads, because it moves whole
+        // Redis connections to other threads instead (see `front_threads.rs`).
         let has_shards = fronts.member.machine().is_some();
         let stream = if has_shards { stream } else { fronts.io_threads.take(stream) };
         return quorate_resp::serve(fronts.resp, stream).await;
@@ -253,8 +256,9 @@ async fn node_within<'a>(env: &Env, member: &'a NodeApiProxy, time: Duration) ->
     member.node()
 }
 
-/// Handles a connection above the limit. Members use reserved permits, the probe listener serves
-/// health checks, HTTP/2 clients are disconnected, and all other clients receive an error.
+/// Handles a connection that exceeds the node's connection limit. Other members may use a reserve
+/// of connections, and the port for health checks and metrics still responds. HTTP/2 clients are
+/// disconnected, and all other clients receive an error.
 async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: ProtocolServers) {
     let capacity = &fronts.capacity;
     if let Some(times) = capacity.refused.due(env.clock.now()) {
@@ -272,7 +276,8 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Pr
     };
     if protocol == Protocol::Peer {
         if let Some(_place) = capacity.members.take() {
-            // These permits are reserved for Raft traffic, so drop a forwarded HTTP request.
+            // The reserve of member connections is for Raft traffic, so close the connection if the
+            // member opened it to forward an HTTP request.
             drop(serve_peer(&env, &fronts.member, stream).await);
         }
         return;
@@ -289,7 +294,8 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Pr
     } else {
         Box::pin(quorate_resp::turn_away(fronts.resp, stream))
     };
-    // The client may keep the connection open after the response, so let newer ones evict it.
+    // The client may keep the connection open after the response, so the node closes the connection
+    // when too many newer connections exceed the limit.
     capacity.told.keep(timeout(&env, GOODBYE_TIME, told)).await;
 }
 

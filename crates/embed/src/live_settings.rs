@@ -1,4 +1,5 @@
-//! Exposes the node's live settings through `CONFIG GET` and `CONFIG SET`.
+//! Exposes the node's live settings, which can change without a restart, through `CONFIG GET` and
+//! `CONFIG SET`.
 
 use quorate_api::settings::{ALL, Definition, Field, MAX_MEMORY, Target};
 use quorate_node::{Config, Node, live_settings};
@@ -6,7 +7,8 @@ use quorate_resp::ConfigParameter;
 
 use crate::member::NodeApiProxy;
 
-/// Returns a `CONFIG` setting for each live setting that has a name in Redis.
+/// Returns a `CONFIG` parameter for each node setting that can change without a restart and has a
+/// name in Redis.
 pub(crate) fn in_config(member: &NodeApiProxy, config: &Config) -> Vec<ConfigParameter> {
     let settings = ALL.iter().filter_map(|definition| match definition.target {
         Target::Node(field) if definition.redis_name.is_some() => {
@@ -23,7 +25,8 @@ fn setting(
     member: &NodeApiProxy,
     config: &Config,
 ) -> ConfigParameter {
-    // The disk engine does not limit its data, and `CONFIG` represents no limit as 0, like Redis.
+    // `maxmemory` does not apply to the disk engine, so `CONFIG GET` reports 0, which means no
+    // limit, as in Redis.
     let is_unlimited = definition.name == MAX_MEMORY.name && config.keeps_on_disk();
     let initial = live_settings::read(config);
     let (reader, parser, writer) = (member.clone(), member.clone(), member.clone());

@@ -2,8 +2,8 @@
 //!
 //! These servers start before the node has loaded its data, which can take minutes, so that clients
 //! and process supervisors can see that the node is starting. After loading, requests go to the
-//! node. If the cluster is sharded, or as soon as its first split begins, requests go to the shard
-//! router instead.
+//! node. If the cluster is sharded, or as soon as the cluster begins its first split into shards,
+//! requests go to the shard router instead.
 
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
@@ -40,14 +40,17 @@ pub(crate) struct NodeApiProxy(Rc<ApiProxyState>);
 struct ApiProxyState {
     env: Env,
     node: OnceCell<Node>,
-    /// Opens sessions that a router can take over. Set only if the node supports sharding.
+    /// Opens client sessions that the shard router takes over if the cluster becomes sharded. Set
+    /// only if the node supports sharding.
     clients: OnceCell<Clients>,
     may_get_shards: bool,
     /// True once the node knows whether its cluster is sharded.
     is_settled: Cell<bool>,
-    /// The handle to this node's Raft members, and the shard router. Set once the node is sharded.
+    /// The handle to this node's replicas of all Raft groups, and the shard router. Set once the
+    /// node is sharded.
     routed: OnceCell<(Machine, Rc<dyn Api>)>,
-    /// The limit on keys tracked for client-side caching, saved for a router that starts later.
+    /// The maximum number of keys tracked for client-side caching. The value is saved so that a
+    /// shard router that starts later gets the same limit.
     tracked_keys_max: Cell<usize>,
     is_there: watch::Sender<bool>,
     /// The status to report while the node is loading its data.
@@ -67,7 +70,8 @@ impl NodeApiProxy {
             addr: config.client_addr.clone(),
             role: Role::Waiting,
             loading: true,
-            // The cluster's stored default is not loaded yet, so use the configured values.
+            // The cluster's stored default for `always_primary` is not loaded yet, so derive the
+            // value from this node's configuration.
             is_always_primary: config.always_primary
                 || (config.inherits_always_primary && config.initial_always_primary),
             engine: config.cellar.kind().name(),
@@ -99,8 +103,8 @@ impl NodeApiProxy {
         self.0.is_there.send_replace(true);
     }
 
-    /// Includes the metrics of the protocol servers in this member's metrics. The references to the
-    /// servers are weak, because the servers hold this member.
+    /// Adds the metrics of the Redis, HTTP and etcd servers to the metrics that this proxy reports.
+    /// The proxy holds weak references to the servers, because the servers hold the proxy.
     pub(crate) fn count_in(&self, fronts: &ProtocolServers) {
         let (resp, http) = (Rc::downgrade(&fronts.resp), Arc::downgrade(&fronts.http));
         let etcd = Rc::downgrade(&fronts.etcd);
@@ -117,7 +121,8 @@ impl NodeApiProxy {
         self.0.node.get()
     }
 
-    /// Returns the sessions that a router can take over, once the node has loaded its data.
+    /// Returns the opener of client sessions that a shard router can take over. Returns `None`
+    /// while the node is loading its data, or if the node does not support sharding.
     pub(crate) fn clients(&self) -> Option<&Clients> {
         self.0.clients.get()
     }
@@ -128,8 +133,8 @@ impl NodeApiProxy {
         self.0.is_settled.get() || self.settle()
     }
 
-    /// Starts the shard members and the router if the node is sharded and they are not running yet.
-    /// Returns false if the node does not know yet whether its cluster is sharded.
+    /// If the node is sharded, starts its shard replicas and the shard router, unless they are
+    /// already running. Returns false if the node does not know yet whether its cluster is sharded.
     #[cold]
     fn settle(&self) -> bool {
         let Some((node, shards)) = self.node().and_then(|it| Some((it, it.shards()?))) else {
@@ -147,7 +152,8 @@ impl NodeApiProxy {
         true
     }
 
-    /// Returns the router if one is running, otherwise the node, or `None` during loading.
+    /// Returns the shard router if it is running, and otherwise the node. Returns `None` while the
+    /// node is loading its data.
     #[inline]
     fn api(&self) -> Option<&dyn Api> {
         let routed = self.is_settled().then(|| self.0.routed.get()).flatten();
@@ -159,13 +165,15 @@ impl NodeApiProxy {
         self.0.clients.get().map(Clients::open).or_else(|| self.node().map(Api::open))
     }
 
-    /// Returns the handle to this node's Raft members, or `None` if the node is not sharded.
+    /// Returns the handle to this node's replicas of all Raft groups, or `None` if the node is not
+    /// sharded.
     pub(crate) fn machine(&self) -> Option<&Machine> {
         self.settle();
         self.0.routed.get().map(|(machine, _)| machine)
     }
 
-    /// Waits, possibly forever, until the cluster is sharded or its first split has begun.
+    /// Waits, possibly forever, until the cluster is sharded or has begun its first split into
+    /// shards.
     pub(crate) async fn with_shards(&self) -> &Machine {
         self.started().await;
         if let Some(node) = self.node() {
@@ -298,7 +306,8 @@ impl Api for NodeApiProxy {
 }
 
 /// A session opened before the node has loaded its data or knows whether its cluster is sharded.
-/// The session rejects requests until then, and afterwards forwards them to an inner session.
+/// The session rejects requests until the node has loaded its data and knows the answer.
+/// Afterwards, the session forwards requests to an inner session.
 struct SessionAwaitingStartup {
     member: NodeApiProxy,
     /// The number of rejected requests whose errors the caller has not polled yet. These errors are

@@ -14,8 +14,8 @@ fn find<'a>(status: &'a Status, name: &str) -> Option<&'a MemberStatus> {
     status.members.iter().find(|member| member.id == name)
 }
 
-/// Returns a condition that holds when this node sees `name` as a spare, or as a voter that is not
-/// in the middle of replacing another member.
+/// Returns a condition that holds when this node's status lists `name` as a spare (a non-voting
+/// standby member), or as a voter that is not in the middle of replacing another member.
 fn votes(name: &str) -> StatusPredicate {
     let name = name.to_owned();
     Box::new(move |status| {
@@ -29,8 +29,8 @@ impl Store {
     /// `addr` is the node's `host:port`, or its name on a [`crate::Network`].
     ///
     /// Returns when the node has caught up and become a voter. The node joins without a vote if it
-    /// was started as a learner, if the member policy makes it a spare, or if the cluster already
-    /// has the maximum of seven voters.
+    /// was started as a learner, if the member policy makes it a spare (a standby that can replace
+    /// a failed voter), or if the cluster already has the maximum of seven voters.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -108,7 +108,8 @@ impl Store {
     /// [`Store::timeout`]. See [`Error`] for other failures.
     pub async fn replace_member(&self, old: &str, new: &str, addr: &str) -> Result<(), Error> {
         let (leaves, comes) = (old.to_owned(), votes(new));
-        // If both members have the same name, only the numeric node ID distinguishes them.
+        // If `old` and `new` are the same name, only the numeric node ID distinguishes the two
+        // members.
         let number = find(&self.status().await?, old).map(|member| member.node);
         let done = move |status: &Status| match find(status, &leaves) {
             None => comes(status),

@@ -128,7 +128,8 @@ impl Node {
                 let reason = status.waits_for.unwrap_or_default();
                 return Err(OpenError::Refused { reason });
             }
-            // The node stops if another member has used its name before, or if its disk fails.
+            // A joining node stops if the cluster has already had a member with the same name, or
+            // if the node's disk fails.
             Err(error) if error.kind() == ErrorKind::Stopped => {
                 return Err(OpenError::Refused { reason: error.to_string() });
             }
@@ -193,9 +194,9 @@ async fn live(
     ending: &SharedStopReason,
 ) -> Option<End> {
     let mut later = orders.clone();
-    // If the sender is dropped, nothing controls the node, so the node stops immediately. `Die`
-    // must not count as `ShutDown`: it may arrive between the two polls below, and this function
-    // would then report a graceful shutdown.
+    // If the sender of `orders` is dropped, nothing controls the node, so the node stops
+    // immediately. `shut_down` must not complete on `Die`: that signal may arrive between the polls
+    // of `die` and `running`, and this function would then report a graceful shutdown.
     let shut_down = async move {
         drop(later.wait_for(|order| *order == NodeShutdownSignal::ShutDown).await);
     };

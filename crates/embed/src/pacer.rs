@@ -2,16 +2,18 @@
 //!
 //! The executor runs ready tasks in the order in which they were woken. If ten thousand clients
 //! disconnect at once, a Raft heartbeat could wait behind their tasks for longer than an election
-//! timeout. Therefore, when the executor's run queue is long, the pacer parks connection tasks in a
-//! separate queue and wakes them in small batches. Other tasks run between the batches.
+//! timeout. Therefore, when the executor's run queue is long, `ConnectionTaskThrottle` parks
+//! connection tasks in a separate queue and wakes them in small batches. Other tasks run between
+//! the batches.
 //!
-//! The executor does not expose the length of its run queue. To estimate the length, the pacer
+//! The executor does not expose the length of its run queue. To estimate the length, the throttle
 //! periodically spawns a probe task, and counts how many connection tasks are polled before the
 //! probe runs.
 //!
-//! A few hundred connections can cause the same delay if each receives a large request. While the
-//! buffer pool holds such requests, the pacer therefore also limits the time between two polls of
-//! the probe. Connections whose recent turns (polls of their task) were slow are parked first.
+//! A few hundred connections can cause the same delay if each receives a large request. While
+//! client buffers use much memory, the throttle therefore also limits how long connection tasks may
+//! run between two polls of the probe task. Connections whose recent polls were slow are parked
+//! first.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -24,21 +26,27 @@ use std::task::{Context, Poll, Waker};
 use quorate_api::buffers::Pool;
 use quorate_env::{Clock, Tasks};
 
-/// The number of connection polls after which the pacer spawns the probe task.
+/// After this many polls of connection tasks, the throttle spawns a probe task. The probe task's
+/// wait in the executor's run queue reveals the queue's length.
 const MEASURE_TURNS: usize = 128;
-/// The number of connection polls after which connections are parked until the probe has run.
+/// After this many polls of connection tasks, the throttle parks (suspends) further connection
+/// tasks until its probe task has passed through the executor's run queue.
 const FREE_TURNS: usize = MEASURE_TURNS + 256;
-/// The maximum number of parked connections that one poll of the probe task wakes.
+/// The maximum number of parked (suspended) connection tasks that the throttle wakes at once.
 const BATCH: usize = 128;
-/// A connection that was parked for exceeding a time budget counts as this many in a batch.
+/// A connection task that was parked because of `SLOW_BUDGET_US` or `TOTAL_BUDGET_US` counts as
+/// this many tasks toward `BATCH`, so the throttle wakes fewer such tasks at once.
 const SLOW_WEIGHT: usize = BATCH / 4;
-/// Polls are timed only while the buffer pool holds this much, as reading the clock is expensive.
+/// The throttle times the polls of connection tasks only while client buffers use at least this
+/// many bytes, because reading the clock is expensive.
 const TIMED_POOL_BYTES: usize = 4 * 1024 * 1024;
-/// A connection counts as slow if its recent polls took at least this long.
+/// A connection counts as slow if a recent poll of its task took at least this many microseconds.
 const SLOW_TURN_US: u64 = 200;
-/// The total duration of timed polls after which slow connections are parked until the probe runs.
+/// Once connection tasks have run for this many microseconds in total, the throttle parks the tasks
+/// of slow connections until other ready tasks have run.
 const SLOW_BUDGET_US: u64 = 5_000;
-/// The total duration of timed polls after which all connections are parked until the probe runs.
+/// Once connection tasks have run for this many microseconds in total, the throttle parks all
+/// connection tasks until other ready tasks have run.
 const TOTAL_BUDGET_US: u64 = 20_000;
 
 /// Parks connection tasks while the executor is overloaded, and wakes them in small batches.
@@ -46,14 +54,16 @@ pub(crate) struct ConnectionTaskThrottle {
     tasks: Arc<dyn Tasks>,
     clock: Arc<dyn Clock>,
     pool: Pool,
-    /// The number of connection polls since the probe task last reset this count.
+    /// The number of polls of connection tasks since `poll_release` last reset this count.
     turns: Cell<usize>,
-    /// The total duration of the timed connection polls since the probe task last ran.
+    /// The measured time that connection tasks have run since the last call of `poll_release`.
     spent_us: Cell<u64>,
     is_measuring: Cell<bool>,
-    /// The parked connections, oldest first: at most one waker each, with its weight in a batch.
+    /// The wakers of the parked connection tasks, oldest first, and at most one per task. Each
+    /// number is how much the task counts toward `BATCH` when the task is woken.
     waiting: RefCell<VecDeque<(Waker, usize)>>,
-    /// The ticket (sequence number) of the oldest parked connection. Lower tickets have been woken.
+    /// The sequence number of the oldest parked connection task. Tasks are numbered in the order in
+    /// which they are parked, so all tasks with lower numbers have been woken.
     first_ticket: Cell<u64>,
 }
 
@@ -70,7 +80,8 @@ impl ConnectionTaskThrottle {
         mut future: Pin<&mut F>,
     ) -> impl Future<Output = F::Output> {
         let mut ticket = None;
-        // The duration of the longest recent poll, halved on each poll. New connections are slow.
+        // The duration of this connection's longest recent poll, halved on each poll. The initial
+        // value makes a new connection count as slow.
         let mut recent_us = SLOW_BUDGET_US;
         poll_fn(move |cx| {
             ticket = match ticket {
@@ -95,7 +106,8 @@ impl ConnectionTaskThrottle {
     }
 
     /// Decides whether to poll a connection whose recent polls took `recent_us`. Returns `None` if
-    /// the poll may proceed. Otherwise, parks the connection and returns its ticket.
+    /// the poll may proceed. Otherwise, parks the connection's task and returns the task's sequence
+    /// number in the queue of parked tasks.
     #[inline]
     fn admit(self: &Rc<Self>, waker: &Waker, recent_us: u64) -> Option<u64> {
         let spent_us = self.spent_us.get();
@@ -128,7 +140,8 @@ impl ConnectionTaskThrottle {
         ticket
     }
 
-    /// Spawns the probe task, unless it is already running.
+    /// Spawns the probe task, unless it is already running. The probe task waits behind all ready
+    /// tasks, and then wakes the parked connection tasks.
     fn measure(self: &Rc<Self>) {
         if !self.is_measuring.replace(true) {
             let pacer = Rc::clone(self);
@@ -136,7 +149,8 @@ impl ConnectionTaskThrottle {
         }
     }
 
-    /// Polls the probe task, which wakes one batch per poll and ends when no connection is parked.
+    /// Runs one step of the probe task: wakes one batch of parked connection tasks. Returns `Ready`
+    /// when no task is parked any more.
     fn poll_release(&self, cx: &Context<'_>) -> Poll<()> {
         self.spent_us.set(0);
         let mut waiting = self.waiting.borrow_mut();
@@ -153,7 +167,8 @@ impl ConnectionTaskThrottle {
             self.is_measuring.set(false);
             return Poll::Ready(());
         }
-        // If only slow connections are parked, reset the count so that fast ones keep running.
+        // Below `FREE_TURNS` polls, connections were parked only because of the time limits. Reset
+        // the poll count, so that fast connections keep running.
         if self.turns.get() < FREE_TURNS {
             self.turns.set(0);
         }

@@ -21,20 +21,23 @@ use tokio::sync::oneshot;
 /// The minimum and maximum number of file descriptors reserved for the node's own use. Within these
 /// bounds, the reserve is an eighth of the process's limit.
 const OWN_FILES: (usize, usize) = (96, 256);
-/// The number of connections allowed in addition to the limit for Redis clients.
+/// How far the node's total connection limit may exceed the limit for Redis clients, to allow for
+/// HTTP, etcd and member connections.
 const OTHERS_MAX: usize = CONNECTIONS_MAX;
-/// The capacity of each `OverLimitConnections`: how many connections above the limit may wait for
-/// their first bytes, and how many more may be receiving a response.
+/// The capacity of each `OverLimitConnections` queue. Beyond its connection limit, the node keeps
+/// up to this many connections that have not sent their first bytes, and as many that are receiving
+/// an error or a health check response.
 const CROWD_MAX: usize = 16;
 /// The time allowed for a handshake and the first bytes while the node is at its connection limit.
 pub(crate) const CROWDED_TIME: Duration = Duration::from_secs(5);
 /// The maximum number of incoming connections per Raft group. Each peer opens two.
 const MEMBER_LINKS_MAX: usize = 2 * MEMBERS_MAX;
-/// The maximum number of incoming router connections per hosted shard. Every other node may open
-/// one for requests and one for keyspace events.
+/// The maximum number of connections from other nodes' shard routers to each shard on this node.
+/// Every other node may open one connection for requests and one for keyspace events.
 const SHARD_LINKS_MAX: usize = 2 * MEMBERS_MAX;
-/// The descriptors needed for each shard that this node does not host: the two router connections
-/// (requests and keyspace events), and one connection for a single request.
+/// The file descriptors needed for each shard that this node does not host: the shard router's two
+/// lasting connections (for requests and for keyspace events), and one temporary connection for a
+/// single request.
 const FILES_OF_LACKING_SHARD: usize = 3;
 
 /// A non-blocking semaphore that limits the number of open connections.
@@ -73,9 +76,10 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// Tracks connections above the limit. When the queue is full, a new connection evicts the oldest.
-/// A client that sends one request immediately and disconnects after the response, such as a health
-/// check, is therefore served no matter how many other connections stay open.
+/// Tracks connections that exceed the node's connection limit. When the queue is full, a new
+/// connection evicts the oldest. A client that sends one request immediately and disconnects after
+/// the response, such as a health check, is therefore served no matter how many other connections
+/// stay open.
 #[derive(Debug, Default)]
 pub(crate) struct OverLimitConnections(RefCell<VecDeque<oneshot::Sender<Infallible>>>);
 
@@ -112,15 +116,17 @@ async fn unless_evicted<T>(
     .await
 }
 
-/// Tracks connections that hold a permit but have not completed their handshake or sent their first
-/// bytes. They need no authentication, so they can be evicted to admit other clients.
+/// Tracks connections that count toward the connection limit but have not completed their handshake
+/// or sent their first bytes. Anyone can open such connections without authenticating, so the node
+/// may close them to admit other clients.
 #[derive(Debug, Default)]
 pub(crate) struct PendingHandshakes {
     by_arrival: RefCell<BTreeMap<u64, PreHandshakePermit>>,
     arrivals: Cell<u64>,
 }
 
-/// The permit of a connection that has not sent its first bytes. A newer connection may take it.
+/// The permit (a slot within the connection limit) of a connection that has not sent its first
+/// bytes. A newer connection may take over the permit, which closes this connection.
 #[derive(Debug)]
 struct PreHandshakePermit {
     place: ConnectionPermit,
@@ -145,7 +151,8 @@ impl PendingHandshakes {
         output.zip(self.by_arrival.borrow_mut().remove(&number).map(|lent| lent.place))
     }
 
-    /// Closes the oldest connection and returns its permit, if its age is at least `CROWDED_TIME`.
+    /// Closes the connection with the oldest pending handshake and returns its permit, if that
+    /// connection has been open for at least `CROWDED_TIME`.
     fn evict(&self, now: Mono) -> Option<ConnectionPermit> {
         let mut all = self.by_arrival.borrow_mut();
         let oldest = all.first_entry().filter(|it| now.since(it.get().since) >= CROWDED_TIME)?;
@@ -160,19 +167,22 @@ pub(crate) struct ConnectionLimits {
     engine_files: usize,
     /// The number of hosted shards for which the current limits were computed.
     shards: Cell<usize>,
-    /// The lowest number of shards that this process has hosted. `None` until the node is sharded.
+    /// The lowest number of shards that this node has hosted at one time since the process started.
+    /// `None` until the node is sharded.
     fewest_shards: Cell<Option<usize>>,
     clients: Cell<usize>,
-    /// The highest number of remote shards for which descriptors have been reserved.
+    /// The highest `lacking` argument of `make_for_links` so far, which determines how many file
+    /// descriptors are reserved for connections to shards on other nodes.
     lacking: Cell<usize>,
-    /// The permits that connections of all protocols share.
+    /// The semaphore that enforces the connection limit. Connections of all protocols share it.
     pub(crate) all: Rc<PermitPool>,
     pub(crate) unopened: PendingHandshakes,
     /// Additional permits for connections from other members, used when `all` is exhausted.
     pub(crate) members: Rc<PermitPool>,
-    /// Connections above the limit that have not sent their first bytes yet.
+    /// Connections that exceed the connection limit and have not sent their first bytes yet.
     pub(crate) silent: OverLimitConnections,
-    /// Connections above the limit that are receiving an error or a health check response.
+    /// Connections that exceed the connection limit and are receiving an error or a health check
+    /// response.
     pub(crate) told: OverLimitConnections,
     /// Rate limiters for the log warnings about failed accepts and about refused connections.
     pub(crate) not_accepted: Complaint,
@@ -210,9 +220,11 @@ impl ConnectionLimits {
     /// `clients`. If `raise` is true, first tries to raise the process's descriptor limit.
     pub(crate) fn make_for(&self, clients: usize, raise: bool) -> usize {
         self.clients.set(clients);
-        // Shards share one descriptor budget for table files, but each needs its own working files.
+        // The storage engines of all shards share `engine_files` descriptors for their table files,
+        // but each shard also needs descriptors for its other files.
         let of_shard = OWN_FILES.0 + self.engine_files.min(OWN_FILES.0);
-        // An open engine keeps its original share of that budget, so later shards need extra.
+        // An open storage engine keeps the share of `engine_files` that it got when it was opened,
+        // so each shard that is added later needs additional descriptors.
         let later = self.fewest_shards.get().unwrap_or(0)..self.shards.get();
         let of_later: usize = later.map(|before| self.engine_files / (before + 2)).sum();
         let of_links = self.lacking.get() * FILES_OF_LACKING_SHARD;
@@ -233,8 +245,8 @@ impl ConnectionLimits {
         }
     }
 
-    /// Reserves descriptors and member permits for `shards` hosted shards. If this lowers the
-    /// connection limit, existing connections stay open.
+    /// Reserves file descriptors, and connections from other members, for the `shards` shards that
+    /// this node hosts. If this lowers the connection limit, existing connections stay open.
     pub(crate) fn make_for_shards(&self, shards: usize) {
         let fewest = self.fewest_shards.get().unwrap_or(shards).min(shards);
         if self.fewest_shards.replace(Some(fewest)).is_some() && shards == self.shards.get() {
@@ -253,7 +265,8 @@ impl ConnectionLimits {
     }
 }
 
-/// Returns how many connections fit in a limit of `files` descriptors, after the reserves.
+/// Returns how many connections fit in a limit of `files` descriptors, after subtracting the node's
+/// own reserve and `engine_files`. Connections always get at least a quarter of `files`.
 fn possible(files: usize, engine_files: usize) -> usize {
     let own = (files / 8).clamp(OWN_FILES.0, OWN_FILES.1) + engine_files;
     files.saturating_sub(own).max(files / 4).max(1)

@@ -73,7 +73,8 @@ pub(crate) struct MembershipChange {
 /// A request that a `Store` handle sends to the node's thread.
 pub(crate) enum StoreRequest {
     Execute(CommandOrTransaction, Duration, oneshot::Sender<Result<Reply, Error>>),
-    /// Executes a blocking command that consumes data, and undoes its pop if the caller is gone.
+    /// Executes a blocking command that consumes data, such as `BLPOP`. If the caller stops
+    /// waiting, the node pushes the popped elements back to their key.
     Consume(
         CommandOrTransaction,
         Arc<BlockingReplyAckTracker>,
@@ -84,7 +85,7 @@ pub(crate) enum StoreRequest {
     /// Replies with the first status that meets the condition, or fails with the latest status if
     /// the timeout expires or the node stops.
     Await(StatusPredicate, Duration, oneshot::Sender<Result<Status, Status>>),
-    /// Spawns the task that the closure returns on the node's thread.
+    /// Calls the closure on the node's thread, and spawns the returned task there.
     Run(Box<dyn FnOnce(InProcessClient) -> Task + Send>),
     /// Publishes a message, and replies with the number of subscribers.
     Publish(quorate_api::Message, Duration, oneshot::Sender<Result<usize, Error>>),
@@ -108,7 +109,8 @@ pub(crate) fn channel() -> (RequestSender, mpsc::Receiver<StoreRequest>) {
 /// Serves requests on the node's thread.
 ///
 /// `leader_wait` is how long the node waits for a leader before it rejects a command. Each blocking
-/// pop holds a strong reference to `pops`, so that a graceful shutdown waits for the pop.
+/// pop, such as `BLPOP`, holds a strong reference to `pops`. A graceful shutdown waits for these
+/// references to be dropped.
 pub(crate) async fn serve(
     local: InProcessClient,
     api: Rc<dyn Api>,
@@ -122,7 +124,8 @@ pub(crate) async fn serve(
         tasks.spawn(match request {
             StoreRequest::Run(task) => task(local.clone()),
             StoreRequest::Publish(message, timeout, answer) => {
-                // Send before spawning a task, so that one caller's messages stay in order.
+                // Publish the message here rather than in the spawned task, so that one caller's
+                // messages stay in order.
                 match api.channels().send(message) {
                     Told::Now(result) => {
                         send_subscriber_count(answer, result);
@@ -175,7 +178,8 @@ pub(crate) async fn serve(
     }
 }
 
-/// Sends the result of a publication, unless the caller has stopped waiting.
+/// Sends the subscriber count or the error of a `publish` call to the caller, unless the caller has
+/// stopped waiting.
 fn send_subscriber_count(response: oneshot::Sender<Result<usize, Error>>, result: Answer) {
     let count = result.map(|reply| match reply {
         Reply::Int(count) => usize::try_from(count).unwrap_or_default(),
@@ -218,8 +222,9 @@ async fn administer(
         let outcome = quorate_env::timeout(env, deadline.since(clock.now()), outcome).await;
         outcome.unwrap_or_else(|| Err(quorate_api::Error::unknown(TIMED_OUT)))
     };
-    // Start another attempt only if it can take as long as the last one. If the deadline
-    // interrupted the attempt, a certain "not applied" would become an unknown outcome.
+    // Retry only if an attempt as slow as the previous one would end before the deadline. If the
+    // deadline interrupted the retry, the caller would get "outcome unknown" instead of the
+    // definite "not applied".
     let schedule = |_: &quorate_api::Error, failures| {
         let (now, pause) = (clock.now(), backoff(failures));
         (now + pause + now.since(attempt_start.get()) < deadline).then_some(pause)
@@ -269,14 +274,16 @@ struct Timeouts {
 }
 
 impl Timeouts {
-    /// Returns the latest start of a retry. The node must have time to reject the retry, because
-    /// the outcome of an attempt that the deadline interrupts is unknown.
+    /// Returns the latest time at which a retry may start. The node must have time to wait for a
+    /// leader and reject the retry before `deadline`, because the outcome of an attempt that the
+    /// deadline interrupts is unknown.
     fn last_start(self, deadline: Mono) -> Mono {
         Mono(deadline.0.saturating_sub(self.leader_wait.min(self.timeout / 2)))
     }
 }
 
-/// Executes a blocking command, and undoes its pop if the reply does not reach `caller`.
+/// Executes a blocking command such as `BLPOP`, and pushes the popped elements back to their key if
+/// the reply does not reach the caller.
 async fn consume(
     env: Env,
     mut session: Box<dyn Session>,

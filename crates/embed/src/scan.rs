@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::kv::odd;
 use crate::store::Store;
 
-/// The `COUNT` argument of `SCAN`: the number of index entries that one page reads.
+/// The `COUNT` argument of `SCAN`: about how many keys the node examines for one page.
 const PAGE: &str = "1000";
 
 /// A cursor over the keys that start with a prefix, created by [`Store::scan`].
@@ -26,7 +26,7 @@ pub struct Scan {
     page: VecDeque<Bytes>,
 }
 
-/// A pattern that matches exactly the keys with this prefix.
+/// Returns a glob pattern that matches exactly the keys that start with `prefix`.
 fn beginning(prefix: &[u8]) -> Vec<u8> {
     let mut pattern = Vec::with_capacity(prefix.len() + 1);
     for byte in prefix {

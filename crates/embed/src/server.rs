@@ -145,7 +145,8 @@ pub struct Server {
     http: HttpServerHandle,
     handle: Handle,
     addrs: Vec<String>,
-    /// Each blocking pop of the library holds a clone until its element is delivered or returned.
+    /// Counts the blocking pops of `Store` handles, for which a shutdown waits. Each pop holds a
+    /// clone until its element has reached the caller or has been pushed back to its key.
     pub(crate) library_pops: Rc<()>,
     /// Sending on this channel, or dropping the sender, closes the listeners.
     listening: watch::Sender<()>,
@@ -170,8 +171,9 @@ impl std::fmt::Debug for Server {
 /// How long a shutdown waits for connections to finish their requests. The timer restarts whenever
 /// a Redis client sends or receives data.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
-/// The longest that active Redis clients can extend the shutdown's wait. Kubernetes kills a pod
-/// after 30 seconds, and the other steps of a shutdown can take 12 seconds.
+/// The longest time that a shutdown waits for connections, even if Redis clients keep sending or
+/// receiving data. Kubernetes kills a pod after 30 seconds, and the other steps of a shutdown can
+/// take 12 seconds.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(15);
 /// After disconnecting the remaining clients, how long a shutdown waits for popped but undelivered
 /// elements to be pushed back to their keys.
@@ -192,7 +194,8 @@ enum SimulationMode {
 /// A listener's configuration, and the open listener.
 type BoundListener = (Listen, Box<dyn Listener>);
 
-/// Opens `listeners`, the Unix socket, and the port for health checks and metrics.
+/// Opens `listeners` and, if they are configured, the Unix socket and the port for health checks
+/// and metrics. Returns that port separately.
 fn bind(
     env: &Env,
     listeners: Vec<Listen>,
@@ -243,7 +246,8 @@ fn separate_http_port(bound: &[BoundListener]) -> Option<u16> {
     port.filter(|_| !told.takes(Protocol::Http))
 }
 
-/// Adds everything to the node's configuration that the server derives or creates.
+/// Fills in the parts of the node's configuration that the server provides: the advertised
+/// addresses, TLS between members, the pool of client buffers, and the per-user load statistics.
 fn complete_config(
     env: &Env,
     node: &mut Config,
@@ -251,14 +255,15 @@ fn complete_config(
 ) -> Result<(), ServeError> {
     find_addrs(node, bound);
     node.secret = encrypting(env, node.secret.clone())?;
-    // The caller may have cloned one configuration for several nodes.
+    // Create a new buffer pool and new load statistics. Otherwise, nodes whose configurations were
+    // cloned from one value would share them.
     node.buffers = Pool::default();
     node.ledger = Ledger::default();
     node.buffers.set_max_memory(node.max_memory_bytes);
     Ok(())
 }
 
-/// Returns the task that evicts stalled clients when other clients need their memory.
+/// Returns the task that disconnects stalled clients to free buffer memory that other clients need.
 fn supervise_buffers(env: &Env, node: &Config) -> Task {
     let (clock, pool, ledger) = (Arc::clone(&env.clock), node.buffers.clone(), node.ledger.clone());
     let eviction = Load { evictions: 1, ..Load::default() };
@@ -445,9 +450,9 @@ impl Server {
     pub async fn run(&self, shutdown: impl Future<Output = ()>) -> End {
         let of_shards = async {
             let machine = self.member.with_shards().await;
-            // A removed node stops shortly afterwards, so drain its clients now. Otherwise,
-            // commands in progress would have unknown outcomes, and their popped elements would be
-            // lost.
+            // A node stops shortly after its removal from the cluster, so begin to close its client
+            // connections gracefully as soon as it is removed. Otherwise, commands in progress
+            // would have unknown outcomes, and their popped elements would be lost.
             let removal = async {
                 machine.removed().await;
                 self.dismiss_clients();
@@ -482,7 +487,7 @@ impl Server {
 
     /// Closes the listeners, and makes each connection close after its requests in progress.
     fn dismiss_clients(&self) {
-        // Close the listeners first, because disconnected clients reconnect immediately. They retry
+        // Close the listeners first, because disconnected clients reconnect at once. Clients retry
         // if the port is closed, but many applications exit if their login gets an error reply.
         self.listening.send_replace(());
         self.resp.drain();
@@ -491,8 +496,9 @@ impl Server {
 
     /// Runs the node until it is forced to stop, and returns the reason.
     ///
-    /// The node runs in a separate task. Before tokio resumes the future passed to `block_on`, it
-    /// polls the sockets once more, which would cost a system call for each message.
+    /// The node runs in a separate task. Running the node in the future passed to `block_on` would
+    /// cost a system call for each message, because tokio polls the sockets once more before it
+    /// resumes that future.
     async fn live(&self) -> String {
         let (node, (mut stopped, reason)) = (self.node.clone(), oneshot::channel());
         self.env.tasks.spawn(Box::pin(async move {
@@ -528,8 +534,9 @@ impl Server {
         }
     }
 
-    /// Waits until `open` returns 0 or the drain times out. Redis traffic extends the wait, because
-    /// a bulk loader may need more than [`DRAIN_TIME`] to finish its pipeline and read the replies.
+    /// Waits until the connection count that `open` returns is 0, or until the shutdown's time
+    /// limit expires. Redis traffic extends the wait, because a bulk loader may need more than
+    /// [`DRAIN_TIME`] to finish its pipeline and read the replies.
     async fn wait_while_transferring(&self, open: impl Fn() -> usize) {
         let transferred = || {
             let stats = self.resp.stats();
@@ -620,8 +627,8 @@ fn start_record(config: &Config) -> Record {
     Record::new(Subject::Start, action).with(format!("version {}", config.version))
 }
 
-/// Sets the configured password on the node, and publishes the node's ACL users on `shown`, now and
-/// after every change, so that all protocol servers see the same users.
+/// Sets the configured password on the node, and sends the node's ACL users on the channel `shown`,
+/// now and after every change, so that all protocol servers see the same users.
 fn show_users(node: &Node, password: Option<String>, shown: watch::Sender<Arc<Users>>) {
     let roster = node.roster();
     password.into_iter().for_each(|password| roster.set_password(password.as_bytes()));
@@ -680,7 +687,7 @@ async fn follow_topology(
 }
 
 /// Returns a task that waits until the node is sharded, and then tracks shard changes and runs the
-/// front threads. Returns `None` if the node does not support sharding.
+/// additional threads for Redis connections. Returns `None` if the node does not support sharding.
 fn task_for_shards(env: &Env, node: &Config, fronts: &ProtocolServers) -> Option<Task> {
     if node.sharding == NodeShardingRole::Unsupported {
         return None;
@@ -707,8 +714,8 @@ fn follow_shards(fronts: &ProtocolServers, front_threads: usize) -> Task {
             capacity.make_for_shards(machine.members().len());
             resp.topology_changed();
             let shards = usize::from(machine.layout().map_or(0, |layout| layout.map.count()));
-            // Each front thread has a router with its own connections to the remote shards, and an
-            // executor that also needs descriptors.
+            // Each additional thread for Redis clients opens its own connections to the shards on
+            // other nodes. The `+ 1` covers the descriptors of the thread's executor.
             let lacking = shards.saturating_sub(machine.members().len());
             capacity.make_for_links(lacking + front_threads * (lacking + 1));
         }
@@ -763,7 +770,7 @@ fn capacity_for(env: &Env, config: &Config, wanted: usize) -> (Rc<ConnectionLimi
     (capacity, clients)
 }
 
-/// Creates the pacer that keeps client connections from delaying the traffic between members.
+/// Creates the throttle that keeps client connections from delaying the traffic between members.
 fn pacer_for(env: &Env, config: &Config) -> Rc<ConnectionTaskThrottle> {
     ConnectionTaskThrottle::new(
         Arc::clone(&env.tasks),

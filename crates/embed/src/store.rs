@@ -24,7 +24,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// it always recognizes a retried write.
 pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
-/// The connection to the node's thread, shared by all handles.
+/// The channel to the node's thread, and the other state that all `Store` handles of a node share.
 #[derive(Debug)]
 pub(crate) struct NodeThreadChannel {
     requests: RequestSender,
@@ -53,8 +53,9 @@ struct StoreRequestOptions {
 /// A write returns once a majority of the voters has stored it on disk, or in memory if the nodes
 /// have no data directory. Reads are linearizable by default. After a transient failure, such as a
 /// leader election or a full queue, the handle retries the operation until [`Store::timeout`]
-/// expires. A retried write takes effect only once, because it carries an idempotency key. A
-/// write that may have crashed the leader is not retried, and fails with [`Error::NotApplied`].
+/// expires. A retried write takes effect only once, because it carries an idempotency key. If the
+/// cluster suspects that executing a write crashed the leader, the write is not retried, and fails
+/// with [`Error::NotApplied`].
 ///
 /// Methods that set an option return a new handle, so `store.timeout(t).get(k)` does not modify
 /// `store`. Dropping an operation's future discards the reply, but a request that has already been
@@ -191,7 +192,8 @@ impl Store {
     /// that does not block.
     pub(crate) async fn send(&self, call: OwnedCall) -> Result<Reply, Error> {
         let call = OwnedCall { consistency: self.options.consistency, ..call };
-        // A blocking command with an idempotency key returns immediately instead of waiting.
+        // Do not generate an idempotency key for a blocking command, because with a key the command
+        // returns immediately instead of waiting.
         let waits = self.options.key.is_none() && call.spec.may_wait(call.args.as_args());
         let idempotency = if call.spec.is_write() && !waits { self.name()? } else { None };
         self.execute(CommandOrTransaction::Call(OwnedCall { idempotency, ..call })).await
@@ -271,7 +273,8 @@ impl Store {
         request: impl FnOnce(oneshot::Sender<T>) -> StoreRequest,
     ) -> Result<T, Error> {
         let (sender, answer) = oneshot::channel();
-        // If sending fails, the node stopped before receiving the request, so it had no effect.
+        // If sending fails, the node stopped before receiving the request, so the request had no
+        // effect.
         let gone = |_| Error::stopped(self.link.ending.reason());
         self.link.requests.send(request(sender)).await.map_err(gone)?;
         let lost = |_| {
@@ -281,7 +284,8 @@ impl Store {
         answer.await.map_err(lost)
     }
 
-    /// Returns the error for a subscription or observer that has ended because the node stopped.
+    /// Returns the error for a pub/sub subscription or an election observer that has ended because
+    /// the node stopped.
     pub(crate) fn is_over(&self) -> Error {
         Error::stopped(self.link.ending.reason())
     }

@@ -1,8 +1,8 @@
 //! Adapts scans, subscriptions, watches and election observers to the `Stream` trait.
 //!
-//! These types do not implement `Stream` themselves, because their released `next` methods would
-//! hide `StreamExt::next`, which has a different return type. `Scan` would also have to store a
-//! pending request, and could no longer derive `Clone` or be `Sync`.
+//! These types do not implement `Stream` themselves, because their `next` methods, which are part
+//! of the stable API, would hide `StreamExt::next`, which has a different return type. `Scan` would
+//! also have to store a pending request, and could no longer derive `Clone` or be `Sync`.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -39,7 +39,8 @@ impl StreamErrorPolicy {
 }
 
 impl<T: Send + 'static> ResultStream<T> {
-    /// Calls `next` for each item. `next` returns the item together with the source.
+    /// Creates a stream that calls `next` for each item. `next` takes ownership of `source`, and
+    /// returns `source` together with the item.
     fn new<S, F>(source: S, ends_after: StreamErrorPolicy, next: fn(S) -> F) -> Self
     where
         S: Send + 'static,

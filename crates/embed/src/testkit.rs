@@ -193,8 +193,8 @@ impl Cluster {
             }));
             let claim = match claims.await {
                 None => return Err(last),
-                // A deposed leader may still report itself as the leader, so confirm the claim with
-                // a read, which requires a majority.
+                // A deposed leader may still report itself as the leader, so confirm its leadership
+                // with a read, which requires a majority.
                 Some(Ok((name, store))) => {
                     store.timeout(ATTEMPT).get("").await.map(|_| name.to_owned())
                 }
@@ -241,7 +241,8 @@ impl Cluster {
     }
 }
 
-/// Returns the first success of `futures`, or the last error if all fail, or `None` if it is empty.
+/// Polls `futures` concurrently, and returns the first success, or the last error if all fail.
+/// Returns `None` if `futures` is empty.
 async fn first_success<T, E>(
     futures: impl Iterator<Item: Future<Output = Result<T, E>>>,
 ) -> Option<Result<T, E>> {

@@ -53,8 +53,9 @@ pub struct Watched {
     seen: u64,
 }
 
-/// A `Watch::seen` revision that is later than any real one. With it, a transaction checks only
-/// that the key is absent at execution, even if the key existed in between.
+/// A value for `Watch::seen` (the revision at which a watched key was read) that is later than any
+/// real revision. With this value, a transaction requires only that the key is absent when the
+/// transaction executes, even if the key was created and deleted before.
 const WHENEVER: u64 = u64::MAX;
 
 impl Transaction {

@@ -37,7 +37,7 @@ pub(crate) fn of(options: &Options, node: &Handle, env: &Env) -> Vec<Task> {
 /// Periodically logs a warning for each certificate that has expired or expires soon.
 async fn of_certificates(certificates: Certificates, clock: Arc<dyn Clock>) {
     let mut warned = CertificateExpiryWarnings::default();
-    // A node that starts without certificates never gets any.
+    // End the task if the node has no certificates, because none can be added while the node runs.
     while let all @ [_, ..] = certificates().as_slice() {
         for (file, expiry) in warned.due(all, clock.wall_ms(), clock.now()) {
             let what = format!("the certificate in {file} {expiry}");
@@ -80,14 +80,14 @@ async fn of_password(
     clock: Arc<dyn Clock>,
 ) {
     let digest = digest(password.as_bytes());
-    // Do not warn if the user is disabled, because then no password is expected to work.
+    // Do not warn if the user `default` is disabled, because then no password is expected to work.
     let is_ignored = |users: &Arc<Users>| {
         let default = users.get(DEFAULT_USER).map(|known| &known.user);
         default.is_some_and(|user| user.is_on() && !user.digests().contains(&digest))
     };
     while users.wait_for(is_ignored).await.is_ok() {
-        // Catch up before warning, because a node that is replaying its log sees outdated
-        // passwords.
+        // Catch up with the leader before warning, because a node that is replaying its log sees
+        // outdated passwords.
         if node.catch_up().await.is_err() {
             clock.sleep(RETRY_PAUSE).await;
         } else if is_ignored(&Arc::clone(&users.borrow())) {

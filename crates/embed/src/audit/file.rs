@@ -32,7 +32,8 @@ pub(super) struct RotatingFile {
 impl RotatingFile {
     pub(super) fn open(settings: AuditLog) -> io::Result<Self> {
         let mut file = open(&settings.path)?;
-        // A crash may have truncated the last line. Terminate it, so that the next line is valid.
+        // A crash may have truncated the last line. Append the missing newline, so that the next
+        // record starts on its own line.
         if let Some(last) = file.metadata()?.len().checked_sub(1) {
             let mut byte = [0];
             File::open(&settings.path)?.read_exact_at(&mut byte, last)?;
@@ -43,15 +44,16 @@ impl RotatingFile {
         Ok(Self { settings, file, batch: Vec::new(), done: 0 })
     }
 
-    /// Writes `lines` durably, and returns their number. After an error, [`Self::finish`] must
-    /// succeed before the next call.
+    /// Appends `lines` to the file, syncs the file, and returns the number of lines. After an
+    /// error, [`Self::finish`] must succeed before the next call.
     pub(super) fn append(&mut self, lines: Vec<u8>) -> io::Result<u64> {
         assert!(self.batch.is_empty(), "the last batch is not finished");
         self.batch = lines;
         self.finish()
     }
 
-    /// Writes and syncs the rest of the current batch, and returns the batch's number of lines.
+    /// Writes the unwritten bytes of `self.batch` to the file and syncs the file. Returns the
+    /// number of lines in the whole batch.
     pub(super) fn finish(&mut self) -> io::Result<u64> {
         if self.batch.is_empty() {
             return Ok(0);
@@ -101,8 +103,8 @@ fn rotate(path: &Path, old_files: u32) -> io::Result<()> {
         name.push(format!(".{number}"));
         PathBuf::from(name)
     };
-    // Stop at the first unused number. Otherwise, each retry of a failed rotation would lose a
-    // file.
+    // Rename only the files below the first unused number `N` in `<path>.N`. Otherwise, each retry
+    // of a failed rotation would overwrite one more old log file.
     let last = (1..old_files).find(|number| !numbered(*number).exists()).unwrap_or(old_files);
     for number in (1..last).rev() {
         fs::rename(numbered(number), numbered(number + 1))?;

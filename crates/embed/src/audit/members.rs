@@ -16,9 +16,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Returns a future that audits the node's events until the node stops. Call it right at startup.
 pub(crate) fn follow(node: Node, audit: Audit, clock: Arc<dyn Clock>) -> impl Future<Output = ()> {
-    // Skip the events of log entries that the node replays at startup. Events without an entry have
-    // index 0 and change no membership. Of these, keep the flushes in shards, because the shards
-    // already omit replayed events.
+    // Skip the events of Raft log entries that the node replays at startup. Also skip events with
+    // index 0, which change no membership, except for database flushes in shards. Events in shards
+    // always have index 0, and the shards already omit replayed events.
     let replayed = node.status().commit;
     let is_new =
         move |it: &&Event| it.index > replayed || (it.kind.is_flush() && !it.shards.is_empty());

@@ -13,14 +13,16 @@ use quorate_env::Mono;
 const WRITES_BYTES_MAX: usize = 8 << 20;
 /// The queue size at which records of failed logins, denials and flushes are dropped.
 const REFUSALS_BYTES_MAX: usize = 10 << 20;
-/// The queue size at which the node refuses new administrative requests.
+/// The queue size at which the node refuses new administrative requests, because their audit
+/// records might be dropped.
 const ADMINISTRATION_BYTES_MAX: usize = 12 << 20;
 /// The queue size at which all records are dropped. The space above `ADMINISTRATION_BYTES_MAX` is
 /// reserved for administrative requests that are already in progress.
 const BYTES_MAX: usize = 16 << 20;
 
 /// Failed logins, denials and flushes are each limited to one record per interval on average.
-/// Without a limit, a client could force the older log files out of the rotation within seconds.
+/// Without a limit, a client could cause so many records that rotation deletes the older log files
+/// within seconds.
 const REFUSAL_INTERVAL: Duration = Duration::from_millis(10);
 /// The burst size of each rate limit for failed logins, denials and flushes.
 pub(super) const REFUSALS_BURST: u32 = 10_000;

@@ -8,7 +8,7 @@ use super::CommandArgs;
 use crate::{Error, Store};
 
 impl CommandArgs {
-    /// Appends the timeout to a blocking pop, and executes the command.
+    /// Appends the timeout argument to a `BLPOP` or `BRPOP` command, and executes the command.
     async fn wait_for_element(
         self,
         store: &Store,

@@ -21,7 +21,8 @@ impl CommandArgs {
         }
     }
 
-    /// Appends a maximum number of members. Commands parse an `i64`, so larger counts are capped.
+    /// Appends the argument that limits how many members the command returns. Commands parse an
+    /// `i64`, so larger counts are capped.
     fn count(self, count: usize) -> Self {
         self.number(i64::try_from(count).unwrap_or(i64::MAX))
     }

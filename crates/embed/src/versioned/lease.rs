@@ -15,10 +15,11 @@ use super::{
 };
 use crate::{Error, Store};
 
-/// The pause after a renewal that has failed.
+/// The minimum pause between two renewals of a lease, which applies after a failed renewal.
 const RETRY: Duration = Duration::from_millis(100);
 /// How often the renewal task reads the clock to detect expiry. One long timer would fire late,
-/// because timers pause while the host is suspended, but the lease keeps expiring.
+/// because timers pause while the host is suspended, while the cluster keeps counting down the
+/// lease's TTL.
 const LOOK: Duration = Duration::from_millis(250);
 
 /// A lease that is renewed automatically, created by [`Versioned::lease`]. Dropping the last clone
@@ -61,7 +62,8 @@ impl Versioned {
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
         let ttl = i64::try_from(seconds).unwrap_or(LEASE_SECONDS_MAX + 1);
-        // An idempotency key identifies a single write, but a lease sends many writes.
+        // Do not use the application's idempotency key: a key identifies a single write, but a
+        // lease sends many writes.
         let keys = self.store.without_idempotency_key().versioned();
         self.on_node(move |local, _| async move {
             let clock = Arc::clone(&local.env.clock);
@@ -132,8 +134,8 @@ struct LeaseRenewer {
 }
 
 impl LeaseRenewer {
-    /// Renews the lease until it may have expired or every `Lease` clone is dropped, then revokes
-    /// it.
+    /// Renews the lease until it may have expired or every `Lease` clone is dropped, and then
+    /// revokes the lease.
     async fn run(self, until: watch::Sender<Mono>) {
         let expiry = async {
             while let Some(left) = self.left(&until) {
@@ -150,15 +152,15 @@ impl LeaseRenewer {
         Some(until.borrow().since(self.local.env.clock.boottime())).filter(|it| !it.is_zero())
     }
 
-    /// Renews the lease periodically. Returns if the lease is gone or a confirmation arrives too
-    /// late.
+    /// Renews the lease periodically. Returns if the cluster reports that the lease no longer
+    /// exists, or if a renewal is confirmed only after the lease may have expired.
     async fn renew(&self, until: &watch::Sender<Mono>) {
         let call = LeaseKeepAlive { id: self.id }.call();
         loop {
             let used = self.ttl.saturating_sub(self.left(until).unwrap_or_default());
             self.local.sleep((self.ttl / 3).saturating_sub(used).max(RETRY)).await;
-            // Read the clock before sending, so that the local deadline is no later than the
-            // cluster's.
+            // Read the clock before sending, so that the expiry time computed here is no later than
+            // the lease's expiry time in the cluster.
             let sent = self.local.env.clock.boottime();
             match self.local.call(call.clone()).await.map(LeaseKeepAlive::parse) {
                 Ok(Ok(renewed)) if renewed.ttl <= 0 || self.left(until).is_none() => return,

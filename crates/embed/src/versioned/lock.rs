@@ -182,7 +182,8 @@ impl Lock {
             let Ok(mut watch) = keys.watch(request.starting_at(seen + 1)).await else { return };
             loop {
                 match watch.next().await {
-                    // The node has no leader. Keep waiting, because the lease limits the outage.
+                    // The node has no leader. Keep waiting: if the outage lasts, the lease cannot
+                    // be renewed, and `Lock::lost` returns for that reason.
                     Err(error) if error.kind() == ErrorKind::NotApplied => {}
                     Err(error) if error.kind() == ErrorKind::Rejected => break,
                     Ok(_) | Err(_) => return,
