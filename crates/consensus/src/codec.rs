@@ -15,10 +15,10 @@ pub enum DecodeError {
     /// A number is too large for its field.
     #[error("number out of range")]
     Range,
-    /// A tag that this version does not know.
+    /// The data contains a type tag that this version does not know.
     #[error("unknown tag {0}")]
     Tag(u64),
-    /// There are bytes after the end.
+    /// Extra bytes follow the last field of the value.
     #[error("unexpected bytes after the end")]
     Trailing,
     /// A string is not UTF-8.

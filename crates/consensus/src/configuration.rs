@@ -23,7 +23,7 @@ pub struct MembershipConfig {
 }
 
 impl MembershipConfig {
-    /// A group of one voter.
+    /// Returns the membership of a group whose only member is the voter `node`.
     pub fn of_one(node: NodeId) -> Self {
         Self { voters: vec![node], ..Self::default() }
     }
@@ -33,7 +33,7 @@ impl MembershipConfig {
         !self.voters_outgoing.is_empty()
     }
 
-    /// True when `node` has a vote, in either half of a joint configuration.
+    /// True when `node` has a vote, including as an outgoing voter during joint consensus.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.voters_outgoing.contains(&node)
     }
@@ -47,7 +47,8 @@ impl MembershipConfig {
         all
     }
 
-    /// True when `holds` is true for a majority of the voters (of both halves of a joint one).
+    /// True when `holds` is true for a majority of the voters (during joint consensus, for a
+    /// majority of both the old and the new voters).
     pub fn has_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         let majority = |voters: &[NodeId]| {
             voters.is_empty()
@@ -89,7 +90,8 @@ impl MembershipConfig {
     }
 
     /// Returns the configuration after `change`, as raft-rs computes it. Several steps enter joint
-    /// consensus, and an empty change leaves it. A fork keeps only the members that it names.
+    /// consensus, and an empty change leaves it. A shard split keeps only the members that it
+    /// names.
     #[must_use]
     pub fn after(&self, change: &ConfigurationChange) -> Self {
         let mut next = if change.is_fork() { Self::default() } else { self.clone() };
@@ -177,7 +179,8 @@ impl MemberChange {
 pub struct ConfigurationChange {
     /// The additions, promotions, demotions and removals that make up the change.
     pub steps: Vec<MemberChange>,
-    /// Bytes that the node crate attaches; they are applied with the change.
+    /// Opaque bytes that the proposer attaches. Each member receives them with the committed
+    /// change.
     pub context: Bytes,
 }
 
@@ -219,9 +222,9 @@ impl ConfigurationChange {
         Ok(Self { steps, context: reader.rest() })
     }
 
-    /// Converts the change for raft-rs. Several steps enter joint consensus, which the node crate
-    /// leaves explicitly, because the `auto_leave` of raft-rs may never happen after a leader
-    /// change.
+    /// Converts the change for raft-rs. Several steps enter joint consensus, which the caller must
+    /// end with an empty change, because the `auto_leave` of raft-rs may never happen after a
+    /// leader change.
     pub(crate) fn to_raft(&self) -> ConfChangeV2 {
         let mut change = ConfChangeV2::default();
         let transition = if self.steps.len() > 1 {

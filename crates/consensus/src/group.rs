@@ -96,22 +96,23 @@ pub struct GroupStartParams {
     pub node: NodeId,
     /// The Raft timing parameters.
     pub pace: Pace,
-    /// The hard state from the log.
+    /// The term, vote and commit index that were recovered from the log.
     pub hard_state: HardState,
     /// The group's membership as of `applied`.
     pub configuration: MembershipConfig,
-    /// The last entry that the engine has applied.
+    /// The index of the last entry that the state machine has applied.
     pub applied: Index,
     /// The newest snapshot file.
     pub snapshot: Option<SnapshotMetadata>,
-    /// Set if recovery truncated log entries that this member may have acknowledged. The member
-    /// then votes only for candidates whose logs reach this entry.
+    /// The highest entry that log recovery may have lost after this member acknowledged it, if any.
+    /// The member does not campaign, and restricts its votes, until its log is known to be
+    /// complete.
     pub doubt: Option<PossiblyLostEntry>,
     /// Seed for the election timeouts.
     pub seed: u64,
-    /// When this process ensured that no other process runs this member. The member grants no vote
-    /// for one election timeout afterwards, because a leader's lease may rely on an acknowledgement
-    /// that the member sent before it stopped.
+    /// The time from which no earlier process can still be running this member. The member grants
+    /// no vote for one election timeout afterwards, because a leader's lease may rely on an
+    /// acknowledgement that the member sent before it stopped.
     pub since: Mono,
     /// The current monotonic time.
     pub now: Mono,
@@ -159,7 +160,8 @@ pub enum GroupError {
     /// This version can't decode a log entry.
     #[error("can't decode a log entry: {0}")]
     Entry(#[from] crate::codec::DecodeError),
-    /// Log and snapshot contradict each other.
+    /// raft-rs rejected the group's state, for example because the log and the snapshot contradict
+    /// each other.
     #[error("raft: {0}")]
     Raft(String),
 }
@@ -187,9 +189,10 @@ pub enum EntryBody {
     /// A leader's first entry in its term, or a rejected membership change. Applying it only
     /// advances the applied index.
     Empty,
-    /// An opaque payload that the node crate proposed.
+    /// An opaque payload that the leader passed to `Group::propose`.
     Normal(Bytes),
-    /// A membership change, which the group has already applied.
+    /// A membership change. It has already taken effect in Raft when the caller receives this
+    /// entry.
     Change {
         /// The change with its context.
         change: ConfigurationChange,
@@ -198,7 +201,7 @@ pub enum EntryBody {
     },
 }
 
-/// The work that [`Group::advance`] returns for the group's owner to perform. Reused across calls.
+/// The work that [`Group::advance`] returns for its caller to perform. Reused across calls.
 #[derive(Debug, Default)]
 pub struct GroupOutput {
     /// Messages to send.
@@ -210,7 +213,8 @@ pub struct GroupOutput {
     pub reads: Vec<(u64, Index)>,
     /// Members that need a snapshot. Report each transfer's result with [`Group::snapshot_sent`].
     pub send_snapshot: Vec<(NodeId, SnapshotMetadata)>,
-    /// A received snapshot was accepted: the engine must switch to it now.
+    /// A snapshot from the leader that Raft has accepted. The caller must replace the state
+    /// machine's content with this snapshot now.
     pub install: Option<SnapshotMetadata>,
     /// True if the role, the term or the leader has changed.
     pub role_changed: bool,
@@ -223,7 +227,8 @@ pub struct OutgoingMessage {
     pub to: NodeId,
     /// True for appends, which may be large and must not delay other messages.
     pub bulk: bool,
-    /// True for an append that the owner may delay, because faster followers already form a quorum.
+    /// True for an append that the caller may delay, because faster followers already form a
+    /// quorum.
     pub may_wait: bool,
     message: Message,
 }
@@ -249,7 +254,8 @@ impl OutgoingMessage {
         message::encode(&self.message, out);
     }
 
-    /// Appends the encoded message to `out`, without its [tail](Self::tail).
+    /// Appends the encoded message to `out`, without the data of its last entry (the
+    /// [tail](Self::tail)).
     pub fn encode_head(&self, out: &mut Vec<u8>) {
         message::encode_head(&self.message, out);
     }
@@ -261,7 +267,8 @@ impl OutgoingMessage {
     }
 }
 
-/// Outgoing Raft messages that are held until the log write with `ticket` is durable.
+/// Outgoing Raft messages that must not be sent until the log write with the ID `ticket` is
+/// durable.
 struct MessagesAwaitingFsync {
     ticket: LogWriteId,
     number: u64,
@@ -278,7 +285,7 @@ pub struct Group {
     pace: Pace,
     log: SharedLog,
     waiting: VecDeque<MessagesAwaitingFsync>,
-    /// The last index of a snapshot that the owner has installed, until raft-rs is notified that
+    /// The last index of a snapshot that the caller has installed, until raft-rs is notified that
     /// the snapshot is applied.
     installed: Option<Index>,
     /// The term that is durable on the disk.
@@ -290,7 +297,8 @@ pub struct Group {
     /// The followers that commits do not depend on: their latest acknowledgement arrived after a
     /// quorum already had the entries.
     spare: Vec<NodeId>,
-    /// How many more log writes must run on the worker thread, to keep the event loop responsive.
+    /// How many of the next log writes must run on the log's worker thread instead of directly on
+    /// the event loop, to keep the event loop responsive.
     writes_on_lane: u8,
     guard: guard::ElectionGuard,
     commit_at_start: Index,
@@ -302,23 +310,24 @@ pub struct Group {
     was: (StateRole, u64, u64),
     elections_won: u64,
     /// True until the member has applied the entries that were committed when it started, and has
-    /// stopped waiting for learners.
+    /// stopped postponing its first campaign (see `Group::await_learners`).
     starting: bool,
     /// The ticks without a leader during start-up, which the election timer has not counted yet.
     unled_ticks: usize,
     early_order: Option<Box<handover::DeferredLeaderTransfer>>,
-    /// The owner has a backlog of committed entries to apply, so the group accepts no new entries.
+    /// True while the caller has a backlog of committed entries to apply. The group then accepts no
+    /// new entries.
     crowded: bool,
     /// This member's share of [`UNCOMMITTED_BYTES`]. Above this limit, new proposals must wait.
     uncommitted_max: usize,
-    /// True when the log had no space for the last entry that was to be appended.
+    /// True if the latest proposal or received append was refused because the log had no space.
     starved: Cell<bool>,
     /// Ticks since this node was elected; 0 if it is not the leader.
     led_ticks: u32,
     /// The members that responded to this leader during the previous election timeout.
     answered: Vec<NodeId>,
     followers: followers::FollowerTracker,
-    /// Set only while this member is a learner that waits to fork off in a shard split.
+    /// Set only while this member is a learner that will leave for the new group of a shard split.
     fork: Option<Box<fork::SplitLearnerState>>,
     observer: Option<Rc<dyn GroupObserver>>,
 }
@@ -336,8 +345,10 @@ const APPENDS_IN_FLIGHT: usize = 64;
 /// The most bytes that may be proposed but not committed. Beyond it proposals are refused with
 /// [`ProposeError::Busy`].
 const UNCOMMITTED_BYTES: usize = 256 * 1024 * 1024;
-/// The most bytes of committed entries in one batch to apply, unless a single entry is larger. The
-/// owner sends no heartbeat while it applies a batch, and every few bytes may insert an element.
+/// The most bytes of committed entries in one batch to apply, unless a single entry is larger.
+///
+/// The node sends no heartbeat while it applies a batch, and even a small batch can be slow,
+/// because each few bytes may add an element to a collection.
 const COMMITTED_BYTES: u64 = 256 * 1024;
 
 impl Group {
@@ -414,9 +425,9 @@ impl Group {
         Ok(group)
     }
 
-    /// Ends the start-up phase once all committed entries are applied, because raft-rs reads all
-    /// unapplied ones at once before it campaigns. A sole voter then campaigns immediately: no
-    /// other member could win, and waiting for a timeout would only delay the first command.
+    /// Ends the start-up phase once all committed entries are applied, because raft-rs loads all
+    /// unapplied entries into memory before it campaigns. A sole voter then campaigns immediately:
+    /// no other member could win, and waiting for a timeout would only delay the first command.
     fn lead_alone(&mut self) -> Result<(), FatalLogError> {
         let log = &self.raw.raft.raft_log;
         if !self.starting || log.applied < log.committed {
@@ -476,7 +487,8 @@ impl Group {
             self.unled_ticks = if is_led { 0 } else { self.unled_ticks.saturating_add(1) };
             return;
         }
-        // raft-rs lets a single voter win at once, and then asserts that its log is persisted.
+        // A sole voter must not campaign while a log write is pending: raft-rs would make it leader
+        // at once, and then panic because its log is not persisted.
         if self.is_alone() && !self.waiting.is_empty() && self.role() != GroupRole::Leader {
             return;
         }
@@ -492,8 +504,8 @@ impl Group {
         self.redraw_timeout();
     }
 
-    /// raft-rs draws a random election timeout at every reset. A simulated run must be repeatable,
-    /// so here the timeout is computed from the run's seed.
+    /// Replaces the random election timeout that raft-rs has drawn with one computed from the
+    /// group's seed, so that a simulated run is repeatable.
     fn redraw_timeout(&mut self) {
         let key = (self.raw.raft.term, self.attempts);
         let ticks = u64::from(self.pace.election_ticks);
@@ -521,7 +533,8 @@ impl Group {
             // The commit index is only a hint, but raft-rs panics if it is beyond our log. That can
             // happen after recovery has truncated entries that this member had acknowledged.
             message.commit = message.commit.min(self.raw.raft.raft_log.last_index());
-            // A heartbeat with a context belongs to a read round, so reads wait for our response.
+            // A heartbeat with a context confirms leadership for reads on the leader. Those reads
+            // wait for our response, so log writes must not block the event loop.
             if !message.context.is_empty() {
                 self.keep_loop_free();
             }
@@ -597,7 +610,7 @@ impl Group {
         self.raw.mut_store().keep_to(share);
     }
 
-    /// Sets whether the owner has more committed entries than it can apply now. If so, the group
+    /// Sets whether the caller has more committed entries than it can apply now. If so, the group
     /// drops appends and refuses proposals, as it does when the log has no space.
     pub fn set_crowded(&mut self, crowded: bool) {
         self.crowded = crowded;
@@ -651,7 +664,8 @@ impl Group {
             self.starved.set(true);
             return Err(no_space(&log));
         }
-        // A proposal that no segment can hold does not wait: it is refused with its own error.
+        // Report `Busy` only if a larger segment would help. A proposal that no segment can hold
+        // passes this check, and `propose` refuses it later.
         let is_possible = bytes + ordinary <= log.batch_bytes_max() && !log.is_disk_full();
         let waits = is_possible && !log.make_space(bytes);
         if waits { Err(ProposeError::Busy) } else { Ok(()) }
@@ -666,8 +680,9 @@ impl Group {
     /// True when this node's disk is full or nearly full. The remaining space should then be left
     /// to commands that free some.
     ///
-    /// The result ignores the space that [`Group::accepts`] has granted. Otherwise the write path
-    /// would reject writes while the periodic health check, which sees no grant, reports nothing.
+    /// The result ignores the log space that [`Group::accepts`] has reserved for proposals.
+    /// Otherwise writes would be rejected while the periodic health check, which runs without such
+    /// a reservation, reports no problem.
     pub fn is_short(&self) -> bool {
         let log = self.log.borrow();
         self.lacks_space() || (log.is_disk_full() && !log.has_left(2 * ordinary(&log)))
@@ -683,8 +698,8 @@ impl Group {
         Ok(())
     }
 
-    /// True while entries are being written to the local disk. The owner delays its next proposal
-    /// until then, so that requests accumulate into batches.
+    /// True while entries are being written to the local disk. The caller delays its next proposal
+    /// until the write completes, so that requests accumulate into batches.
     pub fn is_writing(&self) -> bool {
         self.waiting.iter().any(|waiting| waiting.entries)
     }
@@ -728,7 +743,7 @@ impl Group {
         Index(self.raw.raft.raft_log.committed)
     }
 
-    /// The last entry of the log, durable or not yet, and its term.
+    /// The index and term of the log's last entry, which may not be durable yet.
     pub fn last(&self) -> (Index, Term) {
         let log = &self.raw.raft.raft_log;
         (Index(log.last_index()), Term(log.last_term()))

@@ -30,8 +30,9 @@ pub(crate) struct LeaderLease {
 }
 
 impl LeaderLease {
-    /// A lease for followers that wait for `election_ticks` ticks of length `tick`. Their first
-    /// tick may come right after the heartbeat, so one tick does not count.
+    /// Creates the leader's lease for a group whose election timeout is `election_ticks` ticks of
+    /// length `tick`. A follower's first tick may come right after the heartbeat, so one tick does
+    /// not count.
     pub(crate) fn new(tick: Duration, election_ticks: u32) -> Self {
         let promise = tick * election_ticks.saturating_sub(1);
         let length = promise * (100 - RATE_BOUND_PERCENT) / 100;

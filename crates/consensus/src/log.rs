@@ -70,14 +70,14 @@ use crate::id::{GroupId, Index, Term};
 use index::{GroupEntryIndex, LiveEntryCountUpdater};
 use queue::WriteQueue;
 
-/// Identifies a submitted batch. Tickets increase in the order of submission.
+/// Identifies a submitted batch. The IDs (also called tickets) increase in the order of submission.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogWriteId(pub u64);
 
 /// Reports whether a submitted batch has become durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteCompletion {
-    /// The ticket that was returned when the batch was submitted.
+    /// The ID that `Log::submit` returned for the batch.
     pub ticket: LogWriteId,
     /// `Ok` if the batch is durable. After an error the batch may or may not be durable, and the
     /// log is closed.
@@ -97,7 +97,8 @@ pub struct RecoveredGroupState {
     pub first: Index,
     /// The index of the last entry, or the compaction index if there are no entries.
     pub last: Index,
-    /// Set if this or an earlier recovery has truncated entries that may have been acknowledged.
+    /// The highest entry that may have been acknowledged and then truncated, by this or an earlier
+    /// recovery.
     pub doubt: Option<PossibleEntryLoss>,
 }
 
@@ -136,7 +137,7 @@ pub struct LogStats {
     pub fsync_p99: Duration,
     /// The number of submitted batches that are not durable yet.
     pub in_flight: u64,
-    /// The disk has no space for another segment, or for a write to a preallocated segment.
+    /// True if the disk has no space for another segment, or for a write to a preallocated segment.
     pub disk_full: bool,
 }
 
@@ -190,8 +191,8 @@ impl Log {
     }
 
     /// Queues a batch without blocking. Its effect is visible immediately, and is durable once
-    /// [`Log::poll_done`] returns its ticket. A batch with `sync: false` is normally written
-    /// together with the next batch that has `sync: true`.
+    /// [`Log::poll_done`] reports its ID. A batch with `sync: false` is normally written together
+    /// with the next batch that has `sync: true`.
     ///
     /// Call [`Log::has_space`] before proposing an entry. This function also accepts a batch for
     /// which there is no disk space, and that batch waits until space is available.
@@ -255,10 +256,11 @@ impl Log {
         self.queue.in_flight()
     }
 
-    /// Returns true, and grants the space, if an entry with `bytes` of data may be proposed. The
-    /// preallocated space must hold that entry, all submitted batches, all grants since the last
-    /// submission or poll, and the reserve. On a full disk this function returns false, and
-    /// periodically retries the allocation of a segment.
+    /// Returns true, and reserves the space, if an entry with `bytes` of data may be proposed.
+    ///
+    /// The preallocated space must hold that entry, all submitted batches, all reservations since
+    /// the last submission or poll, and the space that is kept free for votes. On a full disk this
+    /// function returns false, and periodically retries the allocation of a segment.
     pub fn has_space(&mut self, bytes: u64) -> bool {
         while self.queue.step(&mut self.groups) {}
         self.queue.grant(bytes, self.groups.len() + 1)
@@ -312,18 +314,19 @@ impl Log {
         self.queue.is_disk_full()
     }
 
-    /// As [`Log::has_space`], but neither grants space nor requests a larger segment.
+    /// As [`Log::has_space`], but neither reserves space nor requests a larger segment.
     pub fn fits(&self, bytes: u64) -> bool {
         self.queue.fits(bytes, self.groups.len() + 1)
     }
 
-    /// As [`Log::fits`], but counts space that was granted and not used yet as free.
+    /// As [`Log::fits`], but counts the space that `has_space` has reserved, and that is not used
+    /// yet, as free.
     pub fn has_left(&self, bytes: u64) -> bool {
         self.queue.fits_after(0, bytes, self.groups.len() + 1)
     }
 
     /// As [`Log::fits`]. If the entry does not fit, this function requests a next segment that is
-    /// large enough for the entry plus the outstanding grants.
+    /// large enough for the entry plus the space that `has_space` has reserved.
     pub fn make_space(&mut self, bytes: u64) -> bool {
         self.queue.make_space(bytes, self.groups.len() + 1)
     }
@@ -356,9 +359,8 @@ impl Log {
 
     /// Prepares the read that [`Log::entries`] does, so that it can be done on another thread.
     ///
-    /// # Errors
-    /// [`LogError::Purged`], or [`LogError::NotDurable`] when `low` is not on the disk yet and the
-    /// caller must have it in memory.
+    /// # Errors [`LogError::Purged`], or [`LogError::NotDurable`] if the entry at `low` is not on
+    /// the disk yet. The caller must then use its own copy in memory.
     pub fn reader(
         &self,
         group: GroupId,
@@ -410,7 +412,8 @@ impl Log {
         self.groups.get(&group).map(|group| group.state.hard).unwrap_or_default()
     }
 
-    /// Returns the highest entry that recovery may have lost, unless that doubt has been resolved.
+    /// Returns the highest entry that recovery may have lost, or `None` once the group's log is
+    /// known to be complete.
     pub fn doubt(&self, group: GroupId) -> Option<PossibleEntryLoss> {
         self.groups.get(&group).and_then(|group| group.state.doubt)
     }

@@ -3,7 +3,8 @@
 //!
 //! A message is `kind, from, to, term, log term, index, commit, commit term, reject hint, flags`,
 //! then the fields that its flags announce. Proposals and read requests are not messages here: they
-//! have frames of their own, so that raft's silent forwarding can't be triggered from outside.
+//! have frames of their own, so that a peer can't make raft-rs forward them to the leader
+//! unnoticed.
 
 use bytes::Bytes;
 use protobuf::Message as _;
@@ -17,7 +18,7 @@ use crate::{Index, NodeId, Term};
 
 /// Entry kinds, as stored in the log and sent to other members.
 pub(crate) mod kind {
-    /// An entry with an opaque payload of the node crate. A leader's first entry in its term has an
+    /// An entry with an opaque payload from the proposer. A leader's first entry in its term has an
     /// empty payload.
     pub(crate) const NORMAL: u8 = 0;
     /// A [`crate::configuration::ConfigurationChange`].
@@ -89,7 +90,7 @@ pub(crate) fn tail(message: &Message) -> Option<&Bytes> {
     message.entries.last().filter(|_| travels(message.get_msg_type())).map(|last| stored(last).1)
 }
 
-/// Appends `message` without its [`tail`].
+/// Appends `message` without the data of its last entry, which [`tail`] returns.
 pub(crate) fn encode_head(message: &Message, out: &mut Vec<u8>) {
     let Some(tag) = tag(message.get_msg_type()) else { return };
     out.push(tag);

@@ -50,14 +50,15 @@ pub struct SentMessage {
 ///
 /// An observer must not modify the group, because it is called in the middle of an operation.
 pub trait GroupObserver {
-    /// `node` sends its vote for `candidate`, which may be itself.
+    /// Called when `node` sends its vote for `candidate`, which may be `node` itself.
     fn voted(&self, node: NodeId, term: Term, candidate: NodeId);
-    /// `node` now leads in `term`; `term_at` reads its log.
+    /// Called when `node` has become the leader of `term`. `term_at` returns the term of an entry
+    /// in its log.
     fn elected(&self, node: NodeId, term: Term, term_at: &dyn Fn(Index) -> Option<Term>);
-    /// `node` appends an entry.
+    /// Called when `node` appends an entry to its log.
     fn appended(&self, node: NodeId, entry: AppendedEntry);
-    /// `node` has reached the critical point `moment`.
+    /// Called when `node` reaches `moment`, a point at which a test may inject a fault.
     fn at(&self, node: NodeId, moment: FaultInjectionPoint);
-    /// A member sends a message.
+    /// Called when a member sends a Raft message.
     fn sent(&self, _: SentMessage) {}
 }

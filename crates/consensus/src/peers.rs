@@ -46,12 +46,12 @@ pub use node_info::{Formats, NodeInfo};
 pub use secret::Secret;
 pub use sharding::{IN_A_SPLIT, NodeShardingRole, PASSING_REFUSAL, named_shard};
 
-/// One of the two links to a member.
+/// One of the two outgoing connections (links) that a node keeps to each other member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkKind {
-    /// For small and urgent messages.
+    /// The connection for small and urgent messages, such as heartbeats and votes.
     Control,
-    /// For messages that may be large.
+    /// The connection for messages that may be large, such as appends and snapshots.
     Bulk,
 }
 
@@ -85,9 +85,9 @@ pub trait PeerAdmissionPolicy {
     /// member ID that `hello` names; the future then resolves once that ID is durable. Also handles
     /// [`ConnectionPurpose::TakenOver`] notifications.
     fn admit(&self, hello: Hello) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>>;
-    /// Whether an accepted process, known by its `info`, may still send us messages; called
-    /// whenever something from it arrives. If not, the connection is closed, and the peer learns
-    /// the reason when it connects again.
+    /// Returns whether the already accepted peer process that `info` describes may still send us
+    /// messages. Called whenever data from that peer arrives. If false, the connection is closed,
+    /// and the peer learns the reason when it connects again.
     fn listens_to(&self, info: &NodeInfo) -> bool;
     /// Reports that an incoming connection from the accepted process `info` has opened or closed.
     fn speaks(&self, info: &NodeInfo, begins: bool);
@@ -112,7 +112,7 @@ pub trait PeerAdmissionPolicy {
     ) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>>;
 }
 
-/// The links to all other members.
+/// This node's outgoing connections (links) to all other members.
 pub struct Peers {
     env: Env,
     secret: Secret,
@@ -142,13 +142,14 @@ impl Peers {
         Rc::new(Self { env, secret, admission, inbox, beat_every, links: RefCell::default() })
     }
 
-    /// Limits the queues of existing links to `share`. New links use the inbox's share.
+    /// Limits the send queues of existing links to `share` of the node's limits. New links take
+    /// their share from the inbox.
     pub fn keep_to(&self, share: crate::ReplicaResourceShare) {
         self.links.borrow().values().for_each(|link| link.keep_to(share));
     }
 
-    /// Opens and closes links so that they match `members` (node ID, instance, address), which must
-    /// not include this node.
+    /// Opens and closes links so that they match `members` (node ID, data directory ID, address),
+    /// which must not include this node.
     pub fn keep(&self, members: &[(NodeId, u64, String)]) {
         let mut links = self.links.borrow_mut();
         links.retain(|(node, _), link| {
@@ -213,7 +214,8 @@ impl Peers {
         self.links.borrow().get(&(to, link_kind)).is_some_and(|link| link.is_up())
     }
 
-    /// Bytes queued for `to`. Snapshots are sent only as fast as this queue empties.
+    /// Returns the bytes that wait to be sent on the link to `to`. Snapshots are sent only as fast
+    /// as this queue empties.
     pub fn queued_bytes(&self, to: NodeId, link_kind: LinkKind) -> usize {
         self.links.borrow().get(&(to, link_kind)).map_or(0, |link| link.queued_bytes())
     }

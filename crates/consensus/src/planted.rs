@@ -36,7 +36,7 @@ bugs! {
     LeaseKeptDuringTransfer,
     /// A new leader reads before an entry of its own term is committed.
     ReadBeforeOwnTermCommit,
-    /// A leader reads without asking the other members.
+    /// A leader serves reads without confirming its leadership with a quorum.
     ReadWithoutQuorum,
     /// A follower treats every entry in its log as committed.
     ApplyBeforeCommit,
@@ -64,7 +64,8 @@ bugs! {
     TimestampsAhead,
     /// A client that waited too long is told that nothing was applied.
     TimeoutIsNotApplied,
-    /// A read is ordered among its session's writes although those writes were already sent.
+    /// A pipelined read is attached to a batch of its session's writes although those writes were
+    /// already sent.
     ReadPlacedTooLate,
     /// A node registers its blocked clients with a new leader before it knows which elements the
     /// old leader popped for them.
@@ -75,52 +76,63 @@ bugs! {
     SnapshotKeepsCaches,
     /// Clients keep their caches although their node is cut off and may have missed writes.
     CutOffKeepsCaches,
-    /// A watch "from now" starts at the revision of its node, which may be behind.
+    /// An etcd watch without a start revision starts at its node's local revision, which may be
+    /// behind the cluster's.
     WatchWithoutBarrier,
     /// A watcher silently skips changes that were compacted.
     WatchSkipsCompacted,
     /// A watcher gets only the first change of a revision.
     WatchSplitsRevisions,
-    /// A watcher that catches up gets no previous values.
+    /// An etcd watcher that catches up on past events gets them without their previous values.
     PassWithoutPrevKv,
     /// A requested progress notification is sent while a watcher is still behind.
     ProgressBeforeEvents,
     /// A lagging node sends a progress notification below a watcher's start revision.
     ProgressBelowStart,
-    /// A step of the lease clock counts the time of the steps before it again.
+    /// When the leader advances the clock that expires etcd leases, it adds time that earlier
+    /// advances have already counted.
     LeaseClockCountsAgain,
     /// A leader answers any member's read index request immediately, even if the two members do not
     /// form a quorum.
     AnyAskerConfirms,
-    /// The answer to a read request also serves the requests that were sent after it.
+    /// A follower uses the response to one read index request also for the requests that it sent
+    /// later.
     AnswerServesLaterReads,
     /// A follower commits up to the announced index without checking the term of its entry there.
     CommitWithoutTerm,
-    /// A read of many keys between pipelined writes sees the state after their whole entry.
+    /// A read of many keys between pipelined writes sees the state after the whole log entry,
+    /// including the writes that follow the read.
     ViewTakenLate,
-    /// A blocked client's pop that shares an entry with the push is not marked as in progress.
+    /// A blocked client's pop that is in the same log entry as the push is not marked as in
+    /// progress, so the leader can propose the pop again.
     CarriedTwice,
-    /// Blocked clients' pops are added without a trial run after a push that may leave no element.
+    /// The leader adds blocked clients' pops to a log entry after a push that may leave no element,
+    /// without first executing the push to check.
     PushInDoubtIsSure,
-    /// Blocked clients' pops are added without a trial run after several writes in a transaction.
+    /// The leader adds blocked clients' pops to a log entry after a transaction with several writes
+    /// to their keys, without first executing the transaction to check that an element remains.
     TransactionIsSure,
-    /// The next entry overtakes blocked clients whose pops did not fit into the entry of the push.
+    /// New requests overtake the blocked clients whose pops did not fit into the log entry of the
+    /// push.
     LeftClientsOvertaken,
     /// A blocked client's pop is refused because earlier requests in its entry used up the memory.
     AttemptRefusedBehindPush,
-    /// An entry can't end within a forwarded batch.
+    /// The leader never splits a batch of writes that a follower has forwarded across log entries.
     BatchCannotEnd,
     /// A request may grow the data beyond the hard memory limit.
     CeilingIgnored,
-    /// A member treats the remainder of a partly applied forwarded batch as lost.
+    /// If only the first part of a batch of writes that a follower forwarded is applied, the
+    /// follower treats the rest as lost.
     RestOfBatchLost,
-    /// Delayed appends to a slower follower wait for the heartbeat, although a commit is overdue.
+    /// The leader keeps delaying appends to a slower follower until the next heartbeat, although a
+    /// commit is overdue.
     OverdueBundleWaits,
     /// A follower that the quorum does not need also writes its log on the event loop.
     SpareWritesOnLoop,
-    /// A reused script VM runs a cached function although the function was replaced.
+    /// A reused Lua VM runs its cached copy of a function although the function was replaced.
     KeptVmRunsOldFunction,
-    /// A snapshot resumes after the pieces that were sent, not after those that have arrived.
+    /// An interrupted snapshot transfer resumes after the pieces that were sent, not after the
+    /// pieces that have arrived.
     ResumeSkipsLostPieces,
     /// One membership change demotes a voter, and a separate change promotes its replacement.
     SwapInTwoSteps,
@@ -130,9 +142,11 @@ bugs! {
     LogCutBeforeArchive,
     /// A restore ends early where a file of the archive is missing.
     MissingFileIgnored,
-    /// A restored cluster's revision jump starts at the restore target, not at the archive's end.
+    /// A restore computes the cluster's new, higher revision from the restore target instead of the
+    /// archive's end, so revisions may be reused.
     JumpFromTarget,
-    /// The router sends some commands to the wrong shard. That alone must do no harm.
+    /// The router sends some commands to the wrong shard. The shards must reject those commands, so
+    /// that clients see no wrong result.
     Misroutes,
     /// The router misroutes commands, and a shard applies writes to slots that it does not own.
     MisroutedWriteApplied,
@@ -142,7 +156,8 @@ bugs! {
     LostShardKeepsInstance,
     /// The root group removes a node that is still a voter in a shard.
     RemovalIgnoresShards,
-    /// The root group removes a node based on a shard member's possibly stale view.
+    /// The root group removes a node based on a possibly stale list of a shard's voters, without
+    /// confirmation from the shard's leader.
     RemovalOnStaleShard,
     /// A shard's leader changes its membership based on a possibly stale view of the root group.
     RemovalOnStaleRoot,
@@ -167,37 +182,46 @@ bugs! {
     SetsChangePlaces,
     /// A command that the router retries overtakes an earlier command of its session and slot.
     RepeatOvertakes,
-    /// A multi-shard write is reported as not applied although only one part was rejected.
+    /// A multi-shard write is reported as not applied although only one of its shards rejected it.
     PartIsNotApplied,
-    /// A group applies writes without checking that it owns their slots, even after SPLIT.
+    /// A group applies writes without checking that it owns their slots, even after a shard split.
     NoCheckAtApply,
     /// A read does not wait for an earlier membership change, which may be a shard split.
     ReadOvertakesSplit,
-    /// The learners of a split take one more entry of the parent before they fork.
+    /// The learners of a shard split accept one more entry from the parent group before they start
+    /// the child group.
     ForkOneEntryLate,
-    /// The parent takes its slots back when the child takes long to begin.
+    /// In a shard split, the parent group takes its hash slots back if the child group is slow to
+    /// start.
     SlotsBackAfterTimeout,
-    /// The parent removes the child's keys before the split has ended.
+    /// In a shard split, the parent group deletes its copy of the child's keys before the split has
+    /// ended.
     RemovalBeforeSplitEnds,
-    /// A member that has a node number but no snapshot never repeats its join request.
+    /// A member that has a node ID, but has not received a snapshot with the member list, never
+    /// repeats its join request.
     NoCheckInWithoutTable,
-    /// The learner of a split that has not forked ignores the reply that it was removed.
+    /// A learner in a shard split that has not switched to the child group yet ignores the reply
+    /// that it was removed.
     UnforkedIgnoresRemoval,
     /// A shard promotes its new voter first, and demotes the old voter in a later change.
     ShardPromotesFirst,
-    /// No node checks that every group has a member with the archive's location.
+    /// No node checks that every Raft group has a member on which the archive location is
+    /// configured.
     CoverageUnchecked,
-    /// A shard that has given a namespace away accepts requests with an older version.
+    /// A shard that has handed a namespace to another shard accepts requests that were routed with
+    /// an older ownership version.
     OldVersionAccepted,
     /// A script may access an undeclared key of another namespace.
     ScriptLeavesNamespace,
-    /// The removal of foreign keys assigns each key to its shortest prefix instead of its longest.
+    /// When a shard deletes the keys that it no longer owns, it determines each key's namespace by
+    /// the shortest matching prefix instead of the longest.
     RemovalByShortestPrefix,
     /// A SCAN of several namespaces continues at the highest of their cursors.
     ScanTakesHighestCursor,
-    /// In a whole namespace, the router does not order a retried request with other requests.
+    /// In a namespace that is stored on a single shard, the router lets a retried request and other
+    /// requests overtake each other.
     RetryOvertakesInNamespace,
-    /// EVICT deletes a key that is no longer in the list of caches.
+    /// EVICT deletes a key that is no longer configured as evictable cache data.
     EvictIgnoresCacheList,
     /// Recovery leaves the keys of a prefix in both the parent and the child of a split.
     RecoveryKeepsPrefixTwice,
@@ -207,11 +231,14 @@ bugs! {
     PopsUnconfirmed,
     /// A blocking pop that is not committed yet times out like any other write.
     PopTimesOutEarly,
-    /// An element whose reply was never written is not returned to its key.
+    /// An element that was popped for a blocked client, but never sent to that client, is not
+    /// pushed back to its key.
     ElementNotReturned,
-    /// An element whose reply was never written is returned twice.
+    /// An element that was popped for a blocked client, but never sent to that client, is pushed
+    /// back twice.
     ElementReturnedTwice,
-    /// A write that fails, as in an election, keeps its part of the admission window.
+    /// A write that fails, for example during an election, never releases its permit, and so keeps
+    /// counting against the limit on writes in progress.
     PermitLeaksAtElection,
     /// A read starts although an earlier write of its session still waits for admission.
     ReadOvertakesWaitingWrite,

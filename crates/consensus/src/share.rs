@@ -1,6 +1,7 @@
 //! Divides a node's resource limits among the replicas that it hosts (`docs/design/memory.md`).
 
-/// The smallest share of a limit. With less, one ordinary entry would fill a queue.
+/// The minimum size of a replica's share of a node-wide limit. With less, one ordinary entry would
+/// fill a queue.
 const BYTES_MIN: usize = 1024 * 1024;
 
 /// An equal fraction of the node's resource limits. In a sharded cluster, each replica (member) on

@@ -46,8 +46,10 @@ pub(crate) struct PendingEntryFetch {
 /// The size limit of the entry cache. The cache keeps applied entries for followers that lag
 /// slightly and, after a restart, entries that are not yet known to be committed.
 const TAIL_BYTES: usize = 32 * 1024 * 1024;
-/// The cache limit for applied entries that no follower is known to need, which a new leader may
-/// have to send. A higher limit would use memory and evict data from the CPU cache.
+/// The cache limit for applied entries that no follower is known to need. A few such entries are
+/// kept because a new leader may have to send them.
+///
+/// A higher limit would use memory and evict data from the CPU cache.
 const SPARE_BYTES: usize = 1024 * 1024;
 /// How many bytes of old entries are read at once.
 const PIECE_BYTES: u64 = 8 * 1024 * 1024;
@@ -118,7 +120,7 @@ impl CachedRaftStorage {
     /// a leader appends a change only after it has applied the one before. A torn write may have
     /// kept both changes, but not the commit index that came with them. A member that used a
     /// configuration from before both changes could win an election with too few votes. So the
-    /// commit index is raised to the last change but one.
+    /// commit index is raised to the second-to-last change.
     pub(crate) fn load(&mut self, known: Index) -> Result<(), GroupError> {
         let end = self.log.borrow().last_index(self.group).next();
         let mut low = known.next().max(Index(self.purged.0 + 1));
@@ -203,7 +205,8 @@ impl CachedRaftStorage {
         self.bytes > 2 * self.bytes_max && self.front() > applied
     }
 
-    /// Evicts entries up to `index`, which are applied and replicated, down to `SPARE_BYTES`.
+    /// Evicts entries up to `index`, which are applied and replicated, until the cache holds at
+    /// most `SPARE_BYTES`.
     pub(crate) fn forget_replicated(&mut self, index: u64) {
         self.forget_up_to(index, SPARE_BYTES);
     }

@@ -26,7 +26,7 @@ pub struct FatalLogError(pub String);
 struct LogWriteHasEntries(bool);
 
 impl Group {
-    /// Processes one batch of pending Raft work, and adds the owner's tasks to `out`. After ticks,
+    /// Processes one batch of pending Raft work, and adds the caller's tasks to `out`. After ticks,
     /// messages, proposals and log completions, call it repeatedly until it returns false.
     ///
     /// # Errors
@@ -72,7 +72,7 @@ impl Group {
     }
 
     /// Submits the snapshot position, entries and hard state in `ready` to the log. Returns the
-    /// write's ticket if Raft must wait for the write to be durable.
+    /// write's ID if Raft must wait for the write to be durable.
     fn write(
         &mut self,
         ready: &mut Ready,
@@ -181,8 +181,8 @@ impl Group {
         });
     }
 
-    /// Handles a completed log write, and sends the messages that waited for it. The log's owner
-    /// must pass every completion to every group that shares the log.
+    /// Handles a completed log write, and sends the messages that waited for it. The caller must
+    /// pass every completion to every group that shares the log.
     ///
     /// # Errors
     /// A write or an fsync failed: the node must stop.
@@ -208,7 +208,7 @@ impl Group {
     /// Notifies raft-rs that the writes of the `Ready` with this `number` are durable.
     fn persisted(&mut self, number: u64) {
         self.raw.on_persist_ready(number);
-        // The owner installed the snapshot in the event loop iteration in which it was accepted.
+        // The caller installed the snapshot in the event loop iteration in which it was accepted.
         // Mark it as applied, or a campaign would look for the entries that it replaced and panic.
         let log = &self.raw.raft.raft_log;
         if let Some(index) = self.installed.take_if(|index| index.0 <= log.persisted)
@@ -256,9 +256,9 @@ impl Group {
         for entry in entries {
             let body = self.body(&entry)?;
             if matches!(body, EntryBody::Change { .. }) {
-                // The commit index is normally written with the next entry, which an idle group
-                // never appends. After a crash, the members would return to the previous
-                // configuration, whose majority may no longer exist.
+                // Persist the commit index of a membership change now. It is normally written with
+                // the next entry, which an idle group never appends. After a crash, the members
+                // would return to the previous configuration, whose majority may no longer exist.
                 self.log.borrow_mut().flush();
             }
             out.committed.push(CommittedEntry {
@@ -267,7 +267,8 @@ impl Group {
                 body,
             });
         }
-        // The owner applies these entries before it makes any other request to the group.
+        // Mark the entries as applied now, because the caller applies them before it calls the
+        // group again.
         self.raw.advance_apply_to(last);
         let raft = &self.raw.raft;
         let members = raft.prs().iter().filter(|_| raft.state == StateRole::Leader);
@@ -403,7 +404,8 @@ impl Group {
 
     /// Returns all other members that are voters, or that an unapplied entry would promote. Returns
     /// `None` while the configuration may be outdated: until the entries that were committed at
-    /// start-up are applied, and while this member waits to fork off in a shard split.
+    /// start-up are applied, and while this member waits to leave for the new group of a shard
+    /// split.
     fn possible_voters(&self) -> Option<Vec<NodeId>> {
         let applied = self.raw.raft.raft_log.applied;
         if applied < self.commit_at_start.0 || self.fork.is_some() {

@@ -5,11 +5,12 @@
 //! anything while it waits for the disk, so it writes directly only when nothing but a commit is
 //! waiting for it.
 //!
-//! Each condition prevents one problem. Local clients would wait for other clients' writes. If the
-//! other voters are no majority, one slow sync would depose the leader. Read rounds would wait for
-//! this disk. A large write or a slow disk would keep the follower unresponsive for too long. If no
-//! follower receives delayed batches of appends, as between regions, all followers may write
-//! directly, so the leader steps down if their disks hang together.
+//! A follower uses the worker thread instead in these cases. It has local clients, which would wait
+//! for other clients' writes. The other voters form no majority without it, so one slow sync would
+//! depose the leader. The leader's reads wait for its heartbeat responses. The write is large or
+//! the disk is slow, so the follower would be unresponsive for too long. One risk remains: if the
+//! leader delays appends to no follower, as between regions, all followers may write directly, and
+//! the leader steps down if their disks hang together.
 
 use raft::StateRole;
 

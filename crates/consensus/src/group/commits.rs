@@ -18,7 +18,8 @@ impl Group {
         self.learned_commit = self.learned_commit.max((term, index));
     }
 
-    /// Raises the commit index to the [announced](Group::learn_commit) one, as far as the log goes.
+    /// Raises the commit index to the [announced](Group::learn_commit) one, but not beyond the last
+    /// local entry.
     pub(super) fn follow_commit(&mut self) {
         let ((term, index), raft) = (self.learned_commit, &mut self.raw.raft);
         if index.0 <= raft.raft_log.committed || raft.state != StateRole::Follower || term.0 == 0 {

@@ -24,7 +24,7 @@ pub struct EntryFetchRequest {
 }
 
 impl Group {
-    /// True when a follower needs a snapshot and no suitable one exists. Reports each request once.
+    /// True when a follower needs a snapshot and no suitable one exists. The call clears the flag.
     pub fn take_snapshot_wanted(&mut self) -> bool {
         self.raw.store().snapshot_wanted.take()
     }
@@ -38,9 +38,9 @@ impl Group {
     pub fn snapshot_made(&mut self, mark: SnapshotMetadata) {
         let store = self.raw.mut_store();
         store.snapshot = Some(mark);
-        // Discard the requests that arrived while the file was written. They would trigger a second
-        // snapshot, which would delete this file. If it is unsuitable, raft-rs requests another
-        // one.
+        // Discard the snapshot requests that raft-rs made while the file was written. They would
+        // trigger a second snapshot, which would delete this file. If this file is unsuitable,
+        // raft-rs requests another snapshot.
         store.snapshot_wanted.set(false);
     }
 
@@ -63,8 +63,8 @@ impl Group {
         let batch = LogBatch { group: self.group, purge, ..LogBatch::default() };
         let mut log = self.log.borrow_mut();
         log.submit(batch).map_err(|error| FatalLogError(error.to_string()))?;
-        // The log deletes segments only after the purge is durable. Flush now, because on a full
-        // disk no later write would do so.
+        // The log deletes segments only after the compaction record is durable. Flush that record
+        // now, because on a full disk no later write would flush it.
         log.flush();
         drop(log);
         self.raw.mut_store().purge(index.0, term.0);
@@ -145,10 +145,11 @@ impl Group {
         self.raw.store().withdraw_fetched();
     }
 
-    /// Reads the entry at `index` for inspection by an operator.
+    /// Reads the entry at `index` for inspection by an operator. Returns `None` if the log does not
+    /// contain the entry, or if the read fails.
     ///
     /// # Errors
-    /// The log has failed, or the entry can't be read.
+    /// Currently none: a failed read also returns `None`.
     pub fn read_log(&self, index: Index) -> Result<Option<LogEntry>, crate::log::LogError> {
         if index < self.first() || index > self.last().0 {
             return Ok(None);

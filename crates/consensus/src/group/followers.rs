@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use super::{Group, GroupRole, ReplicationProgress};
 use crate::{Index, NodeId};
 
-/// A member counts as caught up if its lag is within both of these limits, however slow its disk
-/// is. With a larger lag, a slow link would delay writes once the member becomes a voter.
+/// A member counts as caught up if it lags by fewer than `NEAR_ENTRIES` entries and at most
+/// `NEAR_BYTES` bytes, however slow its disk is.
+///
+/// With a larger lag, a slow link would delay writes once the member becomes a voter.
 const NEAR_ENTRIES: u64 = 256;
 const NEAR_BYTES: u64 = 256 * 1024;
 
@@ -32,7 +34,8 @@ impl FollowerTracker {
 }
 
 impl Group {
-    /// Advances the followers' silence counters by one tick, and samples the last log index.
+    /// Counts one more tick since each follower's last heartbeat response, and periodically samples
+    /// the last log index.
     pub(super) fn tick_followers(&mut self) {
         if self.role() != GroupRole::Leader {
             self.followers = FollowerTracker::default();

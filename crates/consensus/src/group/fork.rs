@@ -25,32 +25,36 @@ use crate::log::LogEntry;
 use crate::planted::{self, Planted};
 use crate::{Index, Term, message};
 
-/// A child group's terms start at the next multiple of this value. A group would need years to hold
-/// even half as many elections.
+/// The terms of a group that a shard split creates start at the first multiple of this value above
+/// the parent group's term. A group would need years to hold even half as many elections.
 pub const TERMS_APART: u64 = 1_000_000_000;
 
 impl Term {
-    /// Returns the term of the FORK entry that follows a SPLIT entry of this term.
+    /// Returns the term of a child group's first entry (FORK), if the parent group's entry that
+    /// split the shard (SPLIT) has this term.
     #[must_use]
     pub fn of_fork(self) -> Self {
         Self((self.0 / TERMS_APART + 1).saturating_mul(TERMS_APART))
     }
 }
 
-/// True if `earlier` is a term of the parent, and `later` one of its child.
+/// True if the terms are so far apart that a shard split lies between them: `earlier` belongs to
+/// the parent group, and `later` to the child group.
 #[inline]
 pub(super) fn is_fork_between(earlier: u64, later: u64) -> bool {
     later.saturating_sub(earlier) > TERMS_APART / 2
 }
 
-/// The state of a learner in a shard split, until it has applied the FORK entry.
+/// The state of a learner in a shard split, until it has applied the child group's first entry
+/// (FORK).
 #[derive(Debug)]
 pub(super) struct SplitLearnerState {
-    /// The context prefix that identifies the SPLIT entry.
+    /// The prefix of the context of SPLIT, the membership change entry that splits the shard.
     split: Bytes,
     /// The index and term of each SPLIT entry seen so far. Each leader proposes at most one.
     seen: BTreeSet<(Index, Term)>,
-    /// A vote request for the child's first election that arrived before this learner forked.
+    /// A vote request for the child's first election that arrived before this learner switched to
+    /// the child group.
     early_vote: Option<Message>,
 }
 
@@ -79,8 +83,9 @@ impl Group {
                 fork.note(&message::from_log(&entry)?);
             }
         }
-        // Only this member's own fork sets that term, so SPLIT is committed. A torn write kept the
-        // term but lost FORK and the commit index, which the parent can no longer send.
+        // This member has the child group's first term only if it has already appended FORK, so
+        // SPLIT is committed. A torn write kept the term but lost FORK and the commit index, which
+        // the parent group can no longer send.
         if !fork.seen.is_empty() && self.term() == term.of_fork() {
             self.raw.raft.raft_log.commit_to(last.0);
         }
@@ -88,15 +93,16 @@ impl Group {
         Ok(())
     }
 
-    /// Filters `message` for a learner that has not forked yet: removes the parent's entries after
-    /// SPLIT, and returns `None` for a vote request in the child's first election.
+    /// Filters `message` for a learner that has not switched to the child group yet: removes the
+    /// parent's entries after SPLIT, and returns `None` for a vote request in the child's first
+    /// election.
     #[cold]
     pub(super) fn before_fork(&mut self, mut message: Message) -> Option<Message> {
         let Some(fork) = &mut self.fork else { return Some(message) };
         let (raft, kind) = (&self.raw.raft, message.get_msg_type());
         // After adopting the child's term, this learner would ignore the parent. That is safe only
-        // once the child has had a leader: a majority has then forked, and can send the missing
-        // entries.
+        // once the child has had a leader: a majority has then switched to the child group, and can
+        // send the missing entries.
         if matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
             && is_fork_between(raft.term, message.term)
             && message.log_term.is_multiple_of(TERMS_APART)
@@ -121,8 +127,10 @@ impl Group {
         Some(message)
     }
 
-    /// Appends FORK at `index`, unless the log already has it. SPLIT, the preceding entry, must be
-    /// committed. FORK is identical on all members of the child, so it is committed immediately.
+    /// Appends the child group's first entry (FORK) at `index`, unless the log already has it.
+    ///
+    /// The preceding entry, which splits the shard (SPLIT), must be committed. FORK is identical on
+    /// all members of the child, so it is committed immediately.
     ///
     /// # Errors
     /// `change` is malformed, or the log does not have SPLIT.
@@ -146,7 +154,7 @@ impl Group {
         appended.map(drop).ok_or_else(|| GroupError::Raft(format!("no entry before {index}")))
     }
 
-    /// Switches from the parent's members to the child's.
+    /// Replaces the parent group's membership with the child group's voters, which `change` names.
     pub(super) fn apply_fork(&mut self, change: &ConfigurationChange) -> MembershipConfig {
         let before = self.configuration();
         let voters = before.after(change).voters;
@@ -155,8 +163,8 @@ impl Group {
         self.jump(&Vec::from_iter(promotions.chain(parents.map(MemberChange::Remove))))
     }
 
-    /// Completes the fork after the owner has applied FORK or a later snapshot of the child. The
-    /// voter with the lowest ID then campaigns.
+    /// Completes the switch to the child group, after the caller has applied the child's first
+    /// entry (FORK) or a later snapshot of the child. The voter with the lowest ID then campaigns.
     pub fn forked(&mut self, now: Mono) {
         let Some(fork) = self.fork.take() else { return };
         let (term, is_first) =

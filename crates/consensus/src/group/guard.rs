@@ -18,7 +18,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use crate::{Index, NodeId, Term};
 
-/// raft-rs marks the vote requests of a leadership transfer with this.
+/// The context with which raft-rs marks the vote requests of a leadership transfer.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
 /// The highest entry that recovery may have truncated after this member acknowledged it.
@@ -35,7 +35,7 @@ pub struct PossiblyLostEntry {
 pub enum NoCampaignReason {
     /// Recovery truncated log entries that the member may have acknowledged.
     InDoubt,
-    /// The group's owner has not allowed campaigns: see [`super::Group::set_may_lead`].
+    /// The caller has not allowed campaigns: see [`super::Group::set_may_lead`].
     MayNotLead,
 }
 
@@ -119,12 +119,12 @@ impl ElectionGuard {
         }
     }
 
-    /// Ends the doubt about truncated entries if the local log, which ends at `own`, has every
-    /// committed entry. Either a leader has replicated up to the possibly lost entry, or all other
-    /// voters have reported their logs and none is ahead of ours. (It is not enough that no report
-    /// reaches the possibly lost entry, because that entry is only an upper bound and probably too
-    /// high.) `others` lists all possible voters, or is `None` while they are unknown. Returns true
-    /// if this call ended the doubt.
+    /// Lifts the voting restriction that recovery imposed by truncating entries, if the local log,
+    /// which ends at `own`, has every committed entry. Either a leader has replicated up to the
+    /// possibly lost entry, or all other voters have reported their logs and none is ahead of ours.
+    /// (It is not enough that no report reaches the possibly lost entry, because that entry is only
+    /// an upper bound and probably too high.) `others` lists all possible voters, or is `None`
+    /// while they are unknown. Returns true if this call lifted the restriction.
     pub(super) fn settle(&mut self, own: (Term, Index), others: Option<&[NodeId]>) -> bool {
         let Some(doubt) = self.doubt else { return false };
         let reports = others.and_then(|others| {

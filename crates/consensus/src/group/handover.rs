@@ -15,8 +15,8 @@ use super::Group;
 #[derive(Debug)]
 pub(super) struct DeferredLeaderTransfer {
     message: Message,
-    /// Ticks until the request expires. A later campaign would disrupt a leader that resumed
-    /// writes.
+    /// Ticks until the transfer request expires. A later campaign would disrupt a leader that
+    /// resumed writes.
     ticks_left: u32,
 }
 
@@ -42,7 +42,8 @@ impl Group {
         });
     }
 
-    /// Replays the saved request once all committed entries are applied, unless a campaign began.
+    /// Replays the saved leadership transfer request once all committed entries are applied, unless
+    /// a campaign began.
     #[cold]
     pub(super) fn follow_order(&mut self) {
         if self.has_unapplied() {

@@ -57,8 +57,8 @@ impl Group {
         Ok(place)
     }
 
-    /// True while the log contains an unapplied membership change, or the second step of a change
-    /// will follow automatically.
+    /// True on a leader whose log may contain an unapplied membership change. A new leader assumes
+    /// so until it has applied all entries that preceded its election.
     pub fn is_changing(&self) -> bool {
         self.raw.raft.has_pending_conf()
     }
@@ -101,9 +101,10 @@ impl Group {
         progress.filter(|(_, it)| it.recent_active).map(|(id, _)| NodeId(*id)).collect()
     }
 
-    /// Saves the active members from `before` a tick if the tick cleared their flags, which raft-rs
-    /// does once per election timeout. Otherwise all members would appear unreachable until the
-    /// next heartbeat, and a membership change would be refused for lack of a majority.
+    /// Remembers `before`, the members that were active before a tick, if the tick cleared their
+    /// `recent_active` flags, which raft-rs does once per election timeout. Otherwise all members
+    /// would appear unreachable until the next heartbeat, and a membership change would be refused
+    /// for lack of a majority.
     pub(super) fn keep_answered(&mut self, before: Vec<NodeId>) {
         let now = self.answering();
         if self.role() != GroupRole::Leader || before.iter().any(|node| !now.contains(node)) {
@@ -136,7 +137,7 @@ impl Group {
         self.guard.report(from, (last.1, last.0));
     }
 
-    /// Sets whether this node may request votes, which it initially may not. The owner allows it
+    /// Sets whether this node may request votes, which it initially may not. The caller allows it
     /// once the node's wall clock is known to be close to the majority's clocks.
     pub fn set_may_lead(&mut self, may_lead: bool) {
         self.guard.may_lead = may_lead;

@@ -20,10 +20,12 @@ use crate::observer::FaultInjectionPoint;
 use crate::planted::{self, Planted};
 use crate::{Index, NodeId, Term};
 
-/// One in this many read rounds contacts all members, to detect a member that has become faster.
+/// One in this many leadership checks for reads (read rounds) contacts all members, to detect a
+/// member that has become faster.
 const ASK_ALL_ROUNDS: u64 = 256;
 
-/// Selects the followers that receive the heartbeat of a read round.
+/// Selects the followers that receive the heartbeat with which the leader confirms its leadership
+/// for reads (a read round).
 #[derive(Debug, Default)]
 pub(super) struct ReadQuorumSelector {
     /// Members ordered by their last timely response, most recent first.
@@ -33,7 +35,8 @@ pub(super) struct ReadQuorumSelector {
 }
 
 impl ReadQuorumSelector {
-    /// Selects the recipients for round `number`: `askers`, plus enough voters to form a quorum.
+    /// Selects the recipients of heartbeat round `number`: `askers`, the members that wait for a
+    /// read index, plus enough voters to form a quorum.
     fn choose(
         &mut self,
         number: u64,
@@ -97,9 +100,10 @@ impl Group {
     }
 
     /// True if a read index request from `asker`, which reported `term` as its current term, can be
-    /// answered with the commit index without a read round. The request was sent after its reads
-    /// began, so if `asker` and this node form a quorum, no later term had a leader at that time
-    /// (`docs/design/replication.md`).
+    /// answered with the commit index without a heartbeat round.
+    ///
+    /// The request was sent after its reads began, so if `asker` and this node form a quorum, no
+    /// later term had a leader at that time (`docs/design/replication.md`).
     pub fn is_confirmed_by(&self, asker: NodeId, term: Term) -> bool {
         let configuration = self.raw.store().configuration();
         let is_quorum = configuration.has_quorum(|node| node == self.node || node == asker)
@@ -107,10 +111,12 @@ impl Group {
         is_quorum && term == self.term() && self.can_read()
     }
 
-    /// Starts a read round at `now` and returns its number, or `None` if [`Group::can_read`] is
-    /// false. The round always contacts `askers`, because they wait for its heartbeat. The result
-    /// appears in [`GroupOutput::reads`], unless this node loses leadership first, which
-    /// [`GroupOutput::role_changed`] reports.
+    /// Starts a read round (a heartbeat that confirms leadership) at `now` and returns its number,
+    /// or `None` if [`Group::can_read`] is false.
+    ///
+    /// The round always contacts `askers`, the members that wait for its heartbeat to serve their
+    /// own reads. The result appears in [`GroupOutput::reads`], unless this node loses leadership
+    /// first, which [`GroupOutput::role_changed`] reports.
     pub fn start_round(&mut self, now: Mono, askers: &[NodeId]) -> Option<u64> {
         if planted::is(Planted::ReadBeforeOwnTermCommit) && !self.can_read() {
             return self.start_round_too_early(now);
@@ -151,7 +157,8 @@ impl Group {
         Some(number)
     }
 
-    /// True when the lease allows a read at the present commit index.
+    /// True if the leader's lease is valid at `now`, so that it may serve a read at its commit
+    /// index without contacting a quorum.
     pub fn lease_holds(&self, now: Mono) -> bool {
         if planted::is(Planted::LeaseByTicks) {
             return self.can_read() && self.raw.raft.in_lease();

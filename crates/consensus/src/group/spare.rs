@@ -1,5 +1,5 @@
 //! Identifies the followers that commits do not depend on. A quorum needs only the fastest
-//! followers, so the group's owner may delay and batch appends to the others: see
+//! followers, so the caller may delay and batch appends to the others: see
 //! [`super::OutgoingMessage::may_wait`].
 
 use raft::eraftpb::{Message, MessageType};
@@ -9,8 +9,8 @@ use super::{Group, OutgoingMessage};
 use crate::{Index, NodeId};
 
 impl Group {
-    /// Marks the sender of an append response as spare if a quorum already had the acknowledged
-    /// entries. Call it before raft-rs processes `message`.
+    /// Marks the sender of an append response as not needed for commits, if a quorum already had
+    /// the acknowledged entries. Call it before raft-rs processes `message`.
     pub(super) fn note_acknowledged(&mut self, message: &Message) {
         let raft = &self.raw.raft;
         let has = |node: u64| raft.prs().get(node).is_some_and(|it| it.matched >= message.index);
@@ -29,7 +29,7 @@ impl Group {
     }
 
     /// Returns the leader's commit index and last locally durable index, or `None` on other
-    /// members. The entries between the two wait only for followers.
+    /// members. The entries between the two need only followers' acknowledgements to be committed.
     pub fn awaits_followers(&self) -> Option<(Index, Index)> {
         let raft = &self.raw.raft;
         let (commit, own) = (Index(raft.raft_log.committed), Index(raft.raft_log.persisted));

@@ -1,13 +1,12 @@
-//! Manages the ballast file, which reserves disk space. The log truncates this file when the disk
-//! is so full that even a write to a preallocated segment fails.
+//! Manages the emergency space file (`ballast`), which reserves disk space. The log truncates this
+//! file when the disk is so full that even a write to a preallocated segment fails.
 //!
 //! Some file systems share blocks between copies of a file (after `cp -a` of the data directory, or
 //! a snapshot of the volume). A write to a shared block needs a new block, so on a full disk it
 //! fails even in preallocated space. The node could then write no vote, and no leader could be
 //! elected. The log therefore keeps a file that only occupies space, and truncates it in this case.
-//! An empty ballast file means, even after a restart, that the disk is full and that preallocated
-//! space is unreliable. Until the file can be refilled, the log writes only votes and similar small
-//! records.
+//! An empty file means, even after a restart, that the disk is full and that preallocated space is
+//! unreliable. Until the file can be refilled, the log writes only votes and similar small records.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,17 +14,18 @@ use std::sync::Arc;
 
 use quorate_env::{Disk, OpenMode};
 
-/// The ballast file's name. Older versions ignore the file, because it is not a segment name.
+/// The name of the file that reserves emergency disk space. Older versions ignore the file, because
+/// its name is not a segment name.
 const FILE: &str = "ballast";
 
-/// Whether the ballast file currently reserves disk space.
+/// Whether the emergency space file currently reserves disk space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EmergencySpaceState {
-    /// The ballast file does not exist yet. The disk may have been full from the start.
+    /// The emergency space file does not exist yet. The disk may have been full from the start.
     Missing,
-    /// The ballast file occupies its reserved disk space.
+    /// The emergency space file occupies its reserved disk space.
     Full,
-    /// The ballast file was truncated to free its disk space.
+    /// The emergency space file was truncated to free its disk space.
     Empty,
 }
 
@@ -38,8 +38,8 @@ pub(super) struct EmergencySpaceFile {
 }
 
 impl EmergencySpaceFile {
-    /// Determines the state of the ballast file in `dir`. `bytes` is the space that it should
-    /// reserve.
+    /// Determines the state of the emergency space file in `dir`. `bytes` is the space that it
+    /// should reserve.
     pub(super) fn find(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> io::Result<Self> {
         let path = dir.join(FILE);
         let state = match disk.exists(&path)? {
@@ -50,7 +50,7 @@ impl EmergencySpaceFile {
         Ok(Self { disk, path, bytes, state })
     }
 
-    /// Creates or refills the ballast file. On failure, the file's state is unchanged.
+    /// Creates or refills the emergency space file. On failure, the file's state is unchanged.
     pub(super) fn fill(&mut self) -> io::Result<()> {
         let mode = if self.state == EmergencySpaceState::Missing {
             OpenMode::CreateNew
@@ -68,7 +68,7 @@ impl EmergencySpaceFile {
         filled
     }
 
-    /// Truncates the ballast file to free its disk space.
+    /// Truncates the emergency space file to free its disk space.
     pub(super) fn empty(&mut self) -> io::Result<()> {
         let file = self.disk.open(&self.path, OpenMode::Write)?;
         file.set_len(0)?;

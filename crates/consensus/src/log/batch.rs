@@ -1,5 +1,5 @@
-//! Defines the unit of submission to the log: a batch of entries, hard state and purge points that
-//! belong to one group.
+//! Defines the unit of submission to the log: a batch of entries, hard state and compaction indexes
+//! that belong to one group.
 
 use bytes::Bytes;
 
@@ -32,7 +32,8 @@ pub struct HardState {
     pub commit: Index,
 }
 
-/// One group's changes, in the order in which they take effect: reset, entries, hard state, purge.
+/// One group's changes to the log. They take effect in this order: reset to a snapshot, appended
+/// entries, hard state, compaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogBatch {
     /// The Raft group to which the changes apply.

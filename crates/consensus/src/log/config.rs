@@ -22,8 +22,8 @@ pub struct LogConfig {
     /// This Raft member's share of the process-wide limits, which scales the usual segment size.
     pub share: ReplicaResourceShare,
     /// The preallocated space that new proposals must leave free, so that votes, terms, commit
-    /// indexes and purge points can be written on a full disk. At most an eighth of a segment is
-    /// reserved.
+    /// indexes and compaction records can be written on a full disk. At most an eighth of a segment
+    /// is reserved.
     pub reserve_bytes: u64,
     /// How long the log waits on a full disk before it retries an allocation or a write.
     pub retry_after: Duration,

@@ -35,7 +35,7 @@ impl ZeroFillProgress {
     }
 }
 
-/// A draft: a new segment file that is not completely filled with zeros yet.
+/// A new segment file that is not completely filled with zeros yet.
 pub(super) struct UnfinishedSegment {
     segment: OpenSegment,
     filled_bytes: u32,

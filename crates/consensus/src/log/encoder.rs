@@ -49,7 +49,8 @@ impl Encoder {
         self.bytes
     }
 
-    /// Adds a group's state, at the start of a segment.
+    /// Adds a record with a group's hard state and log bounds. Each segment starts with one per
+    /// group.
     pub(super) fn state(&mut self, group: GroupId, state: &GroupMetadata) {
         let (header, data) = state.record(group);
         self.push(header, &data);

@@ -61,7 +61,7 @@ pub enum LogError {
         /// The lock file.
         file: PathBuf,
     },
-    /// The settings contradict each other.
+    /// A log setting is out of range, or contradicts another setting.
     #[error("log settings: {0}")]
     Config(String),
     /// Compaction has removed the requested entry, so the caller must send a snapshot instead.
@@ -127,7 +127,7 @@ pub enum SubmitError {
     Order {
         /// The Raft group to which the entry belongs.
         group: GroupId,
-        /// The first entry out of order.
+        /// The first index in the batch that is out of sequence.
         index: Index,
     },
     /// A write or an fsync has failed, so the node must stop and restart.

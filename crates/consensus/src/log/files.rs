@@ -13,8 +13,8 @@ use super::error::{IoErrorContext, LogError};
 use super::manifest::{MANIFEST, Manifest, SEGMENTS_MAX};
 use super::segment::{self, OpenSegment, SegmentDescriptor};
 
-/// The file worker, which manages the segment files, the manifest and the ballast file. This value
-/// moves to a worker thread with each job, and moves back with the result.
+/// The file worker, which manages the segment files, the manifest and the emergency space file.
+/// This value moves to a worker thread with each job, and moves back with the result.
 pub(super) struct SegmentFileWorker {
     disk: Arc<dyn Disk>,
     rng: Arc<dyn Rng>,
@@ -25,7 +25,7 @@ pub(super) struct SegmentFileWorker {
     ballast: EmergencySpaceFile,
     /// The next segment, while it is only partly filled with zeros.
     draft: Option<UnfinishedSegment>,
-    /// The last attempt to create a segment failed because too many files are open.
+    /// True if the last attempt to create a segment failed because too many files are open.
     short_of_files: bool,
 }
 
@@ -44,22 +44,23 @@ pub(super) struct SegmentFileJob {
     pub(super) seal: Vec<(u64, u32)>,
     /// The ids of the segments to remove.
     pub(super) remove: Vec<u64>,
-    /// No write is waiting for the file worker, so it may throttle the removal of segments.
+    /// True if no log write is waiting for the file worker, which may then throttle the removal of
+    /// segments.
     pub(super) is_gentle: bool,
     /// The size of the next segment, and the offset up to which this job zero-fills it.
     pub(super) create: Option<ZeroFillProgress>,
     /// The id of an unused spare segment that is too small, and that the new segment replaces.
     pub(super) replaces: Option<u64>,
-    /// Whether to refill or empty the ballast file.
+    /// Whether to refill or empty the file that reserves emergency disk space.
     pub(super) ballast: Option<EmergencySpaceAction>,
 }
 
-/// An operation on the ballast file, which reserves disk space for emergencies.
+/// An operation on the file that reserves disk space for emergencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EmergencySpaceAction {
-    /// Create or refill the ballast file, if the disk has space.
+    /// Create or refill the emergency space file, if the disk has space.
     Fill,
-    /// Truncate the ballast file to free its space.
+    /// Truncate the emergency space file to free its space.
     Empty,
 }
 
@@ -87,7 +88,7 @@ impl SegmentFileWorker {
         }
     }
 
-    /// Returns whether the ballast file currently reserves disk space.
+    /// Returns whether the emergency space file currently reserves disk space.
     pub(super) fn ballast(&self) -> ballast::EmergencySpaceState {
         self.ballast.state
     }
@@ -108,8 +109,8 @@ impl SegmentFileWorker {
         &self.manifest.segments
     }
 
-    /// Applies `revision`. Returns the new segment, if the disk had space and the segment is
-    /// complete.
+    /// Performs the file changes in `revision`. Returns the new segment, if the disk had space and
+    /// the segment is complete.
     ///
     /// # Errors
     /// A write or an fsync has failed. The disk's content is unknown until the next recovery.
@@ -117,7 +118,7 @@ impl SegmentFileWorker {
         &mut self,
         revision: &SegmentFileJob,
     ) -> Result<Option<OpenSegment>, LogError> {
-        // Empty the ballast file first, because a log write is waiting for its space.
+        // Empty the emergency space file first, because a log write is waiting for its space.
         if revision.ballast == Some(EmergencySpaceAction::Empty) {
             self.handle_ballast(EmergencySpaceAction::Empty);
         }

@@ -9,7 +9,7 @@ use super::segment::{SegmentDescriptor, Segments};
 use super::state::{GroupMetadata, PossibleEntryLoss};
 use crate::id::{Index, Term};
 
-/// The index never shrinks its allocation below this number of entries.
+/// The in-memory entry index never shrinks its allocation below this number of entries.
 const SLOTS_KEPT: usize = 1 << 20;
 
 /// The term, size and position of one entry. Segment zero means that the entry was submitted but
@@ -29,7 +29,7 @@ pub(super) struct IndexedEntry {
 }
 
 impl IndexedEntry {
-    /// The entry's position.
+    /// Returns the segment and offset of the entry's record.
     pub(super) fn at(&self) -> Position {
         Position { segment: self.segment, offset: self.offset }
     }
@@ -42,11 +42,12 @@ impl IndexedEntry {
 /// The in-memory state and entry positions of one Raft group.
 #[derive(Debug)]
 pub(super) struct GroupEntryIndex {
-    /// The state after all submitted batches.
+    /// The group's hard state and log bounds after all submitted batches.
     pub(super) state: GroupMetadata,
-    /// The state after all batches that have been assigned a position in a segment.
+    /// The group's hard state and log bounds after all batches that have been assigned a position
+    /// in a segment. Batches that are still queued are not included.
     pub(super) placed: GroupMetadata,
-    /// The index of the first slot (or of the next entry, when there is none).
+    /// The log index of the first entry in `slots`, or of the next entry if `slots` is empty.
     first: Index,
     slots: VecDeque<IndexedEntry>,
     bytes_end: u64,
@@ -211,8 +212,8 @@ impl GroupEntryIndex {
         self.first = index.next();
     }
 
-    /// Records that entries up to `doubt` may have been lost. If a doubt already exists, the higher
-    /// index and the higher term are kept.
+    /// Records that entries up to `doubt` may have been lost. If a possible loss is already
+    /// recorded, the higher index and the higher term are kept.
     pub(super) fn raise_doubt(&mut self, doubt: PossibleEntryLoss) {
         let known = self.state.doubt.unwrap_or(doubt);
         self.state.doubt = Some(PossibleEntryLoss {
@@ -238,6 +239,6 @@ impl GroupEntryIndex {
 pub(super) struct LiveEntryCountUpdater<'a> {
     /// The segments whose counts of live entries are updated.
     pub(super) segments: &'a mut Segments,
-    /// The ticket of the batch that caused the change, or zero during recovery.
+    /// The `LogWriteId` of the batch that caused the change, or zero during recovery.
     pub(super) batch: u64,
 }

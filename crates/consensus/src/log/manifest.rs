@@ -38,16 +38,19 @@ const _: () = assert!(FIXED_BYTES + SEGMENTS_MAX * SEGMENT_BYTES <= SLOT_BYTES);
 /// The list of the log's segments, as stored in the manifest file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Manifest {
-    /// A version number that increases with each change, and identifies the newer slot.
+    /// A version number that increases with each change, and identifies the newer of the file's two
+    /// copies of the list.
     pub(super) sequence: u64,
     /// All segments of the log, sorted by id.
     pub(super) segments: Vec<SegmentDescriptor>,
-    /// The slot that was loaded. It must not be overwritten until the other slot is durable.
+    /// Which of the file's two copies of the list (slots) was loaded. That copy must not be
+    /// overwritten until the other copy is durable.
     pub(super) slot: usize,
 }
 
 impl Manifest {
-    /// Encodes the manifest as the content of one slot.
+    /// Encodes the manifest as the content of one slot. The file has two slots, each with a full
+    /// copy.
     pub(super) fn encode(&self) -> Vec<u8> {
         let count = u32::try_from(self.segments.len()).unwrap_or(u32::MAX);
         let mut body = Vec::with_capacity(SLOT_BYTES);
@@ -70,7 +73,8 @@ impl Manifest {
         out
     }
 
-    /// Decodes one slot. Returns `None` if the slot is torn or corrupt.
+    /// Decodes one of the file's two copies of the manifest. Returns `None` if that copy is torn or
+    /// corrupt.
     pub(super) fn decode(file: &Path, slot: &[u8]) -> Result<Option<Self>, LogError> {
         let checked = || {
             let length = u32_at(slot, 12)? as usize;
@@ -157,7 +161,8 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Writes and syncs both slots of the manifest file, which is open as `handle`.
+    /// Writes and syncs both copies of the segment list in the manifest file, which is open as
+    /// `handle`.
     pub(super) fn store(&mut self, handle: &dyn DiskFile, file: &Path) -> Result<(), LogError> {
         self.sequence += 1;
         let slot = self.encode();

@@ -39,12 +39,13 @@ use crate::id::GroupId;
 /// Once this many bytes are queued, the batches are written even if none has `sync: true`.
 const LAZY_BYTES_MAX: u64 = 64 * 1024;
 
-/// The maximum size of a write on the caller's thread. During a larger write, that thread has
-/// enough entries to apply, so it should not block.
+/// The maximum size of a write on the caller's thread. A larger write indicates that the caller has
+/// many entries to apply meanwhile, so its thread should not block.
 const HERE_BYTES_MAX: u32 = 4 * 1024;
 /// The caller's thread may write only if most recent writes took less than this time.
 const HERE_USUAL_TIME: Duration = Duration::from_millis(5);
-/// After a write this slow, only the worker thread writes until that sample leaves the history.
+/// After a write this slow, all writes run on the worker thread until the slow write has dropped
+/// out of the recent latency samples.
 const HERE_WORST_TIME: Duration = Duration::from_millis(100);
 
 type EntryIndexByGroup = BTreeMap<GroupId, GroupEntryIndex>;
@@ -126,7 +127,8 @@ pub(super) struct WriteQueue {
     /// because the disk is full.
     short_of_files: bool,
     ballast: ballast::EmergencySpaceState,
-    /// The earliest time for the next attempt to refill the ballast file.
+    /// The earliest time for the next attempt to refill the file that reserves emergency disk
+    /// space.
     ballast_retry: Option<Mono>,
     /// The size of records that fit into no existing segment, and that the next segment must hold.
     /// Zero if the usual segment size is sufficient.
@@ -142,7 +144,7 @@ pub(super) struct WriteQueue {
     flush: bool,
     /// The bytes that `grant` has reserved for proposals since the last submission or poll.
     granted: u64,
-    /// The tickets of the batches in the write that is in progress.
+    /// The IDs of the batches in the write that is in progress.
     writing: Vec<LogWriteId>,
     /// When the write in progress began.
     writing_since: Option<Mono>,
@@ -215,7 +217,7 @@ impl WriteQueue {
         }
     }
 
-    /// Everything before this position is durable.
+    /// Returns the position up to which the log is durable.
     pub(super) fn durable(&self) -> Position {
         self.durable
     }
@@ -468,7 +470,7 @@ impl WriteQueue {
     }
 
     /// Starts a file worker job if a spare segment is missing, old segments can be removed, or the
-    /// ballast file must be emptied or refilled. Returns true if a job started.
+    /// emergency space file must be emptied or refilled. Returns true if a job started.
     fn keep(&mut self, groups: usize) -> bool {
         if self.failure.is_some() || !matches!(self.files, FileWorkerState::Idle(_)) {
             return false;
@@ -502,8 +504,8 @@ impl WriteQueue {
             self.segments.0.remove(id);
         }
         let asked = if create.is_some() {
-            // Keep `wanted` if a partly filled segment is being continued: its size was chosen
-            // earlier, and may be too small.
+            // Keep the size request in `wanted` if this job continues a partly zero-filled segment,
+            // because that segment's size was chosen earlier and may be too small.
             if self.draft.is_none() {
                 self.wanted = 0;
             }

@@ -48,7 +48,8 @@ pub(super) enum RecordKind {
     HardState = 2,
     /// A compaction of all entries up to the header's `index`. `term` is the term of that entry.
     Purge = 3,
-    /// A snapshot has replaced all entries: the log continues after (index, term).
+    /// A snapshot has replaced all entries. The log continues after the header's `index` and
+    /// `term`.
     Reset = 4,
     /// A group's complete state apart from its entries, repeated at the start of each segment.
     State = 5,

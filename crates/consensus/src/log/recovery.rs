@@ -147,7 +147,8 @@ impl LogRecoveryState<'_> {
         segment::path(self.dir, id)
     }
 
-    /// Reads and validates all segments, and replays their records (steps 1 and 2 of recovery).
+    /// Reads and validates all segments, and replays their records (steps 1 and 2 in the module
+    /// documentation).
     fn read(&mut self) -> Result<(), LogError> {
         for name in self.sealed.clone() {
             let walk = self.walk(&name)?;
@@ -221,7 +222,8 @@ impl LogRecoveryState<'_> {
         self.cuts.push(TailTruncation { file, offset: u64::from(walk.stop), reason });
     }
 
-    /// Rewrites the records that may not be durable, and replaces the manifest (steps 3 and 4).
+    /// Rewrites the records that may not be durable, and replaces the manifest (steps 3 and 4 in
+    /// the module documentation).
     fn finish(mut self) -> Result<RecoveredLog, LogError> {
         let from = self.rewrite_from()?;
         let (active, tail, from) = match self.rewrite(from)? {
@@ -248,9 +250,9 @@ impl LogRecoveryState<'_> {
         Ok(RecoveredLog { replay, files, active, tail, cuts })
     }
 
-    /// Returns the position from which records are rewritten, which is normally the highest durable
-    /// mark. If the unsealed segments contain little data, they are rewritten completely, so that a
-    /// node that restarts often does not accumulate small segments.
+    /// Returns the position from which records are rewritten, which is normally the end of the data
+    /// that is known to be durable. If the unsealed segments contain little data, they are
+    /// rewritten completely, so that a node that restarts often does not accumulate small segments.
     fn rewrite_from(&self) -> Result<Position, LogError> {
         let Some(first) = self.open.first() else { return Ok(Position::default()) };
         let start = first.start().at;
@@ -275,8 +277,8 @@ impl LogRecoveryState<'_> {
         Ok(self.durable)
     }
 
-    /// Returns the unsealed segments that have records before `from`, each sealed after those
-    /// records.
+    /// Returns the unsealed segments that have records before `from`, each with its end offset set
+    /// to the end of those records.
     fn sealed_by(&self, from: Position) -> impl Iterator<Item = SegmentDescriptor> {
         self.open.iter().zip(&self.walks).filter_map(move |(name, walk)| {
             let below = Position { segment: name.id, offset: walk.stop }.min(from);
@@ -386,8 +388,9 @@ impl LogRecoveryState<'_> {
         Ok(None)
     }
 
-    /// Rewrites the records after the highest durable mark in place, because the disk has no space
-    /// for a new segment. Any additional records fit into the segment's reserve.
+    /// Rewrites the records that are not known to be durable in place, because the disk has no
+    /// space for a new segment. Any additional records fit into the space that the segment keeps
+    /// free for votes.
     fn write_in_place(&mut self) -> Result<(OpenSegment, u32), LogError> {
         let full = |file: &Path| LogError::Io {
             action: "write log (free some disk space and start again)",
@@ -427,7 +430,8 @@ impl LogRecoveryState<'_> {
     }
 
     /// Encodes the records that must follow those of `walk` before the log appends to that segment:
-    /// the groups' states if entries are in doubt, and an end record if one is needed.
+    /// the groups' states if acknowledged entries may have been lost, and an end record if one is
+    /// needed.
     fn additions(&self, name: &SegmentDescriptor, walk: &SegmentScan) -> Encoder {
         let mut added = Encoder::new(name.place(walk.stop), self.durable);
         if self.in_doubt() {
@@ -460,8 +464,9 @@ impl LogRecoveryState<'_> {
 }
 
 /// Overwrites a torn record with zeros. The header is cleared last, so that after a crash the
-/// remainder still looks like a torn record. Records in doubt must not be cleared, because they are
-/// the only evidence of lost entries until the groups' states are durable.
+/// remainder still looks like a torn record. Records that may have been acknowledged must not be
+/// cleared, because they are the only evidence of lost entries until the groups' states are
+/// durable.
 fn clear(file: &dyn DiskFile, from: u32, to: u32) -> std::io::Result<()> {
     let behind_header = from.saturating_add(HEADER_BYTES);
     for (from, to) in [(behind_header, to), (from, to.min(behind_header))] {

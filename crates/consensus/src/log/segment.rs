@@ -33,7 +33,8 @@ pub(super) struct SegmentDescriptor {
     pub(super) salt: u64,
     /// The file's size.
     pub(super) bytes: u32,
-    /// The offset at which the segment's records end, or `None` until the segment is sealed.
+    /// The offset at which the segment's records end, or `None` until the segment is sealed (closed
+    /// for appends).
     pub(super) end: Option<u32>,
 }
 
@@ -125,8 +126,8 @@ pub(super) struct SegmentLiveEntries {
     pub(super) name: SegmentDescriptor,
     /// The number of entries in the segment that are still part of some group's log.
     pub(super) live: u64,
-    /// The ticket of the latest batch that removed an entry in this segment. The segment must be
-    /// kept until that batch is durable.
+    /// The `LogWriteId` of the latest batch that removed an entry in this segment. The segment must
+    /// be kept until that batch is durable.
     pub(super) dead_since: u64,
 }
 
@@ -169,7 +170,7 @@ impl Segments {
 
     /// Returns the ids of the oldest segments that can be removed. Such a segment has no live
     /// entry, and its group states are repeated in a later segment, which is durable because it
-    /// contains `durable`. `settled` is the ticket of the last durable batch. Only a prefix may be
+    /// contains `durable`. `settled` is the ID of the last durable batch. Only a prefix may be
     /// removed, because removing a later segment would resurrect the older entries that it has
     /// replaced.
     pub(super) fn dead_prefix(&self, durable: Position, settled: u64) -> Vec<u64> {

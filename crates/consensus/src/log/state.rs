@@ -30,7 +30,8 @@ pub(super) struct GroupMetadata {
     pub(super) purged: (Index, Term),
     /// The index of the last entry, or the compaction index if there are no entries.
     pub(super) last: Index,
-    /// The highest entry that recovery may have lost, until that doubt is resolved.
+    /// The highest entry that recovery may have lost, until the group's log is known to be
+    /// complete.
     pub(super) doubt: Option<PossibleEntryLoss>,
 }
 
@@ -76,7 +77,8 @@ impl GroupMetadata {
         }
     }
 
-    /// Clears the doubt if `index`, up to which a leader has replicated, reaches the doubted entry.
+    /// Clears the marker for possibly lost entries if `index`, up to which a leader has replicated,
+    /// reaches the highest of those entries.
     fn passed(&mut self, index: Index) {
         self.doubt = self.doubt.filter(|doubt| doubt.index > index);
     }

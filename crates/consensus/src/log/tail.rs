@@ -34,7 +34,7 @@ impl TailBlockCache {
         self.end = None;
     }
 
-    /// Writes `parts` to `file`, in order, from `start` on, and fills the last block with zeros.
+    /// Writes `parts` to `file`, in order, from `start` on, and pads the last block with zeros.
     pub(super) fn write(
         &mut self,
         file: &dyn DiskFile,

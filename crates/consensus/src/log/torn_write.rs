@@ -31,8 +31,8 @@ use crate::id::{GroupId, Index, NodeId, Term};
 pub enum TruncationReason {
     /// The last write is incomplete, so it was never fsynced and no acknowledged entry is lost.
     Torn,
-    /// Blocks of the last write are missing. It was probably never fsynced, but that is not
-    /// certain.
+    /// Blocks of the last write are missing. The write was probably never fsynced, but if it was,
+    /// acknowledged entries are lost.
     InDoubt,
 }
 
@@ -51,9 +51,10 @@ pub(super) struct LostRecords {
 /// How many records of a torn write are missing entirely, including their headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LostRecordCount {
-    /// The exact number, computed from the record count in the write's end record.
+    /// The exact number of lost records, computed from the record count in the write's end record.
     Counted(u64),
-    /// A lower bound. The end record is missing too, so the write probably never completed.
+    /// A lower bound for the number of lost records. The write's end record is missing too, so the
+    /// write probably never completed.
     Some(u64),
 }
 
@@ -97,8 +98,8 @@ pub(super) struct LogCorruption {
     pub(super) what: &'static str,
 }
 
-/// Classifies the end of each unsealed segment, in order. Everything before `durable` is known to
-/// be durable, because it is the highest of all durable marks and ends of sealed segments.
+/// Classifies the end of each unsealed segment, in order. `durable` is the highest position up to
+/// which a record header or a sealed segment proves that the log was durable.
 pub(super) fn classify_end(
     walks: &[SegmentScan],
     durable: Position,
@@ -121,7 +122,7 @@ pub(super) fn classify_end(
 }
 
 /// Classifies a segment that is followed by segments with records. The segment must end exactly at
-/// the durable mark of the first write in the next segment.
+/// the position that the first write in the next segment recorded as durable.
 fn followed(walk: &SegmentScan, later: &[SegmentScan]) -> Result<SegmentTailStatus, LogCorruption> {
     let at = Position { segment: walk.segment, offset: walk.stop };
     let named =

@@ -41,8 +41,8 @@ pub(super) struct TrailingBytes {
     pub(super) behind: Vec<Header>,
     /// The offset after the last nonzero byte, or `None` if all remaining bytes are zero.
     pub(super) nonzero_end: Option<u32>,
-    /// The invalid range contains an all-zero block, which indicates a lost write rather than a
-    /// flipped bit.
+    /// True if the invalid bytes contain an all-zero block, which indicates a lost write rather
+    /// than a flipped bit.
     pub(super) lost_block: bool,
 }
 
@@ -76,7 +76,8 @@ impl SegmentScan {
         Self { segment: start.at.segment, records, stop: place.at.offset, tail }
     }
 
-    /// Returns, for each valid header, the position up to which the log was durable at its write.
+    /// Returns, for each valid header, the position up to which the log was durable when that
+    /// record was written.
     pub(super) fn marks(&self) -> impl Iterator<Item = Position> {
         let records = self.records.iter().map(|record| record.header.mark);
         let tail = self.tail.behind.iter().chain(&self.tail.broken).map(|header| header.mark);

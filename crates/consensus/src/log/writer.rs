@@ -41,7 +41,8 @@ impl std::fmt::Debug for Writer {
 pub(super) struct WriteJob {
     /// The new segment to switch to before writing, if the batches don't fit into the active one.
     pub(super) rotate: Option<OpenSegment>,
-    /// The groups' states, for the start of a new segment.
+    /// Each group's hard state and log bounds, which are written at the start of a new segment.
+    /// Empty if the write continues the active segment.
     pub(super) heads: Vec<(GroupId, GroupMetadata)>,
     /// The batches to write, in the order of submission.
     pub(super) batches: Vec<LogBatch>,

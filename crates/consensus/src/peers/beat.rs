@@ -65,12 +65,14 @@ impl KeepaliveTimer {
         self.spoken = true;
     }
 
-    /// Yields: wakes the connection's task again after all other ready tasks have run.
+    /// Lets other tasks run: wakes the connection's task again after all other ready tasks have
+    /// run.
     pub(super) fn wake_later(&self, cx: &Context<'_>) {
         self.env.tasks.wake_later(cx.waker());
     }
 
-    /// Ready when a keepalive is due. Yields the `wanted` multiplier if that must be announced.
+    /// Ready when a keepalive is due. The result contains the interval multiplier that `wanted`
+    /// returns, if that multiplier has changed and must be announced to the other end.
     ///
     /// Must be polled after reading, so that received data resets the timeout before it is checked.
     ///
@@ -85,7 +87,8 @@ impl KeepaliveTimer {
             self.timer = self.env.clock.sleep(self.every);
             let wanted = u8::try_from(wanted().max(1)).unwrap_or(u8::MAX);
             if std::mem::replace(&mut self.stretches.0, wanted) != wanted {
-                // Restart the timeout, because the old multiplier may have allowed the silence.
+                // Restart the timeout, because under the old interval multiplier the peer may have
+                // been allowed to send nothing for this long.
                 self.silent = 0;
                 return Poll::Ready(Ok(Some(wanted)));
             }

@@ -22,7 +22,7 @@ const PART_BYTES: usize = 256 * 1024;
 /// connections.
 const READ_BYTES: usize = 16 * 1024;
 
-/// One end of a connection. Whenever its task wakes, the owner calls [`receive`](Self::receive),
+/// One end of a connection. Whenever its task wakes, the task calls [`receive`](Self::receive),
 /// [`is_beat_due`](Self::is_beat_due) and [`flush`](Self::flush), in this order.
 pub struct Connection {
     env: Env,
@@ -90,7 +90,8 @@ impl Connection {
         }
     }
 
-    /// Queues a message. An empty message is a keepalive, which the receiving owner does not see.
+    /// Queues a message. An empty message is a keepalive, which `receive` at the other end does not
+    /// return.
     pub fn send(&mut self, message: impl Into<Bytes>) {
         self.waiting.push_back(message.into());
     }
@@ -105,10 +106,11 @@ impl Connection {
         self.beat = Some(KeepaliveTimer::new(&self.env, self.beat_every));
     }
 
-    /// Returns the next complete message, if any, in parts, because joining a large one is slow.
+    /// Returns the next complete message, if any. The message is a list of buffers, because copying
+    /// a large message into one buffer is slow.
     ///
-    /// # Errors
-    /// The connection is closed or broken, or its bytes can't be trusted.
+    /// # Errors The connection is closed or broken, or has delivered a corrupt or oversized
+    /// message.
     pub fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<Option<Vec<Bytes>>> {
         self.is_listening = false;
         loop {
@@ -145,14 +147,14 @@ impl Connection {
         }
     }
 
-    /// True if the owner must send a keepalive, because the connection has been idle.
+    /// True if the caller must send a keepalive, because the connection has been idle.
     ///
     /// # Errors
     /// The other end has been silent for too long.
     pub fn is_beat_due(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let Some(beat) = &mut self.beat else { return Ok(false) };
         if !self.is_listening {
-            // The owner is not reading at the moment, so do not count this time against the peer.
+            // The caller is not reading at the moment, so do not count this time against the peer.
             beat.heard();
         }
         let mut is_due = false;
@@ -180,7 +182,7 @@ impl Connection {
             self.turn_bytes += written;
             self.beat.iter_mut().for_each(KeepaliveTimer::spoke);
         }
-        // An encrypted stream may still hold bytes that it has accepted.
+        // Flush, because a TLS stream may still buffer bytes that it has accepted.
         Ok(Pin::new(&mut self.stream).poll_flush(cx)?.is_ready())
     }
 

@@ -41,7 +41,7 @@ pub enum DialError {
 
 impl DialError {
     /// Returns true if the other side could not decode the handshake. That is how versions up to
-    /// 0.3.0 refuse a purpose that they don't know.
+    /// 0.3.0 refuse a connection purpose that they don't know.
     pub(super) fn is_malformed_handshake(&self) -> bool {
         matches!(self, Self::Stranger(why) if why.starts_with("malformed handshake"))
     }
@@ -218,7 +218,7 @@ fn answer(
     Ok(shared.prove(DIALLER, &said))
 }
 
-/// The acceptor's answer to HELLO.
+/// The accepting node's response to HELLO, the first message of the handshake.
 struct HelloResponse {
     welcome: Bytes,
     /// The kind of TLS credential that the acceptor will present, if it offers encryption.
@@ -227,9 +227,9 @@ struct HelloResponse {
     proof: Bytes,
 }
 
-/// Reads the acceptor's response to HELLO. The response is immediate for every purpose, so the
-/// timeout is short. Otherwise a joining node that has reached another program's port would wait
-/// for the whole join timeout.
+/// Reads the acceptor's response to HELLO. The response is immediate for every kind of connection,
+/// so the timeout is short. Otherwise a joining node that has reached another program's port would
+/// wait for the whole join timeout.
 async fn hear_welcome(
     env: &Env,
     secret: &Secret,

@@ -55,7 +55,8 @@ pub(super) async fn dialled(
     }
 }
 
-/// Encrypts a connection that we have accepted. `None` if the dialler's proof is wrong.
+/// Encrypts a connection that we have accepted. Returns `None` if the connecting node fails to
+/// prove that it knows the cluster secret.
 pub(super) async fn accepted(
     secret: &Secret,
     stream: Box<dyn Stream>,

@@ -22,13 +22,13 @@ const BEAT: u8 = 5;
 /// What a frame contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameKind {
-    /// A Raft message: group (varint), message.
+    /// A Raft message, preceded by its group ID as a varint.
     Raft,
     /// A part of a snapshot.
     Snapshot,
     /// The receiver's report of whether a snapshot transfer succeeded.
     SnapshotDone,
-    /// An opaque message of the node crate.
+    /// A message of a higher layer, which this crate does not interpret.
     Node,
 }
 
@@ -78,11 +78,11 @@ pub(super) struct Deframer {
 }
 
 impl Deframer {
-    /// Removes the first frame from `buffer`, and any beats before it; `None` when it is not
-    /// complete yet. Skips frames of a kind that only later versions know.
+    /// Removes the first frame from `buffer`, and any keepalive frames before it; `None` when it is
+    /// not complete yet. Skips frames of a kind that only later versions know.
     ///
     /// # Errors
-    /// The data can't be trusted any more: close the connection.
+    /// A frame is too large or has a wrong checksum. The caller must close the connection.
     pub(super) fn take(
         &mut self,
         buffer: &mut BytesMut,

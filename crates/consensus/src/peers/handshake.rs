@@ -44,7 +44,7 @@ pub enum ConnectionPurpose {
     Control,
     /// A link for large messages such as appends and snapshots.
     Bulk,
-    /// Only requests the other node's handshake information.
+    /// A connection that only fetches the other node's handshake information.
     Probe,
     /// Asks the other node to add this node to its cluster.
     Join,
@@ -113,7 +113,7 @@ pub struct Hello {
     pub info: NodeInfo,
     /// The member that the connecting node expects to reach; 0 for any node.
     pub to: NodeId,
-    /// The expected member's instance, which identifies its data directory.
+    /// The random ID of the expected member's data directory.
     pub to_instance: u64,
 }
 

@@ -52,7 +52,8 @@ struct InboxState {
     snapshot_bytes: usize,
     reader: Option<Waker>,
     writers: Vec<Waker>,
-    /// For each incoming link: the sender's process ID (`run`) and the newest connection's number.
+    /// For each incoming link: the random ID of the sender's process (`run`) and the newest
+    /// connection's number.
     newest: BTreeMap<(NodeId, LinkKind), (u64, u64)>,
     connections: u64,
     share: ReplicaResourceShare,
@@ -104,7 +105,7 @@ impl Inbox {
         self.0.borrow().share
     }
 
-    /// Adds an event and wakes the owner.
+    /// Adds an event and wakes the event loop.
     pub(super) fn push(&self, event: PeerEvent) {
         let mut state = self.0.borrow_mut();
         match &event {
@@ -120,7 +121,8 @@ impl Inbox {
         }
     }
 
-    /// Registers a new connection for `link` from the process `run` of node `from`.
+    /// Registers a new incoming connection of kind `link` from node `from`. `run` is the random ID
+    /// of that node's process.
     pub(super) fn connect(&self, from: NodeId, run: u64, link: LinkKind) -> ConnectionId {
         let mut state = self.0.borrow_mut();
         state.connections += 1;
@@ -129,8 +131,8 @@ impl Inbox {
         source
     }
 
-    /// True if the same process has opened a newer connection for the link. Frames that still
-    /// arrive on `source` would be out of order.
+    /// True if the peer process that opened `source` has since opened a newer connection of the
+    /// same kind. Frames that still arrive on `source` would be out of order.
     pub(super) fn is_replaced(&self, source: ConnectionId) -> bool {
         let newest = self.0.borrow().newest.get(&source.link).copied();
         newest.is_some_and(|(run, number)| run == source.run && number > source.number)

@@ -29,9 +29,9 @@ const READ_BYTES: usize = 64 * 1024;
 /// The most buffer space that is reserved in advance because the previous frame was large.
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
-/// Serves one connection until it ends. Each end sends something every `beat_every`. A connection
-/// for [`ConnectionPurpose::Relay`] or [`ConnectionPurpose::Shard`] is returned after its handshake
-/// instead.
+/// Serves one connection until it ends. Each end sends data or a keepalive once per `beat_every`. A
+/// connection for [`ConnectionPurpose::Relay`] or [`ConnectionPurpose::Shard`] is returned after
+/// its handshake instead.
 pub async fn accept(
     env: &Env,
     secret: &Secret,
@@ -115,7 +115,7 @@ async fn shake(
         | ConnectionPurpose::TakenOver { .. } => admission.admit(hello.clone()).await,
         ConnectionPurpose::Probe | ConnectionPurpose::MemoryCapacity => Ok(()),
         ConnectionPurpose::Relay | ConnectionPurpose::Shard(_) => admit_relay(admission, &hello),
-        // The caller sends the verdict once the membership change is committed.
+        // The caller accepts or rejects a join request once the membership change is committed.
         ConnectionPurpose::Join => return Ok(Some((hello, stream))),
     };
     match verdict {
@@ -227,8 +227,8 @@ impl Drop for ConnectedPeerGuard<'_> {
 struct IncomingConnection {
     stream: Box<dyn Stream>,
     buffer: BytesMut,
-    /// Size of the last frame. The next one is often as large, and a buffer that must grow is
-    /// copied.
+    /// The size of the last frame. The read buffer is sized for a similar next frame, because
+    /// growing the buffer later would copy it.
     frame_bytes: usize,
     /// The bytes read since this connection last yielded to other tasks.
     turn_bytes: usize,
@@ -288,7 +288,7 @@ impl IncomingConnection {
                 Poll::Pending => return Ok(()),
             }
         }
-        // An encrypted stream may still hold bytes that it has accepted.
+        // Flush, because a TLS stream may still buffer bytes that it has accepted.
         match Pin::new(&mut self.stream).poll_flush(cx) {
             Poll::Ready(flushed) => flushed,
             Poll::Pending => Ok(()),

@@ -184,7 +184,7 @@ async fn dial_once(
                 parts.admission.turned_away(link.to.node, reason);
             }
         })?;
-    // Each member has two links; one warning is enough.
+    // Warn only for the control link, so that each unencrypted member is reported once, not twice.
     if !dialled.is_encrypted
         && parts.secret.cipher().is_some()
         && link.to.link_kind == LinkKind::Control
@@ -273,7 +273,8 @@ impl OutgoingConnection {
         }
     }
 
-    /// Writes at most `turn_bytes` and deducts them. Returns true when everything is written.
+    /// Writes queued frames, and subtracts the processed bytes from `turn_bytes`, the budget until
+    /// this task must yield. Returns true when everything is written.
     fn send(&mut self, cx: &mut Context<'_>, turn_bytes: &mut usize) -> io::Result<bool> {
         while !self.is_idle() {
             *turn_bytes -= self.sending.check(*turn_bytes);
@@ -294,7 +295,7 @@ impl OutgoingConnection {
             }
             self.beat.spoke();
         }
-        // An encrypted stream may still hold bytes that it has accepted.
+        // Flush, because a TLS stream may still buffer bytes that it has accepted.
         Ok(Pin::new(&mut self.stream).poll_flush(cx)?.is_ready())
     }
 }

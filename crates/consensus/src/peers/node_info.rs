@@ -1,5 +1,5 @@
-//! Defines the information that a node sends about itself in a handshake, including the cluster
-//! formats that it supports.
+//! Defines the information that a node sends about itself in a handshake, including the versions of
+//! the replicated data format (cluster formats) that it supports.
 
 use super::cluster_id::ClusterId;
 use super::sharding::NodeShardingRole;
@@ -42,13 +42,14 @@ pub struct NodeInfo {
     pub expect: u64,
     /// The cluster that the node has irrevocably promised to bootstrap with others; 0 if none yet.
     pub pledge: ClusterId,
-    /// The range of cluster formats that the node supports.
+    /// The versions of the replicated data format that the node supports.
     pub formats: Formats,
     /// The node's role in a sharded cluster.
     pub sharding: NodeShardingRole,
 }
 
-/// The inclusive range of cluster format versions that a binary supports.
+/// The inclusive range of versions of the replicated data format (cluster formats) that a binary
+/// supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Formats {
     /// The oldest supported format.

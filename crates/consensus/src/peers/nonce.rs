@@ -33,7 +33,8 @@ const SHOWN: [(u8, Shown); 2] = [(1, Shown::Key), (2, Shown::Certificate)];
 pub(super) struct Nonce([u8; BYTES]);
 
 impl Nonce {
-    /// Generates a nonce for the process `run`. If `run` is 0, a random number is used instead.
+    /// Generates a nonce that contains `run`, the random ID of this process. If `run` is 0, a
+    /// random number is used instead.
     pub(super) fn draw(env: &Env, run: u64) -> Self {
         let words = [(); 4].map(|()| env.rng.next_u64());
         Self::of(run, words)

@@ -15,7 +15,7 @@ const KEPT_BYTES_MAX: usize = 1024 * 1024;
 /// The frames that wait to be written to one connection.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    /// The queued data up to the end of the last large frame. No part is empty.
+    /// The queued data up to the end of the last large frame. No chunk is empty.
     parts: VecDeque<OutboxChunk>,
     /// The small frames that follow `parts`, coalesced in one buffer.
     last: Vec<u8>,
@@ -94,8 +94,8 @@ impl Outbox {
         frame::put_beat(&mut self.last, stretch);
     }
 
-    /// If a large frame is next, checksums up to `bytes_max` more of its bytes. Returns their
-    /// count.
+    /// If a large frame is next, checksums up to `bytes_max` more of its bytes. Returns the number
+    /// of bytes that were checksummed.
     pub(super) fn check(&mut self, bytes_max: usize) -> usize {
         let Some(first) = self.parts.front_mut() else { return 0 };
         let OutboxChunk::Header { kind, payload_bytes, sum, unchecked } = first else { return 0 };

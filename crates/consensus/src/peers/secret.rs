@@ -63,8 +63,9 @@ impl Secret {
         self.cipher.as_ref().filter(|_| !self.is_empty())
     }
 
-    /// The same secret with a byte-order mark if this one has none, and without it otherwise.
-    /// Members of older versions include the mark in the secret, so it can't simply be ignored.
+    /// Returns this secret with a UTF-8 byte-order mark added, or removed if it has one. Older
+    /// versions treat a mark in the secret file as part of the secret, so both forms must be
+    /// accepted.
     fn other_spelling(&self) -> Self {
         const MARK: &[u8] = b"\xef\xbb\xbf";
         let bytes = match self.bytes.strip_prefix(MARK) {
@@ -105,10 +106,12 @@ impl Secret {
     }
 }
 
-/// The labels in the proofs of the two sides, on a connection that is not encrypted.
+/// The labels that the accepting and the connecting side include in their authentication proofs on
+/// an unencrypted connection.
 pub(super) const ACCEPTOR: &[u8] = b"quorate acceptor 1";
 pub(super) const DIALLER: &[u8] = b"quorate dialler 1";
-/// The labels in the proofs of the two sides, on an encrypted connection.
+/// The labels that the accepting and the connecting side include in their authentication proofs on
+/// an encrypted connection.
 pub(super) const ENCRYPTED_ACCEPTOR: &[u8] = b"quorate acceptor 2";
 pub(super) const ENCRYPTED_DIALLER: &[u8] = b"quorate dialler 2";
 

@@ -29,12 +29,13 @@ pub enum NodeShardingRole {
     /// The node is embedded in a program that can't run shards. Encoded like
     /// [`NodeShardingRole::None`].
     Unsupported,
-    /// The sender is its node's member of the root group, or wants to become one.
+    /// The sender is its node's replica of the root group, the Raft group that manages the shards,
+    /// or wants to become one.
     Root {
         /// The number of shards.
         shards: u16,
     },
-    /// The sender is its node's member of a shard.
+    /// The sender is its node's replica of a shard.
     Shard {
         /// The shard's number, starting at 1.
         shard: u16,
@@ -44,11 +45,11 @@ pub enum NodeShardingRole {
     /// The sender is a learner in a shard split, and is connecting to a member of the parent. To
     /// the other learners, it already identifies itself as a member of the child.
     Split {
-        /// The shard that is split; 0: the root.
+        /// The shard that is being split, or 0 for the root group.
         parent: u16,
         /// The root group's cluster ID.
         root: ClusterId,
-        /// The number of the split.
+        /// The sequence number that identifies the split.
         number: u64,
     },
 }
@@ -63,7 +64,8 @@ impl NodeShardingRole {
         if let Self::Shard { shard, .. } = self.called() { shard } else { 0 }
     }
 
-    /// Maps a split's learner to the parent group that it connects to. Other roles are unchanged.
+    /// Returns the role by which the connection is routed: for a learner in a shard split, the role
+    /// of a member of the parent group. Other roles are unchanged.
     fn called(self) -> Self {
         match self {
             Self::Split { parent: 0, .. } => Self::None,
@@ -114,9 +116,9 @@ impl NodeShardingRole {
         })
     }
 
-    /// Returns why this node must abort a handshake with `other`, if it must. The dialler checks
-    /// before sending its proof, because an older release would mistake a shard member for a
-    /// joining node.
+    /// Returns why this node must abort a handshake with `other`, if it must. The connecting node
+    /// checks before sending its authentication proof, because an older release would mistake a
+    /// shard member for a joining node.
     pub(super) fn mismatch(self, other: Self) -> Option<String> {
         let (own, other) = (self.called(), other.called());
         match (own, other) {

@@ -18,7 +18,8 @@ pub(in crate::log) const STEP_BYTES: u32 = 128 * 1024;
 /// this long without a write.
 pub(in crate::log) const REST: Duration = Duration::from_millis(10);
 /// The next segment must be complete when `1 / COMPLETE_AT_PART` of the active segment is used.
-/// Until then the largest entry fits into the active segment, so it never waits for deferred zeros.
+/// Until then the largest entry fits into the active segment, so no entry has to wait for the
+/// throttled zero-filling.
 const COMPLETE_AT_PART: u64 = 3;
 
 /// A throttled removal job accepts no more segments once it has this many bytes, because the file
@@ -33,7 +34,8 @@ pub(super) struct LastIoTimes {
 }
 
 impl WriteQueue {
-    /// Returns how far the next job should zero-fill `draft`, or `None` if no step is due.
+    /// Returns how far the next job should zero-fill the unfinished segment `draft`, or `None` if
+    /// no step is due.
     pub(super) fn next_step(&self, draft: ZeroFillProgress) -> Option<ZeroFillProgress> {
         if self.is_in_a_hurry() {
             return Some(ZeroFillProgress::whole(draft.bytes));
@@ -51,8 +53,10 @@ impl WriteQueue {
         })
     }
 
-    /// Returns true if there is time for a throttled removal, and then shortens `dead` to the
-    /// segments for one job. Otherwise `dead` is unchanged, and one job removes all at full speed.
+    /// Returns true if there is time to remove old segments slowly, and then shortens `dead`, the
+    /// IDs of the removable segments, to the amount for one job.
+    ///
+    /// Otherwise `dead` is unchanged, and one job removes all of those segments at full speed.
     pub(super) fn keep_gentle_part(&self, dead: &mut Vec<u64>) -> bool {
         let is_spare_late = self.spare.is_none() && self.owes_whole_spare();
         if dead.is_empty() || self.is_in_a_hurry() || is_spare_late {
@@ -68,7 +72,8 @@ impl WriteQueue {
     }
 
     /// Returns true if throttling must be skipped: writes are waiting or being rejected until a
-    /// spare segment exists, or the ballast file needs a refill, which also waits for the spare.
+    /// spare segment exists, or the emergency space file needs a refill, which also waits for the
+    /// spare.
     fn is_in_a_hurry(&self) -> bool {
         self.wanted > 0
             || self.spare_retry.is_some()

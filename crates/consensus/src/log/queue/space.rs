@@ -133,21 +133,24 @@ impl WriteQueue {
     pub(in crate::log) fn make_space(&mut self, bytes: u64, groups: usize) -> bool {
         let fits = self.fits(bytes, groups);
         if !fits {
-            // Include the outstanding grant, because the caller obtains it again before each retry.
-            // The entry would never fit into a segment that is sized for the entry alone.
+            // Include the space that `grant` has reserved, because the caller reserves it again
+            // before each retry. The entry would never fit into a segment that is sized for the
+            // entry alone.
             self.want((self.granted + record_bytes(bytes)).min(self.batch_bytes_max(groups)));
         }
         fits
     }
 
-    /// Decides whether the file worker should now empty or refill the ballast file.
+    /// Decides whether the file worker should now empty or refill the file that reserves emergency
+    /// disk space.
     pub(super) fn ballast_needs(&mut self) -> Option<EmergencySpaceAction> {
         if self.ballast == ballast::EmergencySpaceState::Full {
             return self.is_stuck().then_some(EmergencySpaceAction::Empty);
         }
         let now = self.clock.now();
         let due = self.ballast_retry.is_none_or(|retry| now >= retry);
-        // The log can work without ballast, but not without a spare segment.
+        // Refill the emergency space file only once a spare segment exists, because the log can
+        // work without that file but not without a spare segment.
         if !due || self.spare.is_none() || self.is_stuck() {
             return None;
         }
@@ -155,8 +158,8 @@ impl WriteQueue {
         Some(EmergencySpaceAction::Fill)
     }
 
-    /// Records the ballast state that the file worker has reported. If the file was just emptied, a
-    /// write that failed on the full disk is retried immediately.
+    /// Records the state of the emergency space file that the file worker has reported. If the file
+    /// was just emptied, a write that failed on the full disk is retried immediately.
     pub(super) fn note_ballast(&mut self, found: ballast::EmergencySpaceState) {
         let now = self.clock.now();
         if let WriterState::Refused(.., retry) = &mut self.writer
@@ -173,7 +176,8 @@ impl WriteQueue {
         self.wanted = self.wanted.max(bytes);
     }
 
-    /// Returns true if an entry of `bytes` fits after all queued batches and granted proposals.
+    /// Returns true if an entry of `bytes` fits after all queued batches and the space reserved for
+    /// proposals.
     pub(in crate::log) fn fits(&self, bytes: u64, groups: usize) -> bool {
         self.fits_after(self.granted, bytes, groups)
     }

@@ -116,9 +116,9 @@ impl SnapshotReader {
         let found = self.read_u32()?;
         let header = self.read_checked_header();
         if found != FORMAT {
-            // Later formats include their version number in the checksum. So if the checksum is
-            // valid by this format's rules, the file has this format and its version number is
-            // corrupt.
+            // Later formats include their version number in the checksum, but this format does not.
+            // So if the checksum is valid by this format's rules, the file has this format and its
+            // version number is corrupt.
             return Err(match header {
                 Ok(_) => self.damage("invalid format number"),
                 Err(_) => SnapshotError::Version { file: self.name.clone(), found },
