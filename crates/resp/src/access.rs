@@ -40,18 +40,20 @@ pub(crate) struct AuthState {
     who: AuthUser,
     /// The value of `PerThreadServer::users_version` when the login was last checked.
     seen: u64,
-    /// Equals `seen` if the user is unrestricted, or 0 if every command needs an ACL check.
+    /// Equals `seen` (the version of the ACL users) if the user is unrestricted, so that commands
+    /// skip the ACL check at that version. 0 if every command needs the check.
     free_at: u64,
     /// The client logged in before the node had loaded the ACL users.
     is_early: bool,
-    /// Fires when a client that has not logged in must be closed.
+    /// The login timeout. When it fires, the connection of a client that has not logged in closes.
     alarm: Option<Sleep>,
-    /// The next command's login has already waited for the node to catch up with the leader.
+    /// The next command has already waited for the node to catch up with the leader and learn the
+    /// client's credentials, so that command must not wait again.
     pub(crate) has_waited: bool,
 }
 
-/// Restores the login of a moved connection. [`Session::renew_access`] then checks the login as if
-/// the users had changed.
+/// Restores the login of a connection that has moved to another thread. [`Session::renew_access`]
+/// then checks the login as if the ACL users had changed.
 impl From<AuthUser> for AuthState {
     fn from(who: AuthUser) -> Self {
         Self { who, ..Self::default() }
@@ -231,7 +233,8 @@ impl Session {
             }
             who @ (AuthUser::Stranger | AuthUser::Unlocked) => self.speak_for(who.clone()),
             AuthUser::Known(before) => match users.get(&before.name) {
-                // The client's blocked command was authorized with the old permissions.
+                // Close the connection, because its blocked command was authorized with the user's
+                // old permissions.
                 Some(known)
                     if known.acl_version != before.acl_version && self.node.is_waiting() =>
                 {
@@ -241,7 +244,8 @@ impl Session {
                 Some(known) if known.born == before.born || before.born == 0 => {
                     self.speak_for(AuthUser::Known(Arc::clone(known)));
                 }
-                // `default` had stored rules only while etcd authentication was enabled.
+                // The stored ACL rules of `default` are gone, which happens when etcd
+                // authentication is disabled. The connection continues as the implicit user.
                 None if before.name == DEFAULT_USER => self.speak_for(AuthUser::Implied),
                 _ => return false,
             },
@@ -255,7 +259,8 @@ impl Session {
     /// Confirms the login once the node has caught up with the leader. As in Redis, a confirmed
     /// login stays valid even if its password is removed later.
     pub(crate) fn confirm_login(&mut self) {
-        // Order matters: this call subscribes the server to ACL changes once loading has finished.
+        // Order matters: `is_loading` subscribes the server to ACL changes once loading has
+        // finished, and `renew_access` must see those changes.
         self.server.is_loading();
         if !self.renew_access() {
             return self.end_access();

@@ -1,4 +1,4 @@
-//! Cells that the main thread and the front threads share.
+//! Cells that the main thread and the connection threads share.
 
 use std::time::Duration;
 

@@ -51,9 +51,11 @@ pub(crate) enum StallReason {
     Answers,
     /// The connection moves to another thread once all earlier commands are answered.
     Moving,
-    /// The worker thread is translating a large command into a command that the node implements.
+    /// The worker thread is rewriting a large command, such as RESTORE, into a command that the
+    /// node implements.
     Translating(CommandRewriteJob),
-    /// EXEC is waiting while the worker thread translates the transaction's commands.
+    /// EXEC is waiting while the worker thread rewrites queued commands, such as RESTORE, into
+    /// commands that the node implements.
     TranslatingMulti(Job<QueuedTransaction>),
     /// The worker thread has too many jobs, so the connection is waiting for a permit to add one.
     Worker(Queueing),
@@ -65,9 +67,11 @@ pub(crate) enum StallReason {
         ended: Option<UnblockMode>,
         multi_key: Option<Box<MultiKeyBlockingCommand>>,
     },
-    /// The next command must wait until the login has been rechecked after a read barrier.
+    /// The next command must wait until the node has caught up with the leader (a read barrier) and
+    /// has checked the client's credentials again.
     Confirmation,
-    /// The credentials are unknown, so the node catches up with the leader before rejecting them.
+    /// This node does not know the client's credentials. The command waits while the node catches
+    /// up with the leader, in case the credentials are new.
     Login(Sleep),
     /// WAIT or WAITAOF is waiting for the node to count the replicas that have the connection's
     /// writes.
@@ -80,7 +84,8 @@ pub(crate) enum StallReason {
     },
     /// SCRIPT KILL or FUNCTION KILL is waiting for the node's response.
     Kill { administering: Administering, muted: bool },
-    /// A transaction that contains WAIT has been applied, and the node is counting its replicas.
+    /// A transaction that contains WAIT has been applied. EXEC's reply waits while the node counts
+    /// the replicas that have the connection's writes.
     Multi { administering: Administering, answer: Answer, splice: ExecReplyMerger, muted: bool },
     /// SYNC is sending an RDB file. This state lasts until SYNC fails or the connection closes.
     Sync(Box<RdbTransferProgress>),
@@ -89,8 +94,8 @@ pub(crate) enum StallReason {
     /// DEBUG SLEEP delays the connection until its timer fires.
     Sleep {
         sleep: Sleep,
-        /// No reply is sent, because EXEC has already returned the OK or CLIENT REPLY suppresses
-        /// it.
+        /// No reply is sent when DEBUG SLEEP ends, because EXEC has already returned its OK or
+        /// CLIENT REPLY suppresses the reply.
         muted: bool,
     },
 }
@@ -135,7 +140,8 @@ impl Session {
                 if !is_over && sleep.as_mut().poll(cx).is_pending() {
                     return false;
                 }
-                // The waiting command is checked again, because there may be another pause.
+                // Unblock the connection. Its paused command is checked again, because another
+                // CLIENT PAUSE may have begun.
                 self.blocked = StallReason::No;
                 self.profile.blocked.set(false);
                 return true;
@@ -175,8 +181,8 @@ impl Session {
     fn poll_waiting(&mut self) -> bool {
         let waits = !self.replies.all_answered();
         // A node that shuts down releases its own blocked clients, but not clients whose command
-        // waits on another node. Also, a user can be deleted after the command was submitted and
-        // before the command blocked.
+        // waits on another node, so the connection ends the wait itself. The same applies if the
+        // user was deleted after the command was submitted and before the command blocked.
         let must_close =
             self.server.is_draining() || !self.access.is_known() || self.misses_invalidations();
         if let StallReason::Waiting { ended: ended @ None, .. } = &mut self.blocked
@@ -210,9 +216,9 @@ impl Session {
             if let StallReason::Waiting { ended, .. } = self.blocked { ended } else { None };
         let popped = self.delivery.take_popped(&answer);
         match answer {
-            // There is no leader, or the outcome is unknown. Workers of job queues exit when they
-            // get an error. After a broken connection they reconnect, and know that an element may
-            // have been removed.
+            // There is no leader, or the outcome is unknown. Close the connection instead of
+            // sending the error: job queue workers exit after an error, whereas after a broken
+            // connection they reconnect, and know that an element may have been removed.
             Err(
                 error @ (Error::Stopped { .. } | Error::Unknown { .. } | Error::NotApplied { .. }),
             ) => {
@@ -227,7 +233,8 @@ impl Session {
             answer => {
                 let was_ending = std::mem::take(&mut self.ending);
                 self.send_shaped(of, answer, due);
-                // A reply that exceeds the output limit is replaced with a fatal error.
+                // `send_shaped` sets `ending` if it has replaced a reply above the output limit
+                // with a fatal error.
                 let is_replaced = self.ending;
                 self.ending |= was_ending;
                 if let Some(popped) = popped {
@@ -239,7 +246,8 @@ impl Session {
 
     /// Sends the EXEC reply of a transaction that contains WAIT, once the replicas are counted.
     fn finish_transaction(&mut self, counted: &Answer) {
-        // Order matters: a DEBUG SLEEP in the transaction blocks the connection anew.
+        // Order matters: clear `blocked` before the transaction's local commands run, because a
+        // DEBUG SLEEP among them blocks the connection again.
         let StallReason::Multi { answer, splice, muted, .. } =
             std::mem::replace(&mut self.blocked, StallReason::No)
         else {
@@ -301,7 +309,8 @@ impl Session {
     pub(crate) fn is_blocked_forever(&self) -> bool {
         match self.blocked {
             StallReason::Replicas { forever, .. } => forever,
-            // An element that arrived now would be popped and never delivered.
+            // An element that arrived after the client's disconnect would be popped and never
+            // delivered.
             StallReason::Waiting { .. } => self.node.is_waiting(),
             _ => false,
         }

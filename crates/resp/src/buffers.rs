@@ -1,7 +1,8 @@
-//! Charges a connection's buffers to the node's [pool](quorate_api::buffers), and decides when the
-//! connection must pause.
+//! Charges a connection's buffers to the node's memory [pool](quorate_api::buffers), and decides
+//! when the connection must pause.
 //!
-//! Small amounts are not recorded, so ordinary traffic never touches the state that threads share.
+//! Small buffers are not charged, so ordinary traffic never touches the pool's state, which all
+//! threads share.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, ready};
@@ -12,23 +13,24 @@ use quorate_api::limits::{
     UNREAD_BYTES_FREE,
 };
 
-/// Submitted commands are recorded in groups of at least this size.
+/// Submitted commands are charged to the memory pool in groups of at least this many bytes.
 const GROUP_BYTES: usize = UNREAD_BYTES_FREE / 2;
 /// The approximate memory that the node needs for a submitted command, besides its arguments.
 const COMMAND_OVERHEAD_BYTES: usize = 192;
 
-/// How strongly the pool restricts a connection.
+/// How strongly the node's memory pool restricts the buffers of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum BufferPoolPressure {
     None,
-    /// A client that reads slowly is paused rather than buffered.
+    /// The memory pool is busy, so the connection of a client that reads slowly pauses instead of
+    /// buffering more replies.
     PoolBusy,
     /// The pool does not cover all of the connection's memory, or the connection holds the
     /// overdraft (permission to exceed the pool in order to finish one request).
     AboveShare,
 }
 
-/// Consecutive submitted commands that await responses.
+/// A group of consecutive commands that await the node's responses, and the group's size.
 struct InFlightCommandBytes {
     /// The sequence number of the last command.
     last: u64,
@@ -41,18 +43,20 @@ pub(crate) struct BufferAccounting {
     charge: Charge,
     /// The memory reserved for commands that are not submitted yet, and for watched keys.
     unsubmitted: usize,
-    /// The total size of `groups`.
+    /// The total size in bytes of the submitted commands in `groups`.
     submitted: usize,
-    /// The memory that the node holds for `groups`, including all copies.
+    /// The memory that the node holds for the submitted commands in `groups`, including all copies.
     submitted_memory: usize,
     groups: VecDeque<InFlightCommandBytes>,
-    /// The size of the submitted commands that are not in `groups` yet.
+    /// The size of the latest submitted commands, which are still too small to be charged to the
+    /// memory pool as an entry of `groups`.
     open_group: usize,
     unsent: usize,
     /// The memory reserved for the replies of a client that reads only after its whole pipeline.
     output_reserved: usize,
-    /// The highest pressure during this poll of the connection. It is reset only between polls,
-    /// because nothing would wake a paused connection if the pressure dropped unnoticed.
+    /// The memory pool's highest pressure during this poll of the connection. The value is reset
+    /// only between polls, because nothing would wake a paused connection if the pressure dropped
+    /// unnoticed.
     pressure: BufferPoolPressure,
     /// The connection has requested more memory from the pool during this poll.
     has_waited: bool,
@@ -106,7 +110,8 @@ impl BufferAccounting {
         self.pressure == BufferPoolPressure::AboveShare
     }
 
-    /// Returns whether the client must read some of `unsent` bytes before more are added.
+    /// Returns whether the connection has so many `unsent` reply bytes that its client must read
+    /// some before more replies are added.
     #[inline]
     pub(crate) fn is_too_much_unsent(&self, unsent: usize) -> bool {
         let unsent_max = match self.pressure {
@@ -127,7 +132,8 @@ impl BufferAccounting {
         if !self.is_above_share() {
             PIPELINE_BYTES_MAX
         } else if self.charge.is_overdrawn() && self.output_reserved > 0 {
-            // The overdraft is repaid only after the whole pipeline, and others may wait for it.
+            // This connection holds the permission to exceed the memory pool until its whole
+            // pipeline ends. Others may be waiting for that permission, so let it submit more.
             OUTPUT_BYTES_PAUSE
         } else {
             0
@@ -193,7 +199,7 @@ impl BufferAccounting {
         Poll::Ready(())
     }
 
-    /// Undoes [`BufferAccounting::poll_reserve_output`].
+    /// Releases the memory that [`BufferAccounting::poll_reserve_output`] has reserved for replies.
     #[inline]
     pub(crate) fn release_output(&mut self) {
         if std::mem::take(&mut self.output_reserved) > 0 {
@@ -253,7 +259,8 @@ impl BufferAccounting {
     }
 }
 
-/// Rounds a reservation up, so that a growing command rarely has to ask the pool.
+/// Rounds a memory reservation up, so that a command that arrives in fragments rarely has to ask
+/// the pool for more. Returns 0 for a size that needs no reservation.
 fn rounded(bytes: usize) -> usize {
     if bytes <= UNREAD_BYTES_FREE { 0 } else { bytes.next_multiple_of(GROUP_BYTES) }
 }

@@ -76,19 +76,21 @@ impl CommandStatsIndex {
 #[derive(Debug, Default)]
 pub(crate) struct CommandStats {
     calls: Cell<u64>,
-    /// Calls still to be subtracted from the total, because a front thread had already reported
-    /// them.
+    /// Calls that turned out not to be executed after a connection thread had already reported
+    /// them. They must still be subtracted from the node's total.
     excess_calls: Cell<u64>,
     rejected: Cell<u64>,
     failed: Cell<u64>,
     time: Cell<Duration>,
     latencies: OnceCell<Histogram>,
-    /// The node's counts of calls and failures from scripts, as last added to this tally.
+    /// The node's counts of calls and failures of this command inside scripts, at the time when
+    /// they were last added to these statistics.
     of_scripts: Cell<(u64, u64)>,
 }
 
 impl CommandStats {
-    /// Subtracts calls. The counter may have been reset or reported since it counted them.
+    /// Subtracts `count` calls that were counted but not executed. If the counter has been reset or
+    /// reported in the meantime, the remainder goes to `excess_calls`.
     fn take_back(&self, count: u64) {
         let present = count.min(self.calls.get());
         self.calls.set(self.calls.get() - present);
@@ -267,7 +269,7 @@ struct CompletedCalls {
 /// Measures how long the commands of one connection take.
 #[derive(Debug, Default)]
 pub(crate) struct LatencyMeter {
-    /// The start of the busy time that is not counted yet.
+    /// The start of the connection's busy time that has not been attributed to commands yet.
     since: Option<Mono>,
     answered: Vec<CompletedCalls>,
     /// The number of commands among which the busy time is divided.
@@ -298,7 +300,8 @@ impl LatencyMeter {
         self.add(of, 1);
     }
 
-    /// Records that an EXEC has completed. The caller records its `commands` separately.
+    /// Records that an EXEC with `commands` queued commands has completed. The caller records each
+    /// of those commands separately.
     pub(crate) fn answered_transaction(&mut self, of: CommandStatsIndex, commands: u32) {
         if commands == 0 {
             return self.answered(of);

@@ -18,7 +18,7 @@ pub(crate) struct NumericSetting<'a> {
     definition: &'static Definition,
 }
 
-/// A validated change. Calling it applies the change.
+/// A validated change of a setting. Calling the function applies the change.
 pub(crate) type ApplyConfigChangeFn<'a> = Box<dyn FnOnce() + 'a>;
 
 impl PerThreadServer {
@@ -73,8 +73,8 @@ impl PerThreadServer {
     /// Returns Redis' error text, which includes the highest possible number.
     pub fn check_connections_max(&self, connections: usize) -> Result<(), String> {
         let Some(raise_file_limit) = &self.raise_file_limit else { return Ok(()) };
-        // Only an attempt shows whether the limit can be raised. The attempt also resizes the
-        // listeners' capacity, so the second call restores that capacity.
+        // Only an attempt shows whether the open file limit can be raised. The attempt also changes
+        // how many connections the listeners accept, so the second call restores that.
         let possible = raise_file_limit(connections);
         raise_file_limit(self.connections_max.get());
         if possible < connections {
@@ -109,8 +109,8 @@ impl PerThreadServer {
             let settings = self.settings.borrow();
             settings.iter().find(|setting| setting.name == name).and_then(|it| it.change.clone())
         };
-        // There is nothing to do: a fixed setting only gets here with its current value, and a
-        // cluster-wide setting is changed through the Raft log.
+        // A setting without a change function needs no action here: a fixed setting only gets here
+        // with its current value, and a cluster-wide one is changed through the Raft log.
         let Some(change) = change else { return Ok(Box::new(|| ())) };
         let ValidatedSettingChange { value, apply } = change(value)?;
         Ok(Box::new(move || {
@@ -132,7 +132,7 @@ impl PerThreadServer {
             self.api().limit_tracking(number);
         }
         cell.set(number);
-        // Idle connections must see the new limit, too.
+        // Wake all connections, so that idle ones also see the new value, such as a new timeout.
         self.shared.registry.all().iter().for_each(|profile| profile.wake());
     }
 }

@@ -60,8 +60,8 @@ impl Session {
         };
         self.log_in(who, proof);
         if let Some(login) = &mut self.unconfirmed {
-            // The connection lasts for one request, so start the barrier only if a command needs
-            // it.
+            // An HTTP request's connection is short-lived, so start the read barrier that confirms
+            // the login only if a command needs the confirmation.
             login.barrier = ReadBarrierState::Idle(Mono(Duration::MAX));
         }
     }
@@ -105,8 +105,9 @@ impl Session {
         let reads_alone = matches!(consistency, Consistency::Stale { .. });
         match spec.id {
             Id::Acl => is(args.at(1), "SETUSER") || is(args.at(1), "DELUSER"),
-            // The implicit `default` user can only lose its password by getting stored ACL rules,
-            // and the cluster then rejects the commands that were authorized without those rules.
+            // The implicit `default` user need not wait. That user can only lose its password by
+            // getting stored ACL rules, and the cluster then rejects the commands that were
+            // authorized without those rules.
             _ if self.access.is_implied() => false,
             Id::Config => config::sets_shared(args),
             Id::Cluster => self.asks_for_keys(args) && !reads_alone,
@@ -147,7 +148,7 @@ impl Session {
                 pause.await;
                 barrier.await
             }));
-            // The new barrier has not registered a waker yet.
+            // Poll again immediately, because the new read barrier has not registered a waker yet.
             cx.waker().wake_by_ref();
             return false;
         }

@@ -44,7 +44,8 @@ const TURN_BYTES_MAX: usize = 1024 * 1024;
 const TURN_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How much input is read while commands are paused, so that a disconnect is still noticed.
 const READ_AHEAD_BYTES: usize = 16 * 1024;
-/// The maximum capacity of `spans` between commands. A larger allocation is freed.
+/// The maximum capacity that `spans`, the list of argument positions, keeps between commands. A
+/// larger allocation is freed.
 const SPANS_KEPT_MAX: usize = 1024;
 /// After a fatal error, the client has this long to stop writing. Closing earlier would reset the
 /// connection, and the client might not get the error.
@@ -74,7 +75,8 @@ pub(crate) struct Connection {
     linger: Option<Sleep>,
     /// The number of input bytes that were discarded while the connection was closing.
     thrown_away: usize,
-    /// A copy of the waker in the connection's profile, which avoids a lock in each turn.
+    /// A copy of the waker in the connection's `ClientInfo`, so that a poll can check without a
+    /// lock whether the waker has changed.
     waker: Option<Waker>,
 }
 
@@ -133,8 +135,8 @@ impl Connection {
         }
     }
 
-    /// Runs one turn: executes commands and writes replies. Returns `Ready` when the connection has
-    /// closed or must move to another thread.
+    /// Polls the connection once: executes commands and writes replies. Returns `Ready` when the
+    /// connection has closed or must move to another thread.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ExitReason> {
         if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
             self.session.profile.set_waker(self.waker.insert(cx.waker().clone()));
@@ -201,8 +203,9 @@ impl Connection {
         if sent && self.is_done() {
             ready!(self.poll_reset(cx));
             self.server.follow_controls();
-            // A client that the node disconnects may keep writing, so linger as after a fatal
-            // error. During a shutdown, linger only for a client that is already writing.
+            // A client that the node disconnects may keep writing, so wait for it to close first
+            // (linger), as after a fatal error. During a shutdown, linger only for a client that is
+            // already writing.
             self.session.replies.has_last_words |=
                 self.session.profile.is_dismissed() && !self.server.is_draining();
             return self.poll_close(cx, &budget);
@@ -227,7 +230,8 @@ impl Connection {
         Poll::Pending
     }
 
-    /// Executes commands and collects the node's responses. Returns the turn's remaining budget.
+    /// Executes commands and collects the node's responses. Returns how many more commands and
+    /// input bytes this poll of the connection may process.
     #[inline]
     fn exchange(&mut self, cx: &mut Context<'_>) -> io::Result<PollBudget> {
         let mut budget = PollBudget { commands: TURN_COMMANDS_MAX, bytes: TURN_BYTES_MAX };
@@ -275,8 +279,8 @@ impl Connection {
     /// Writes a subscriber's queued messages until its socket is full. Adds their size to
     /// `output_bytes`, and returns whether the output has been written and flushed.
     ///
-    /// Many publishers have a turn between two turns of a subscriber. With one small write per
-    /// turn, the node itself would cause the backlog for which it disconnects the subscriber.
+    /// Many publishers can run between two polls of a subscriber. With one small write per poll,
+    /// the node itself would cause the backlog for which it disconnects the subscriber.
     #[cold]
     fn write_backlog(
         &mut self,
@@ -322,8 +326,8 @@ impl Connection {
                     return Ok(true);
                 }
                 Poll::Ready(Ok(count)) => {
-                    // The client may have sent these bytes after the main thread acknowledged
-                    // CLIENT KILL or a change of permissions.
+                    // Apply the main thread's latest state first. The client may have sent these
+                    // bytes after that thread acknowledged CLIENT KILL or a change of permissions.
                     self.server.follow_controls();
                     if self.session.profile.is_killed() {
                         return Err(io::ErrorKind::ConnectionAborted.into());
@@ -410,8 +414,8 @@ impl Connection {
             return;
         }
         if self.session.replies.must_read_ahead() {
-            // The current timer may have the long read-ahead timeout, so let `poll_alarm` set a new
-            // one.
+            // The client has read some output. Drop the timer, which may have the long timeout for
+            // a client that never reads, so that `poll_alarm` sets a new one.
             self.alarm = None;
         }
         self.session.replies.set_deaf(false);
@@ -440,7 +444,7 @@ impl Connection {
             let alarm = self.alarm.get_or_insert_with(|| clock.sleep_until(until));
             ready!(alarm.as_mut().poll(cx));
         }
-        // The timer may predate the client's last read. In that case, the next turn sets a new
+        // The timer may predate the client's last read. In that case, the next poll sets a new
         // timer.
         self.alarm = None;
         if clock.now() >= until {
@@ -506,7 +510,8 @@ impl Connection {
             self.server.env.tasks.wake_later(cx.waker());
         }
         if self.server.is_draining() && budget.bytes < TURN_BYTES_MAX {
-            // The shutdown has its own time limit for a client that keeps sending.
+            // The client is still sending, so restart the linger timer. The node's shutdown has its
+            // own time limit for such a client.
             self.linger = None;
         }
         let clock = &self.server.env.clock;

@@ -86,17 +86,17 @@ pub enum DecodeResult {
     },
     /// The first `length` bytes are an empty command: an empty line, or `*0`.
     Nothing {
-        /// Bytes to skip.
+        /// The length of the empty command, which the caller must skip.
         length: usize,
     },
     /// The first `length` bytes belong to an oversized command, and more of that command follows.
     Refusing {
-        /// Bytes to skip.
+        /// The number of input bytes that the caller must discard.
         length: usize,
     },
     /// The first `length` bytes end an oversized command. The next command can be decoded.
     Refused {
-        /// Bytes to skip.
+        /// The number of input bytes that the caller must discard.
         length: usize,
         /// The limit that the command exceeds.
         why: ExceededLimit,

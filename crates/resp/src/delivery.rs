@@ -1,6 +1,8 @@
-//! Implements the front-end's duties of [`quorate_api::delivery`]: reports whether a blocked client
-//! is connected, never writes a popped element to a closed socket, and returns the elements that a
-//! closed connection has not delivered.
+//! Implements the front-end's part of [`quorate_api::delivery`], so that blocking pops lose no
+//! elements.
+//!
+//! The front-end reports whether a blocked client is connected, never writes a popped element to a
+//! closed socket, and puts undelivered elements back into their keys.
 //!
 //! A client such as `nc` shuts down its sending side and then reads its replies, which looks
 //! exactly like a closed socket. If such a client's pop succeeds without blocking, the connection
@@ -24,9 +26,11 @@ use crate::registry::ClientInfo;
 use crate::server::PerThreadServer;
 use crate::session::Session;
 
-/// If a reply takes longer than this, a client that has finished sending counts as disconnected.
+/// If a blocking pop's reply takes longer than this, a client that has closed its sending side
+/// counts as disconnected.
 const HALF_CLOSED_WAIT_MAX: Duration = Duration::from_secs(3);
-/// How long a connection waits for the reset that a closed socket sends in response to a byte.
+/// How long a connection waits, after a write, for the TCP reset that shows that the client has
+/// closed its socket.
 pub(crate) const RESET_TIMEOUT: Duration = Duration::from_millis(75);
 /// How many reply bytes are sent one at a time to test a half-closed socket. Every reply is longer.
 /// One byte is not enough, because a proxy forwards a reset only after its own write has failed.
@@ -50,11 +54,14 @@ enum PreWriteSocketCheck {
     Nothing,
     /// A blocking command was submitted, so other threads need access to the socket's state.
     WatchSocket,
-    /// The output contains a new popped element.
+    /// The output contains a newly popped element, so the connection must check that the client is
+    /// still connected.
     CheckSocket { may_be_half_closed: bool },
-    /// The client has finished sending, and has accepted this many single bytes.
+    /// The client has closed its sending side, so the connection sends the next reply byte alone to
+    /// test whether the client still reads. Holds the number of test bytes sent so far.
     SendByte(u8),
-    /// This many single bytes have been sent, and the last byte may still provoke a TCP reset.
+    /// The connection has sent this many single test bytes, and waits until the timer fires for a
+    /// TCP reset, which would show that the client has closed its socket.
     AwaitReset(u8, Sleep),
 }
 
@@ -69,17 +76,18 @@ pub(crate) struct BlockingPopDeliveryState {
 }
 
 impl BlockingPopDeliveryState {
-    /// Returns whether the output may be written without a check.
+    /// Returns whether the output may be written without first checking the client's socket.
     pub(crate) fn is_idle(&self) -> bool {
         matches!(self.step, PreWriteSocketCheck::Nothing)
     }
 
-    /// Returns whether later commands must wait, because the pop before them may still be undone.
+    /// Returns whether later commands must wait for a check of the client's socket. If the client
+    /// has disconnected, the preceding blocking pop is undone.
     pub(crate) fn holds_commands(&self) -> bool {
         !matches!(self.step, PreWriteSocketCheck::Nothing | PreWriteSocketCheck::WatchSocket)
     }
 
-    /// Ends the outstanding pop, and returns the elements in its `answer`.
+    /// Marks the pending blocking pop as answered, and returns the popped elements in its `answer`.
     pub(crate) fn take_popped(&mut self, answer: &Answer) -> Option<Popped> {
         self.undelivered.outstanding.take()?.popped(answer.as_ref().ok()?)
     }
@@ -92,15 +100,19 @@ impl Session {
             return;
         }
         self.node.set_recipient(Arc::<ClientInfo>::clone(&self.profile));
-        // After CLIENT REPLY OFF, the client wants the element to be discarded.
+        // Never undo a pop whose reply CLIENT REPLY suppresses: the client wants the element to be
+        // discarded.
         self.delivery.undelivered.outstanding =
             Pop::of(self.db, spec, args).filter(|_| !self.muted);
         self.delivery.submitted_at = self.server.env.clock.now();
         self.delivery.step = PreWriteSocketCheck::WatchSocket;
     }
 
-    /// Keeps the `popped` elements until the reply that was just appended is written. If an error
-    /// has replaced the reply, keeps the elements until the connection closes.
+    /// Remembers the `popped` elements until their reply, which was just appended, is written, so
+    /// that a disconnect can undo the pop.
+    ///
+    /// If an error has replaced the reply, the elements return to their key when the connection
+    /// closes.
     pub(crate) fn track_reply(&mut self, popped: Popped, is_replaced: bool) {
         if is_replaced {
             return self.delivery.undelivered.popped.push(popped);
@@ -137,7 +149,8 @@ impl Session {
         self.replies.poll_send(cx, stream)
     }
 
-    /// Performs the current step, and returns the next one.
+    /// Performs the current step of the socket check that precedes a write, and returns the next
+    /// step.
     #[inline(never)]
     fn poll_step(
         &mut self,
@@ -186,8 +199,8 @@ impl Session {
             return;
         }
         let mut node = self.node;
-        // A pop is always the session's last command. If no reply is outstanding, then the worker
-        // thread is preparing the pop's reply.
+        // A blocking pop is always the session's last command. If the node owes no response, then a
+        // job in `preparing` is the worker thread's preparation of that pop's reply.
         let preparing = self.preparing.filter(|_| node.outstanding() == 0);
         node.cut_short();
         let (shared, clock) = (Arc::clone(&self.server.shared), Arc::clone(&self.server.env.clock));
@@ -214,8 +227,8 @@ impl PerThreadServer {
         self.shared.registry.all().iter().for_each(|profile| profile.kill());
     }
 
-    /// Returns the number of closed connections whose popped elements are still being returned. A
-    /// graceful shutdown waits for these connections too.
+    /// Returns the number of closed connections whose undelivered popped elements are still being
+    /// put back into their keys. A graceful shutdown waits for these connections too.
     pub fn reclaiming(&self) -> usize {
         self.shared.reclaiming.load(Ordering::Relaxed)
     }

@@ -17,9 +17,9 @@ use crate::server::PerThreadServer;
 
 /// The default number of ACL LOG entries, as in Redis.
 const ROWS_MAX: usize = 128;
-/// A new denial is compared with this many of the latest rows.
+/// A new denial is compared with this many of the latest ACL LOG entries to find a repetition.
 const ROWS_COMPARED: usize = 10;
-/// A denial that repeats within this time is counted in the same row.
+/// A denial that repeats within this time increments the count of the existing ACL LOG entry.
 const SAME_TIME: Duration = Duration::from_secs(60);
 /// A logged key, channel or user name is truncated to this many bytes.
 const OBJECT_BYTES_MAX: usize = 256;
@@ -206,7 +206,8 @@ impl AclLog {
 }
 
 impl PerThreadServer {
-    /// Adds a denial of another front-end to ACL LOG. `record` is its line for the audit log.
+    /// Adds a request that the node's HTTP server has denied to ACL LOG. `record` is the denial's
+    /// audit log record.
     pub fn note_denial(&self, record: Record) {
         let Some(Actor { protocol, addr, user }) = record.actor else { return };
         let (reason, object) = match (record.detail.as_deref(), record.targets.first()) {

@@ -99,7 +99,8 @@ pub fn secrets_from(id: CommandId, args: Args<'_>) -> usize {
         CommandId::VkvPut => 2,
         CommandId::Hello => after(args.iter_from(0).position(|word| is(word, "AUTH"))),
         CommandId::Acl if is(args.at(1), "SETUSER") || is(args.at(1), "DRYRUN") => 2,
-        // Quorate refuses these settings, but a tool that was written for Redis may send them.
+        // Quorate refuses these password settings, but a tool that was written for Redis may still
+        // send them, so their values must be redacted.
         CommandId::Config => {
             let names = [
                 "REQUIREPASS",

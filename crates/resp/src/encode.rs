@@ -116,7 +116,7 @@ pub(crate) fn put_header(out: &mut Vec<u8>, kind: u8, count: usize) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Appends a number.
+/// Appends an integer reply, such as `:42`.
 pub(crate) fn put_integer(out: &mut Vec<u8>, number: i64) {
     out.push(b':');
     if number < 0 {

@@ -53,9 +53,11 @@ impl PerThreadServer {
         }
     }
 
-    /// If the node is partitioned, closes the connection after its pending replies, so that a
-    /// client with no other address still learns the cause. Called when a command has failed, or
-    /// when a published message reaches only this node.
+    /// If the node is partitioned, closes the connection so that the client fails over, unless the
+    /// client accepts stale reads.
+    ///
+    /// Pending replies are sent first, so that a client with no other address still learns the
+    /// cause. Called when a command has failed, or when a published message reaches only this node.
     pub(crate) fn let_go_if_cut_off(&self, profile: &ClientInfo) {
         if self.lets_go.get() && !has_chosen_stale_reads(profile) {
             profile.dismiss();

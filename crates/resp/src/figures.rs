@@ -9,7 +9,8 @@ use quorate_api::{CommandId, Figures, Histogram, Spec};
 use crate::server::PerThreadServer;
 use crate::{family, stats};
 
-/// Returns the `family` label. Blocking commands get their own, as they would skew the latency.
+/// Returns the `family` label of a command's latency metric. Blocking commands get the label
+/// `blocking`, because their waits would skew the latency of their family.
 fn family_of(spec: &Spec) -> String {
     let waits =
         spec.flags.has(Flags::BLOCKING) || matches!(spec.id, CommandId::Wait | CommandId::Waitaof);

@@ -1,7 +1,7 @@
-//! Serves the busy connections of a sharded node on several *front threads*
-//! (`docs/design/shards.md`).
+//! Serves the busy connections of a sharded node on several *connection threads*, which metrics and
+//! some identifiers call *front threads* (`docs/design/shards.md`).
 //!
-//! Each front thread has its own [`PerThreadServer`], which executes only data commands. A
+//! Each connection thread has its own [`PerThreadServer`], which executes only data commands. A
 //! connection starts on the main thread, and [`placement`] decides when the connection moves. The
 //! connection's task on the main thread waits until the connection returns or closes.
 //!
@@ -31,10 +31,10 @@ use crate::options::Options;
 use crate::server::{CrossThreadState, PerThreadServer, ThreadRole};
 use crate::{audited_writes, stats};
 
-/// How often a front thread adds its counters to the node's statistics.
+/// How often a connection thread adds its counters to the node's statistics.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The part of [`quorate_api::Api`] that is available on a front thread.
+/// The part of [`quorate_api::Api`] that is available on a connection thread.
 pub trait ConnectionThreadApi {
     /// Opens a session for data commands and transactions.
     fn open(&self) -> Box<dyn Session>;
@@ -42,17 +42,18 @@ pub trait ConnectionThreadApi {
     fn free(&self, garbage: Box<dyn Send>);
 }
 
-/// A connection for a front thread, and the channel on which the connection returns.
+/// A connection that the main thread hands to a connection thread, and the channel on which that
+/// thread sends the connection back.
 type ConnectionHandoff = (Box<MigratingConnection>, oneshot::Sender<Box<MigratingConnection>>);
 
-/// The main thread's handle to a front thread.
+/// The main thread's handle to a connection thread.
 pub(crate) struct ConnectionThreadHandle {
     /// Sends connections to the thread. The queue holds at most one entry per open connection.
     arrivals: mpsc::UnboundedSender<ConnectionHandoff>,
     pub(crate) connections: Cell<usize>,
 }
 
-/// Everything that a front thread needs from the main thread's server.
+/// Everything that a connection thread needs from the main thread's server.
 pub struct ConnectionThreadContext {
     arrivals: mpsc::UnboundedReceiver<ConnectionHandoff>,
     controls: watch::Receiver<MainThreadSnapshot>,
@@ -73,11 +74,11 @@ impl std::fmt::Debug for ConnectionThreadContext {
 impl PerThreadServer {
     /// Tells the server that the node has shards and has loaded its data.
     pub fn set_sharded(&self) {
-        // `is_loading` also subscribes to changes of ACL users, which the front threads need.
+        // `is_loading` also subscribes to changes of ACL users, which the connection threads need.
         self.is_sharded.set(!self.is_loading());
     }
 
-    /// Adds a front thread. `start` must spawn a thread that calls
+    /// Adds a connection thread. `start` must spawn a thread that calls
     /// [`ConnectionThreadContext::run`].
     ///
     /// # Errors
@@ -104,8 +105,8 @@ impl PerThreadServer {
         Ok(())
     }
 
-    /// Sends `connection` to the front thread with the fewest connections, and waits until the
-    /// connection returns. Returns `None` if the connection has closed on the front thread.
+    /// Sends `connection` to the connection thread with the fewest connections, and waits until the
+    /// connection returns. Returns `None` if the connection has closed on the connection thread.
     pub(crate) async fn serve_on_front(
         &self,
         connection: Box<MigratingConnection>,
@@ -161,16 +162,19 @@ impl ConnectionThreadContext {
     }
 }
 
-/// Serves a connection on a front thread until the connection closes or must return.
+/// Serves a connection on a connection thread until the connection closes or must return to the
+/// main thread.
 async fn serve(server: Rc<PerThreadServer>, (detached, main_thread): ConnectionHandoff) {
     let node = audited_writes::open(&server, &detached.profile);
     let mut connection = Connection::attach(Rc::clone(&server), *detached, node);
     let end = poll_fn(|cx| connection.poll(cx)).await;
     server.strangers.leave(connection.session.profile.id);
-    // Order matters: if the client's next command is INFO, the reply must include these counters.
+    // Order matters: report this thread's counters before the connection returns to the main
+    // thread. If the client's next command is INFO, the reply must include them.
     server.report_counters();
     if end == ExitReason::Moving {
-        // The send fails only if the node has stopped, and then closes the connection.
+        // Return the connection to the main thread. The send fails only if the node has stopped,
+        // and dropping the result then closes the connection.
         drop(main_thread.send(connection.detach().0));
     } else {
         connection.session.close();

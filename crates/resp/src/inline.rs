@@ -7,7 +7,8 @@ use quorate_api::Span;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UnbalancedQuotes;
 
-/// Splits `line` into words. Appends them to `words` without their quotes, and records their spans.
+/// Splits `line` into words. Replaces the contents of `words` with the unquoted words, and the
+/// contents of `spans` with their positions.
 pub(crate) fn split(
     line: &[u8],
     words: &mut Vec<u8>,
@@ -20,7 +21,7 @@ pub(crate) fn split(
         let start = words.len();
         // Invariant: `rest` does not begin with white space, so a word takes at least one byte.
         rest = skip_space(word(rest, words)?);
-        // A line is at most 64 KiB long.
+        // The conversion to `u32` cannot fail, because a line is at most 64 KiB long.
         let place = |at: usize| u32::try_from(at).map_err(|_| UnbalancedQuotes);
         spans.push(Span { start: place(start)?, end: place(words.len())? });
     }

@@ -87,7 +87,7 @@ impl IncrementalReplyEncoder {
         Self { protocol, levels: vec![(first, 0)], spent: None, head, string: None, items: 0 }
     }
 
-    /// How many items were encoded so far, at any depth.
+    /// Returns how many elements of the reply have been encoded so far, at any depth.
     pub(crate) fn items(&self) -> usize {
         self.items
     }
@@ -117,8 +117,8 @@ impl IncrementalReplyEncoder {
                 None => drop(self.levels.pop()),
             }
         }
-        // This must be exact: if a fully sent reply counted as unsent, a disconnect would return
-        // its popped element to the key.
+        // Return whether any of the reply remains. This must be exact: if a fully sent reply
+        // counted as unsent, a disconnect would put its popped element back into the key.
         self.string.is_some() || self.levels.iter().any(|(level, _)| level.has_next())
     }
 

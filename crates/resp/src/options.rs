@@ -23,7 +23,8 @@ pub(crate) struct ValidatedSettingChange {
     pub(crate) apply: Box<dyn FnOnce()>,
 }
 
-/// Raises the open file limit for this many connections, and returns how many are possible.
+/// A callback that raises the open file limit for the given number of connections, and returns how
+/// many connections are possible.
 pub type RaiseFileLimit = Rc<dyn Fn(usize) -> usize>;
 
 /// Returns the certificates that the node uses at the moment.
@@ -113,7 +114,7 @@ pub struct Options {
     pub consistency: Consistency,
     /// The audit log.
     pub audit: Audit,
-    /// Passes client requests to the node's traffic observers.
+    /// Passes client requests to observers, such as `quorate shard plan`, that analyze traffic.
     pub tap: Tap,
     /// The node's memory pool for requests and replies.
     pub buffers: Pool,

@@ -17,36 +17,44 @@ use tokio::io::AsyncWrite;
 use crate::large::IncrementalReplyEncoder;
 use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, PerThreadServer};
 
-/// A buffer of this size is queued, and a new buffer is started. A single growing buffer would need
-/// up to twice the memory, and keep all of it until the last byte is sent.
+/// Once the buffer for new replies reaches this size, it is queued as a chunk, and a new buffer is
+/// started.
+///
+/// A single growing buffer would need up to twice the memory, and keep all of it until the last
+/// byte is sent.
 pub(crate) const PIECE_BYTES: usize = 256 * 1024;
 /// How many bytes of a large reply are encoded at once. The chunk fits into one of the server's
 /// reusable buffers.
 const ENCODED_BYTES: usize = BUFFER_KEPT_BYTES_MAX / 2;
 /// The limit on bytes encoded per poll, so that other connections do not wait long.
 const TURN_BYTES_MAX: usize = 4 * ENCODED_BYTES;
-/// The extra cost of encoding and freeing one element, counted against `TURN_BYTES_MAX`. Another
-/// client's write takes several event loop iterations, and is delayed in each of them.
+/// The cost in bytes that encoding and freeing one reply element adds to the per-poll limit
+/// `TURN_BYTES_MAX`.
+///
+/// Polls must stay short, because another client's write takes several event loop iterations, and
+/// is delayed in each of them.
 const ITEM_BYTES: usize = 128;
 
-/// A shared message of at least this size is queued by reference. Shorter ones are cheaper to copy.
+/// A pub/sub message of at least this size is queued by reference, and shared among subscribers.
+/// Shorter messages are cheaper to copy.
 const SHARED_BYTES_MIN: usize = BUFFER_BYTES;
 
 /// A chunk of queued output, to which nothing more is appended.
 enum OutputChunk {
     Own(Vec<u8>),
-    /// A message that all subscribers share. The node counts its memory.
+    /// A pub/sub message that all subscribers share. The node, not this connection, accounts for
+    /// the message's memory.
     Shared(Bytes),
     /// A reply that is encoded when it reaches the front of the queue, and its estimated remaining
     /// size.
     Large(Box<IncrementalReplyEncoder>, usize),
-    /// Marks the end of the reply that contains these elements. While the marker is queued, the
-    /// client cannot have received the whole reply.
+    /// Marks the end of a blocking pop's reply, and holds the popped elements. While the marker is
+    /// queued, the client cannot have received the whole reply, so a disconnect can undo the pop.
     Popped(Box<Popped>),
 }
 
 impl OutputChunk {
-    /// Returns the piece's encoded bytes, which are empty for `Large` and `Popped`.
+    /// Returns the chunk's encoded bytes, which are empty for `Large` and `Popped`.
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Own(bytes) => bytes,
@@ -70,7 +78,7 @@ impl OutputChunk {
 }
 
 impl Drop for OutputBuffer {
-    /// Frees a large reply whose client has disconnected.
+    /// Discards the unsent output, so that large replies are freed on another thread.
     fn drop(&mut self) {
         self.discard();
     }
@@ -79,17 +87,19 @@ impl Drop for OutputBuffer {
 /// The unsent output of one connection, in order.
 pub(crate) struct OutputBuffer {
     server: Rc<PerThreadServer>,
-    /// The queued pieces, which are sent before `last`.
+    /// The queued output chunks, which are sent before `last`.
     full: VecDeque<OutputChunk>,
-    /// The total length of the pieces in `full`.
+    /// The total length of the chunks in `full`.
     full_bytes: usize,
-    /// The total capacity of the pieces in `full`, in bytes.
+    /// The total capacity of the chunks in `full`, in bytes.
     full_capacity: usize,
     /// The buffer for the next replies.
     last: Vec<u8>,
-    /// Bytes of the first piece that have been sent.
+    /// The number of bytes already sent of the first chunk in `full`, or of `last` if there is
+    /// none.
     sent: usize,
-    /// The number of [`OutputChunk::Popped`] markers.
+    /// The number of [`OutputChunk::Popped`] markers in `full`, one for each blocking pop whose
+    /// reply is not completely sent.
     markers: usize,
 }
 
@@ -181,10 +191,12 @@ impl OutputBuffer {
         self.add_piece(OutputChunk::Large(Box::new(reply), bytes));
     }
 
-    /// Records that the reply which was just appended contains the `popped` elements.
+    /// Records that the blocking pop's reply that was just appended contains the `popped` elements,
+    /// so that a disconnect before the reply is sent can undo the pop.
     pub(crate) fn mark_popped(&mut self, popped: Popped) {
         if self.full.is_empty() {
-            // The reply is normally sent in this turn, so keep its buffer reusable.
+            // The reply is normally sent in this poll, so queue its buffer without shrinking it,
+            // which keeps the buffer reusable.
             let reply = std::mem::take(&mut self.last);
             self.add_piece(OutputChunk::Own(reply));
         } else {
@@ -194,19 +206,22 @@ impl OutputBuffer {
         self.markers += 1;
     }
 
-    /// Returns whether the output contains a popped element that could still be returned.
+    /// Returns whether the output contains the reply of a blocking pop that a disconnect would
+    /// undo.
     #[inline]
     pub(crate) fn has_popped(&self) -> bool {
         self.markers > 0
     }
 
-    /// Treats all popped elements in the output as delivered.
+    /// Treats all popped elements in the output as delivered, so that a disconnect no longer puts
+    /// them back into their keys.
     pub(crate) fn forget_popped(&mut self) {
         self.full.retain(|piece| !matches!(piece, OutputChunk::Popped(_)));
         self.full_capacity -= std::mem::take(&mut self.markers) * size_of::<Popped>();
     }
 
-    /// Discards the output, and returns the elements whose replies were not completely written.
+    /// Discards the output, and returns the popped elements whose replies were not completely
+    /// written.
     pub(crate) fn discard(&mut self) -> Vec<Popped> {
         let mut unsent = Vec::new();
         for piece in self.full.drain(..) {
@@ -221,8 +236,8 @@ impl OutputBuffer {
         unsent
     }
 
-    /// Encodes the next chunk of a large reply. Returns the cost to count against `TURN_BYTES_MAX`,
-    /// or 0 if the first piece is not a large reply.
+    /// Encodes the next part of a large reply. Returns the cost to count against the per-poll limit
+    /// `TURN_BYTES_MAX`, or 0 if the first queued chunk is not a large reply.
     fn encode_next(&mut self) -> usize {
         let Some(OutputChunk::Large(reply, left)) = self.full.front_mut() else { return 0 };
         let (mut piece, items) = (self.server.take_buffer(), reply.items());
@@ -310,7 +325,8 @@ impl OutputBuffer {
         Pin::new(&mut *stream).poll_flush(cx)
     }
 
-    /// Frees the first piece after it was sent. Returns false if no more output can follow.
+    /// Releases the first output chunk after it was sent. Returns false if the output has no more
+    /// data to send.
     fn give_first_back(&mut self) -> bool {
         self.sent = 0;
         let Some(piece) = self.full.pop_front() else {
@@ -329,18 +345,19 @@ impl OutputBuffer {
         true
     }
 
-    /// Frees the part of a large piece that a slow client has read.
+    /// Frees the already sent part of a large output chunk, while a slow client reads the rest.
     fn forget_sent(&mut self) {
         let piece = match self.full.front_mut() {
-            // Other subscribers may still need the message.
+            // Keep a shared pub/sub message whole, because other subscribers may still need it.
             Some(OutputChunk::Shared(_)) => return,
-            // These pieces contain no encoded bytes.
+            // These chunks contain no encoded bytes to free.
             Some(OutputChunk::Large(..) | OutputChunk::Popped(_)) => return,
             Some(OutputChunk::Own(piece)) => piece,
             None => &mut self.last,
         };
         let unsent = piece.len() - self.sent;
-        // A remainder this small is not charged to the pool, so it must not keep a large buffer.
+        // An unsent remainder this small is not charged to the memory pool, so it must not keep a
+        // large buffer allocated.
         let is_little = unsent <= UNREAD_BYTES_FREE && piece.capacity() > UNREAD_BYTES_FREE;
         if !is_little && (self.sent <= BUFFER_KEPT_BYTES_MAX || self.sent < unsent) {
             return;

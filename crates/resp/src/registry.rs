@@ -69,7 +69,8 @@ pub(crate) struct ClientInfo {
     pub(crate) blocked: ThreadSafeCell<bool>,
     /// The connection is blocked in a command that CLIENT UNBLOCK can end.
     pub(crate) in_wait: ThreadSafeCell<bool>,
-    /// The sequence number of a blocking command that has neither returned nor blocked yet, or 0.
+    /// The sequence number of the connection's blocking command while the node's first attempt to
+    /// execute it is in progress, so that it has neither returned nor blocked yet. Otherwise 0.
     pub(crate) first_attempt: ThreadSafeCell<u64>,
     /// Set by CLIENT UNBLOCK or by the node to end the blocked command.
     pub(crate) unblocked: ThreadSafeCell<Option<UnblockMode>>,
@@ -82,7 +83,8 @@ pub(crate) struct ClientInfo {
     pub(crate) message_bytes: ThreadSafeCell<usize>,
     /// When the client stopped reading its replies, or `None` if all output has been sent.
     pub(crate) stalled: AtomicTime,
-    /// Reveals a disconnection to other threads. Set by the client's first blocking pop.
+    /// Lets other threads check whether the client has disconnected. Set when the client sends its
+    /// first blocking pop.
     pub(crate) socket: OnceLock<PeerWatch>,
     killed: ThreadSafeCell<bool>,
     dismissed: ThreadSafeCell<bool>,
@@ -282,7 +284,7 @@ impl ClientRegistry {
     }
 
     /// Returns a copy of the list, because the registry may change during an iteration. Omits
-    /// killed connections, which a front thread may not have closed yet.
+    /// killed connections, which a connection thread may not have closed yet.
     pub(crate) fn all(&self) -> Vec<Arc<ClientInfo>> {
         self.profiles.lock().values().filter(|profile| !profile.is_killed()).cloned().collect()
     }

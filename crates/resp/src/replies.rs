@@ -34,7 +34,7 @@ const LISTS_AWAITED_MAX: usize = 128;
 /// The kind of command whose response is pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandKind {
-    /// A read, whose reply can safely be replaced with an error.
+    /// A read with a single or small result. Its reply can safely be replaced with an error.
     Read,
     /// A read that may return many elements.
     List,
@@ -53,51 +53,60 @@ impl CommandKind {
 /// How the connection handles a pending response from the node.
 #[derive(Debug)]
 pub(crate) enum PendingResponseHandling {
-    /// The response is sent to the client.
+    /// The connection sends the node's response to the client, with no special handling.
     Sent(CommandStatsIndex, CommandKind),
     /// The response is discarded because of CLIENT REPLY.
     Dropped(CommandStatsIndex),
-    /// The response to WATCH: the revision of each key, then of the state read. The client gets OK.
+    /// The response to WATCH: the revision of each key, followed by the revision of the database
+    /// state that was read. The connection stores the revisions, and replies OK.
     Revisions { db: u8, keys: Vec<Bytes>, muted: bool },
-    /// The response to a FLUSHDB, FLUSHALL or SWAPDB that was wrapped in a transaction for WATCH.
+    /// The response to a FLUSHDB, FLUSHALL or SWAPDB that the connection has wrapped in a
+    /// transaction, so that the client's own flush does not invalidate its watches of missing keys.
     Flush { of: CommandStatsIndex, call: OwnedCall, muted: bool },
     /// The response to a blocking command.
     Waiting { of: CommandStatsIndex, due: CommandKind, muted: bool },
-    /// The response to a translated command, which `finish` converts into the client's reply.
+    /// The response to a command that was rewritten into a node command, such as DUMP. `finish`
+    /// converts the response into the client's reply.
     Translated { of: CommandStatsIndex, finish: ReplyConversion, due: CommandKind, muted: bool },
     /// The response to one attempt of an ACL SETUSER.
     User { of: CommandStatsIndex, request: Box<PendingSetUser>, muted: bool },
     /// The response to ACL DELUSER or a cluster-wide CONFIG SET, which completes the audit
     /// `record`.
     Change { of: CommandStatsIndex, record: OpenRecord, muted: bool },
-    /// The response to a check of some watched keys of the next [`PendingResponseHandling::Multi`].
+    /// The response to a separate check that some watched keys are unchanged. If the check has
+    /// failed, so does the EXEC of the next [`PendingResponseHandling::Multi`].
     WatchCheck,
     /// The response to a transaction, into which the replies of local commands are merged.
     Multi { splice: ExecReplyMerger, due: CommandKind, muted: bool },
 }
 
-/// A deferred PUBLISH or SPUBLISH: the command, its message, and whether its reply is muted.
+/// A PUBLISH or SPUBLISH that waits for earlier commands: its index in the statistics, its message,
+/// and whether CLIENT REPLY suppresses its reply.
 type DeferredPublish = (CommandStatsIndex, Message, bool);
 
-/// A future reply (to PUBLISH or CLIENT KILL, for example), its command, and whether it is muted.
+/// A future that produces a reply (to PUBLISH or CLIENT KILL, for example), the command's index in
+/// the statistics, and whether CLIENT REPLY suppresses the reply.
 type DeferredReply = (Telling, CommandStatsIndex, bool);
 
 enum ReplySlot {
-    /// Consecutive pending responses to one kind of command that are simply sent, and their count.
+    /// Consecutive calls of the same command that await the node's responses. The connection sends
+    /// each response to the client with no special handling. The `usize` is the number of calls.
     Sent(CommandStatsIndex, CommandKind, usize),
     /// A pending response from the node that needs further processing.
     Other(PendingResponseHandling),
-    /// Encoded replies of the front-end.
+    /// Encoded replies that the front-end has produced itself, waiting behind earlier replies.
     Local(Vec<u8>),
-    /// A large reply of the front-end, and about how many bytes it has.
+    /// A large reply that the front-end has produced itself, and its estimated size in bytes.
     Large(Box<IncrementalReplyEncoder>, usize),
-    /// A message that is published when all earlier commands are answered.
+    /// A pub/sub message that the connection publishes when all earlier commands are answered.
     Message(Box<DeferredPublish>),
-    /// A reply that a future produces, outside the connection's session with the node.
+    /// A future that produces the reply to a command, such as PUBLISH or CLIENT KILL, that is not
+    /// submitted through the connection's session with the node.
     Told(DeferredReply),
-    /// Follows the reply to a tracked read, and releases the invalidations held back for that read.
+    /// A marker after the reply to a read that CLIENT TRACKING tracks. Once the reply is in the
+    /// output, the marker releases the cache invalidations that had to wait for that reply.
     ReadEnd(Rc<Invalidations>),
-    /// An invalidation that must not be sent before the preceding reply.
+    /// A client-side cache invalidation that must not be sent before the preceding reply.
     Invalidation(Rc<Invalidations>, Invalidation),
 }
 
@@ -107,7 +116,7 @@ pub(crate) enum NextReplyKind {
     Nothing,
     /// A pending response from the node.
     Answer,
-    /// A message to be published.
+    /// A pub/sub message that the connection must publish now.
     Message,
     /// A reply that a future produces, such as the reply to PUBLISH.
     Told,
@@ -118,7 +127,8 @@ pub(crate) struct ReplyQueue {
     server: Rc<PerThreadServer>,
     pub(crate) protocol: Protocol,
     slots: VecDeque<ReplySlot>,
-    /// The sum of the [weights](CommandKind::count) of the pending responses.
+    /// The number of pending responses from the node, [weighted](CommandKind::count) so that reads
+    /// that may return many elements count more.
     awaited: usize,
     /// The number of requests submitted to the node (`asked`), and of responses received (`taken`).
     pub(crate) asked: u64,
@@ -130,6 +140,9 @@ pub(crate) struct ReplyQueue {
     is_deaf: bool,
     /// The client does not expect the connection to close (after a fatal error, for example), and
     /// may keep writing.
+    ///
+    /// The connection discards that input for a while before it closes, so that no TCP reset
+    /// destroys the last replies.
     pub(crate) has_last_words: bool,
     pub(crate) buffers: BufferAccounting,
 }
@@ -222,7 +235,8 @@ impl ReplyQueue {
         self.asked += 1;
         self.awaited += due.count();
         match self.slots.back_mut() {
-            // Compare `due` too, because the arguments can make the same command a read or a write.
+            // Compare the kind (`due`) too, because the arguments can make the same command a read
+            // or a write.
             Some(ReplySlot::Sent(last, same, count)) if *last == of && *same == due => *count += 1,
             _ => self.slots.push_back(ReplySlot::Sent(of, due, 1)),
         }
@@ -315,7 +329,8 @@ impl ReplyQueue {
         }
     }
 
-    /// Ends the tracked read in `queue` once the last queued reply has reached the output.
+    /// Queues a marker that releases the client-side cache invalidations in `queue` once the last
+    /// queued reply, which belongs to a tracked read, has reached the output.
     pub(crate) fn await_read_end(&mut self, queue: Rc<Invalidations>) {
         self.slots.push_back(ReplySlot::ReadEnd(queue));
     }
@@ -443,7 +458,8 @@ impl ReplyQueue {
     /// Charges the unsent replies to the node's pool.
     #[inline]
     fn weigh(&mut self) {
-        // Charge only a connection with enough unsent bytes to be paused, and closed if it stalls.
+        // Charge the memory pool only if the connection has enough unsent bytes to be paused, and
+        // to be closed if its client stops reading.
         let bytes = self.output.capacity() + self.slot_bytes;
         let counts =
             bytes > UNREAD_BYTES_FREE && self.unsent_bytes() + self.slot_bytes > UNREAD_BYTES_FREE;

@@ -52,7 +52,8 @@ pub async fn serve(server: Rc<PerThreadServer>, stream: Box<dyn Stream>) {
     stats::add(&server.counters.accepted, 1);
     let (mut connection, _registration) = open(&server, stream);
     while poll_fn(|cx| connection.poll(cx)).await == ExitReason::Moving {
-        // Keep the session with the node, because WAIT needs the index of its last write.
+        // Keep the session with the node while the connection is on another thread, because a later
+        // WAIT needs the log index of the session's last write.
         let (detached, mut node) = connection.detach();
         let Some(returned) = server.serve_on_front(detached).await else { return };
         node.resume();

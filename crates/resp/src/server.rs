@@ -52,10 +52,12 @@ pub(crate) struct CrossThreadState {
     /// When a client was last found to have given up waiting for its replies.
     pub(crate) last_departure: AtomicTime,
     pub(crate) worker: Worker,
-    /// The number of closed connections whose popped elements are still being returned.
+    /// The number of closed connections whose undelivered popped elements are still being put back
+    /// into their keys.
     pub(crate) reclaiming: AtomicUsize,
     pub(crate) controls: watch::Sender<MainThreadSnapshot>,
-    /// The counters that front threads have reported and the main thread has not collected yet.
+    /// The counters that connection threads have reported and the main thread has not collected
+    /// yet.
     pub(crate) front_counters: Mutex<Counters>,
 }
 
@@ -65,7 +67,8 @@ pub(crate) enum ThreadRole {
     Front {
         api: Box<dyn ConnectionThreadApi>,
         changes: RefCell<watch::Receiver<MainThreadSnapshot>>,
-        /// The last value from `changes` that this thread has applied.
+        /// The main thread's ACL users and settings, as this thread last applied them from
+        /// `changes`.
         controls: RefCell<MainThreadSnapshot>,
     },
 }
@@ -76,9 +79,9 @@ pub struct PerThreadServer {
     pub(crate) thread: ThreadRole,
     pub(crate) shared: Arc<CrossThreadState>,
     pub(crate) is_sharded: Cell<bool>,
-    /// The front threads to which the main thread sends busy connections.
+    /// The connection threads to which the main thread sends busy connections.
     pub(crate) fronts: RefCell<Vec<Rc<ConnectionThreadHandle>>>,
-    /// The number of moves to or from a front thread.
+    /// How many times connections have moved between the main thread and a connection thread.
     pub(crate) moves: Cell<u64>,
     /// The node's pub/sub service, cached once the node has loaded its data.
     channels: OnceCell<Rc<dyn Channels>>,
@@ -116,9 +119,10 @@ pub struct PerThreadServer {
     pub(crate) raise_file_limit: Option<RaiseFileLimit>,
     /// The setting `tracking-table-max-keys`.
     pub(crate) tracked_keys_max: ThreadSafeCell<usize>,
-    /// The total size of the queued invalidations of all connections.
+    /// The total size of the client-side cache invalidations that are queued for all connections.
     invalidation_bytes: Rc<Cell<usize>>,
-    /// The invalidations that other connections have redirected, by the ID of the recipient.
+    /// The cache invalidations queued for each target of CLIENT TRACKING REDIRECT, by its client
+    /// ID.
     pub(crate) redirected: RefCell<BTreeMap<u64, Rc<Invalidations>>>,
     pub(crate) pause: Cell<Option<ClientPause>>,
     pub(crate) draining: Cell<bool>,
@@ -341,7 +345,8 @@ impl PerThreadServer {
     /// limit.
     pub(crate) fn refusal(&self) -> Option<Answer> {
         if self.is_draining() {
-            // This tells clients that nothing was changed, and that they can ask another member.
+            // `NotApplied` tells the client that nothing was changed, and names the leader as
+            // another member to try.
             let status = self.api().status();
             let leader = leading(&status).filter(|leader| leader.node != status.node);
             let hint = leader.map(|leader| leader.addr.clone());

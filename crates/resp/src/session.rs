@@ -68,13 +68,16 @@ pub(crate) struct Session {
     pub(crate) profile: Arc<ClientInfo>,
     pub(crate) node: Box<dyn quorate_api::Session>,
     pub(crate) replies: ReplyQueue,
-    /// The worker thread's job that converts and measures the next response, while the job runs.
+    /// The worker thread's running job, if any, that converts the node's next large response into a
+    /// reply and computes the reply's encoded size.
     pub(crate) preparing: Option<Job<offloading::ResponseWithSize>>,
     /// The encoded size of the current response, if the worker thread has measured it.
     measured_bytes: Option<usize>,
-    /// The bytes of commands translated on this thread during the current poll.
+    /// The bytes of commands, such as RESTORE, that this poll of the connection has rewritten into
+    /// node commands without using the worker thread.
     translated_bytes: usize,
-    /// The permit to use the worker thread that a command has waited for. Expires after this poll.
+    /// A permit to submit a job to the worker thread, which the next command has waited for. The
+    /// connection releases an unused permit at the end of the poll.
     pub(crate) permit: Option<Permit>,
     pub(crate) db: u8,
     pub(crate) access: AuthState,
@@ -84,7 +87,8 @@ pub(crate) struct Session {
     pub(crate) replying: ReplyMode,
     /// Whether CLIENT REPLY suppresses the reply to the current command.
     pub(crate) muted: bool,
-    /// The command that is being executed, until it gets a reply or its dispatch ends.
+    /// The statistics index of the command that is being executed. Cleared when the command gets
+    /// its reply or its dispatch ends.
     pub(crate) under_way: Option<CommandStatsIndex>,
     pub(crate) meter: LatencyMeter,
     unanswered: InFlightCommands,
@@ -98,9 +102,10 @@ pub(crate) struct Session {
     /// The state of client-side caching, or `None` unless CLIENT TRACKING is on.
     pub(crate) tracking: Option<Box<TrackingState>>,
     pub(crate) executed: LastRequestKind,
-    /// The number of message deliveries to subscribers that this poll has caused.
+    /// The number of pub/sub deliveries, or equivalent work, that this poll of the connection has
+    /// caused. At a limit, the connection yields so that subscribers can read.
     pub(crate) copies: usize,
-    /// The size of `multi` and `watches`.
+    /// The size in bytes of the queued transaction (`multi`) and the watched keys (`watches`).
     pub(crate) transaction_bytes: usize,
     /// This poll reached its limit on reply bytes while more responses were pending.
     pub(crate) has_more_answers: bool,

@@ -51,7 +51,8 @@ const ENCODINGS: &str =
     "OBJECT ENCODING always reports the encoding that Redis would use by default";
 const SHARED: &str = "it is the same for all nodes and versions";
 
-/// Returns the built-in settings that have no change function, with their initial values.
+/// Returns the built-in settings that CONFIG SET cannot change on a single node, with their initial
+/// values.
 pub(crate) fn built_in(options: &Options) -> Vec<ConfigParameter> {
     let shared = [
         ConfigParameter::fixed(

@@ -43,7 +43,7 @@ pub(crate) struct Counters {
     pub(crate) commands: Cell<u64>,
     pub(crate) bytes_in: Cell<u64>,
     pub(crate) bytes_out: Cell<u64>,
-    /// The number of subscribers that were disconnected for reading too slowly.
+    /// The number of subscribers and MONITOR clients that were disconnected for reading too slowly.
     pub(crate) cut: Cell<u64>,
     errors: RefCell<BTreeMap<String, u64>>,
     /// The requests that have failed with CROSSSLOT.
@@ -134,7 +134,7 @@ impl Counters {
         [&self.accepted, &self.refused, &self.commands, &self.bytes_in, &self.bytes_out, &self.cut]
     }
 
-    /// Resets everything except the rate.
+    /// Resets all counters except the commands-per-second rate.
     pub(crate) fn clear(&self) {
         self.totals().into_iter().for_each(|counter| counter.set(0));
         self.calls.reset();
@@ -142,7 +142,8 @@ impl Counters {
         self.cross_slot.take();
     }
 
-    /// Adds everything except the rate from `other`, and clears `other`.
+    /// Adds all counters of `other` except its commands-per-second rate, and resets them in
+    /// `other`.
     pub(crate) fn take_from(&self, other: &Self) {
         for (total, more) in self.totals().into_iter().zip(other.totals()) {
             add(total, more.take());

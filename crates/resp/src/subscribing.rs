@@ -16,7 +16,8 @@ use crate::subscriptions::put_confirmation;
 const STEP_TOPICS: usize = 512;
 /// A command with at most this many arguments runs even while the pub/sub service is busy.
 const FEW_TOPICS: usize = 8;
-/// Processing one topic counts as this many message deliveries against `TURN_COPIES_MAX`.
+/// Subscribing to or unsubscribing from one channel or pattern counts as this many message
+/// deliveries against a connection's per-poll limit, `TURN_COPIES_MAX`.
 const TOPIC_COPIES: usize = 8;
 
 /// Whether the next step of a SUBSCRIBE or UNSUBSCRIBE adds its topics, removes them, or rolls them
@@ -78,7 +79,8 @@ impl Session {
         }));
     }
 
-    /// Runs the command's next step. Returns false instead if this poll's budget is spent.
+    /// Runs the next step of a large SUBSCRIBE or UNSUBSCRIBE. Returns false instead if this poll
+    /// of the connection has used up its budget for pub/sub work.
     pub(crate) fn go_on_subscribing(&mut self) -> bool {
         if self.has_said_much() {
             return false;

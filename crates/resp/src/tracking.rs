@@ -53,8 +53,8 @@ pub(crate) enum ClientCachingState {
     Unsaid,
     /// CLIENT CACHING was received, and applies to the next command or transaction.
     Said,
-    /// The command after CLIENT CACHING was executed. A large command is submitted later, so this
-    /// state lasts until the following command.
+    /// The command after CLIENT CACHING has been dispatched. The choice stays in effect until the
+    /// following command, because a large command is submitted to the node only later.
     Used,
 }
 
@@ -147,8 +147,8 @@ impl Session {
         self.executed =
             if reads { LastRequestKind::MultiWithReads } else { LastRequestKind::Multi };
         let tracking = self.tracking.as_mut().filter(|_| !multi.aborted)?;
-        // A CLIENT CACHING in the transaction is executed too late to choose, so all reads are
-        // tracked.
+        // A CLIENT CACHING inside the transaction runs only after the node has executed the reads,
+        // so track all reads of such a transaction.
         let chooses =
             |spec: &Spec, args: Args<'_>| spec.id == CommandId::Client && is(args.at(1), "CACHING");
         (tracking.wants_read() || multi.has(chooses)).then(|| tracking.enter(multi.commands()))?
@@ -219,8 +219,8 @@ impl Session {
         let (queue, TrackingOptions { mode, redirect, .. }) =
             (Rc::clone(&tracking.queue), tracking.options);
         queue.wake(waker);
-        // Order matters: the node has answered this transaction, but its reply is not in the output
-        // yet.
+        // Order matters: invalidations must follow the reply to this transaction. The node has
+        // answered the transaction, but EXEC's reply still waits for WAIT's replica count.
         if matches!(self.blocked, StallReason::Multi { .. }) {
             return;
         }

@@ -17,7 +17,8 @@ pub(crate) struct QueuedCommand {
     pub(crate) spec: &'static Spec,
     pub(crate) of: CommandStatsIndex,
     pub(crate) args: OwnedArgs,
-    /// Set by [`QueuedTransaction::translate`] if the command needs translation.
+    /// The node command into which [`QueuedTransaction::translate`] has rewritten this command, or
+    /// the error reply. `None` if the command needs no rewriting, or was not rewritten yet.
     translation: Option<Box<Result<RewrittenCommand, Reply>>>,
 }
 
@@ -27,7 +28,8 @@ pub(crate) struct QueuedTransaction {
     queued: Vec<QueuedCommand>,
     bytes: usize,
     untranslated_bytes: usize,
-    /// The translated commands exceed the size limit of a transaction.
+    /// After rewriting into node commands (which decompresses RESTORE payloads), the queued
+    /// commands exceed the size limit of a transaction.
     is_too_large: bool,
     /// A command could not be queued, so EXEC will fail with EXECABORT.
     pub(crate) aborted: bool,
@@ -118,7 +120,8 @@ impl QueuedTransaction {
         }
     }
 
-    /// Returns whether translation stopped at the size limit, so that the transaction must not run.
+    /// Returns whether rewriting the queued commands into node commands stopped at the size limit,
+    /// so that the transaction must not run.
     pub(crate) fn is_too_large(&self) -> bool {
         self.is_too_large
     }
@@ -193,7 +196,8 @@ struct ExecReplySlot {
 #[derive(Debug)]
 enum ExecReplySource {
     Node,
-    /// The node executes a translated command, and `ReplyConversion` converts the node's reply.
+    /// The node executes a rewritten form of the command, and `ReplyConversion` converts the node's
+    /// reply into the client's reply.
     Translation(ReplyConversion),
     Connection(&'static Spec, OwnedArgs),
     /// The command is not executed (because it was denied, for example), and this is its reply.

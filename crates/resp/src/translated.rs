@@ -34,7 +34,8 @@ pub(crate) enum ReplyConversion {
     Restore,
     Caches,
     FunctionDump,
-    /// For a repeatable FUNCTION DELETE: replies OK even if the library no longer exists.
+    /// For FUNCTION DELETE from a Cluster client, which sends the command to every master: replies
+    /// OK even if the library no longer exists.
     FunctionGone,
     /// For FUNCTION STATS: holds the function that was running when the command arrived.
     FunctionStats(Option<Box<Running>>),
@@ -48,7 +49,8 @@ pub(crate) enum ReplyConversion {
     DryRun(Reply),
 }
 
-/// How many more table cells the LCS commands of one request may compute. See [`lcs::CELLS_MAX`].
+/// How many more cells of the dynamic programming table the LCS commands of one request may
+/// compute. See [`lcs::CELLS_MAX`].
 #[derive(Debug)]
 pub(crate) struct LcsBudget {
     cells: usize,
@@ -84,14 +86,17 @@ pub(crate) fn translate(
         CommandId::Restore => restore::translate(args, format),
         CommandId::Function => function::translate(args),
         CommandId::Script => script::translate(args),
-        // No other command has this flag.
+        // Not reached: no other command has the `TRANSLATED` flag.
         _ => Err(Reply::err(format!("'{}' can't be executed here", spec.name))),
     }
 }
 
 impl ReplyConversion {
-    /// Returns whether converting the node's reply may be expensive. Other translated commands are
-    /// pipelined, so that an import with RESTORE needs few log entries.
+    /// Returns whether converting the node's reply may be expensive, in which case the connection's
+    /// later commands wait.
+    ///
+    /// Other rewritten commands are pipelined, so that an import with RESTORE needs few log
+    /// entries.
     pub(crate) fn is_work(&self) -> bool {
         match self {
             Self::Lcs(_) | Self::Dump | Self::FunctionDump => true,
@@ -119,7 +124,8 @@ impl ReplyConversion {
             {
                 denial.clone()
             }
-            // A dry run reports only missing permissions, and not a missing index.
+            // ACL DRYRUN reports only missing permissions, so other errors, such as a missing
+            // search index, become OK.
             (Self::DryRun(_), _) => Reply::Ok,
             (_, Reply::Error(error)) => Reply::Error(error),
             (Self::Lcs(lcs), reply) => lcs.reply(&reply, budget),

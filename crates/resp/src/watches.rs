@@ -56,7 +56,8 @@ impl WatchedKeys {
     }
 
     /// Watches `keys`, given the node's response to REVISIONS: one revision per key, then the
-    /// revision of the state read. A key that is already watched keeps its older revision.
+    /// revision of the database state that was read. A key that is already watched keeps its older
+    /// revision.
     pub(crate) fn add(&mut self, db: u8, keys: Vec<Bytes>, revisions: &[Reply]) -> Option<()> {
         let number = |reply: &Reply| match reply {
             Reply::Int(number) => u64::try_from(*number).ok(),
@@ -78,12 +79,12 @@ impl WatchedKeys {
         Some(())
     }
 
-    /// True if a watched key did not exist.
+    /// Returns true if any watched key did not exist at the time of its WATCH.
     pub(crate) fn has_absent(&self) -> bool {
         self.keys.values().any(WatchedVersion::is_absent)
     }
 
-    /// The watched keys that did not exist, by database.
+    /// Returns the watched keys that did not exist at the time of their WATCH, by database.
     pub(crate) fn absent(&self) -> BTreeMap<u8, Vec<&[u8]>> {
         let mut absent: BTreeMap<u8, Vec<&[u8]>> = BTreeMap::new();
         for ((db, key), _) in self.keys.iter().filter(|(_, seen)| seen.is_absent()) {

@@ -108,7 +108,8 @@ impl Session {
         }
         let listing = async move { Ok(server.shared.worker.work(&*server.env.tasks, list).await) };
         self.replies.await_told((Box::pin(listing), of, self.muted));
-        // Block later commands, because no memory limit counts this large reply while it is queued.
+        // Block this connection's later commands, because no memory limit counts the large reply
+        // while it is queued.
         self.blocked = StallReason::Answers;
     }
 
@@ -159,7 +160,8 @@ impl Session {
 
     fn change_users(&mut self, id: CommandId, words: &OwnedArgs) {
         self.submit(command::spec(id), words.as_args());
-        // Order matters: later commands may depend on the new permissions.
+        // Order matters: block later commands until the node responds, because they may depend on
+        // the new permissions.
         self.blocked = StallReason::Answers;
     }
 

@@ -4,10 +4,10 @@
 //! Every node knows the cluster-wide subscriber counts, so only the master reports them to such a
 //! client. Otherwise the client would count each subscriber several times.
 //!
-//! Detection has limits. Glide's standalone client also sums the replies if it has several
+//! Detection has limits. Valkey Glide's standalone client also sums the replies if it has several
 //! addresses, but cannot be recognized. On a host that runs Glide's cluster client, the standalone
-//! client is mistaken for that client. CLUSTER SLOTS is no evidence either: node-redis keeps a
-//! former leader as its master, and would receive 0 there.
+//! client is mistaken for that client. Sending CLUSTER SLOTS does not identify a summing client
+//! either: node-redis keeps a former leader as its master, and would receive 0.
 
 use crate::commands::role::host_and_port;
 use crate::session::Session;
@@ -20,16 +20,19 @@ impl Session {
     /// must report no subscribers.
     pub(crate) fn counts_at_the_master(&self) -> bool {
         let (library, is_readonly) = (self.profile.library.read(), self.profile.adds_up.get());
-        // These libraries send READONLY to every node except their master. That node may no longer
-        // be the leader, because they keep their master until they receive MOVED.
+        // These libraries send READONLY to every node except their master, so the node without
+        // READONLY reports the counts. That node may no longer be the leader, because the libraries
+        // keep their master until they receive MOVED.
         if ["ioredis", "iovalkey"].iter().any(|name| library.starts_with(name)) {
             return is_readonly;
         }
-        // redis-py sends READONLY to all nodes, but queries only one, which may be a former leader.
+        // redis-py sends READONLY to all nodes, but sends PUBSUB to only one, which may be a former
+        // leader. Every node must therefore report the full counts to redis-py.
         if library.starts_with("redis-py") {
             return false;
         }
-        // Glide sends no READONLY unless it reads from replicas.
+        // Valkey Glide sends no READONLY unless it reads from replicas, so its cluster client is
+        // recognized by the name of its management connection.
         (is_readonly || library.starts_with("Glide") && self.has_neighbour_called(GLIDE_CLUSTER))
             && self.is_other_master_first()
     }

@@ -113,7 +113,8 @@ impl Session {
             return self.reply(unblock(&target, how));
         }
         let clock = Arc::clone(&self.server.env.clock);
-        // A closed connection drops its profile without ending the attempt.
+        // Keep only a weak reference, because a target connection that closes drops its
+        // `ClientInfo` without clearing `first_attempt`.
         let target = Arc::downgrade(&target);
         let unblocking = async move {
             let deadline = clock.now() + FIRST_ATTEMPT_WAIT_MAX;

@@ -156,8 +156,8 @@ impl Session {
         Ok(text(profiles.iter().map(|it| sight.client_line(it.line(now), &own) + "\n").collect()))
     }
 
-    /// Runs CLIENT KILL, and replies when the front threads have closed the connections. Until
-    /// then, a blocked command of such a connection could still pop an element.
+    /// Runs CLIENT KILL, and replies when the connection threads have closed the killed
+    /// connections. Until then, a blocked command of such a connection could still pop an element.
     pub(crate) fn kill_and_wait(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let reply = self.kill(args).unwrap_or_else(|error| error);
         let shared = Arc::clone(&self.server.shared);

@@ -156,7 +156,8 @@ impl CommandInfo {
                 vec![key_spec(one(first), uses), key_spec(behind, others)]
             }
             uses => {
-                // The last item of `uses` applies to all remaining keys.
+                // `uses` lists the flags of each key in order. Its last item covers all remaining
+                // keys.
                 let others = uses.len() - 1;
                 let keys = |nth| if nth == others { self.keys.last } else { 0 };
                 let spec = |(nth, (at, uses)): (usize, (i32, &&'static str))| {

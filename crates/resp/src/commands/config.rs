@@ -105,7 +105,8 @@ impl Session {
     ) {
         self.submit(spec, args.as_args());
         self.replies.await_other(PendingResponseHandling::Change { of, record, muted: self.muted });
-        // Order matters: the next command may read the setting.
+        // Order matters: block later commands until the node responds, because the next command may
+        // read the setting.
         self.blocked = StallReason::Answers;
     }
 
@@ -114,7 +115,8 @@ impl Session {
             let reason = "Invalid event class character. Use 'Ag$lshzxetdnocKE'.";
             return self.reply(failed(settings::KEY_EVENTS, reason));
         };
-        // If the cluster's format version is below 2, the node itself refuses the command.
+        // Refuse event classes that older members cannot decode. If the cluster's format version is
+        // below 2, the node itself refuses the whole command.
         if events.format() > self.format().max(2) {
             let reason = "the classes n, o and c need version 0.3.0 on all members";
             return self.reply(failed(settings::KEY_EVENTS, reason));
@@ -163,7 +165,7 @@ impl Session {
             .filter_map(|(name, value)| Some((find_by_redis_name(name)?.redis_alias?, value)));
         let mut wanted: Vec<_> =
             told.chain(alias).chain(own).filter(|(name, _)| is_wanted(name)).collect();
-        // A password is never shown.
+        // CONFIG GET never shows a password, so `requirepass` is listed only when it is empty.
         if self.server.password.is_none() && is_wanted("requirepass") {
             wanted.push(("requirepass", String::new()));
         }

@@ -122,8 +122,8 @@ impl Session {
     pub(crate) fn debug_within_transaction(&mut self, args: Args<'_>) -> Reply {
         match parse(args) {
             DebugSubcommand::Reply(reply) => reply,
-            // These are refused when they are queued, because they can't be elements of EXEC's
-            // reply.
+            // DEBUG ERROR and DEBUG PROTOCOL are already refused when they are queued, because
+            // their raw output can't be an element of EXEC's reply.
             DebugSubcommand::Error(_) | DebugSubcommand::Protocol(_) => {
                 Reply::err("not allowed inside a transaction")
             }

@@ -50,11 +50,13 @@ impl Session {
             call: flush,
             muted: self.muted,
         });
-        // Order matters: EXEC needs the new revisions.
+        // Order matters: block later commands until the node responds, because the next EXEC needs
+        // the new revisions of the watched keys.
         self.blocked = StallReason::Answers;
     }
 
-    /// Handles the response to the transaction that `flush_watched` has submitted.
+    /// Handles the response to the transaction in which `flush_watched` has wrapped a flush: renews
+    /// the watches and replies, or resubmits the flush alone if it was not executed.
     pub(crate) fn flushed(&mut self, of: CommandStatsIndex, call: &OwnedCall, answer: Answer) {
         let answer = match answer {
             Ok(Reply::Array(replies)) => {

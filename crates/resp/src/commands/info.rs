@@ -98,7 +98,8 @@ impl InfoLines {
         let at_reset = facts.session.server.counters.status_at_reset.borrow();
         for counter in category.counters() {
             let Some(name) = counter.info else { continue };
-            // Installing a snapshot can lower a counter.
+            // Saturate, because installing a snapshot can lower a counter below its value at the
+            // reset.
             self.put(name, counter.value(&facts.status).saturating_sub(counter.value(&at_reset)));
         }
     }
@@ -281,7 +282,7 @@ fn persistence(facts: &InfoData<'_>, lines: &mut InfoLines) {
     lines.put("async_loading", 0);
     lines.put("rdb_changes_since_last_save", status.applied.saturating_sub(status.snapshot_index));
     lines.put("rdb_bgsave_in_progress", 0);
-    // Redis also reports its start time until the first save.
+    // Without a backup, report the node's start time, as Redis does before its first save.
     let backup = status.backup.as_ref().and_then(|backup| backup.history.last.as_ref());
     let saved_ms = backup.map_or(facts.session.server.started_ms, |backup| backup.at_ms);
     lines.put("rdb_last_save_time", saved_ms / 1000);
@@ -356,11 +357,11 @@ fn replication(facts: &InfoData<'_>, lines: &mut InfoLines) {
         lines.put("master_link_status", if leader.is_some() && !syncs { "up" } else { "down" });
         lines.put("master_sync_in_progress", u8::from(syncs));
         lines.put("slave_repl_offset", status.applied);
-        // Writes are forwarded to the leader.
+        // A follower is not read-only, because it forwards writes to the leader.
         lines.put("slave_read_only", 0);
         lines.put("connected_slaves", 0);
     }
-    // Log indexes continue across elections, so the ID depends only on the cluster.
+    // Log indexes continue across elections, so the replication ID is simply the cluster ID.
     lines.put("master_replid", format_args!("{:0>40}", status.cluster));
     lines.put("master_repl_offset", status.applied);
 }

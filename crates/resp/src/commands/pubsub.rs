@@ -26,7 +26,9 @@ pub(crate) type PendingPubSubReplies = Vec<(usize, Telling)>;
 
 /// The estimated size of a subscription confirmation, excluding the channel name.
 const CONFIRMATION_BYTES: usize = 64;
-/// This many payload bytes count as one delivery, so that a publisher yields after 64 KiB.
+/// This many payload bytes count as one message delivery in a publisher's budget per poll, so that
+/// the publisher yields after 64 KiB.
+///
 /// Otherwise a few publishers could fill a subscriber's queue before the subscriber is polled
 /// again.
 const BYTES_PER_COPY: usize = 64 * 1024 / TURN_COPIES_MAX;
@@ -189,7 +191,8 @@ impl Session {
     pub(crate) fn pubsub(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let told = self.inquire(args);
         if matches!(told, Told::Later(_)) {
-            // Order matters: the reply must not include subscriptions that later commands create.
+            // Order matters: block later commands, because PUBSUB's reply must not include the
+            // subscriptions that they create.
             self.blocked = StallReason::Answers;
         }
         self.tell(of, told);
@@ -236,8 +239,10 @@ impl Session {
         (answer, missing)
     }
 
-    /// Sends the reply to EXEC once the `missing` replies are available. No later reply is queued,
-    /// because a transaction with front-end commands blocks the connection until EXEC completes.
+    /// Sends the reply to EXEC once the `missing` replies of its pub/sub commands are available.
+    ///
+    /// No later reply is queued, because a transaction with front-end commands blocks the
+    /// connection until EXEC completes.
     pub(crate) fn await_transaction(
         &mut self,
         exec: CommandStatsIndex,

@@ -1,4 +1,5 @@
-//! Submits the search commands, with the key permissions of a restricted user.
+//! Submits the search commands (`FT.*`) to the node. For a restricted user, each command also
+//! carries the key prefixes that the user may access.
 
 use quorate_api::command::Routing;
 use quorate_api::{Args, Spec};
@@ -20,8 +21,8 @@ impl Session {
                 if spec.is_write() { CommandKind::Write } else { CommandKind::List },
             );
         }
-        // Order matters: creating an index can take several steps, which a search must not
-        // overtake.
+        // Order matters: block later commands, because creating an index can take several steps,
+        // which a search must not overtake.
         if spec.routing == Routing::NewIndex {
             self.blocked = StallReason::Answers;
         }

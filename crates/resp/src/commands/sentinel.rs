@@ -84,7 +84,8 @@ fn entry(name: &str, kind: &str, member: &Member, more: &[(&str, &str)]) -> Repl
     let flags = if member.is_down {
         &format!("s_down,{kind},disconnected")
     } else if member.is_catching_up && kind == "slave" {
-        // Most clients look only at the flags, and not at `master-link-status`.
+        // Report a replica that is catching up as down, because most clients look only at the
+        // flags, and not at `master-link-status`.
         "s_down,slave"
     } else {
         kind

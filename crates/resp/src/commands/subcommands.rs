@@ -10,13 +10,14 @@ use quorate_api::{Args, CommandId as Id, Reply, Spec};
 use crate::error;
 
 /// The maximum argument count of a command that searches all settings, commands or clients for each
-/// argument. The front-end executes such a command without yielding, and without a work budget.
+/// argument. A limit is needed because the front-end executes such a command without yielding.
 const SEARCHES_MAX: usize = 1024;
 /// The maximum size of the rules in one ACL SETUSER. Each rule is compared with the earlier rules,
 /// so checking only the resulting user's size would be too late. The limit is twice a user's
 /// maximum size, to allow for repeated rules.
 const RULES_BYTES_MAX: usize = 2 * USER_BYTES_MAX;
-/// The size that a password rule counts as, because only the password's digest is stored.
+/// The size that an ACL SETUSER password rule counts as, whatever the password's length, because
+/// only the password's digest is stored.
 const PASSWORD_BYTES: usize = 64;
 
 /// Returns an error if the command is large enough to stall the event loop. `subcommand` is in
@@ -58,7 +59,7 @@ pub(crate) fn check(
     if !spec.arity_fits(args.len()) {
         return (None, Err(error::wrong_arity(&spec.name.to_ascii_lowercase())));
     }
-    // As in Redis, DEBUG parses its subcommands itself.
+    // DEBUG has no subcommands in the table, because it parses them itself, as in Redis.
     let is_container = of(spec.id).next().is_some();
     let Some(name) = args.get(1).filter(|_| is_container) else {
         return (None, check_size(spec.id, "", args));

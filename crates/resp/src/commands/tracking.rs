@@ -211,8 +211,8 @@ impl Session {
                 "CLIENT CACHING {word} is only valid when tracking is enabled in {name} mode."
             )));
         }
-        // Within a transaction, CLIENT CACHING has already been applied to that transaction's
-        // reads.
+        // Only a CLIENT CACHING outside a transaction applies to the next command. Within a
+        // transaction, it has already been applied to that transaction's reads.
         if self.executed == LastRequestKind::Command {
             tracking.caching = ClientCachingState::Said;
         }

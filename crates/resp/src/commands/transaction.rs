@@ -128,9 +128,11 @@ impl Session {
         self.replies.await_other(PendingResponseHandling::Multi { splice, due, muted });
     }
 
-    /// Submits a separate check for each slot of `watches` but one, and returns the remaining
-    /// watches. If all checks pass, no key had changed when EXEC arrived. That is sufficient only
-    /// for a transaction that accesses no data.
+    /// Submits a separate check of the watched keys for each hash slot but one (up to a limit), and
+    /// returns the remaining watches.
+    ///
+    /// If all checks pass, no key had changed when EXEC arrived. That is sufficient only for a
+    /// transaction that accesses no data.
     fn check_other_slots(&mut self, watches: Vec<Watch>) -> Vec<Watch> {
         let mut by_slot: BTreeMap<(u8, u16), Vec<Watch>> = BTreeMap::new();
         for watch in watches {
@@ -140,7 +142,8 @@ impl Session {
         let separate = groups.len().min(WATCH_CHECKS_MAX).saturating_sub(1);
         for watches in groups.by_ref().take(separate) {
             let check = Transaction { watches, ..Transaction::default() };
-            // A split by prefix can separate keys of the same slot.
+            // Report the check to `quorate shard plan`, although its keys share a hash slot: a
+            // shard split by key prefix can still separate them.
             if self.server.tap.is_active() {
                 self.tap_transaction(&check);
             }
@@ -189,7 +192,8 @@ impl Session {
             keys,
             muted: self.muted,
         });
-        // Order matters: a read after WATCH must not see an older state than WATCH did.
+        // Order matters: block later commands until the node responds, because a read after WATCH
+        // must not see an older state than WATCH did.
         self.blocked = StallReason::Answers;
     }
 

@@ -5,7 +5,7 @@ use quorate_api::acl::Proof;
 use quorate_api::api::CatchingUp;
 use quorate_env::Mono;
 
-/// A login that the node has checked only against its own state.
+/// A login that the node has checked only against its local ACL users, which may be stale.
 pub(crate) struct UnconfirmedLogin {
     pub(super) proof: Proof,
     /// When the client logged in.
@@ -14,12 +14,14 @@ pub(crate) struct UnconfirmedLogin {
 }
 
 pub(super) enum ReadBarrierState {
-    /// The barrier starts later in this poll, so that pipelined logins share one barrier.
+    /// The read barrier starts later in this poll of the connection, so that pipelined logins share
+    /// one barrier.
     Wanted,
     Running(CatchingUp),
-    /// The barrier has failed, and all commands in this poll that need it receive the error.
-    /// Otherwise each command of a pipeline would wait for a barrier of its own.
+    /// The read barrier has failed, and all commands in this poll of the connection that need it
+    /// receive the error. Otherwise each pipelined command would wait for a barrier of its own.
     Failed(Error),
-    /// The barrier restarts in the first poll after this time, or when a command needs it.
+    /// No read barrier is running. One starts in the connection's first poll after this time, or
+    /// when a command needs a confirmed login.
     Idle(Mono),
 }

@@ -1,10 +1,11 @@
 //! Cancels the work of a client that has given up waiting for its replies.
 //!
 //! The end of the input does not reveal whether a client has closed its socket or, like `nc -N`,
-//! only its sending side. A client that closes after a silence has timed out. Any other client may
-//! still be reading, so its commands run. Only the reply settles the question, because a closed
-//! socket responds with a reset. That is too late for this client, but it shows that clients are
-//! timing out. While they do, the writes of doubtful clients are cancelled too.
+//! only its sending side. A client that closes after a silence is assumed to have timed out. Any
+//! other client may still be reading, so its commands run. Only the reply settles the question,
+//! because a closed socket responds with a TCP reset. That is too late for this client, but it
+//! shows that clients are timing out. While they do, the connection also cancels the queued writes
+//! of half-closed clients that may still be reading.
 
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -31,22 +32,28 @@ pub(super) struct HalfClosedClientTracker {
     since: Mono,
     /// The number of responses that the connection had received from the node when the input ended.
     taken: u64,
-    /// The connection had waited for memory, so the input may have ended long before.
+    /// The connection had paused reading while it waited for memory, so the client may have stopped
+    /// sending long before the connection noticed.
     was_queued: bool,
     timer: Sleep,
 }
 
+/// What the connection assumes about a client that has stopped sending but still awaits replies.
+///
 /// | from | event | to |
 /// | --- | --- | --- |
 /// | `Doubtful` | clients are timing out, and this client has waited long enough | `Withdrawn` |
 /// | `Doubtful`, `Withdrawn` | the last reply is sent, and it was late | `AwaitingReset` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HalfClosedClientState {
-    /// The client has closed after a period of inactivity, and its queued writes are cancelled.
+    /// The client stopped sending after a period of inactivity, so it is assumed to have timed out.
+    /// The connection cancels the client's queued writes.
     GaveUp,
-    /// The client may still be reading.
+    /// The client has stopped sending, but may have closed only its sending side and still be
+    /// reading replies. Its commands therefore continue to run.
     Doubtful,
-    /// The client may still be reading, but its queued writes are cancelled.
+    /// The client has stopped sending and may still be reading replies, but the connection has
+    /// cancelled its queued writes because other clients are timing out.
     Withdrawn,
     AwaitingReset,
 }
@@ -59,11 +66,13 @@ impl Connection {
         if was_queued {
             self.report_late_input();
         }
-        // After CLIENT REPLY OFF, a client has no reason to wait, and would not see an error.
+        // Cancel nothing after CLIENT REPLY OFF: such a client has no reason to wait for replies,
+        // and would not see an error.
         if session.replies.all_answered() || session.replying == ReplyMode::Off {
             return;
         }
-        // A blocked command waits for another client, so this disconnect is no sign of overload.
+        // A blocked command such as BLPOP waits for another client's write, so a disconnect during
+        // that wait is no sign of overload.
         if session.node.is_waiting() {
             return;
         }
@@ -119,7 +128,8 @@ impl Connection {
         let is_storm = self.are_clients_timing_out();
         let clock = &self.server.env.clock;
         let Some(departure) = &mut self.departure else { return Poll::Pending };
-        // A closed socket resets the connection after a reply, and the next write then fails.
+        // Check only until the node's next response arrives. After that reply, a closed socket
+        // resets the connection, and the next write fails.
         while departure.taken == self.session.replies.taken {
             ready!(departure.timer.as_mut().poll(cx));
             departure.timer = clock.sleep(SILENCE_MIN);
@@ -134,7 +144,8 @@ impl Connection {
             if departure.state == HalfClosedClientState::Doubtful && is_storm && has_waited {
                 departure.state = HalfClosedClientState::Withdrawn;
             }
-            // Repeat the cancellation, because the node ignores it while no other client waits.
+            // Repeat the cancellation of the queued writes, because the node ignores a cancellation
+            // while no other client is waiting.
             if departure.state != HalfClosedClientState::Doubtful {
                 self.session.node.withdraw();
             }

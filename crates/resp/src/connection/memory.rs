@@ -1,5 +1,5 @@
 //! Reserves memory before a connection reads from its socket, and closes a connection that the
-//! node's pool has evicted.
+//! node's memory pool has evicted.
 
 use std::task::{Context, Poll, ready};
 
@@ -18,8 +18,8 @@ const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub(super) struct ReadAheadState {
     /// The number of bytes received since the output was last empty.
     pub(super) received: usize,
-    /// The connection has reached the buffer pool's limit for reading ahead, and can receive no
-    /// more input.
+    /// The connection has buffered as much unexecuted input as the memory pool allows, and can
+    /// receive no more.
     pub(super) is_full: bool,
 }
 
@@ -28,7 +28,8 @@ impl Connection {
     #[inline]
     pub(super) fn prepare_read(&mut self, cx: &mut Context<'_>) -> bool {
         if self.session.waits_for_element() {
-            // The disconnect of an HTTP client cannot be detected, so its commands must not block.
+            // The disconnect of an HTTP client cannot be detected, so its blocking commands return
+            // immediately, as if they had timed out.
             let may_wait =
                 !self.session.profile.is_http.get() && self.reserve_ahead(cx, WAITING_BYTES_MAX);
             if !may_wait {
@@ -38,7 +39,8 @@ impl Connection {
         } else if self.session.replies.must_read_ahead() {
             self.prepare_read_ahead(cx)
         } else {
-            // A large buffer would otherwise be refilled with later commands, and never be freed.
+            // Shrink the input buffer first. A large buffer would otherwise be refilled with later
+            // commands, and never be freed.
             self.input.shrink(self.needed);
             self.reserve(cx, reservation(self.needed, self.input.unread().len()))
         }
@@ -118,7 +120,7 @@ impl Connection {
         let awaits_input = self.is_starved && self.session.is_ready() && replies.all_answered();
         let awaits_input = awaits_input && !replies.buffers.is_waiting();
         // While its writes are queued in the node, a bulk loader cannot continue, so its unread
-        // replies are not held against it.
+        // replies do not make it a stalled client that the memory pool may evict.
         let awaits_node = !replies.all_answered() && !replies.is_output_full();
         let awaits_reading = replies.unsent_bytes() > 0 && !awaits_node;
         account

@@ -22,12 +22,13 @@ use crate::watches::WatchedKeys;
 
 /// A connection that is moving between two threads. The node has responded to all its commands.
 pub(crate) struct MigratingConnection {
-    /// Also carries the selected database, the protocol version and the read consistency.
+    /// The connection's entry in the client registry, which also carries the selected database, the
+    /// protocol version and the read consistency.
     pub(crate) profile: Arc<ClientInfo>,
     stream: Box<dyn Stream>,
     input: MigratingInputBuffer,
-    /// Waiting for the client to read this output could deadlock, because some clients send a whole
-    /// pipeline first.
+    /// The unsent replies and the connection's memory accounting. The replies move too: waiting for
+    /// the client to read them could deadlock, because some clients send a whole pipeline first.
     output: (MigratingOutputBuffer, BufferAccounting),
     decoder: Decoder,
     spans: Vec<Span>,

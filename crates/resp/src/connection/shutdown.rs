@@ -24,7 +24,8 @@ impl Connection {
         if !self.server.is_draining() || self.session.replies.has_last_words {
             return Ok(());
         }
-        // A client that writes its whole pipeline first would never make space for more replies.
+        // Don't wait for a full output buffer to drain. A client that writes its whole pipeline
+        // before reading would never make space for more replies.
         let is_paused = self.session.replies.is_output_full()
             && matches!(self.session.blocked, StallReason::No | StallReason::Answers);
         if !is_paused && !self.is_done() {
@@ -33,9 +34,11 @@ impl Connection {
         self.session.ending = true;
         let has_unexecuted = !self.input.unread().is_empty();
         self.throw_away(cx, budget)?;
-        // An idle client would not notice the end of the stream, and would delay the shutdown.
+        // Wait for the client to close only if it is still sending. An idle client would not notice
+        // the end of the stream, and would delay the shutdown.
         let is_sending = has_unexecuted || self.thrown_away > 0;
-        // A client that never reads learns only from a reset that its commands are discarded.
+        // Don't wait for a client with CLIENT REPLY OFF. It never reads, so only a TCP reset tells
+        // it that its commands are discarded.
         let reads_replies = !matches!(self.session.replying, ReplyMode::Off);
         self.session.replies.has_last_words = is_sending && reads_replies;
         Ok(())

@@ -18,9 +18,10 @@ pub(crate) const KEYS_MAX: usize = 128;
 const KEY_BYTES_MAX: usize = 256;
 /// The length of a sampling period. HOTKEYS reports the current and the previous period.
 const PERIOD: Duration = Duration::from_secs(30);
-/// The first commands of a period, up to this number, are all sampled. The mean distance between
-/// samples then grows with the square of the sample count, because each sample searches the
-/// counters.
+/// The first commands of a sampling period, up to this number, are all sampled.
+///
+/// The mean distance between samples then grows with the square of the sample count, because each
+/// sample costs a search of the key counters.
 const EXACT_SAMPLES: u64 = 16;
 const MEAN_DISTANCE_MAX: u64 = 128;
 
@@ -103,8 +104,8 @@ impl HotKeySampler {
             periods.count(db, key.get(..KEY_BYTES_MAX).unwrap_or(key), self.weight.get().max(1));
         }
         periods.samples += 1;
-        // Randomize the distance. If a client repeats a few commands in a cycle, a fixed distance
-        // could always sample the same command.
+        // Randomize the number of commands until the next sample. If a client repeats a few
+        // commands in a cycle, a fixed distance could always sample the same command.
         periods.random = periods.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let mean =
             (1 + periods.samples.saturating_pow(2) / EXACT_SAMPLES.pow(2)).min(MEAN_DISTANCE_MAX);

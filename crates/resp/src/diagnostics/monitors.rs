@@ -13,7 +13,7 @@ use crate::registry::ClientInfo;
 
 /// The maximum number of MONITOR clients. Every command is copied once for each of these clients.
 pub(crate) const MONITORS_MAX: usize = 8;
-/// A monitor with more unread bytes is closed.
+/// The node disconnects a MONITOR client whose queued lines exceed this many bytes.
 const UNREAD_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A MONITOR line is truncated at approximately this many bytes.
 const LINE_BYTES_MAX: usize = 4096;

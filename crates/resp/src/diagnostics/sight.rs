@@ -27,11 +27,11 @@ pub(crate) const HIDDEN_ADDR: &str = "?:0";
 /// A category of information that diagnostics can reveal about the activity of all users.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SensitiveDataCategory {
-    /// Keys with their values.
+    /// Key names together with their values, as they appear in command arguments.
     Keys,
     KeyNames,
     VersionedKeys,
-    /// Channels with their messages.
+    /// Pub/sub channel names together with their messages, as they appear in command arguments.
     Channels,
     ChannelNames,
     Users,
@@ -81,7 +81,7 @@ impl DiagnosticsViewPermissions {
                 (Family::Versioned, _) => self.has(SensitiveDataCategory::VersionedKeys),
                 (Family::PubSub, _) => self.has(SensitiveDataCategory::Channels),
                 (_, Id::Acl) => self.has(SensitiveDataCategory::Users),
-                // CLIENT KILL may name a user.
+                // The viewer must be allowed to see user names too, as CLIENT KILL may name a user.
                 (_, Id::Client | Id::Hello) => {
                     self.has(SensitiveDataCategory::Clients)
                         && self.has(SensitiveDataCategory::Users)

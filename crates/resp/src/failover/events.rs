@@ -17,7 +17,7 @@ fn place(member: &Member) -> String {
 pub(crate) fn between(name: &str, before: &Group, after: &Group) -> Vec<(Event, String)> {
     let mut events = Vec::new();
     let master = format!("{name} {}", place(&after.leader));
-    // Order matters: the other events name the new master.
+    // Order matters: `+switch-master` comes first, because the other events name the new master.
     if before.leader.addr != after.leader.addr {
         let text = format!("{name} {} {}", place(&before.leader), place(&after.leader));
         events.push((Event::SwitchMaster, text));

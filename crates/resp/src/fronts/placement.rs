@@ -1,5 +1,5 @@
-//! Decides when a connection moves between the main thread and a front thread. The decision depends
-//! only on counts of commands, so that simulations stay deterministic.
+//! Decides when a connection moves between the main thread and a connection thread. The decision
+//! depends only on counts of commands, so that simulations stay deterministic.
 
 use quorate_api::command::{Family, Flags};
 use quorate_api::{CommandId as Id, Consistency, Spec};
@@ -9,19 +9,24 @@ use crate::encode::Protocol;
 use crate::server::ThreadRole;
 use crate::session::{ReplyMode, Session};
 
-/// A new connection moves to a front thread after this many consecutive data commands.
+/// A new connection moves from the main thread to a connection thread after this many consecutive
+/// data commands.
 const THRESHOLD_MIN: u32 = 64;
 const THRESHOLD_MAX: u32 = 4096;
 /// If a connection returns to the main thread after fewer commands than this, the two moves were
-/// not worth their cost, and the connection's threshold doubles.
+/// not worth their cost, so the number of commands required for its next move doubles.
 const SHORT_STAY: u32 = 1024;
-/// A connection leaves the main thread between two pipelines, because a client may close without
-/// reading its replies. Only a pipeline of this many commands is interrupted for the move.
+/// A connection normally leaves the main thread only between two pipelines, because a client may
+/// close without reading its replies.
+///
+/// After this many consecutive data commands, the connection moves even in the middle of a
+/// pipeline.
 const ENDLESS_PIPELINE: u32 = 16 * 1024;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ThreadMigrationHeuristic {
-    /// The number of consecutive commands on the current thread that a front thread could execute.
+    /// The number of consecutive commands on the current thread that a connection thread could
+    /// execute.
     streak: u32,
     threshold: u32,
 }
@@ -33,7 +38,8 @@ impl Default for ThreadMigrationHeuristic {
 }
 
 impl ThreadMigrationHeuristic {
-    /// Returns the placement state for a connection that has just moved to another thread.
+    /// Returns the heuristic's state for a connection that has just moved to another thread. A
+    /// quick return to the main thread doubles the number of commands required for the next move.
     pub(crate) fn moved(self, is_to_front: bool) -> Self {
         let threshold = match self.streak {
             _ if is_to_front => self.threshold,
@@ -44,7 +50,8 @@ impl ThreadMigrationHeuristic {
     }
 }
 
-/// Returns true if the command needs only a [`ConnectionThreadApi`](super::ConnectionThreadApi).
+/// Returns true if a connection thread can execute the command, because the command needs only a
+/// [`ConnectionThreadApi`](super::ConnectionThreadApi).
 #[inline]
 fn runs_on_front(spec: &Spec) -> bool {
     match spec.family {
@@ -107,16 +114,21 @@ impl Session {
             || !self.subscriptions.counts().is_zero()
     }
 
-    /// Returns true if redirected invalidations cannot reach the client on this thread. A blocked
-    /// connection cannot move, so it is closed, which makes the client discard its cache.
+    /// Returns true if the connection is the target of CLIENT TRACKING REDIRECT, but is not on the
+    /// main thread, where its invalidations are queued.
+    ///
+    /// A blocked connection cannot move there, so the caller closes it, which makes the client
+    /// discard its cache.
     pub(crate) fn misses_invalidations(&self) -> bool {
         self.server.is_front()
             && self.profile.is_redirect_target.get()
             && self.replies.protocol == Protocol::Resp3
     }
 
-    /// Returns true if the connection must move now. Redirected invalidations are queued on the
-    /// main thread, so their recipient returns without waiting for its next command.
+    /// Returns true if the connection must move to another thread now.
+    ///
+    /// A target of CLIENT TRACKING REDIRECT returns to the main thread without waiting for its next
+    /// command, because its invalidations are queued there.
     pub(crate) fn is_ready_to_move(&mut self) -> bool {
         if self.profile.is_redirect_target.get()
             && self.server.is_front()

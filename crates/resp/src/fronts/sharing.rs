@@ -1,8 +1,8 @@
-//! Copies users and settings from the main thread to the front threads, and counters back.
+//! Copies users and settings from the main thread to the connection threads, and counters back.
 //!
 //! The main thread publishes a change before it replies to the command that made the change. A
-//! front thread checks for changes after every socket read. A command that a client sends after
-//! such a reply therefore sees the change on any thread.
+//! connection thread checks for changes after every socket read. A command that a client sends
+//! after such a reply therefore sees the change on any thread.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use quorate_api::acl::Users;
 use crate::commands::pause::state::ClientPause;
 use crate::server::{PerThreadServer, ThreadRole};
 
-/// The main thread's state that also governs the connections on front threads.
+/// The main thread's state that also governs the connections on connection threads.
 #[derive(Clone, Default)]
 pub(crate) struct MainThreadSnapshot {
     pub(crate) users: Arc<Users>,
@@ -40,7 +40,7 @@ impl PerThreadServer {
         });
     }
 
-    /// On a front thread, applies the latest [`MainThreadSnapshot`].
+    /// On a connection thread, applies the latest [`MainThreadSnapshot`].
     #[inline]
     pub(crate) fn follow_controls(&self) {
         let ThreadRole::Front { changes, controls, .. } = &self.thread else { return };
@@ -62,17 +62,19 @@ impl PerThreadServer {
         *current = new;
     }
 
-    /// Transfers a front thread's counters to the shared counters that the main thread collects.
+    /// Transfers a connection thread's counters to the shared counters that the main thread
+    /// collects.
     pub(super) fn report_counters(&self) {
-        // Order matters: check for a reset under the lock, so that no count survives the reset.
+        // Order matters: check for a CONFIG RESETSTAT while holding the lock, so that no count from
+        // before the reset is reported after it.
         let reported = self.shared.front_counters.lock();
         self.follow_controls();
         reported.count_rate(self.env.clock.now(), self.counters.commands.get());
         reported.take_from(&self.counters);
     }
 
-    /// Adds the counters that the front threads have reported to the main thread's counters.
-    /// Returns the commands per second of the front threads.
+    /// Adds the counters that the connection threads have reported to the main thread's counters.
+    /// Returns the commands per second of the connection threads.
     pub(crate) fn collect_counters(&self) -> u64 {
         if self.fronts.borrow().is_empty() {
             return 0;

@@ -37,7 +37,7 @@ impl Session {
         }
     }
 
-    /// Counts the current command, and queues its reply or error unless the command is muted.
+    /// Counts the current command, and queues its reply or error unless CLIENT REPLY suppresses it.
     pub(crate) fn answer(&mut self, answer: &Answer) {
         let of = self.end_command();
         self.count(of, answer);
@@ -46,7 +46,8 @@ impl Session {
         }
     }
 
-    /// Replies to the current command with the raw bytes that `write` produces, unless it is muted.
+    /// Replies to the current command with the raw bytes that `write` produces, unless CLIENT REPLY
+    /// suppresses the reply.
     pub(crate) fn answer_with(&mut self, write: impl FnOnce(&mut Vec<u8>, Protocol)) {
         self.end_command();
         if !self.muted {
@@ -142,7 +143,8 @@ impl Session {
                 self.end_waiting(of, due, answer);
             }
             PendingResponseHandling::Translated { of, finish, due, muted } => {
-                // `muted` may already belong to a later command.
+                // Use this command's CLIENT REPLY state only temporarily, because `self.muted` may
+                // already belong to a later command.
                 let muted_now = std::mem::replace(&mut self.muted, muted);
                 self.meter.answered(of);
                 let answer =
@@ -179,7 +181,8 @@ impl Session {
         }
     }
 
-    /// Sends `answer` to the client. If the command is muted, only updates the error statistics.
+    /// Sends `answer` to the client. If CLIENT REPLY suppresses the reply, only updates the error
+    /// statistics.
     pub(crate) fn deliver(&mut self, of: CommandStatsIndex, answer: Answer, due: CommandKind) {
         if self.muted {
             self.count(Some(of), &answer);
@@ -189,7 +192,8 @@ impl Session {
         }
     }
 
-    /// Drops the response to a muted command. A large response is freed on another thread.
+    /// Drops a response whose reply CLIENT REPLY suppresses. A large response is freed on another
+    /// thread.
     fn forget(&self, answer: Answer) {
         if answer
             .as_ref()
@@ -211,7 +215,7 @@ impl Session {
     }
 
     /// Once the node has responded to a transaction, executes the queued commands that the
-    /// front-end handles itself. Then sends the reply to EXEC, unless EXEC is muted.
+    /// front-end handles itself. Then sends the reply to EXEC, unless CLIENT REPLY suppresses it.
     pub(crate) fn deliver_transaction(
         &mut self,
         splice: &ExecReplyMerger,

@@ -123,7 +123,8 @@ impl Session {
             return self.refuse(spec, of, Ok(reply));
         }
         let flags = subcommand.map_or(spec.flags, |row| row.flags);
-        // Pub/sub is refused during loading too, because a message would be lost without any error.
+        // Pub/sub commands are also refused while the node loads its data, because a message would
+        // be lost without any error.
         let needs_member = !flags.has(Flags::ANYTIME) || flags.has(Flags::PUBSUB);
         if needs_member && self.server.is_loading() {
             return self.refuse(spec, of, Err(Error::loading()));
@@ -205,8 +206,9 @@ impl Session {
                 let stats = translated::function::stats(running, self.access.reads_all_keys());
                 self.submit_translation(spec, of, args, stats);
             }
-            // Order matters: the root group replicates these changes, so a change could reach a
-            // shard before this connection's earlier commands have run there.
+            // Order matters: wait for this connection's earlier commands. The root group (the Raft
+            // group for cluster-wide metadata) replicates these changes, so a change could reach a
+            // shard before those commands have run there.
             Id::Acl | Id::Function | Id::Config
                 if !self.replies.all_answered() && self.has_shards() =>
             {
@@ -271,8 +273,9 @@ impl Session {
     /// the node responds to that request.
     #[inline]
     pub(crate) fn charge_request(&mut self, bytes: usize) {
-        // The shard router keeps a copy for retries, and so does the session of a queue worker.
-        // Only a shard knows whether its session is a worker's, so with shards both copies count.
+        // Count the copies of the request in memory. The shard router keeps one for retries, and so
+        // does the session of a client that is a job queue worker. Only a shard knows whether a
+        // client is such a worker, so with shards both extra copies count.
         let copies = || {
             let is_sharded = self.server.is_sharded.get();
             1 + usize::from(is_sharded) + usize::from(is_sharded || self.node.is_for_worker())
@@ -308,7 +311,7 @@ impl Session {
         DispatchResult::Done
     }
 
-    /// Sends the `translation` of a command to the node.
+    /// Submits `translation`, the node command into which the client's command was rewritten.
     pub(super) fn submit_translation(
         &mut self,
         spec: &'static Spec,
@@ -326,8 +329,8 @@ impl Session {
         let read = self.track_read(spec, args);
         self.submit(asked, asked_args.as_args());
         let (due, muted) = (due(spec, args), self.muted);
-        // Block later commands, because building the reply keeps the node's thread busy, or because
-        // the next command may call a function that the shards have yet to copy.
+        // Block later commands in two cases: building this reply is expensive (DUMP, LCS), or the
+        // next command may call a Lua function that the shards have yet to copy.
         if finish.is_work() || is_copied {
             self.blocked = StallReason::Answers;
         }

@@ -79,8 +79,8 @@ impl Session {
         Some(OwnedArgs::new([exec].into_iter().chain(words)))
     }
 
-    /// Registers an executed command for the slow log. The time for which a blocking command waits
-    /// does not count.
+    /// Registers an executed command, so that the slow log can record it once it completes. The
+    /// time for which a blocking command waits does not count.
     pub(super) fn time_command(&mut self, spec: &'static Spec, args: Args<'_>) {
         let waits = matches!(self.blocked, StallReason::Waiting { .. });
         self.note_unanswered(spec, args, if waits { 0 } else { self.replies.asked });

@@ -19,8 +19,8 @@ const ITEMS_MAX: usize = 32 * 1024;
 /// The worker thread builds the reply to a command such as DUMP or LCS if the node's response has
 /// more bytes than this. The limit is low because LCS takes quadratic time.
 const FINISHED_BYTES_MAX: usize = 2 * 1024;
-/// The maximum number of bytes that one poll of a connection translates without the worker thread,
-/// as estimated by [`translated::bytes_at_most`].
+/// The maximum number of bytes of commands, such as RESTORE, that one poll of a connection rewrites
+/// into node commands without the worker thread, as estimated by [`translated::bytes_at_most`].
 const TURN_TRANSLATED_BYTES_MAX: usize = 256 * 1024;
 
 /// A response from the node, and its size according to [`encode::bytes`].
@@ -55,8 +55,8 @@ pub(super) fn has_many_items(reply: &Reply) -> bool {
 }
 
 impl Session {
-    /// Polls for the node's next response. The worker thread first converts and measures a large
-    /// one.
+    /// Polls for the node's next response. If the response is large, the worker thread first
+    /// converts it into the reply and computes its encoded size.
     #[inline]
     pub(super) fn poll_prepared(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
         let job = match &mut self.preparing {
@@ -110,7 +110,8 @@ impl Session {
             }
             _ => (ReplyConversion::Plain, Vec::new()),
         };
-        // Start the job even without a permit: no memory limit would count a waiting response.
+        // Start the job even if the worker thread has no free permit, because no memory limit would
+        // count a response that waits for one.
         self.server.shared.worker.run(
             &*self.server.env.tasks,
             self.server.shared.worker.permit(),
@@ -128,8 +129,8 @@ impl Session {
         )
     }
 
-    /// Charges `bytes` to this poll's translation budget. Returns false if they don't fit, in which
-    /// case the worker thread must translate them.
+    /// Charges `bytes` to this poll's budget for rewriting commands, such as RESTORE, into node
+    /// commands. Returns false if they don't fit, in which case the worker thread must do the work.
     pub(super) fn may_translate(&mut self, bytes: usize) -> bool {
         let fits = self.translated_bytes + bytes <= TURN_TRANSLATED_BYTES_MAX;
         self.translated_bytes += if fits { bytes } else { 0 };
@@ -146,7 +147,8 @@ impl Session {
         permit
     }
 
-    /// Translates a command on the worker thread, and blocks the connection until that job ends.
+    /// Rewrites a command, such as RESTORE, into a node command on the worker thread, and blocks
+    /// the connection until that job ends.
     pub(super) fn translate_elsewhere(
         &mut self,
         spec: &'static Spec,
@@ -164,7 +166,8 @@ impl Session {
         DispatchResult::Done
     }
 
-    /// Returns true if EXEC must wait for the worker thread to translate the queued commands.
+    /// Returns true if EXEC must wait for the worker thread to rewrite queued commands, such as
+    /// RESTORE, into node commands.
     pub(super) fn translates_transaction_elsewhere(&mut self) -> bool {
         if self.may_translate(self.multi.as_ref().map_or(0, QueuedTransaction::untranslated_bytes))
         {

@@ -1,5 +1,5 @@
-//! Reports failed logins, denied commands and flushes that received no response to ACL LOG and the
-//! audit log.
+//! Records failed logins and denied commands in ACL LOG and the audit log. Also writes an audit
+//! record for a flush whose outcome is unknown.
 
 use bytes::Bytes;
 use quorate_api::acl::{Denied, MissingPermission};
@@ -50,7 +50,8 @@ impl Session {
             Denied::Key(at) => Some((DenialReason::Key, args.at(at))),
             Denied::Channel(at) => Some((DenialReason::Channel, args.at(at))),
             Denied::AllData => Some((DenialReason::Key, &b"*"[..])),
-            // Redis treats this as a wrong option, and leaves it out of ACL LOG.
+            // Redis treats a denied SORT with BY or GET as a wrong option, and omits it from ACL
+            // LOG.
             Denied::AllKeys(_) => None,
         };
         if let Some((reason, object)) = row {
@@ -116,7 +117,7 @@ impl Session {
     }
 
     fn context(&self) -> &'static str {
-        // During EXEC the transaction is already gone.
+        // While EXEC runs, `multi` is already `None`, so also check whether the command is EXEC.
         let is_exec = self.profile.command.get().is_some_and(|spec| spec.id == CommandId::Exec);
         if self.multi.is_some() || is_exec { "multi" } else { "toplevel" }
     }

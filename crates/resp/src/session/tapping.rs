@@ -9,14 +9,15 @@ use crate::blocked::StallReason;
 /// A blocking command with several keys. A traffic observer (`quorate shard plan`) must see the
 /// command even if the observer starts while the command is already blocked.
 pub(crate) struct MultiKeyBlockingCommand {
-    /// The command, until it blocks. On a busy queue, most commands never block.
+    /// The command, kept until it blocks and is registered for traffic observers. Registering is
+    /// deferred because most commands on a busy queue never block.
     call: Option<OwnedCall>,
     guard: Option<BlockedGuard>,
 }
 
 impl MultiKeyBlockingCommand {
-    /// Returns `None` for a command with one key, because a shard split cannot make it cross
-    /// shards.
+    /// Copies a blocking command for traffic observers. Returns `None` for a command with only one
+    /// key, because no shard split can make that command span shards.
     pub(crate) fn of(db: u8, spec: &'static Spec, args: Args<'_>) -> Option<Box<Self>> {
         spec.key_positions(args).nth(1)?;
         let consistency = Consistency::Configured;
@@ -26,7 +27,8 @@ impl MultiKeyBlockingCommand {
 }
 
 impl Session {
-    /// Reports a command that is about to be submitted.
+    /// Reports a command that is about to be submitted to the traffic observers
+    /// (`quorate shard plan`).
     #[cold]
     pub(crate) fn tap_command(&self, spec: &'static Spec, args: Args<'_>) {
         let consistency = Consistency::Configured;
@@ -34,14 +36,15 @@ impl Session {
         self.with_origin(|origin| self.server.tap.report(Observed::Command(origin, call)));
     }
 
-    /// Reports a transaction that is about to be submitted.
+    /// Reports a transaction that is about to be submitted to the traffic observers.
     #[cold]
     pub(crate) fn tap_transaction(&self, transaction: &Transaction) {
         let tap = &self.server.tap;
         self.with_origin(|origin| tap.report(Observed::Transaction(origin, transaction)));
     }
 
-    /// Registers the connection's multi-key command, if any, once that command has blocked.
+    /// Registers the connection's multi-key blocking command, if any, for traffic observers once
+    /// that command has blocked.
     pub(crate) fn tap_blocked_command(&mut self) {
         let StallReason::Waiting { multi_key: Some(wait), .. } = &mut self.blocked else { return };
         let Some(call) = wait.call.take() else { return };

@@ -50,8 +50,8 @@ fn named(kind: &[u8], words: &[Reply]) -> Option<Vec<Piece>> {
     match Kind::from_name(kind)? {
         Kind::Stream => words::stream(&mut words),
         Kind::Json => words::document(words.next()?).map(|piece| vec![piece]),
-        // Released versions return each of these types in its own reply format, without a type
-        // name.
+        // KV.CONTENT never returns these types with a type name. Each has its own reply format, as
+        // in released versions.
         Kind::String | Kind::List | Kind::Set | Kind::Zset | Kind::Hash => None,
     }
 }

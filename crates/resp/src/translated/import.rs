@@ -23,7 +23,8 @@ pub(super) fn translate(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     Ok(RewrittenCommand { spec, args, finish })
 }
 
-/// Converts the encoded cache list into pairs of a database and a prefix.
+/// Builds the reply to IMPORT CACHES: converts the node's encoded list of cache key prefixes into
+/// pairs of a database and a prefix.
 pub(super) fn caches(reply: &Reply) -> Reply {
     let prefixes = match reply {
         Reply::Bulk(bytes) => Prefix::decode_all(bytes),
@@ -37,8 +38,8 @@ pub(super) fn caches(reply: &Reply) -> Reply {
     Reply::Array(prefixes.iter().map(pair).collect())
 }
 
-/// Returns the watch that a transaction needs if it contains IMPORT STEP. The watch aborts the
-/// transaction unless the previous step is the last recorded step.
+/// Returns the watch that a transaction needs if `call` is IMPORT STEP. The watch aborts the
+/// transaction unless the step that `call` names as its predecessor is the last recorded step.
 pub(crate) fn watch(call: &OwnedCall) -> Option<Watch> {
     // A non-numeric argument matches no step, so the transaction aborts.
     let previous = || integer(call.args.as_args().at(1)).map_or(u64::MAX, i64::cast_unsigned);

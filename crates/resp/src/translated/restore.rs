@@ -9,8 +9,8 @@ use super::{ReplyConversion, RewrittenCommand};
 use crate::decode::integer;
 use crate::words::is;
 
-/// A value with more pieces than this is written to the Raft log in packed form (KV.LOAD), so that
-/// the event loop does not have to unpack it.
+/// A value that decodes into more pieces (batches of elements) than this is written to the Raft log
+/// in packed form (KV.LOAD), so that the event loop does not have to unpack it.
 const FEW_PIECES: usize = 4;
 /// The part of a command's size limit that is available for the restored value.
 const BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * KEY_BYTES_MAX;
@@ -56,9 +56,10 @@ fn options(args: Args<'_>) -> Result<RestoreOptions, Reply> {
 
 /// The decoded value of a payload, in the form that the node command requires.
 enum DecodedDumpPayload {
-    /// Decoded pieces, which are written with SET or KV.RESTORE.
+    /// The value's decoded pieces (a string, or batches of elements), which are written with SET or
+    /// KV.RESTORE.
     Pieces(Vec<Piece>),
-    /// Pieces that are each packed into one argument of KV.LOAD.
+    /// The value's pieces (batches of elements), each packed into one argument of KV.LOAD.
     Packed(Vec<Vec<u8>>),
 }
 
@@ -74,7 +75,8 @@ pub(super) fn translate(
     });
     match ttl.and_then(|ttl| write(key, &ttl, &options, &value(args.at(3), &format)?)) {
         Err(why) if !options.replaces => {
-            // As in Redis, the error for an existing key comes first.
+            // As in Redis, BUSYKEY takes precedence over an invalid payload or TTL, so ask the node
+            // whether the key exists.
             let spec = command::spec(CommandId::Exists);
             let args = OwnedArgs::new([spec.name.as_bytes(), key]);
             Ok(RewrittenCommand { spec, args, finish: ReplyConversion::NotRestored(why) })

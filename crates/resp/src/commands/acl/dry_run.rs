@@ -12,11 +12,11 @@ use crate::session::Session;
 use crate::translated::ReplyConversion;
 use crate::words::shown;
 
-/// The result of the checks that the front-end can perform.
+/// The result of the ACL DRYRUN checks that the front-end can perform without the node.
 enum DryRunResult {
     Final(Reply),
-    /// The command uses an existing search index, whose prefixes only a replica knows. The command
-    /// is denied if the replica denies `probe`.
+    /// The command uses an existing search index, whose key prefixes only the node's replica knows.
+    /// ACL DRYRUN returns `denial` if the replica denies `probe`, an FT.INFO with the user's rules.
     DependsOnIndex {
         probe: OwnedArgs,
         denial: Reply,

@@ -14,7 +14,8 @@ pub(super) fn describe(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let access = &facts.session.access;
     let (shows_users, own) =
         (DiagnosticsViewPermissions::of(access).has(SensitiveDataCategory::Users), access.name());
-    // A label with an escape sequence differs from the name that the label represents.
+    // The metric's label escapes special characters in a user name. A label with a backslash may
+    // therefore stand for another user, even if it equals this user's name.
     let is_own = |user: &str| user.as_bytes() == own && !user.contains('\\');
     write(&facts.session.server.api().figures(), |user| shows_users || is_own(user), lines);
 }
