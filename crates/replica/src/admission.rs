@@ -1,10 +1,10 @@
 //! Decides when a client's write may enter a batch (`docs/design/overload.md`).
 //!
 //! The [`AdmissionWindow`] limits the [cost](demand) of the writes that are admitted but not yet
-//! answered. While the window is full, a write stays among its session's held commands, and the
-//! session waits for its [turn](turns). Later commands of the session wait behind that write, so
-//! admission never reorders a session's commands. The front-end stops reading from a connection
-//! with too many unanswered commands, and TCP then slows the client down.
+//! answered. While the window is full, a write stays in its session's queue, and the session waits
+//! for its [turn](turns) in a fair queue. Later commands of the session wait behind that write, so
+//! admission never reorders a session's commands. The server stops reading from a connection with
+//! too many unanswered commands, and TCP then slows the client down.
 
 pub(crate) mod demand;
 mod fair_queue;
@@ -31,11 +31,11 @@ use crate::replica::Replica;
 use crate::rights::has_moved;
 use crate::session::SharedSessionState;
 
-/// A turn admits a session's writes until their cost reaches this amount.
+/// The write cost that one waiting session may start before the next session is served.
 const TURN_COST: u64 = 16 * 1024;
-/// The number of entries into which a full window is divided if the local disk keeps up. A follower
-/// stores an entry only when all of it has arrived, so a window that travels as one entry would
-/// leave the network idle for a whole round trip.
+/// The number of log entries over which the writes of a full admission window are spread, if the
+/// local disk keeps up. A follower stores an entry only when all of it has arrived, so a window
+/// that travels as one entry would leave the network idle for a whole round trip.
 const ENTRIES_PER_WINDOW: u64 = 4;
 
 /// Counts the write cost of one ACL user whose sessions use this replica.
@@ -55,7 +55,7 @@ pub(crate) struct AdmissionControl {
 }
 
 impl AdmissionControl {
-    /// Returns the user whose permissions `acl_version` identifies.
+    /// Returns the cost counter of the user whose permissions `acl_version` identifies.
     pub(crate) fn user(
         &mut self,
         on: &ReplicaContext,
@@ -81,7 +81,8 @@ impl AdmissionControl {
         self.window.set_contended(false);
     }
 
-    /// Reports each user's load to the node's ledger, and lets unused capacity expire.
+    /// Records each user's write load in the node's statistics, and shrinks the admission window if
+    /// its size was not needed recently.
     pub(crate) fn on_tick(&mut self, on: &ReplicaContext) {
         let now = on.now();
         self.sizing.on_tick(&self.window, now);
@@ -104,7 +105,7 @@ impl Drop for AdmissionControl {
 }
 
 impl Replica {
-    /// Queues a session for a turn if only the window keeps its next write from starting.
+    /// Adds a session to the admission queue if its next write waits only for admission.
     pub(crate) fn await_turn(&mut self, pipeline: &SharedSessionState) {
         if let Some((flow, cost)) = pipeline.join_queue(&self.reads.views) {
             self.admission.turns.push(flow, cost, pipeline.clone());
@@ -115,7 +116,8 @@ impl Replica {
         }
     }
 
-    /// Adapts the window, and fills it with waiting writes. Returns whether any session had a turn.
+    /// Resizes the admission window, and fills it with waiting writes. Returns whether any waiting
+    /// session was served.
     #[inline]
     pub(crate) fn admit_waiting(&mut self) -> bool {
         let AdmissionControl { window, sizing, turns, .. } = &mut self.admission;

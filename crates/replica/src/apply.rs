@@ -42,8 +42,8 @@ impl Replica {
         taken.map_err(|failed| stop_for_log(&failed))
     }
 
-    /// Advances Raft by one step, and applies entries until the node has to act. Returns false if
-    /// there was nothing to do.
+    /// Advances Raft by one step, and applies entries until one produces an effect that the node
+    /// must perform first. Returns false if there was nothing to do.
     pub fn advance(&mut self) -> Result<bool, FatalError> {
         if self.apply_queue.is_replay_ahead(self.found_state.0.commit) {
             return Ok(false);
@@ -174,7 +174,8 @@ impl Replica {
         self.apply_by(&entry, |machine, answers| machine.apply(&entry, &placed, answers))
     }
 
-    /// Takes the state machine back from the worker thread, and delivers the long entry's replies.
+    /// Takes the state machine back from the worker thread that applied an expensive entry, and
+    /// delivers the entry's replies.
     pub(crate) fn applied_on_lane(&mut self, returned: LongEntryResult) -> Result<(), FatalError> {
         let LongEntryResult { mut machine, entry, answers, applied } = returned;
         if self.apply_queue.on_lane.take_if(|it| it.index == entry.index).is_none() {
@@ -296,7 +297,7 @@ impl Replica {
     }
 
     /// Reports an applied entry to the observer `to`. `before` is set only for a membership change,
-    /// the only kind of entry that can change the catalog.
+    /// the only kind of entry that can change the group's replicated metadata.
     #[inline(never)]
     fn show_applied(
         &self,
@@ -401,7 +402,7 @@ impl Replica {
         }
         // Freeing a large state is slow, so drop it on a worker thread.
         self.local.lanes.snapshot_make.submit(Box::new(move || drop(old)));
-        // The waiting entries are part of the new state, and the log starts anew after it.
+        // The queued entries are included in the snapshot, and the log starts anew after it.
         self.apply_queue = ApplyQueue::new(self.local.settings.share);
         // If the dropped queue was full, the group must accept appends again.
         self.apply_queue.judge_crowd(&mut self.local);

@@ -1,5 +1,5 @@
-//! Routes each command of a session to a write batch, to the read barrier, or to the session's
-//! queue of held commands.
+//! Routes each command of a session to a write batch, to the read path, or to the session's queue
+//! of commands that must wait.
 
 use std::rc::Rc;
 
@@ -37,14 +37,16 @@ const PLACED_ARGS_MAX: usize = 32;
 /// keeps its own copy, and a full pipeline of these replies must fit into memory.
 const REMADE_BYTES_MAX: usize = UNREAD_BYTES_MAX / PIPELINE_COMMANDS_MAX;
 
-/// A search in a log entry would run on every replica, and would delay all later writes.
+/// The error for a search in a transaction that goes into the log. Such a search would run on every
+/// replica, and would delay all later writes.
 const SEARCH_IN_LOG: &str = "FT.SEARCH, FT.INFO and FT._LIST are not supported in a transaction \
     that writes or watches keys; send them outside the transaction";
 
 impl Replica {
     /// Accepts one command from a client.
     pub fn submit(&mut self, pipeline: &SharedSessionState, call: &Call<'_>) {
-        // The router of a sharded node sends its internal commands through a client session.
+        // Internal commands do not count as stale reads, although the router of a sharded node
+        // sends them through a client session.
         if self.is_stale(pipeline, call.consistency)
             && !call.spec.asked_for(call.args).is_write()
             && !call.spec.flags.has(Flags::INTERNAL)
@@ -105,7 +107,7 @@ impl Replica {
     }
 
     /// Exempts a blocking pop, or a command that puts a popped element back, from the ordinary
-    /// write timeout. Returns false only if a planted bug has swallowed the command.
+    /// write timeout. Returns false only if a bug injected for testing has swallowed the command.
     #[inline(never)]
     fn admit_pop(&mut self, pipeline: &SharedSessionState, call: &Call<'_>) -> bool {
         let returns = is_return(call.spec.id);
@@ -186,7 +188,8 @@ impl Replica {
         mark
     }
 
-    /// Starts a validated command, or holds it until the session's earlier commands allow it.
+    /// Starts a validated command, or queues it until the session's earlier commands and admission
+    /// control allow it to start.
     fn take_in(
         &mut self,
         pipeline: &SharedSessionState,
@@ -217,8 +220,8 @@ impl Replica {
         self.wake();
     }
 
-    /// Saves a command of a queue consumer, so that it can be retried after an outage. Returns the
-    /// encoded command.
+    /// Saves a command of a job queue consumer, so that it can be retried after an outage. Returns
+    /// the encoded command.
     #[cold]
     fn save_copy(
         &self,
@@ -233,7 +236,7 @@ impl Replica {
         part
     }
 
-    /// Starts a session's held writes and the reads between them, while admission control allows.
+    /// Starts a session's queued writes and the reads between them, while admission control allows.
     pub(crate) fn release_writes(&mut self, pipeline: &SharedSessionState) {
         while let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views) {
             self.execute(write);
@@ -257,8 +260,9 @@ impl Replica {
         }
     }
 
-    /// Makes a wide read wait for earlier writes instead of taking a keyspace view between them, if
-    /// the view could pin another version of a large value, or views already pin too much memory.
+    /// Makes a wide read (such as SCAN) wait for earlier writes instead of taking a keyspace view
+    /// between them, if the view could pin another version of a large value, or views already pin
+    /// too much memory.
     fn with_view(&self, pipeline: &SharedSessionState, read_cost: ReadSizeClass) -> ReadSizeClass {
         let is_placed = read_cost == ReadSizeClass::Wide && pipeline.is_writing();
         if is_placed && (pipeline.is_remaking() || self.holds_too_much()) {
@@ -268,8 +272,8 @@ impl Replica {
         }
     }
 
-    /// True if a read may return many elements of a collection. Answering it in the middle of an
-    /// entry would make that entry long.
+    /// True if a read may return many elements of a collection. Answering it between the writes of
+    /// an entry would make that entry slow to apply.
     fn may_read_many(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
         spec.cost() == Cost::ByElements
             && (self.is_turn_spent() || !self.keyspace().is_quick(db, spec, args))
@@ -290,7 +294,7 @@ impl Replica {
         self.writes.place(side, waiter, &part, keyspace);
     }
 
-    /// Starts as many held commands of a session as possible. Returns true if any has started.
+    /// Starts as many queued commands of a session as possible. Returns true if any has started.
     pub(crate) fn go_on(&mut self, pipeline: &SharedSessionState) -> bool {
         let mut any = false;
         while let Some(released) = pipeline.release(self.writes.accepts_reads(), &self.reads.views)
@@ -398,7 +402,8 @@ impl Replica {
         None
     }
 
-    /// Starts a command that its session no longer holds, or adds it to a write batch as a read.
+    /// Starts a command that has just left its session's queue. A read that follows unsent writes
+    /// joins their batch.
     fn execute_held(&mut self, released: ReadyCommand) {
         let waiter = &released.0;
         if waiter.is_placed() {
@@ -408,8 +413,8 @@ impl Replica {
         let needs_leader = !matches!(waiter.kind(),
             CommandKind::Read(stale @ Consistency::Stale { .. }, _)
                 if self.may_read_now(stale) == Ok(true));
-        // Without a leader, fail at once: a held command has already waited behind an earlier one,
-        // and a pipeline must not wait once per command.
+        // Without a leader, fail at once: a queued command has already waited behind an earlier
+        // one, and a pipeline must not wait once per command.
         if needs_leader && (stopped.is_some() || group.is_none() || self.is_leaderless()) {
             let error = self.no_leader();
             return self.local.answer(released.0, Err(error));
@@ -417,8 +422,9 @@ impl Replica {
         self.execute(released);
     }
 
-    /// Saves a copy of a released command for resubmission, because the cluster's first split may
-    /// reject the command. Only the root group has a layout, and only once that split is planned.
+    /// Saves a copy of a dequeued command for resubmission, because the cluster's first shard split
+    /// may move its keys. Only the root group has a shard layout, and only once that split is
+    /// planned.
     #[inline]
     fn keep_if_split_is_planned(&self, waiter: &ReplyHandle, part: &[u8]) {
         if self.layout().is_some() {
@@ -433,8 +439,8 @@ impl Replica {
         self.wake();
     }
 
-    /// Passes a command that may start to the write batch, to staging or to the read path. A write
-    /// counts as `commands` commands in its batch.
+    /// Passes a command that may start to the write batch, to the queue of multi-step writes, or to
+    /// the read path. A write counts as `commands` commands in its batch.
     #[inline]
     fn route(&mut self, waiter: ReplyHandle, commands: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         let on = &mut self.local;
@@ -469,7 +475,8 @@ fn encode(
     };
     let mut part = Vec::new();
     put(&mut part);
-    // Seed with the user, not the ACL version: the stored reply outlives permission changes.
+    // Seed the fingerprint with the user, not the ACL version, because the reply stored for an
+    // idempotency key outlives permission changes.
     let fingerprint = xxh3_64_with_seed(&part, mark.user);
     entry::put_once(out, &name.client, name.sequence, fingerprint);
     mark.conditions.put(out);

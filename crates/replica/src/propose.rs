@@ -74,7 +74,7 @@ enum EvictionCheckOutcome {
     Proposed,
 }
 
-/// Reads the facts for [`decision::readiness`] from a replica that is the leader.
+/// Supplies the leader's current status to [`decision::readiness`].
 struct ReplicaLeaderStatus<'a> {
     replica: &'a Replica,
     group: &'a Group,
@@ -184,7 +184,8 @@ impl Replica {
         self.build_entry(is_applied, demand.housekeeping)
     }
 
-    /// Schedules the retries of blocked commands that are due, and returns what needs an entry.
+    /// Schedules the retries of blocked commands that are due, and returns the reasons for which
+    /// the leader needs another entry.
     #[inline]
     fn entry_demand(&mut self) -> NextEntryReasons {
         let timestamp = self.is_timestamp_wanted();
@@ -212,14 +213,14 @@ impl Replica {
         self.tickets.queue.gives_way && self.writes.has_any()
     }
 
-    /// Builds the next entry, or starts its trial execution. Returns false if the entry must wait.
+    /// Builds the next entry, or starts executing it speculatively. Returns false if it must wait.
     fn build_entry(&mut self, is_applied: bool, housekeeping: bool) -> Result<bool, FatalError> {
         debug_assert!(
             self.draft.is_none() && !self.scripts.is_trying(),
             "the leader builds one entry at a time"
         );
-        // Check again: the log may just have found its disk short of space, and a trial would
-        // report that as `OOM`.
+        // Check again: the log may just have found its disk short of space, and a speculative
+        // execution would report that as `OOM`.
         if self.writes.refuse_growth(&mut self.local) {
             return Ok(true);
         }
@@ -235,8 +236,9 @@ impl Replica {
             predict((on, writes), waiting, space, &attempts, scope)
         });
         let (scope, has_clients) = (plan.scope(), waiting.is_some());
-        // Remember a deferred trial, so that `readiness` waits for the earlier entries instead of
-        // repeating the prediction in every event loop iteration.
+        // Remember that the speculative execution (trial) is postponed, so that `readiness` waits
+        // for the earlier entries instead of repeating the prediction in every event loop
+        // iteration.
         let deferred = match &plan {
             EntryBuildStrategy::Trial(reason) if !is_applied || self.is_turn_spent() => {
                 Some(reason)
@@ -257,8 +259,8 @@ impl Replica {
             if deferred.is_some() {
                 return Ok(false);
             }
-            // Retry at most one blocked command. The trial finds the other blocked clients itself,
-            // in the order in which they can be served.
+            // Retry at most one blocked command. The speculative execution finds the other blocked
+            // clients itself, in the order in which they can be served.
             attempts = queue.take_ready(usize::from(scope == EntryCommandSelection::RetriesOnly));
         }
         queue.gives_way = false;
@@ -282,8 +284,8 @@ impl Replica {
         self.start_trial(taken, space, known, has_clients)
     }
 
-    /// Builds an entry without a trial execution. Proposes the entry, or submits it as a draft if
-    /// it retries blocked commands.
+    /// Builds an entry without executing it speculatively, and proposes it. An entry that retries
+    /// blocked commands first waits until their clients are confirmed to be connected.
     fn build_directly(
         &mut self,
         mut taken: NextEntryBatches,
@@ -311,7 +313,8 @@ impl Replica {
         self.submit_draft(taken, made, EntryBuildMethod::Arguments { housekeeping })
     }
 
-    /// Starts the trial execution of `taken`. `has_clients` is true if it may unblock clients.
+    /// Starts the speculative execution (trial) of the batches `taken`. `has_clients` is true if
+    /// their writes may unblock clients.
     fn start_trial(
         &mut self,
         taken: NextEntryBatches,
@@ -320,7 +323,7 @@ impl Replica {
         has_clients: bool,
     ) -> Result<bool, FatalError> {
         // Mark the entry's cost now, because the cost of retrying blocked commands depends on the
-        // state, and the trial can't add this mark later.
+        // state, and the speculative execution can't add this mark later.
         let mut entry = taken.encode(if has_clients {
             ApplyDurationClass::ByState
         } else {
@@ -338,7 +341,8 @@ impl Replica {
         tried.map_or(Ok(true), |outcome| self.end_trial(outcome))
     }
 
-    /// Submits the entry that a trial has built, or requeues its batches and returns false.
+    /// Submits the entry that a speculative execution has built. If there is none, requeues the
+    /// batches and returns false.
     pub(crate) fn end_trial(&mut self, outcome: TrialResult) -> Result<bool, FatalError> {
         let TrialResult { taken, made, is_killed } = outcome;
         if let Ok(Some(made)) = made {
@@ -348,8 +352,8 @@ impl Replica {
         made.map(|_| false).map_err(|error| FatalError(error.to_string()))
     }
 
-    /// Abandons the running trial or the draft, because this node has lost leadership or is
-    /// stopping.
+    /// Abandons the entry that is being executed speculatively or is waiting to be proposed,
+    /// because this node has lost leadership or is stopping.
     pub(crate) fn give_up_trial(&mut self) {
         if let Some(draft) = self.draft.take() {
             self.discard_draft(draft);
@@ -378,15 +382,16 @@ impl Replica {
             return EvictionCheckOutcome::Proceed;
         };
         let housekeeping = self.cleanup.is_wanted(&*on.env.clock);
-        // Housekeeping, and reads that need a timestamp, must not wait behind the held writes.
+        // Housekeeping, and reads that need a timestamp, get an entry even while the writes wait
+        // for eviction.
         if !(self.eviction.has_victims() || (holds && (housekeeping || on.is_timestamp_wanted()))) {
             return if holds { EvictionCheckOutcome::Wait } else { EvictionCheckOutcome::Proceed };
         }
         let Some(group) = self.local.group.as_mut() else { return EvictionCheckOutcome::Proceed };
         match group.accepts(0) {
-            // The disk is full, so the caller rejects the writes instead of holding them.
+            // The disk is full, so the caller rejects the writes instead of making them wait.
             Err(ProposeError::Full) => EvictionCheckOutcome::Proceed,
-            // Never propose during a trial execution, because the trial's entry must get the next
+            // Never propose during a speculative execution, because its entry must get the next
             // index.
             Ok(()) if !group.is_writing() && !self.scripts.is_trying() => {
                 let next = group.last().0.next();
@@ -473,15 +478,15 @@ impl Replica {
                     &Error::not_applied(reason),
                 );
                 refuse(on, inbound, why);
-                // A member applies a rejection to its whole batch, so any remainder of that batch
-                // that is still queued here must not execute.
+                // A follower applies a rejection to its whole forwarded batch, so any remainder of
+                // that batch that is still queued here must not execute.
                 refuse(on, writes.take_inbound(), why);
             }
         }
     }
 }
 
-/// Classifies the `attempts` that were just removed from `queue`.
+/// Classifies the retries of blocked commands (`attempts`) that were just removed from `queue`.
 #[inline]
 fn selected_retries(
     queue: &BlockedCommandQueue,
@@ -499,7 +504,8 @@ fn selected_retries(
 }
 
 /// Predicts which blocked clients the next entry serves and how much it adds to the data. Returns
-/// `None` if only a trial execution can tell. The entry begins with `attempts`.
+/// `None` if only a speculative execution can tell. The entry begins with `attempts`, which are
+/// retries of blocked commands.
 fn predict(
     (on, writes): (&ReplicaContext, &PendingWrites),
     waiting: Option<&BlockedCommandIndex>,

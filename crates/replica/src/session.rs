@@ -52,17 +52,20 @@ pub(crate) struct CommandAwaitingPredecessors {
     pub(crate) demand: WriteCostAndPriority,
 }
 
-/// A held command that may now start, with its encoded bytes.
+/// A command that waited for earlier commands and may now start: its reply handle and its encoding.
 pub(crate) type ReadyCommand = (ReplyHandle, Vec<u8>);
 
-/// The most held reads that can join the batch of the next write. Each new write checks them all.
+/// The most waiting reads that can join the batch of their session's next write. The limit is
+/// needed because each new write checks all of these reads.
 const TAKEN_ALONG_MAX: usize = 256;
 
-/// The most unfinished wide reads that may be placed between writes. Each takes a keyspace view,
-/// which pins the values that later writes replace. Further wide reads wait for earlier writes.
+/// The most unfinished wide reads (such as SCAN) that may run between pipelined writes. Each takes
+/// a keyspace view, which pins the values that later writes replace. Further wide reads wait for
+/// earlier writes.
 const VIEWS_MAX: usize = 256;
 
-/// Counts the wide reads that are placed between writes. Each such read holds one reference.
+/// Counts the unfinished wide reads (such as SCAN) that run between pipelined writes. Each such
+/// read holds one reference.
 #[derive(Debug, Default)]
 pub(crate) struct PipelinedWideReadCounter(Rc<()>);
 
@@ -88,11 +91,14 @@ pub(crate) enum CommandKind {
 /// How much data a read accesses, which determines whether it can run between pipelined writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ReadSizeClass {
-    /// The read accesses named keys. Between writes, it runs while their entry is applied.
+    /// The read accesses only the keys that it names. If it is pipelined between writes, it runs
+    /// while their log entry is applied.
     Keys,
-    /// The read accesses more data. Between writes, it runs on a worker thread, on a keyspace view.
+    /// The read accesses many keys or elements, as SCAN does. If it is pipelined between writes, it
+    /// runs on a worker thread, against a keyspace view.
     Wide,
-    /// The read runs scripts, or its replies must not pile up. It never runs between writes.
+    /// The read never runs between pipelined writes, but waits until the earlier writes finish. It
+    /// runs a script, has very many arguments, or could retain too much memory.
     Alone,
 }
 
@@ -116,15 +122,16 @@ pub(crate) type ReplyWithMemoryCharge = (Answer, Option<Box<Charge>>);
 /// Replies below this size are not charged to the buffer pool.
 pub(crate) const WEIGHED_BYTES_MIN: usize = 4 * 1024;
 
-/// Which large replies own their memory until the connection takes them. Lists, copies and the
-/// replies to writes always do. All other replies share their memory with the engine.
+/// Which large replies own their memory, and so are charged to the buffer pool until the connection
+/// takes them. Lists, copies and the replies to writes always do. All other replies share their
+/// memory with the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ReplyMemoryOwnership {
-    /// All replies, because the engine reads values from disk.
+    /// All large replies own their memory, because the engine reads values from disk.
     #[default]
     All,
-    /// Replies to reads between writes that rebuild large values, because the engine soon drops
-    /// those versions.
+    /// A read's reply also owns its memory while the session's writes (such as APPEND) rebuild
+    /// large values, because the engine soon drops the version that the reply refers to.
     Remade,
 }
 
@@ -143,16 +150,18 @@ struct SessionState {
     base: u64,
     /// The number of unfinished writes.
     writes: usize,
-    /// True if the unfinished write is staged, that is, split into many entries.
+    /// True if the unfinished write is a large write that is split into many log entries.
     is_staging: bool,
-    /// The number of unfinished reads that are placed between writes.
+    /// The number of unfinished reads that have joined a batch of pipelined writes, and execute
+    /// between those writes when their log entry is applied.
     placed: usize,
-    /// One reference to the [`PipelinedWideReadCounter`] for each wide read that is placed between
-    /// writes.
+    /// One reference to the [`PipelinedWideReadCounter`] for each of the session's wide reads (such
+    /// as SCAN) that has joined a batch of writes.
     views: Vec<Rc<()>>,
-    /// The number of unfinished reads that are not placed between writes.
+    /// The number of started, unfinished reads that execute on their own, outside a write batch.
     reads: usize,
-    /// How many of `reads` must not bypass unapplied entries (see [`crate::read::overtaking`]).
+    /// How many of the session's running reads must wait until their read index is applied, instead
+    /// of bypassing unapplied entries (see [`crate::read::overtaking`]).
     held_back: usize,
     read_order: ReadOrderTracker,
     /// One more than the command number of the last started write.
@@ -178,7 +187,7 @@ struct SessionState {
     kept: ResubmitBuffer,
 }
 
-/// A session's state, shared by its connection and its waiters.
+/// A session's state, shared by its connection and the reply handles of its commands.
 #[derive(Clone, Debug, Default)]
 pub struct SharedSessionState(Rc<RefCell<SessionState>>);
 
@@ -187,13 +196,14 @@ pub struct SharedSessionState(Rc<RefCell<SessionState>>);
 pub(crate) enum CommandStartDecision {
     /// Execute the command now.
     Go(ReplyHandle),
-    /// Hold the command under this number until the session's earlier commands finish.
+    /// Queue the command under this command number until the session's earlier commands finish and
+    /// admission control lets it start.
     Hold(u64),
 }
 
 impl SharedSessionState {
-    /// Creates a pipeline that charges its `owned` replies to `pool`, so that a client which reads
-    /// slowly can't fill the memory.
+    /// Creates a session state that charges large replies to `pool`, so that a client which reads
+    /// slowly can't fill the memory. `owned` selects the replies to charge.
     pub(crate) fn weighing(pool: Pool, owned: ReplyMemoryOwnership) -> Self {
         Self(Rc::new(RefCell::new(SessionState {
             pool: Some(pool),
@@ -212,7 +222,8 @@ impl SharedSessionState {
         self.0.borrow().remakes
     }
 
-    /// True if a new read would have to wait for earlier writes, or be placed between them.
+    /// True if a new read would have to wait for the session's earlier commands, or join the batch
+    /// of its pipelined writes.
     pub(crate) fn is_writing(&self) -> bool {
         let state = self.0.borrow();
         state.writes + state.placed > 0 || !state.held.is_empty()
@@ -261,8 +272,8 @@ impl SharedSessionState {
         state.held.push_back(held);
     }
 
-    /// Releases the next held command if it may start. `takes_reads` says whether reads may be
-    /// placed after the last write in its batch.
+    /// Dequeues the session's next waiting command if it may start. `takes_reads` says whether the
+    /// newest write batch can still accept a read after its last write.
     pub(crate) fn release(
         &self,
         takes_reads: bool,
@@ -285,8 +296,8 @@ impl SharedSessionState {
         Some((ReplyHandle::new(self, number, kind, permit), part))
     }
 
-    /// Releases the first held write together with the reads before it, which are then placed in
-    /// front of that write.
+    /// Dequeues the session's first waiting write together with the reads queued before it. Those
+    /// reads join the write's batch, in front of the write.
     pub(crate) fn release_with_reads(
         &self,
         views: &PipelinedWideReadCounter,
@@ -320,12 +331,14 @@ impl SharedSessionState {
         self.0.borrow_mut().acl_version = Some(acl_version);
     }
 
-    /// Makes the session's subsequent commands take effect only if the group owns `scope`.
+    /// Makes the session's subsequent commands take effect only if this Raft group owns the data
+    /// in `scope`.
     pub fn set_scope(&self, scope: FullScope) {
         self.0.borrow_mut().scope = Some(scope);
     }
 
-    /// Removes the scope condition from the session's subsequent commands.
+    /// Lets the session's subsequent commands take effect without the check of data ownership that
+    /// `set_scope` requested.
     pub fn forget_scope(&self) {
         self.0.borrow_mut().scope = None;
     }
@@ -336,7 +349,8 @@ impl SharedSessionState {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// The ACL version and scope that must still be valid when the next command executes.
+    /// Returns the ACL version and the data ownership (scope) that must still be valid when the
+    /// next command executes.
     pub(crate) fn conditions(&self) -> AclPreconditions {
         let SessionState { acl_version, scope, .. } = *self.0.borrow();
         AclPreconditions { acl_version: acl_version.unwrap_or(AclVersion::TRUSTED), scope }
@@ -354,8 +368,8 @@ impl SharedSessionState {
         self.0.borrow().senders.of(u64::MAX)
     }
 
-    /// Sets the number that marks this session as the author of its writes, in the changes that
-    /// this node reports.
+    /// Sets the tag that identifies this session as the author of its writes in the key change
+    /// notifications of this node.
     pub fn sign_writes(&self, signature: Option<u64>) {
         self.0.borrow_mut().signature = signature;
     }
@@ -374,7 +388,7 @@ impl SharedSessionState {
         self.0.borrow().tickets.clone()
     }
 
-    /// True while a command is blocked.
+    /// True while a blocking command of this session, such as BLPOP, waits for data.
     pub fn is_waiting(&self) -> bool {
         !self.0.borrow().tickets.is_empty()
     }
@@ -409,7 +423,7 @@ impl SharedSessionState {
         Poll::Pending
     }
 
-    /// Fails all held commands with `error`.
+    /// Fails all of the session's queued commands that have not started, with `error`.
     pub(crate) fn forget_held(&self, error: &Error) {
         let mut state = self.0.borrow_mut();
         state.worker.give_up();
@@ -421,7 +435,8 @@ impl SharedSessionState {
         }
     }
 
-    /// Stores the reply to the command of `waiter`. Returns true if held commands may now start.
+    /// Stores the reply to the command of `waiter`. Returns true if the session's queued commands
+    /// may now start.
     fn answer(&self, waiter: &ReplyHandle, answer: Answer, index: u64) -> bool {
         let (number, kind) = (waiter.number, waiter.kind);
         let mut state = self.0.borrow_mut();
@@ -454,7 +469,7 @@ impl SharedSessionState {
         if let Some(slot) = state.answers.get_mut(at) {
             *slot = Some(weighed);
         }
-        // One wake-up is enough, because the front-end then takes all available replies.
+        // One wake-up is enough, because the connection then takes all available replies.
         if at == 0
             && let Some(waker) = state.waker.take()
         {
@@ -518,8 +533,8 @@ impl SessionState {
         self.pool.as_ref().filter(|_| is_owned)
     }
 
-    /// Counts a command as started and returns its permit. Returns `None` if the command must wait
-    /// for conflicting earlier commands or for admission.
+    /// Counts a command as started and returns its admission permit. Returns `None` if the command
+    /// must wait for conflicting earlier commands or for admission.
     #[inline]
     fn begin(
         &mut self,
@@ -546,7 +561,7 @@ impl SessionState {
         Some(permit)
     }
 
-    /// Counts a read as placed between writes.
+    /// Counts a read that has joined a batch of pipelined writes.
     fn place(&mut self, kind: CommandKind, views: &PipelinedWideReadCounter) {
         self.placed += 1;
         self.views.extend(kind.is_wide().then(|| Rc::clone(&views.0)));
@@ -584,7 +599,8 @@ pub(crate) struct ReplyHandle {
 }
 
 impl ReplyHandle {
-    /// Creates the waiter of a started command. A read between writes has no `permit`.
+    /// Creates the reply handle of a started command. `permit` is `None` for a read that has joined
+    /// a batch of pipelined writes.
     fn new(
         pipeline: &SharedSessionState,
         number: u64,
@@ -608,7 +624,7 @@ impl ReplyHandle {
         self.weight = Some(bytes);
     }
 
-    /// Returns a number that is equal for all waiters of one session, and for no others.
+    /// Returns a number that is equal for all reply handles of one session, and for no others.
     pub(crate) fn session(&self) -> usize {
         Rc::as_ptr(&self.pipeline.0).addr()
     }
@@ -626,7 +642,7 @@ impl ReplyHandle {
         self.pipeline.0.borrow().signature
     }
 
-    /// True for a read that is placed between writes in a batch.
+    /// True for a pipelined read that has joined a write batch and executes between its writes.
     pub(crate) fn is_placed(&self) -> bool {
         self.is_placed
     }
@@ -638,12 +654,13 @@ impl ReplyHandle {
         }
     }
 
-    /// True after [`ReplyHandle::hold_back`].
+    /// True if this read must wait until its read index is applied ([`ReplyHandle::hold_back`]).
     pub(crate) fn is_held_back(&self) -> bool {
         self.is_held_back
     }
 
-    /// True while a read of this session may not bypass unapplied entries.
+    /// True while a read of this session must wait until its read index is applied, so that the
+    /// session's later reads must wait too.
     pub(crate) fn follows_held_back(&self) -> bool {
         self.pipeline.0.borrow().held_back > 0
     }
@@ -663,8 +680,8 @@ impl ReplyHandle {
         self.pipeline.0.borrow().is_abandoned
     }
 
-    /// True while the client has earlier large replies to read, or while the node has no memory for
-    /// another large reply.
+    /// True if this command should not produce a large reply yet: its client has earlier large
+    /// replies to read, or the node has no memory for another one.
     pub(crate) fn is_behind(&self) -> bool {
         let state = self.pipeline.0.borrow();
         if state.is_abandoned {
@@ -695,7 +712,8 @@ impl ReplyHandle {
         bytes >= WEIGHED_BYTES_MIN && !state.account_in(pool).has_space_for(bytes)
     }
 
-    /// The error to send instead of `reply`, if the session has ended or there is no space for it.
+    /// Returns the error to send instead of `reply`, if the session has ended or the buffer pool
+    /// has no memory for the reply.
     pub(crate) fn refusal(&self, reply: &Reply) -> Option<Error> {
         let state = self.pipeline.0.borrow();
         if state.is_abandoned {
@@ -711,7 +729,7 @@ impl ReplyHandle {
         self.pipeline.seen()
     }
 
-    /// Completes the command. Returns the pipeline if its held commands may continue.
+    /// Completes the command. Returns the session if its queued commands may now start.
     pub(crate) fn answer(mut self, answer: Answer, index: u64) -> Option<SharedSessionState> {
         self.answered = true;
         let answer = match answer {
@@ -725,8 +743,8 @@ impl ReplyHandle {
         resumes.then(|| self.pipeline.clone())
     }
 
-    /// Records that this blocking command found nothing, and now waits under `ticket`. Returns
-    /// false if the session has ended.
+    /// Records that this blocking command found no data, and is now blocked with the ID `ticket`.
+    /// Returns false if the session has ended.
     pub(crate) fn wait_under(&self, ticket: u64) -> bool {
         let mut state = self.pipeline.0.borrow_mut();
         if state.is_abandoned {
@@ -740,14 +758,14 @@ impl ReplyHandle {
         true
     }
 
-    /// Records that the command no longer waits under `ticket`.
+    /// Records that the blocking command with the ID `ticket` is no longer blocked.
     pub(crate) fn wait_no_more(&self, ticket: u64) {
         self.pipeline.0.borrow_mut().tickets.retain(|other| *other != ticket);
     }
 
-    /// Returns a placed read to the held commands, because its write batch will not execute it. The
-    /// read then runs alone after the earlier writes. This fails if a later write of its session
-    /// took effect or still may, because the read would see that write.
+    /// Puts a read back into its session's queue, because the write batch that it joined will not
+    /// execute it. The read then runs alone after the earlier writes. This fails if a later write
+    /// of its session took effect or still may, because the read would see that write.
     pub(crate) fn hold_again(mut self, part: Vec<u8>) -> Result<SharedSessionState, Self> {
         let pipeline = self.pipeline.clone();
         let mut state = pipeline.0.borrow_mut();
@@ -780,7 +798,7 @@ impl Drop for ReplyHandle {
         let reason = "this node stopped before the command's result was known";
         let error =
             if self.kind.is_write() { Error::unknown(reason) } else { Error::not_applied(reason) };
-        // The commands held behind this one would never be started, so fail them too.
+        // The commands queued behind this one would never be started, so fail them too.
         if self.pipeline.answer(self, Err(error.clone()), 0) {
             self.pipeline.forget_held(&error);
         }

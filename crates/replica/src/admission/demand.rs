@@ -10,7 +10,7 @@ use quorate_api::load::is_urgent;
 use quorate_api::{Args, CommandId as Id, Spec, Transaction};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The cost of a microsecond of execution, which is also about what a simple command takes.
+/// The admission cost of a microsecond of execution, which is about what a simple command takes.
 const MICROSECOND_COST: u32 = 64;
 /// The cost of a script that is too short to be timed.
 const SCRIPT_COST: u32 = 4 * MICROSECOND_COST;
@@ -21,7 +21,8 @@ const HASHED_BYTES_MAX: usize = 240;
 /// The maximum number of scripts and commands whose execution time is remembered.
 const ESTIMATES_MAX: usize = 4096;
 
-/// The estimated cost and the priority of a write. The default costs nothing, and never waits.
+/// The estimated cost and the priority of a write. A write with the default value costs nothing,
+/// and never waits for admission.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WriteCostAndPriority {
     /// The cost without the execution time.
@@ -34,7 +35,7 @@ pub(crate) struct WriteCostAndPriority {
 }
 
 impl WriteCostAndPriority {
-    /// Returns the demand of a command. `spec` is the result of [`Spec::asked_for`].
+    /// Returns the cost and priority of a command. `spec` is the result of [`Spec::asked_for`].
     #[inline]
     pub(crate) fn of_command(spec: &Spec, args: Args<'_>) -> Self {
         let bytes = u32::try_from(args.payload_bytes()).unwrap_or(u32::MAX);
@@ -47,7 +48,8 @@ impl WriteCostAndPriority {
 
     #[inline(never)]
     fn of_special_command(self, spec: &Spec, args: Args<'_>) -> Self {
-        // A blocked command must not occupy the window, and a session has at most one.
+        // A blocking command, or one that puts a popped element back, costs nothing. A blocked
+        // command must not occupy the admission window, and a session has at most one.
         if spec.may_wait(args) || is_return(spec.id) {
             return Self::default();
         }
@@ -62,7 +64,7 @@ impl WriteCostAndPriority {
         Self { cost: self.cost.saturating_add(SCRIPT_COST), signature, is_script, is_urgent }
     }
 
-    /// Returns the demand of a transaction that writes or watches keys.
+    /// Returns the cost and priority of a transaction that writes or watches keys.
     pub(crate) fn of_transaction(transaction: &Transaction) -> Self {
         let watched: usize = transaction.watches.iter().map(|watch| watch.key.len()).sum();
         let mut sum = Self { cost: u32::try_from(watched + 1).unwrap_or(0), ..Self::default() };
@@ -90,14 +92,15 @@ pub(super) fn cost_of_time(time: Duration) -> u32 {
 #[derive(Debug, Default)]
 pub(super) struct CommandCostEstimates {
     by_signature: BTreeMap<u32, u32>,
-    /// How many new scripts in a row have recently turned out to be short. Some programs generate a
-    /// new script for each call, and must not be limited to four calls at a time.
+    /// How many new scripts in a row have recently turned out to be short. This lowers the assumed
+    /// cost of a new script, which is otherwise a quarter of the admission window: some programs
+    /// generate a new script for each call, and must not be limited to four calls at a time.
     short_newcomers: u32,
 }
 
 impl CommandCostEstimates {
     /// Returns the expected execution cost of a write. An unmeasured script costs a quarter of the
-    /// window, or less if recent new scripts were short.
+    /// admission window, or less if recent new scripts were short.
     pub(super) fn get(&self, demand: WriteCostAndPriority, window_size: u64) -> u32 {
         match self.by_signature.get(&demand.signature) {
             Some(cost) => *cost,

@@ -1,4 +1,5 @@
-//! A queue that gives each of its flows an equal share of the served cost.
+//! A fair queue that gives each of its *flows* (users or connections) an equal share of the served
+//! cost.
 //!
 //! The queue keeps a virtual clock, which shows how much each flow would have received if all flows
 //! were served simultaneously. The flow whose next request would then finish first is served next.
@@ -6,7 +7,8 @@
 
 use std::collections::BTreeMap;
 
-/// How far a served flow may be ahead of the clock. This bounds the head start of a new flow.
+/// How far a flow's received service may be ahead of or behind the virtual clock. This bounds the
+/// head start of a new flow.
 const LEAD_MAX: u64 = 1024 * 1024;
 
 struct FlowState<V> {
@@ -70,7 +72,7 @@ impl<K: Ord + Clone, V: Default> FairQueue<K, V> {
         &mut flow.value
     }
 
-    /// Returns the flow whose turn it is.
+    /// Returns the key of the flow to serve next.
     pub(super) fn first(&self) -> Option<K> {
         self.by_finish.values().next().cloned()
     }
@@ -80,7 +82,8 @@ impl<K: Ord + Clone, V: Default> FairQueue<K, V> {
         self.by_arrival.values().next_back().cloned()
     }
 
-    /// Records that the flow `key` has received `served`, and now asks for `next_cost`.
+    /// Records that the flow `key` was served requests that cost `served`, and that its next
+    /// request costs `next_cost`.
     pub(super) fn charge(&mut self, key: &K, served: u64, next_cost: u64) {
         let flows = self.flows.len() as u64;
         let Some(flow) = self.flows.get_mut(key) else { return };
@@ -88,7 +91,8 @@ impl<K: Ord + Clone, V: Default> FairQueue<K, V> {
         self.clock += served.div_ceil(flows);
         self.by_arrival.remove(&flow.arrival);
         self.by_finish.remove(&(flow.finish, flow.arrival));
-        // Limit the flow's credit too, or new flows would wait behind the flow for long.
+        // Also limit how far the flow lags behind the virtual clock, or new flows would wait for
+        // long while it catches up.
         flow.served_until = (flow.served_until + served).max(self.clock.saturating_sub(LEAD_MAX));
         flow.finish = flow.served_until + next_cost;
         self.by_finish.insert((flow.finish, flow.arrival), key.clone());

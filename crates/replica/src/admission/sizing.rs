@@ -1,4 +1,5 @@
-//! Adapts the window's size, so that a full window delays a write by about [`QUEUE_TIME`].
+//! Adapts the admission window's size, so that a full window delays a write by about
+//! [`QUEUE_TIME`].
 //!
 //! Each *round* measures how long the window's current content takes to complete. That time
 //! reflects the disks, the network and the execution, so no resource needs a signal of its own.
@@ -9,26 +10,30 @@ use quorate_env::Mono;
 
 use super::window::{AdmissionWindow, SIZE_MIN};
 
-/// The time that admitted writes should spend in queues, beyond the latency of an idle group.
+/// The time that admitted writes should spend in queues, beyond the latency of an idle Raft group.
 const QUEUE_TIME: Duration = Duration::from_millis(60);
 const SIZE_MAX: u64 = 32 * 1024 * 1024;
-/// A round justifies a window of at most this multiple of its own cost.
+/// One latency measurement can raise the admission window to at most this multiple of the write
+/// cost that it measured.
 const GROWTH_MAX: u64 = 4;
-/// A size that no round has confirmed for this long is halved, because the group may have slowed.
+/// The admission window shrinks by up to half if no latency measurement has confirmed its size for
+/// this long, because the Raft group may have slowed.
 const DECAY_INTERVAL: Duration = Duration::from_secs(1);
-/// Limits how much one stalled round can raise the idle latency.
+/// The most by which one slow measurement can raise the estimate of the idle latency.
 const LATENCY_STEP_MAX: Duration = Duration::from_millis(25);
-/// After this many congested rounds, the window drains once to measure the idle latency again.
-/// Under a sustained load, no other round would reveal that the latency has fallen.
+/// After this many consecutive measurements under load, the admission window drains once to measure
+/// the idle latency again. Under a sustained load, no other measurement would reveal that the
+/// latency has fallen.
 const REMEASURE_ROUNDS: u32 = 40;
 
 #[derive(Clone, Copy, Debug)]
 struct LatencyMeasurementRound {
     began: Mono,
-    /// The round ends when the window's completed cost reaches this value.
+    /// The measurement ends when the total cost of completed writes reaches this value.
     end: u64,
     cost: u64,
-    /// The window held so little that the round's duration is the latency of an idle group.
+    /// So few writes were in flight that the measured duration is the latency of an idle Raft
+    /// group.
     is_uncongested: bool,
 }
 
@@ -38,17 +43,19 @@ pub(super) struct WindowSizer {
     /// The window's admitted cost at the previous call of [`WindowSizer::observe`].
     admitted: u64,
     idle_latency: Option<Duration>,
-    /// The largest size that a round has justified since `decayed_at`.
+    /// The largest window size that a latency measurement has justified since `decayed_at`.
     confirmed: u64,
     decayed_at: Mono,
-    /// The number of rounds since the last uncongested round.
+    /// The number of consecutive latency measurements that were made under load.
     congested_rounds: u32,
-    /// The size that the window had before the current remeasurement.
+    /// The size that the admission window had before it was shrunk to measure the idle latency
+    /// again.
     size_before_draining: Option<u64>,
 }
 
 impl WindowSizer {
-    /// Ends or begins a round. Must be called soon after writes are admitted or answered.
+    /// Ends or begins a latency measurement. Must be called soon after writes are admitted or
+    /// answered.
     #[inline]
     pub(super) fn observe(&mut self, window: &AdmissionWindow, now: impl Fn() -> Mono) {
         if let Some(round) = self.round.take_if(|round| window.completed.get() >= round.end)
@@ -56,7 +63,7 @@ impl WindowSizer {
         {
             self.resize(window, round, now().since(round.began));
         }
-        // A round begins only with a new write, because older writes have a head start.
+        // A measurement begins only with a new write, because older writes have a head start.
         let has_new = std::mem::replace(&mut self.admitted, window.admitted()) != self.admitted;
         if has_new && self.round.is_none() && window.occupied() > 0 {
             let cost = window.occupied();
@@ -76,8 +83,8 @@ impl WindowSizer {
 
     fn resize(&mut self, window: &AdmissionWindow, round: LatencyMeasurementRound, took: Duration) {
         let latency = self.idle_latency.get_or_insert(took.min(QUEUE_TIME));
-        // Only an uncongested round may raise the estimate. Otherwise the window's own queue would
-        // justify an ever larger window.
+        // Only a measurement without load may raise the idle latency estimate. Otherwise the
+        // window's own queue would justify an ever larger window.
         match took.checked_sub(*latency) {
             None => *latency = took,
             Some(excess) if round.is_uncongested => *latency += (excess / 4).min(LATENCY_STEP_MAX),

@@ -1,7 +1,7 @@
 //! Decides which waiting session is admitted next: first fairly among users, then among that user's
 //! connections, and then in rotation among the concurrent requests of that connection.
 //!
-//! While a user's clients time out and leave, most of that user's turns go to the newest request.
+//! While a user's clients time out and leave, the user's newest request is usually admitted first.
 //! In arrival order, every request would start just before its client gives up.
 
 use std::collections::VecDeque;
@@ -15,7 +15,8 @@ use crate::session::SharedSessionState;
 
 /// How long a user's newest requests have priority after one of its waiting clients has left.
 const NEWEST_FIRST_TIME: Duration = Duration::from_secs(1);
-/// During that time, one in this many turns still follows the fair order, so that nobody starves.
+/// While the newest requests have priority, one in this many of the user's admissions still follows
+/// the fair order, so that nobody starves.
 const FAIR_TURN_INTERVAL: u32 = 4;
 
 /// Identifies the user and the connection in whose admission queue a session waits.
@@ -63,7 +64,8 @@ impl AdmissionQueue {
         user.connections.get_or_insert(flow.connection, cost).push_back((cost, pipeline));
     }
 
-    /// Removes the session whose turn it is. [`AdmissionQueue::end`] must follow.
+    /// Removes the waiting session whose writes are admitted next. [`AdmissionQueue::end`] must
+    /// follow.
     pub(super) fn begin(&mut self, now: Mono) -> Option<(UserConnectionKey, SharedSessionState)> {
         let name = self.0.first()?;
         let user = self.0.get_mut(&name)?;
@@ -78,8 +80,9 @@ impl AdmissionQueue {
         Some((UserConnectionKey { user: name, connection }, pipeline))
     }
 
-    /// Charges `flow` for a turn that has admitted `served`. `again` is the session and the cost of
-    /// its next write, if the session needs another turn.
+    /// Charges the user and connection `flow` for admitted writes that cost `served`. If the
+    /// session has more waiting writes, `again` is the cost of its next write and the session to
+    /// requeue.
     pub(super) fn end(
         &mut self,
         flow: &UserConnectionKey,

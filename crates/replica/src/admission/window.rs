@@ -10,15 +10,17 @@ use super::demand::{CommandCostEstimates, WriteCostAndPriority, cost_of_time};
 
 /// The minimum size of the admission window, which is its size on an idle replica.
 pub(super) const SIZE_MIN: u64 = 256 * 1024;
-/// A write of at most this cost is *light* if its session has no other unanswered write.
+/// The largest cost of a *light* write, which may bypass a full admission window if its session has
+/// no other unanswered write.
 const LIGHT_COST_MAX: u32 = 4 * 1024;
-/// The total cost of the light writes that may bypass a full window.
+/// Small writes may bypass a full admission window only while the unanswered writes that have
+/// bypassed it cost less than this in total.
 const LIGHT_TOTAL_MAX: u64 = 64 * 1024;
 
-/// The part of the window that one admitted write occupies.
+/// The share of the admission window that one admitted write occupies.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WritePermit {
-    /// The cost of the write's size.
+    /// The write's cost without its estimated execution time.
     base_cost: u32,
     /// The cost including the estimated execution time. 0 if the write occupies nothing.
     cost: u32,
@@ -46,13 +48,13 @@ pub(crate) struct MeasuredCost {
     pub(crate) reply_bytes: usize,
 }
 
-/// The state of a session that asks for a permit.
+/// The state of a session that asks to start a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionAdmissionStatus {
     /// The session has no unanswered write.
     Idle,
     Writing,
-    /// The session has waited, and it is now its turn.
+    /// The session has waited in the admission queue, and is now being served.
     OnTurn,
 }
 
@@ -65,11 +67,13 @@ pub(crate) struct AdmissionWindow {
     pub(super) completed: Cell<u64>,
     /// The cost of the last admitted write.
     pub(super) last_cost: Cell<u64>,
-    /// A write has failed, so the current measurement says nothing about the group's speed.
+    /// A write has failed, so the current latency measurement says nothing about the Raft group's
+    /// speed.
     pub(super) has_failure: Cell<bool>,
     /// The cost of the unanswered writes that have bypassed the window.
     bypassed: Cell<u64>,
-    /// Sessions wait for a turn, so no other session may take free space.
+    /// Sessions are waiting in the admission queue, so no other session may take the window's free
+    /// space.
     is_contended: Cell<bool>,
     pub(super) estimates: RefCell<CommandCostEstimates>,
 }
@@ -123,12 +127,13 @@ impl AdmissionWindow {
         demand.cost.saturating_add(self.estimates.borrow().get(demand, self.size.get()))
     }
 
-    /// Returns whether the write runs a script or long command that has never completed here.
+    /// Returns whether the write runs a script or a potentially slow command whose execution time
+    /// this replica has not measured.
     pub(crate) fn is_unmeasured(&self, permit: WritePermit) -> bool {
         permit.is_estimated() && !self.estimates.borrow().contains(permit.signature)
     }
 
-    /// Admits a write, or returns `None` if the write's session must wait for a turn.
+    /// Admits a write, or returns `None` if its session must wait in the admission queue.
     #[inline]
     pub(crate) fn admit(
         &self,

@@ -19,20 +19,21 @@ pub(crate) struct ReplyRecipients {
     own: NodeId,
     /// The clients of an entry that this node has proposed.
     proposer: IntoIter<ReplyHandle>,
-    /// The clients of the forwarded batch whose parts are being applied.
+    /// This node's clients in the forwarded batch whose writes are being applied.
     forward: IntoIter<ReplyHandle>,
     /// For this node's group commit: how many replies the entry produces, and since when their
     /// clients have waited.
     pub(crate) answered: Option<(usize, Mono)>,
     /// The messages that the entry's scripts publish.
     pub(crate) messages: Vec<Message>,
-    /// Batches that should have been applied before this entry's batches, and now never will be.
+    /// This node's batches that should have been applied before the batches in this entry. They
+    /// were lost, and will never be applied.
     pub(crate) overtaken: Vec<LocalWriteBatch>,
     /// The database flushes (FLUSHDB, FLUSHALL) in the entry, each with the client that sent it.
     pub(crate) flushes: Vec<AppliedFlushOrSwap>,
-    /// The revisions written by sessions that tag their writes, each with its session's signature.
+    /// The revisions written by sessions that tag their writes, each with its session's tag.
     pub(crate) authors: Vec<(Range<u64>, u64)>,
-    /// The number of writes in the entry that were not forwarded.
+    /// The number of writes in the entry that came from the leader's own clients.
     pub(crate) direct_writes: u64,
 }
 
@@ -58,7 +59,8 @@ impl ReplyRecipients {
         }
     }
 
-    /// Selects the waiting clients for the entry's next `count` writes, which belong to `owner`.
+    /// Selects the waiting clients for the entry's next `count` writes, which are the forwarded
+    /// batch that `owner` identifies.
     pub(crate) fn begin(
         &mut self,
         writes: &mut PendingWrites,
@@ -90,7 +92,7 @@ impl ReplyRecipients {
         waiter
     }
 
-    /// Records the database `flushes` of the request of `owner` that is answered next.
+    /// Records the database `flushes` of the request whose reply goes to `owner` next.
     #[cold]
     pub(crate) fn note_flushes(
         &mut self,
@@ -103,13 +105,13 @@ impl ReplyRecipients {
         self.flushes.extend(flushes.into_iter().map(flushed));
     }
 
-    /// Records the `revisions` written by the request of `owner` that is answered next.
+    /// Records the `revisions` written by the request whose reply goes to `owner` next.
     pub(crate) fn note_author(&mut self, owner: ReplyDestination, revisions: Range<u64>) {
         let author = self.peek(owner).and_then(ReplyHandle::signature);
         self.authors.extend(author.map(|author| (revisions, author)));
     }
 
-    /// Records the execution time of the request of `owner` that is answered next.
+    /// Records the execution time of the request whose reply goes to `owner` next.
     pub(crate) fn note_time(&mut self, owner: ReplyDestination, took: Duration) {
         if let Some(waiter) = self.peek(owner) {
             waiter.executed(took);

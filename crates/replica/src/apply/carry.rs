@@ -1,5 +1,5 @@
-//! Executes the commands of an entry on a keyspace, either for the state machine or for a trial
-//! execution on the leader.
+//! Executes the commands of an entry on a keyspace, either for the state machine or speculatively
+//! on the leader.
 
 use quorate_api::command::Flags;
 use quorate_api::{CommandId, Reply, Watch};
@@ -13,7 +13,8 @@ use crate::entry::{Command, Part, PartDecoder};
 /// Identifies an idempotent request: client, sequence number, fingerprint.
 pub(crate) type IdempotencyKey<'a> = (&'a [u8], u64, u64);
 
-/// Applies a part. An idempotent request is applied only once; a repetition gets the stored reply.
+/// Applies a request. One with an idempotency key is applied only once, and a repetition gets the
+/// stored reply.
 pub(crate) fn once<E: From<EngineError>>(
     keyspace: &mut Keyspace,
     name: Option<IdempotencyKey<'_>>,
@@ -28,7 +29,7 @@ pub(crate) fn once<E: From<EngineError>>(
     Ok(reply)
 }
 
-/// Applies the commands of a part, and returns the part's reply.
+/// Applies the commands of one request of an entry, and returns the request's reply.
 pub(crate) fn apply(
     keyspace: &mut Keyspace,
     parts: &PartDecoder<'_>,

@@ -82,18 +82,18 @@ struct BufferedReplies {
     answers: Vec<(ReplyDestination, ApplyOutput)>,
     node: NodeId,
     is_proposer: bool,
-    /// The memory of the replies, without their long values.
+    /// The memory of the replies, excluding the large values that they share with the stored data.
     bytes: usize,
-    /// The addresses of the long values, so that `value_bytes` counts a shared one only once.
+    /// The addresses of the replies' large values, so that `value_bytes` counts each only once.
     values: BTreeSet<usize>,
     value_bytes: u64,
     value_bytes_max: u64,
 }
 
 impl BufferedReplies {
-    /// Long values may take the node's whole memory limit: they were part of the data already, or
-    /// the leader counted them before they were read from a disk. A lower limit would drop replies,
-    /// and a dropped reply may be a lost job.
+    /// Creates an empty buffer. The large values in the replies may take the node's whole memory
+    /// limit: they were part of the data already, or the leader counted them before they were read
+    /// from a disk. A lower limit would drop replies, and a dropped reply may be a lost job.
     fn new(node: NodeId, is_proposer: bool, max_memory_bytes: u64) -> Self {
         Self {
             answers: Vec::new(),
@@ -110,7 +110,8 @@ impl BufferedReplies {
         let is_ours = match owner {
             ReplyDestination::Proposer => self.is_proposer,
             ReplyDestination::Origin { node, .. } => node == self.node,
-            // The leader needs this answer to learn whether the client still waits.
+            // The leader needs the reply to a blocked command's retry to learn whether the client
+            // is still blocked.
             ReplyDestination::Ticket(_) => true,
         };
         if let ApplyOutput::Answer(Ok(reply)) = &mut told {

@@ -31,18 +31,19 @@ use crate::split::{ShardSplitPhase, SplitConfChange};
 use crate::taken_over::ReplacedClusters;
 use crate::write::placed::{BatchInterleavedReads, InterleavedReadCursor, InterleavedReadView};
 
-/// Identifies the session that receives the reply to a part of an entry.
+/// Identifies the session that receives the reply to one request of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplyDestination {
     /// A session on the node that proposed the entry.
     Proposer,
-    /// A session on `node`, which forwarded the part in batch `forward`.
+    /// A session on `node`, which forwarded the request to the leader in the batch numbered
+    /// `forward`.
     Origin { node: NodeId, forward: u64 },
     /// The session, on any node, whose blocked command has this ID.
     Ticket(u64),
 }
 
-/// A reply, or related information, that the state machine emits while it applies a part.
+/// A reply, or related information, that the state machine emits while it applies a request.
 #[derive(Debug)]
 pub(crate) enum ApplyOutput {
     Answer(Answer),
@@ -57,25 +58,25 @@ pub(crate) enum ApplyOutput {
     /// The reply to a change of ACL users or alarms. It is sent when the other members have applied
     /// the entry, too.
     Everywhere(Reply),
-    /// The revisions written by the part that is answered next. Emitted only while the keyspace
+    /// The revisions written by the request that is answered next. Emitted only while the keyspace
     /// records all changes.
     Wrote(std::ops::Range<u64>),
-    /// The database flushes of the part that is answered next.
+    /// The database flushes (FLUSHDB, FLUSHALL) of the request that is answered next.
     Flushed(Vec<Flush>),
     /// Announces that the replies to a forwarded batch with this many writes follow.
     Batch(u64),
-    /// How long a worker thread took to execute the part that is answered next.
+    /// How long a worker thread took to execute the request that is answered next.
     Took(std::time::Duration),
 }
 
-/// The members, the voters, the cluster format and the layout.
+/// The members, the voters, the cluster format and the shard layout, as of one applied entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterState {
     /// The present and former members.
     pub members: Members,
     /// The voters and learners.
     pub configuration: MembershipConfig,
-    /// The cluster format that is written.
+    /// The format version in which the cluster writes its data.
     pub format: u64,
     /// The shard layout. Only the root group of a sharded cluster has one.
     pub layout: Option<Arc<Layout>>,
@@ -113,12 +114,14 @@ pub struct StateMachine {
     pub(crate) entry_bytes: u64,
     /// The work that applying the last entry took, measured in records.
     pub(crate) last_records: u64,
-    /// The last round of housekeeping has left work for another round.
+    /// The last housekeeping round has left expired keys, garbage or indexing work for another
+    /// round.
     pub(crate) more_to_clean: bool,
-    /// A placed read gets a new view only while views keep no more than this many bytes. The limit
-    /// has no effect on the replicated state.
+    /// A read between pipelined writes gets a new keyspace view only while the existing views pin
+    /// no more than this many bytes. The limit has no effect on the replicated state.
     pub(crate) held_bytes_max: u64,
-    /// The last entry whose trial ran on the event loop. Its records are in the CPU cache.
+    /// The last entry that the leader executed speculatively on the event loop. Its records are in
+    /// the CPU cache, so applying it needs no prefetch hints.
     pub(crate) tried_on_loop: Index,
 }
 
@@ -250,8 +253,8 @@ impl StateMachine {
         self.applied_term
     }
 
-    /// A recent checkpoint of the digest. The more entries were applied `lately`, the larger the
-    /// power of two that divides its index, so that members choose the same checkpoint.
+    /// Returns a recent checkpoint of the state digest. The more entries were applied `lately`, the
+    /// larger the power of two that divides its index, so that members choose the same checkpoint.
     pub(crate) fn checkpoint(&self, lately: u64) -> Option<(Index, u64)> {
         let (newest, digest) = self.checkpoints.back().copied()?;
         let most = CHECKPOINT_ENTRIES * CHECKPOINTS as u64 / 2;
@@ -316,8 +319,8 @@ impl StateMachine {
         Ok(successor)
     }
 
-    /// Makes another cluster's state the first state of a new cluster of one. `index` is far above
-    /// all old indexes. The old members are forgotten.
+    /// Turns another cluster's state into the initial state of a new single-node cluster. `index`
+    /// is far above all old indexes. The old members are forgotten.
     ///
     /// # Errors
     /// [`ApplyError`].
@@ -414,7 +417,7 @@ impl StateMachine {
         quorate_keyspace::snapshot::work_off(self.keyspace.engine_mut())
     }
 
-    /// Applies one entry, and answers the reads that were `placed` between its parts.
+    /// Applies one entry, and answers the pipelined reads (`placed`) between its writes.
     pub(crate) fn apply(
         &mut self,
         entry: &CommittedEntry,
@@ -440,7 +443,7 @@ impl StateMachine {
         self.finish(entry, open)
     }
 
-    /// Applies the clients' parts of an entry within a work budget. Returns `None`, with the state
+    /// Applies the client requests of an entry within a work budget. Returns `None`, with the state
     /// unchanged, if they exceed the budget or the engine has no savepoints. Otherwise the caller
     /// must call [`StateMachine::finish`].
     pub(crate) fn try_parts(
@@ -495,8 +498,8 @@ impl StateMachine {
         self.keyspace.begin(Moment { index: entry.index.0, timestamp_ms, seed });
     }
 
-    /// Applies the clients' parts. Returns the limits of the entry's housekeeping, if it has any,
-    /// which the caller must run.
+    /// Applies the client requests of an entry. Returns the limits of the entry's housekeeping, if
+    /// it has any, which the caller must run.
     fn apply_parts(
         &mut self,
         entry: &CommittedEntry,
@@ -508,7 +511,7 @@ impl StateMachine {
         let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(bytes, spans)?;
         self.begin(entry, timestamp_ms, seed);
         let mut reads = InterleavedReadCursor::new(placed);
-        // The owner of the next part, and the owner of the pipelined reads that precede that part.
+        // The reply destinations of the next request, and of the pipelined reads that precede it.
         let (mut owner, mut reader) = (ReplyDestination::Proposer, ReplyDestination::Proposer);
         let mut owned = 0;
         let (mut name, mut housekeep) = (None, None);
@@ -517,7 +520,8 @@ impl StateMachine {
             self.hint(&mut parts);
             let start = parts.position();
             let Some(part) = parts.next()? else { break };
-            // As in Redis, a blocked client is served before the next command of the pusher.
+            // As in Redis, a blocked client is served before the next command of the client that
+            // pushed, so no pipelined read runs before the retry of a blocked command.
             if !placed.is_empty() && !matches!(part, Part::Attempt { .. }) {
                 self.look(&mut reads, reader, answers)?;
             }
@@ -548,8 +552,8 @@ impl StateMachine {
                     answers(ReplyDestination::Ticket(ticket), ApplyOutput::Answer(answer));
                     continue;
                 }
-                // Check permissions first, so that an unauthorized user does not get a stored reply
-                // either.
+                // Check permissions first, so that an unauthorized user does not get the reply
+                // stored for an idempotency key either.
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
                     if let Err(error) = self.check(&parts, &part) =>
                 {
@@ -586,7 +590,7 @@ impl StateMachine {
         rights::check(&self.keyspace, &self.catalog, parts, part)
     }
 
-    /// Emits the last part's database flushes, and its revisions from position `first` on.
+    /// Emits the last request's database flushes, and its revisions from position `first` on.
     #[inline]
     fn tell_of_changes(
         &mut self,
@@ -616,7 +620,7 @@ impl StateMachine {
         Ok(if waits_on { Reply::NilArray } else { reply })
     }
 
-    /// Applies a client's part. `bytes` is its range within the entry.
+    /// Applies a client's request. `bytes` is its range within the entry.
     #[inline]
     fn apply_part(
         &mut self,
@@ -647,7 +651,7 @@ impl StateMachine {
         })
     }
 
-    /// Answers the reads that are placed at the present position in the entry.
+    /// Answers the pipelined reads that must execute before the entry's next write.
     fn look(
         &self,
         reads: &mut InterleavedReadCursor<'_>,
@@ -675,8 +679,8 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Called before each part is decoded. Every few parts, gives the keyspace a prefetch hint for
-    /// the upcoming commands.
+    /// Called before each request is decoded. Every few requests, gives the keyspace a prefetch
+    /// hint for the upcoming commands.
     pub(crate) fn hint(&self, parts: &mut PartDecoder<'_>) {
         if self.tried_on_loop != self.applied().next() && parts.read_ahead() {
             self.keyspace.expect(parts.upcoming());
@@ -684,8 +688,8 @@ impl StateMachine {
     }
 }
 
-/// True for a command that changes users, or anything else that members report without a read
-/// barrier.
+/// True for a command that changes ACL users, roles or alarms. Members use that state without
+/// confirming a read index, so the reply waits until they have applied the change.
 fn changes_users(part: &Part) -> bool {
     let Part::Command(command) = part else { return false };
     matches!(

@@ -25,8 +25,9 @@ use crate::write::placed::BatchInterleavedReads;
 
 /// The maximum number of records that one job fetches.
 const FETCHED_MAX: usize = 64;
-/// The smallest collection that is worth a dry run, which doubles the work. A smaller one fills few
-/// blocks, and they stay in the cache while it is in use.
+/// The fewest elements of a collection for which the entry is first executed in a dry run to find
+/// its records, which doubles the work. A smaller collection fills few blocks, and they stay in the
+/// cache while it is in use.
 const ELEMENTS_MIN: u64 = 8192;
 
 /// The records that an entry reads.
@@ -38,11 +39,12 @@ pub(super) struct ReadSet {
     housekeep: Option<ExpiryCleanupParams>,
     /// The indexes in `needs` of the keys whose elements the entry may read.
     collections: Vec<usize>,
-    /// The entry has commands on versioned keys, which may read records that are not in `needs`.
+    /// The entry has commands on versioned (etcd) keys, which may read records not in `needs`.
     has_versioned: bool,
     /// How many jobs are fetching the entry's records.
     fetching: usize,
-    /// The entry has had its dry run on the state that immediately precedes it.
+    /// The dry run, which finds the records that the entry's arguments don't name, has been started
+    /// on the state that immediately precedes the entry, or is not needed.
     pub(super) has_run: bool,
     /// The entry's records can't be read. Applying the entry will report the error.
     unreadable: bool,
@@ -116,8 +118,9 @@ impl ExpiryCleanupParams {
     }
 }
 
-/// Calls `access` for each data access of an entry and of the reads `placed` between its parts, and
-/// returns the entry's housekeeping round. Malformed parts are reported when the entry is applied.
+/// Calls `access` for each data access of an entry and of the pipelined reads (`placed`) between
+/// its writes, and returns the entry's housekeeping round. Malformed requests are reported when the
+/// entry is applied.
 fn accesses_of(
     bytes: &[u8],
     placed: &[BatchInterleavedReads],
@@ -171,7 +174,8 @@ impl ApplyQueue {
         entry: &CommittedEntry,
     ) -> Option<ReadSet> {
         on.keyspace().may_be_cold().then_some(())?;
-        // Drop all prefetches up to this index. Nothing else removes those of lost proposals.
+        // Drop all prefetches up to this index. Nothing else removes the prefetches of lost
+        // proposals.
         let later = self.early.split_off(&entry.index.next());
         let mut early = std::mem::replace(&mut self.early, later);
         Some(match (early.remove(&entry.index), &entry.body) {
@@ -264,7 +268,8 @@ impl ApplyQueue {
         }
         match keyspace.hold(fetched) {
             Ok(true) => {}
-            // A flush has ended meanwhile and the records may be stale, so repeat the dry run.
+            // The engine finished a flush to disk meanwhile, so the records may be stale. Repeat
+            // the dry run.
             Ok(false) => read_set.has_run = false,
             Err(_) => read_set.unreadable = true,
         }
@@ -278,11 +283,12 @@ pub(crate) fn fetch_named(on: &mut ReplicaContext, bytes: &[u8]) -> Option<Fetch
     on.machine.keyspace_mut().fetch(&needs)
 }
 
-/// The read set of the entry `bytes`, for the current placement of the databases.
+/// Returns the records that the entry `bytes` reads, given where each database is currently stored.
+/// Swapping or flushing databases changes that.
 fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchInterleavedReads]) -> ReadSet {
     let mut read_set = ReadSet { placement: keyspace.placement(), ..ReadSet::default() };
-    // A long entry is applied on a worker thread, which may block on the disk. Collecting the
-    // entry's keys here would stall the event loop.
+    // A very large or expensive entry is applied on a worker thread, which may block on the disk.
+    // Collecting the entry's keys here would stall the event loop.
     if !entry::is_long(bytes) {
         let named = &mut ReadSetDedupCache(Default::default());
         read_set.housekeep =
@@ -292,7 +298,7 @@ fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchInterleavedRead
 }
 
 /// True if all records of `entry`, the next to be applied, are in memory. Otherwise starts one job
-/// to fetch them: a cache may have dropped some, or a flush may have made them stale.
+/// to fetch them: a cache may have dropped some, or an engine flush may have made them stale.
 fn fetch_missing(
     on: &mut ReplicaContext,
     writes: &PendingWrites,

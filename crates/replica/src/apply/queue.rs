@@ -24,7 +24,8 @@ use crate::write::cleaning::ExpiryCleanupScheduler;
 /// the compaction step that it may wait for, take seconds on a slow disk.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
-/// Above this size the queue takes no new entries: appends are dropped, and proposals wait.
+/// While the queue holds more than this many bytes, the Raft group takes no new entries: appends
+/// are dropped, and proposals wait.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Waiting entries are applied in steps of this many bytes, or of one entry. Heartbeats are sent
 /// between the steps.
@@ -36,7 +37,7 @@ const BYTES_FORCED: usize = 128 * 1024 * 1024;
 /// A committed entry that is not applied yet.
 pub(super) struct EntryAwaitingApply {
     pub(super) entry: CommittedEntry,
-    /// `None` if the engine has all records in memory.
+    /// The records to prefetch for the entry. `None` if the engine has all records in memory.
     pub(super) read_set: Option<ReadSet>,
 }
 
@@ -47,7 +48,7 @@ pub(crate) struct ApplyQueue {
     pub(super) bytes: usize,
     /// This replica's share of [`BYTES_MAX`].
     bytes_max: usize,
-    /// Proposals whose keys are being fetched.
+    /// The read sets of proposed entries whose records are prefetched before they commit, by index.
     pub(super) early: BTreeMap<Index, ReadSet>,
     /// The queue or the engine is full, so the Raft group accepts no more entries.
     crowded: bool,
@@ -93,7 +94,8 @@ impl ApplyQueue {
         self.entries.front()?.read_set.as_ref()
     }
 
-    /// Returns whether the queued entries are waiting for a long entry, a flush or a dry run.
+    /// Returns whether the queued entries are waiting for an entry on a worker thread, for an
+    /// engine flush, or for a dry run that finds the records to prefetch.
     pub(crate) fn is_stalled(&self) -> bool {
         self.is_busy() || self.next_read_set().is_some_and(|next| self.crowded || next.has_run)
     }
@@ -154,16 +156,18 @@ impl ApplyQueue {
     }
 
     /// True while the log up to `commit` is being replayed after a start, and much of it is queued.
-    /// Raft must pause then, or it would read the whole log into memory. A pause could cost a
-    /// leader its leadership, and new entries need none, because a member with a full queue rejects
-    /// them. Entries that only wait for their records are limited by [`BYTES_FORCED`] instead.
+    /// Raft must pause then, or it would read the whole log into memory. Raft does not pause for
+    /// new entries: that could cost a leader its leadership, and a member with a full queue rejects
+    /// them anyway. Entries that only wait for their records are limited by [`BYTES_FORCED`]
+    /// instead.
     pub(super) fn is_replay_ahead(&self, commit: Index) -> bool {
         self.bytes > self.bytes_max
             && (self.is_busy() || self.next_read_set().is_none())
             && self.unapplied().next_back().is_some_and(|last| last.index < commit)
     }
 
-    /// Tells the group whether it may accept more entries.
+    /// Tells the Raft group to accept no more entries while this queue or the engine's write buffer
+    /// is full, and to resume afterwards.
     pub(crate) fn judge_crowd(&mut self, on: &mut ReplicaContext) {
         let full = !on.machine.has_space();
         self.no_space_since = full.then(|| self.no_space_since.unwrap_or_else(|| on.now()));
@@ -185,7 +189,8 @@ impl ApplyQueue {
         }
     }
 
-    /// How long the engine has had no space, if that is longer than flushes take.
+    /// Returns how long the engine's write buffer has been full, if that is at least
+    /// `STALLED_AFTER`.
     pub(crate) fn stalled_for(&self, on: &ReplicaContext) -> Option<Duration> {
         Some(on.now().since(self.no_space_since?)).filter(|waited| *waited >= STALLED_AFTER)
     }

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The blocked client thus gets its reply when the push commits, and no later command can take its
-//! element. A trial execution checks which keys each part changed, and asks a
+//! element. A speculative execution (*trial*) checks which keys each request changed, and asks a
 //! [`BlockedRetrySelector`] for the next blocked client. Trials must wait for all earlier entries,
 //! so plain pushes use a fast path, [`BlockedCommandRetries`].
 
@@ -31,9 +31,11 @@ pub(crate) struct BlockedRetrySelector<'a> {
     waiting: &'a BlockedCommandIndex,
     chosen: BTreeSet<u64>,
     work: WorkEstimate,
-    /// For each awaited key, the lowest ticket number that may still be selected.
+    /// For each key that clients are blocked on, the lowest ID of a blocked command that may still
+    /// be selected.
     passed: BTreeMap<&'a AwaitedKey, u64>,
-    /// The awaited keys that may have elements, each with its next ticket, the oldest ticket first.
+    /// The awaited keys that may have elements, each with the ID of its next blocked command. The
+    /// oldest command comes first.
     due: BTreeSet<(u64, &'a AwaitedKey)>,
 }
 
@@ -51,7 +53,7 @@ impl<'a> BlockedRetrySelector<'a> {
         carrier
     }
 
-    /// Marks the awaited keys that a part's `changes` affect as candidates for a retry.
+    /// Marks the awaited keys that a request's `changes` affect as candidates for a retry.
     pub(crate) fn note(&mut self, changes: Vec<Change>) {
         let waiting = self.waiting;
         if changes.iter().any(Change::concerns_any_key) {
@@ -72,8 +74,8 @@ impl<'a> BlockedRetrySelector<'a> {
         self.due.extend(next.map(|ticket| (ticket, place)));
     }
 
-    /// Returns the oldest blocked command, with its ticket number, on a key for which `has_supply`
-    /// is true. No command is returned twice.
+    /// Returns the oldest blocked command, with its ID, on a key for which `has_supply` is true. No
+    /// command is returned twice.
     pub(crate) fn next(
         &mut self,
         mut has_supply: impl FnMut(&'a AwaitedKey, &BlockedCommandRecord) -> bool,
@@ -92,7 +94,8 @@ impl<'a> BlockedRetrySelector<'a> {
         None
     }
 
-    /// Adds the work of retrying `ticket`. Returns false if the entry can hold no more retries.
+    /// Adds the work of retrying the blocked command `ticket`. Returns false if the entry can hold
+    /// no more retries.
     pub(crate) fn admit(&mut self, ticket: &BlockedCommandRecord) -> bool {
         let has_space = self.chosen.len() < ATTEMPTS_MAX && !is_enough(self.work);
         self.work.add(WorkEstimate::of_parts(&ticket.part));
@@ -100,11 +103,11 @@ impl<'a> BlockedRetrySelector<'a> {
     }
 }
 
-/// The retries of blocked commands for an entry that needs no trial execution.
+/// The retries of blocked commands for an entry that is built without speculative execution.
 #[derive(Debug, Default)]
 pub(crate) struct BlockedCommandRetries {
     pub(crate) tickets: Vec<u64>,
-    /// All retries, encoded as parts.
+    /// All retries, in the encoding of a log entry.
     pub(crate) parts: Vec<u8>,
     pub(crate) work: WorkEstimate,
     /// The index of each request that retries follow, and the end offset of those retries in
@@ -114,8 +117,8 @@ pub(crate) struct BlockedCommandRetries {
 
 impl BlockedCommandRetries {
     /// Computes the retries for an entry of `batches`, whose estimated work is `work`. Returns
-    /// `None` if the arguments don't determine which clients are unblocked. Scripts are left to
-    /// their trial.
+    /// `None` if the arguments don't determine which clients are unblocked. Scripts are skipped,
+    /// because their speculative execution finds the clients that they unblock.
     pub(crate) fn of_plain_pushes(
         waiting: &BlockedCommandIndex,
         keyspace: &Keyspace,
@@ -151,7 +154,7 @@ impl BlockedCommandRetries {
         (fits || carried.tickets.is_empty()).then_some(carried)
     }
 
-    /// True if no part of the entry writes elements to an awaited key.
+    /// True if no request of the entry adds elements to a key that a client is blocked on.
     pub(crate) fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
@@ -214,9 +217,9 @@ impl<'a> UnblockingWriteScanner<'a> {
             }
     }
 
-    /// The elements that `part` leaves for blocked clients, unless their key has another type.
-    /// `None` unless `part` is a single push that is sure to happen, alone or in a transaction
-    /// whose other commands write no awaited key.
+    /// Returns how many elements the request `part` adds to each awaited key, assuming that the key
+    /// has the right type. Returns `None` unless `part` is a single push that is sure to happen,
+    /// alone or in a transaction whose other commands write no awaited key.
     fn sure_elements(
         &self,
         parts: &PartDecoder<'_>,
@@ -232,8 +235,8 @@ impl<'a> UnblockingWriteScanner<'a> {
         self.pushed(parts, push)
     }
 
-    /// Adds retries that consume the elements in `left`. Returns `None` if only a trial can select
-    /// them.
+    /// Adds retries of blocked commands that consume the elements in `left`. Returns `None` if only
+    /// a speculative execution can select those commands.
     fn serve(
         &mut self,
         mut left: BTreeMap<&'a AwaitedKey, u64>,
@@ -242,9 +245,9 @@ impl<'a> UnblockingWriteScanner<'a> {
         for place in left.keys() {
             let waiting = self.carrier.waiting;
             let is_new = !self.carrier.passed.contains_key(place);
-            // Two cases need a trial. Clients that also wait for idle stream entries compete with
-            // the stream's other blocked clients for new entries. And while an older client's retry
-            // may find nothing, a younger client must not be served.
+            // Two cases need a speculative execution. Clients that also wait for idle stream
+            // entries compete with the stream's other blocked clients for new entries. And while an
+            // older client's retry may find nothing, a younger client must not be served.
             let oldest = is_new.then(|| waiting.first_free(place, 0)).flatten();
             if matches!(place.1, AwaitedKind::EntriesOrIdle(..))
                 || oldest.is_some_and(|oldest| waiting.may_miss_before(place, oldest))
@@ -258,7 +261,8 @@ impl<'a> UnblockingWriteScanner<'a> {
             left.map(|left| *left = left.saturating_sub(ticket.most)).is_some()
         };
         while let Some((number, ticket)) = self.carrier.next(&mut takes) {
-            // A blocked move also pushes. If that may serve another client, a trial is needed.
+            // A blocked move, such as BLMOVE, also pushes. If that may serve another client, a
+            // speculative execution is needed.
             let (parts, command) = entry::check_waiting(&ticket.part).ok()?;
             (self.carrier.admit(ticket) && !self.supplies(&parts, &command)).then_some(())?;
             entry::put_attempt(&mut carried.parts, number, &ticket.part);

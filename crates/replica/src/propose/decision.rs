@@ -38,11 +38,12 @@ impl NextEntryReasons {
 pub(super) trait LeaderStatus {
     /// Returns true if writes are paused until more disk space is available.
     fn awaits_disk_space(&self) -> bool;
-    /// Returns true if a trial execution is in progress.
+    /// Returns true if the leader is executing an entry speculatively.
     fn is_trial_running(&self) -> bool;
     /// Returns true if the leader has applied every entry in its log.
     fn is_log_applied(&self) -> bool;
-    /// Returns true if building an entry of `commands` is known to read the preceding state.
+    /// Returns true if the leader already knows that it must apply all earlier entries before it
+    /// can build an entry of `commands`.
     fn needs_applied_state(&self, commands: QueuedCommands) -> bool;
     /// Returns true if the next writes are expensive, and this event loop iteration has already
     /// used its work budget.
@@ -56,7 +57,7 @@ pub(super) trait LeaderStatus {
 pub(super) enum ProposalReadiness {
     /// Wait for disk space.
     AwaitDiskSpace,
-    /// Wait for the running trial execution, whose entry must get the next log index.
+    /// Wait for the running speculative execution, whose entry must get the next log index.
     AwaitTrial,
     /// Wait until all earlier entries are applied, because the entry depends on their results.
     AwaitApply,
@@ -102,16 +103,17 @@ pub(super) enum SelectedBlockedRetries {
     /// More retries are due than fit into one entry.
     Partial,
     /// The previous entry ended before it had served all the blocked clients that it could. Only a
-    /// trial execution can determine the order of the remaining clients.
+    /// speculative execution can determine the order of the remaining clients.
     Continued,
 }
 
 /// Which queued commands an entry contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EntryCommandSelection {
-    /// The selected retries of blocked commands, if any, followed by the next writes.
+    /// The entry contains the selected retries of blocked commands, if any, and then the next
+    /// writes.
     WithWrites,
-    /// Only retries of blocked commands. The writes stay queued.
+    /// The entry contains only retries of blocked commands. The writes stay queued.
     RetriesOnly,
 }
 
@@ -123,7 +125,7 @@ pub(super) struct PredictedEntryEffects {
     pub(super) bounds: EntryGrowthBounds,
 }
 
-/// Why an entry needs a trial execution.
+/// Why the leader must execute an entry speculatively (in a *trial*) before proposing it.
 #[derive(Clone, Copy)]
 pub(super) enum TrialExecutionReason {
     /// The writes include scripts. `known` bounds the growth of the other writes, if those writes
@@ -131,7 +133,7 @@ pub(super) enum TrialExecutionReason {
     Scripts { known: Option<EntryGrowthBounds> },
     /// The writes may exceed the free memory, or may unblock clients unpredictably.
     UnpredictableWrites,
-    /// The effects of the selected retries, or their order, can't be predicted.
+    /// The effects or the order of the selected retries of blocked commands can't be predicted.
     UnpredictableRetries,
 }
 
@@ -160,7 +162,7 @@ impl EntryBuildStrategy {
 }
 
 /// Plans the next entry. `has_scripts` is true if the next writes include scripts, and `predict`
-/// returns `None` if only a trial execution can determine the effects of an entry.
+/// returns `None` if only a speculative execution (trial) can determine the effects of an entry.
 ///
 /// Invariant: writes share an entry with selected retries only if all due retries are selected and
 /// the entry needs no trial. A write therefore never overtakes a blocked client that can be served,

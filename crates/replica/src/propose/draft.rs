@@ -1,6 +1,8 @@
-//! Holds a finished entry until the blocked clients that it pops for are confirmed (see
-//! [`crate::tickets::probes`]), and then proposes or discards the entry. The leader builds no other
-//! entry meanwhile, because the draft may depend on the state that precedes it.
+//! Keeps a finished entry (a *draft*) until the blocked clients that it pops for are confirmed to
+//! be connected (see [`crate::tickets::probes`]), and then proposes or discards it.
+//!
+//! The leader builds no other entry meanwhile, because the draft may depend on the state that
+//! precedes it.
 
 use std::task::Context;
 
@@ -13,12 +15,14 @@ use super::trial::{BuiltEntry, ServedBlockedClients};
 use crate::replica::Replica;
 use crate::write::batch::NextEntryBatches;
 
-/// How the leader determined the contents of a draft.
+/// How the leader determined the contents of a log entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EntryBuildMethod {
-    /// From the arguments of the writes. `housekeeping` is true if housekeeping is due.
+    /// The entry was built from the arguments of the writes, without executing them. `housekeeping`
+    /// is true if the entry must also remove expired keys and garbage.
     Arguments { housekeeping: bool },
-    /// By a trial execution. `is_killed`: SCRIPT KILL was acknowledged during the trial.
+    /// The entry was built by executing the writes speculatively. `is_killed` is true if SCRIPT
+    /// KILL was acknowledged meanwhile.
     Trial { is_killed: bool },
 }
 
@@ -29,16 +33,16 @@ pub(crate) struct UnproposedEntry {
     source: EntryBuildMethod,
     /// The IDs (tickets) of all blocked commands that the entry retries.
     tickets: Vec<u64>,
-    /// The log entry that the draft must follow.
+    /// The last log entry when this entry was built. This entry is valid only directly after it.
     last: Option<(Index, Term)>,
-    /// When the draft stops waiting for confirmations.
+    /// When the leader stops waiting for confirmations that the blocked clients are connected.
     deadline: Mono,
     timer: Option<Sleep>,
 }
 
 impl Replica {
-    /// Proposes `made` as soon as its blocked clients are confirmed. Returns false if the log
-    /// cannot accept the entry yet.
+    /// Proposes `made` as soon as the blocked clients that it serves are confirmed to be connected.
+    /// Returns false if the log cannot accept the entry yet.
     pub(super) fn submit_draft(
         &mut self,
         taken: NextEntryBatches,
@@ -49,11 +53,13 @@ impl Replica {
         let last = self.group().map(Group::last);
         let deadline = self.tickets.probe(&mut self.local, &tickets);
         let draft = UnproposedEntry { taken, made, source, tickets, last, deadline, timer: None };
-        // A waiting draft needs another iteration of the event loop, which starts its timer.
+        // An entry that waits for confirmations needs another iteration of the event loop, which
+        // starts its timer.
         self.resolve_draft(draft) || self.draft.is_some()
     }
 
-    /// Checks the waiting draft again. Returns true if the leader can build the next entry.
+    /// Checks again whether the entry that waits for confirmations from blocked clients can be
+    /// proposed. Returns true if the leader can build the next entry.
     pub(super) fn poll_draft(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(mut draft) = self.draft.take() else { return false };
         let timer = draft.timer.get_or_insert_with(|| self.env.clock.sleep_until(draft.deadline));
@@ -63,8 +69,8 @@ impl Replica {
         self.resolve_draft(draft)
     }
 
-    /// Proposes or discards `draft`, or keeps it while confirmations are outstanding. Returns true
-    /// if the leader can build the next entry.
+    /// Proposes or discards the entry `draft`, or keeps it until its blocked clients are confirmed
+    /// to be connected. Returns true if the leader can build the next entry.
     fn resolve_draft(&mut self, draft: UnproposedEntry) -> bool {
         let queue = &mut self.tickets.queue;
         let may_carry = queue.may_carry(&draft.made.served.carried);
@@ -103,7 +109,8 @@ impl Replica {
         self.propose_entry(taken, made, source);
     }
 
-    /// Requeues the draft's writes and blocked commands, so that the next entry contains them.
+    /// Discards an unproposed entry, and requeues its writes and blocked commands for the next
+    /// entry.
     pub(super) fn discard_draft(&mut self, draft: UnproposedEntry) {
         self.requeue_unproposed(
             draft.taken,

@@ -1,5 +1,5 @@
-//! Computes how much data the next entry may add under the memory limit, and whether a trial
-//! execution is needed to find out if the entry fits (`docs/design/memory.md`).
+//! Computes how much data the next entry may add under the memory limit, and whether the leader
+//! must execute the entry speculatively to find out if it fits (`docs/design/memory.md`).
 //!
 //! ```text
 //!   0 ── data ──┬── proposed, not applied ──┬── free ──┤ limit ── reserve ──┤ ceiling
@@ -31,10 +31,11 @@ const OVER_MEMORY: &str = "command not allowed when used memory > 'maxmemory'.";
 const OVER_QUOTA: &str = "command not allowed when used memory > 'maxmemory'. The namespace of \
     these keys has reached its quota: see `quorate quota list`.";
 
-/// A trial may always use this much memory, or a full store could not move its largest values.
+/// A speculative execution may always use this much memory, or a full store could not move its
+/// largest values.
 const TRIAL_BYTES_MIN: u64 = 2 * quorate_api::limits::VALUE_BYTES_MAX as u64;
-/// The maximum number of records read to bound an entry's growth. Beyond that, a trial execution is
-/// no more expensive.
+/// The maximum number of records read to bound an entry's growth. Beyond that, executing the entry
+/// speculatively is no more expensive.
 const BOUNDS_RECORDS_MAX: u64 = 8 * 1024;
 
 /// How many bytes the next entry may add to the data.
@@ -43,11 +44,12 @@ pub(crate) struct DataGrowthAllowance {
     /// The free bytes below the limit. 0 means that the store is full.
     pub(crate) below_limit: u64,
     pub(crate) below_ceiling: u64,
-    /// The bytes that writes of versioned keys may add, even if the two amounts above are smaller.
+    /// The bytes that writes of versioned (etcd) keys may add, even if `below_limit` and
+    /// `below_ceiling` are smaller.
     pub(crate) for_versioned: u64,
     /// The extra space that eviction will free, for a write that can't wait for the next entry.
     pub(crate) evictable: u64,
-    /// The memory that this node may use while it tries or applies the entry.
+    /// The memory that this node may use while it executes the entry speculatively or applies it.
     pub(crate) memory: u64,
     /// The error text for writes beyond the limit.
     pub(crate) why: &'static str,
@@ -58,13 +60,13 @@ pub(crate) struct DataGrowthAllowance {
 pub(crate) struct DataLimitTracker {
     /// At the last tick, the data took more than the memory limit or a quota.
     pub(crate) is_exceeded: bool,
-    /// The data sizes at which the memory, quota and disk reserves begin: the smallest size since
-    /// the data exceeded that limit. Job queue workers thus have a reserve even after the limit was
-    /// lowered.
+    /// The data sizes at which the reserves above the memory, quota and disk limits begin: the
+    /// smallest size since the data exceeded that limit. Job queue workers thus have a reserve even
+    /// after the limit was lowered.
     memory: Option<u64>,
     quota: Option<u64>,
     disk: Option<u64>,
-    /// When the limit of the system's tables was last proposed.
+    /// When this node last proposed MEMORY.LIMIT, which sizes the internal tables.
     tables_at: Option<Mono>,
 }
 
@@ -72,7 +74,8 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
     low.map_or(bytes, |low| low.min(bytes))
 }
 
-/// Returns where the reserve above `level` begins, given where the reserve began `before`.
+/// Returns the data size at which the reserve above the limit begins, or `None` if the data is
+/// within the limit. `before` is the previous result.
 fn reserve_start(before: Option<u64>, level: UsageAndLimit, reserve: u64) -> Option<u64> {
     let UsageAndLimit { used, limit, .. } = level;
     // If one entry has just filled the reserve, the reserve still begins at the limit. Otherwise a
@@ -95,8 +98,8 @@ pub(crate) fn memory_refusal(on: &ReplicaContext, spec: &Spec) -> Option<&'stati
 
 impl DataGrowthAllowance {
     /// Bounds the growth of the next entry, excluding its scripts. Returns `None` if the entry may
-    /// not fit. The entry contains `attempts` and, if `carried` is given, also the next writes and
-    /// the retries that follow them.
+    /// not fit. The entry contains `attempts` (retries of blocked commands) and, if `carried` is
+    /// given, also the next writes and the retries that follow them.
     pub(crate) fn bounds(
         &self,
         on: &ReplicaContext,
@@ -111,7 +114,8 @@ impl DataGrowthAllowance {
         }
         let growth = if work.grows { work.memory_bytes() } else { 0 };
         let mut bounds = EntryGrowthBounds { growth, renames: work.renames };
-        // Older members could not apply the part that refuses a write, so a trial would not help.
+        // Older members could not apply a logged rejection of a write, so a speculative execution
+        // would not help.
         let refusal = if alone { CommandId::AttemptRefused } else { CommandId::Eval };
         if on.format() < command::spec(refusal).format {
             return Some(bounds);
@@ -185,7 +189,8 @@ impl DataLimitTracker {
         self.disk = on.is_disk_full().then(|| lowest(self.disk, level.used));
     }
 
-    /// Lowers `space` to what `quota` permits after the `proposed` bytes.
+    /// Lowers `space` to what `quota` permits once the unapplied entries have added `proposed`
+    /// bytes.
     fn keep_to_quota(&self, space: &mut DataGrowthAllowance, quota: UsageAndLimit, proposed: u64) {
         let start = self.quota.unwrap_or(0).max(quota.limit);
         let ceiling = start.saturating_add(local::reserve(quota.limit));
@@ -241,12 +246,13 @@ impl DataLimitTracker {
         space
     }
 
-    /// On each tick: the leader sizes the system's tables for the memory limit.
+    /// Called on each tick. The leader proposes to resize the internal tables if the memory limit
+    /// has changed.
     pub(crate) fn size_tables(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
-        // Use a stable limit: a shard's share varies with other shards' data, and a table that
-        // shrinks loses records.
+        // Use a stable limit: a shard's share of the memory varies with other shards' data, and an
+        // internal table that shrinks loses records.
         let steady = on.memory_share.as_ref().map(ReplicaMemoryBudget::steady_part);
-        // The tables count against a quota, and must not fill the quota on their own.
+        // The internal tables count against a quota, and must not fill the quota on their own.
         let quota = on.quota_level().map_or(u64::MAX, |quota| quota.limit.max(QUOTA_BYTES_MIN));
         let limit = steady.unwrap_or(on.memory_limit).min(quota);
         if let Some(bytes) = on.keyspace().limit_to_store(limit) {

@@ -12,10 +12,10 @@
 //! The trial uses the entry's actual index, timestamp and seed, so a script's write commands
 //! produce the same results when they are applied.
 //!
-//! If a part of the entry does not fit into memory, the entry ends before that part, which becomes
-//! the first part of a later entry. Only a first part is rejected for its memory use. The entry
-//! then ends after the rejected part, because the temporary layer still contains its writes. A
-//! rejected part is logged as a `tried` part with the error and no commands.
+//! If a request (a *part* of the entry) does not fit into memory, the entry ends before that part,
+//! which becomes the first part of a later entry. Only a first part is rejected for its memory use.
+//! The entry then ends after the rejected part, because the temporary layer still contains its
+//! writes. A rejected part is logged as a `tried` part with the error and no commands.
 
 mod calls;
 mod ending;
@@ -54,28 +54,28 @@ use crate::rights;
 use crate::scripts::node::ScriptNodeInfo;
 use crate::session::Stopwatch;
 
-/// The bytes that a script must leave free in its entry, for housekeeping and part headers.
+/// The bytes that a script must leave free in its entry, for housekeeping and request headers.
 const SPARE_BYTES: usize = 64 * 1024;
 
-/// The inputs and limits of a trial.
+/// The inputs and limits of a *trial*: the leader's speculative execution of an entry.
 pub(crate) struct TrialExecutionContext<'a> {
-    /// Set if the trial runs on the event loop, where slow scripts are interrupted: the clock, and
-    /// when the trial began.
+    /// The clock and the start time, if the speculative execution runs on the event loop, where
+    /// slow scripts are interrupted.
     pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
-    /// Set if the trial runs on a worker thread: the clock, and when the trial began there.
+    /// The clock and the start time, if the speculative execution runs on a worker thread.
     pub(crate) lane_since: Option<(&'a dyn Clock, Mono)>,
     /// Set whenever a script ends, so that the event loop can time each script separately.
     pub(crate) has_ended_script: &'a AtomicBool,
     /// Set when a client asks to kill the running script.
     pub(crate) killed: &'a AtomicBool,
-    /// Set when the leader has abandoned the trial.
+    /// Set when the leader has abandoned the speculative execution.
     pub(crate) is_given_up: &'a AtomicBool,
     /// The clock time that the next script sees. It is unique, because some scripts derive names
     /// from it.
     pub(crate) time_us: &'a Cell<u64>,
     pub(crate) space: DataGrowthAllowance,
-    /// The growth bounds of the parts without scripts, if they fit. Otherwise all parts are
-    /// executed.
+    /// The growth bounds of the requests without scripts, if those requests are known to fit into
+    /// memory. If `None`, all requests are executed speculatively.
     pub(crate) known: Option<free_space::EntryGrowthBounds>,
     /// The blocked clients, or `None` if no client is blocked.
     pub(crate) clients: Option<&'a BlockedClientsView>,
@@ -84,8 +84,8 @@ pub(crate) struct TrialExecutionContext<'a> {
     pub(crate) node: &'a ScriptNodeInfo,
 }
 
-/// A log entry that the leader has built for proposal, with the results of its trial execution, if
-/// it had one.
+/// A log entry that the leader has built for proposal, with the results of its speculative
+/// execution, if it had one.
 #[derive(Debug, Default)]
 pub(crate) struct BuiltEntry {
     pub(crate) entry: Vec<u8>,
@@ -99,15 +99,17 @@ pub(crate) struct BuiltEntry {
     pub(crate) took: Vec<(usize, Duration)>,
 }
 
-/// Why a trial execution stops early.
+/// Why the speculative execution of an entry stops early.
 enum TrialStopReason {
-    /// The replica must stop, or the trial is [deferred](ApplyError::is_deferred).
+    /// The execution failed. The replica must stop, unless the error only means that the execution
+    /// is [deferred](ApplyError::is_deferred) to a worker thread.
     Failed(ApplyError),
-    /// The current part has run, but is rejected with this reply and must have no effect.
+    /// The current request has run, but is rejected with this reply and must have no effect.
     Refused(Reply),
     /// The entry must be cut short at this point.
     Ends(EntryTruncationPoint),
-    /// Applying the entry will take long, but its seed lacks the mark for a long entry.
+    /// Applying the entry will take long, but the entry is not yet marked as long. The mark is
+    /// stored in its random seed, so the entry must be executed again.
     Unmarked,
 }
 
@@ -118,7 +120,7 @@ impl<E: Into<ApplyError>> From<E> for TrialStopReason {
 }
 
 /// Executes the encoded entry `input` speculatively, and returns the entry to propose. `scripts` is
-/// the number of parts with scripts. `keyspace` stays unchanged.
+/// the number of requests with scripts. `keyspace` stays unchanged.
 pub(crate) fn make_entry(
     keyspace: &mut Keyspace,
     lua: &mut Interpreter,
@@ -192,7 +194,7 @@ pub(crate) fn make_entry(
     }
 }
 
-/// One client request in the input of a trial.
+/// One client request of the entry that is being executed speculatively.
 struct TrialClientRequest<'a> {
     name: Option<IdempotencyKey<'a>>,
     /// The request's encoded idempotency key (empty if it has none), and the encoded request.
@@ -201,12 +203,13 @@ struct TrialClientRequest<'a> {
     behind: (usize, usize),
 }
 
-/// The state of one trial execution of an entry's parts.
+/// The state of one speculative execution of an entry's requests.
 struct TrialExecutionState<'a, 's, 'c, 't> {
     lua: &'a mut Session<'s, TrialScriptHost<'c, 't>>,
     inputs: &'c TrialExecutionContext<'c>,
     input: &'a Bytes,
-    /// Shared with the script that is running: no borrow may last while one runs.
+    /// The command executor. A running script borrows it too, so no borrow may last while a script
+    /// runs.
     calls: &'c RefCell<TrialCommandExecutor<'t>>,
     /// The output entry that has been encoded so far.
     out: Vec<u8>,
@@ -220,14 +223,14 @@ struct TrialExecutionState<'a, 's, 'c, 't> {
     origin: Option<ForwardedBatchRange>,
     /// The most recent point at which the entry can be cut short.
     ending: Option<EntryTruncationPoint>,
-    /// The user of the current part, if the user's permissions are restricted.
+    /// The user of the current request, if the user's permissions are restricted.
     user: Option<Arc<Known>>,
-    /// In a sharded cluster, the slots that the current part may access.
+    /// In a sharded cluster, the hash slots that the current request may access.
     scope: Option<FullScope>,
-    /// About how many bytes the parts so far have added to the data.
+    /// About how many bytes the requests so far have added to the data.
     growth: u64,
-    /// [`DataGrowthAllowance::for_versioned`] if the current part uses only versioned keys, and
-    /// otherwise 0.
+    /// The bytes that the current request may add regardless of the other limits:
+    /// [`DataGrowthAllowance::for_versioned`] if it uses only versioned (etcd) keys, or else zero.
     versioned_bytes: u64,
     stopwatch: Option<Stopwatch<'c>>,
     took: Vec<(usize, Duration)>,
@@ -310,8 +313,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         self.serve_clients(request)
     }
 
-    /// Executes a part, and appends the unchanged part, its scripts' writes or its rejection to the
-    /// entry. Returns the part's reply if it was executed.
+    /// Executes a request, and appends the unchanged request, its scripts' writes or its rejection
+    /// to the entry. Returns the request's reply if it was executed.
     fn take_part(
         &mut self,
         request: &TrialClientRequest<'_>,
@@ -319,7 +322,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
     ) -> Result<Option<Reply>, TrialStopReason> {
         let &TrialClientRequest { name, encoded: [name_bytes, part_bytes], .. } = request;
         let work = WorkEstimate::of(part, part_bytes.len());
-        // Skip a part that will be rejected or answered from its stored reply when it is applied.
+        // Do not execute a request that, when it is applied, will be rejected or answered with the
+        // reply stored for its idempotency key.
         let is_settled = {
             let keyspace = &*self.calls.borrow().keyspace;
             let stored = |(client, sequence, print)| keyspace.once_before(client, sequence, print);
@@ -356,12 +360,13 @@ impl TrialExecutionState<'_, '_, '_, '_> {
             Ok(reply)
         });
         // Ask the keyspace, because the script may have hidden the memory error. Moving to a worker
-        // thread would not help: no other thread has more memory for this part.
+        // thread would not help: no other thread has more memory for this request.
         if self.calls.borrow().keyspace.exceeded() == Some(Deferral::OverMemory) {
             return Err(self.out_of_memory());
         }
         let reply = stored?;
-        // Rejecting the return of a popped element would lose data that the store had accepted.
+        // A command that puts a popped element back does not count as growth. Rejecting it would
+        // lose data that the store had accepted.
         let may_grow = |one: &Command| {
             one.spec.may_grow(parts.args(one)) && !quorate_api::delivery::is_return(one.spec.id)
         };
@@ -370,7 +375,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         self.check_growth(work, grows).map(|()| Some(reply))
     }
 
-    /// Appends the rejection of a part without its idempotency key. The rejection is thus not
+    /// Appends the rejection of a request without its idempotency key. The rejection is thus not
     /// stored as the request's reply, and the client can retry.
     fn put_refusal(&mut self, (parts, part): (&PartDecoder<'_>, &Part), refusal: &Reply) {
         if let (Part::Attempt { ticket, .. }, Reply::Error(error)) = (part, refusal) {
@@ -393,7 +398,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         }
     }
 
-    /// Runs a part with scripts, and puts its result into the entry.
+    /// Runs a request that contains scripts, and appends its writes and its reply to the entry.
     fn make_part(
         &mut self,
         request: &TrialClientRequest<'_>,
@@ -440,7 +445,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
                 }
                 let replies =
                     commands.iter().map(|command| match self.command(parts, command)? {
-                        // The commands after a script must not take effect without it.
+                        // If a script is refused for lack of memory, reject the whole transaction,
+                        // so that the later commands do not take effect without the script.
                         Reply::Error(error)
                             if error.code == ErrorCode::Oom && self.is_held_back() =>
                         {
@@ -454,8 +460,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         }
     }
 
-    /// Returns whether the current part is forbidden to grow the data, because the data is at its
-    /// limit and the part has not written yet.
+    /// Returns whether the current request is forbidden to grow the data, because the data is at
+    /// its limit and the request has not written yet.
     fn is_held_back(&self) -> bool {
         self.is_full() && !self.calls.borrow().has_written
     }
@@ -476,8 +482,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
     }
 }
 
-/// Appends a part that changes nothing and has this reply. Applying it may still give another
-/// reply: a stored reply or a permission error.
+/// Appends a request that changes nothing and has this reply. Applying it may still give another
+/// reply: the reply stored for its idempotency key, or a permission error.
 fn put_reply(out: &mut Vec<u8>, conditions: AclPreconditions, reply: &Reply) {
     let mut encoded = Vec::new();
     let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
@@ -486,14 +492,14 @@ fn put_reply(out: &mut Vec<u8>, conditions: AclPreconditions, reply: &Reply) {
     entry::put_tried(out, &encoded, 0, &[]);
 }
 
-/// Why a part was not completed.
+/// Why the speculative execution of a request was not completed.
 enum RequestAbortReason {
     Failed(EngineError),
-    /// A Lua command has ended early with this reply, and the rest of the part continues.
+    /// A script command has ended early with this reply, and the rest of its transaction continues.
     Answered(Reply),
-    /// The part is rejected with this reply, and has no effect.
+    /// The request is rejected with this reply, and has no effect.
     Refused(Reply),
-    /// The part does not fit into the entry.
+    /// The request's writes or messages do not fit into the log entry.
     Full,
 }
 

@@ -1,5 +1,5 @@
-//! Schedules the trial execution of batches that contain scripts or may exceed the memory limit,
-//! and proposes the result. A trial runs on the event loop, or on a worker thread if it is slow.
+//! Schedules the speculative execution (*trial*) of batches that contain scripts or may exceed the
+//! memory limit. A trial runs on the event loop, or on a worker thread if it is slow.
 //!
 //! While a trial runs on the worker thread, no other entry may be appended: writes wait, but reads
 //! continue. If a membership change is appended anyway, or a blocked client that the entry serves
@@ -29,37 +29,39 @@ use crate::scripts::node::ScriptNodeInfo;
 use crate::scripts::{ScriptRuntime, limited, limits};
 use crate::write::batch::{NextEntryBatches, PendingWrites};
 
-/// How often members are told that their batches wait for a script.
+/// How often the leader tells followers that their forwarded batches are waiting for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
 
-/// The result of a trial execution, and the batches that the trial used.
+/// The result of a speculative execution, and the write batches that it used.
 pub(crate) struct TrialResult {
     pub(crate) taken: NextEntryBatches,
-    /// The entry to propose; `None` if the trial must be repeated.
+    /// The entry to propose; `None` if the speculative execution must be repeated.
     pub(crate) made: Result<Option<BuiltEntry>, ApplyError>,
-    /// SCRIPT KILL was acknowledged during the trial, so it must not be repeated.
+    /// SCRIPT KILL was acknowledged during the speculative execution, so the execution must not be
+    /// repeated.
     pub(crate) is_killed: bool,
 }
 
-/// The input from which a trial execution builds an entry.
+/// The input from which a speculative execution builds an entry.
 pub(crate) struct TrialEntryInput {
     /// The batches, encoded as an entry with its timestamp and seed.
     pub(crate) bytes: Bytes,
     pub(crate) space: DataGrowthAllowance,
-    /// The growth bounds of the parts without scripts, if those parts are known to fit into memory.
-    /// The trial then skips the parts after the last script.
+    /// The growth bounds of the requests without scripts, if those requests are known to fit into
+    /// memory. The speculative execution then skips the requests after the last script.
     pub(crate) known: Option<free_space::EntryGrowthBounds>,
     /// The blocked clients, or `None` if no client is blocked.
     pub(crate) clients: Option<BlockedClientsView>,
 }
 
-/// A trial execution that runs on a worker thread, or waits for its keys to be read from disk.
+/// A speculative execution that runs on a worker thread, or waits for its keys to be read from
+/// disk.
 pub(crate) struct PendingTrialExecution {
     number: u64,
     taken: NextEntryBatches,
-    /// The plan, while its keys are being fetched.
+    /// The input of the speculative execution. Set only while its keys are being read from disk.
     waiting: Option<TrialEntryInput>,
-    /// The end of the log when the trial began.
+    /// The last log entry when the speculative execution began.
     last: (Index, Term),
     /// When the current script began, to within one tick.
     since: Mono,
@@ -83,15 +85,15 @@ impl PendingTrialExecution {
     }
 }
 
-/// Reports the execution time of each slow request of a trial.
+/// Reports the execution time of each slow request of a speculative execution.
 fn report_times(on: &ReplicaContext, taken: &NextEntryBatches, made: &BuiltEntry) {
-    // A trial that begins with retries of blocked commands contains no other requests.
+    // An entry that begins with retries of blocked commands contains no other requests here.
     if taken.attempts.is_empty() {
         made.took.iter().for_each(|(nth, took)| tell_time(on, taken, *nth, *took));
     }
 }
 
-/// Reports the execution time of a trial's `nth` request to the node that received the request.
+/// Reports the execution time of the `nth` request of `taken` to the node that received it.
 fn tell_time(on: &ReplicaContext, taken: &NextEntryBatches, nth: usize, took: Duration) {
     let Some(mut nth) = nth.checked_sub(taken.batch.writes()) else {
         return taken.batch.executed(nth, took);
@@ -108,16 +110,16 @@ fn tell_time(on: &ReplicaContext, taken: &NextEntryBatches, nth: usize, took: Du
 }
 
 impl ScriptRuntime {
-    /// Starts a trial execution of `taken`. Returns `None` if the trial continues later, after a
-    /// disk read or on a worker thread.
+    /// Starts the speculative execution of the batches `taken`. Returns `None` if it continues
+    /// later, after a disk read or on a worker thread.
     pub(crate) fn try_entry(
         &mut self,
         on: &mut ReplicaContext,
         taken: NextEntryBatches,
         plan: TrialEntryInput,
     ) -> Option<TrialResult> {
-        // Fetch keys from disk first. Otherwise the first miss would abort the trial on the event
-        // loop, and all its scripts would run again.
+        // Fetch keys from disk first. Otherwise the first cache miss would abort the speculative
+        // execution on the event loop, and all its scripts would run again.
         let Some(fetch) = fetch_named(on, &plan.bytes) else {
             return self.try_here(on, taken, plan);
         };
@@ -129,8 +131,8 @@ impl ScriptRuntime {
         None
     }
 
-    /// Resumes trial `number` after its keys were read from disk. Returns `None` if the trial moves
-    /// to a worker thread or was abandoned.
+    /// Resumes the speculative execution `number` after its keys were read from disk. Returns
+    /// `None` if it moves to a worker thread or was abandoned.
     pub(crate) fn fetched(&mut self, on: &mut ReplicaContext, number: u64) -> Option<TrialResult> {
         let mut trying = self.trying.take_if(|trying| trying.number == number)?;
         let is_current = trying.is_current(on);
@@ -140,7 +142,8 @@ impl ScriptRuntime {
         }
     }
 
-    /// Runs the trial on the event loop. Returns `None` if the trial has moved to a worker thread.
+    /// Executes the entry speculatively on the event loop. Returns `None` if the execution has
+    /// moved to a worker thread.
     fn try_here(
         &mut self,
         on: &mut ReplicaContext,
@@ -149,8 +152,8 @@ impl ScriptRuntime {
     ) -> Option<TrialResult> {
         let last = on.group().map(Group::last).unwrap_or_default();
         assert_eq!(last.0, on.applied(), "a trial runs on the state that its entry will find");
-        // Each argument costs work that no budget limits, so a long entry goes straight to a worker
-        // thread.
+        // Each argument costs work that no budget limits, so a very large entry goes straight to a
+        // worker thread.
         if entry::is_long(&plan.bytes) {
             self.try_elsewhere(on, taken, plan);
             return None;
@@ -189,7 +192,8 @@ impl ScriptRuntime {
         Some(TrialResult { taken, made: made.map(Some), is_killed: false })
     }
 
-    /// Records that a trial is in progress. Nothing else may enter the log until the trial ends.
+    /// Records that a speculative execution has begun. Nothing else may enter the log until it
+    /// ends.
     fn begin(
         &mut self,
         on: &ReplicaContext,
@@ -214,7 +218,7 @@ impl ScriptRuntime {
         })
     }
 
-    /// Runs the trial from the beginning on a worker thread.
+    /// Executes the entry speculatively on a worker thread, from the beginning.
     fn try_elsewhere(
         &mut self,
         on: &ReplicaContext,
@@ -258,7 +262,8 @@ impl ScriptRuntime {
         });
     }
 
-    /// Handles a trial's result from the worker thread. Returns `None` if the trial was abandoned.
+    /// Handles the worker thread's result for the speculative execution `number`. Returns `None` if
+    /// that execution was abandoned.
     pub(crate) fn tried(
         &mut self,
         on: &ReplicaContext,
@@ -276,7 +281,7 @@ impl ScriptRuntime {
         Some(trying.end(made))
     }
 
-    /// Abandons the trial in progress, and returns its batches unchanged.
+    /// Abandons the speculative execution in progress, and returns its batches unchanged.
     pub(crate) fn give_up(&mut self) -> Option<TrialResult> {
         let trying = self.trying.take()?;
         trying.is_given_up.store(true, Ordering::Relaxed);

@@ -19,7 +19,7 @@ const COMMANDS_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct SlowCommandTimes {
     times: VecDeque<(u64, Duration)>,
-    /// The number after the highest number in `times`.
+    /// One more than the highest command number in `times`.
     end: u64,
 }
 

@@ -1,5 +1,5 @@
-//! A client session's side of [admission](crate::admission): acquiring and releasing the permits of
-//! its writes, and its membership in the queue for turns.
+//! A client session's side of [admission](crate::admission) control: acquiring and releasing the
+//! permits of its writes, and queueing while the limit on writes in flight is reached.
 
 use std::rc::Rc;
 
@@ -20,17 +20,18 @@ use crate::admission::{UserConnectionKey, UserCostCounter};
 
 #[derive(Debug, Default)]
 pub(super) struct SessionAdmission {
-    /// `None` for the node's own sessions, whose writes never wait.
+    /// The replica's limit on writes in flight. `None` for the node's own sessions, whose writes
+    /// never wait.
     window: Option<Rc<AdmissionWindow>>,
     pub(super) user: Option<Rc<UserCostCounter>>,
-    /// The permissions from which `user` was derived.
+    /// The ACL version with which `user` was looked up.
     identified_as: Option<AclVersion>,
-    /// The session's flow in the admission queue. Set while it waits for a turn, and during the
-    /// turn.
+    /// The user and connection under which the session is in the admission queue. Set while the
+    /// session waits there, and while its writes are being admitted.
     queued_in: Option<UserConnectionKey>,
-    /// The cost that the current turn may still admit.
+    /// The write cost that the session may still start in its current turn of the admission queue.
     credit: u64,
-    /// The client no longer waits for the commands with lower numbers.
+    /// The client no longer waits for the commands whose numbers are below this value.
     withdrawn_until: u64,
 }
 
@@ -47,7 +48,7 @@ impl SessionState {
         self.account.get().is_some_and(|account| account.bytes() >= PIPELINE_BYTES_MAX)
     }
 
-    /// Returns a permit for the session's next command, or `None` if the command must wait.
+    /// Returns an admission permit for the session's next command, or `None` if it must wait.
     #[inline]
     pub(super) fn acquire(
         &mut self,
@@ -87,8 +88,8 @@ impl SessionState {
         }
     }
 
-    /// Returns the position of the first held write, if the order of commands allows that write to
-    /// start now, together with the held reads before it.
+    /// Returns the position of the first write in the session's queue, if the order of commands
+    /// allows that write to start now, together with the reads queued before it.
     pub(super) fn next_write(&self, views: &PipelinedWideReadCounter) -> Option<usize> {
         if self.reads > 0 || self.is_staging || self.has_too_many_replies() {
             return None;
@@ -104,12 +105,12 @@ impl SessionState {
 }
 
 impl SharedSessionState {
-    /// Subjects the session's writes to `window`.
+    /// Makes the session's writes count against `window`, the replica's limit on writes in flight.
     pub(crate) fn set_window(&self, window: Rc<AdmissionWindow>) {
         self.0.borrow_mut().permits.window = Some(window);
     }
 
-    /// Calls `find` for the session's user if the session's permissions have changed.
+    /// Looks up the session's user again with `find` if the session's ACL version has changed.
     #[inline]
     pub(crate) fn identify(
         &self,
@@ -130,15 +131,16 @@ impl SharedSessionState {
         self.0.borrow().held.front().is_some_and(|held| held.kind == CommandKind::Write)
     }
 
-    /// Returns the cost of the held write that needs only a permit in order to start.
+    /// Returns the cost of the session's next queued write, if that write waits only for admission.
     pub(crate) fn next_write_cost(&self, views: &PipelinedWideReadCounter) -> Option<u64> {
         let state = self.0.borrow();
         let write = state.held.get(state.next_write(views)?)?;
         Some(state.permits.window.as_ref()?.cost_of(write.demand).into())
     }
 
-    /// Marks the session as queued, and returns its flow and the cost of its next write. Returns
-    /// `None` if the session is already queued or needs no turn.
+    /// Marks the session as waiting for admission, and returns its key in the admission queue and
+    /// the cost of its next write. Returns `None` if the session is already waiting, or has no
+    /// write that waits only for admission.
     pub(crate) fn join_queue(
         &self,
         views: &PipelinedWideReadCounter,
@@ -153,12 +155,14 @@ impl SharedSessionState {
         Some((permits.queued_in.insert(UserConnectionKey { user, connection }).clone(), cost))
     }
 
-    /// Marks the session as not queued, and returns the flow in which the session has waited.
+    /// Marks the session as no longer waiting for admission, and returns the key under which it was
+    /// queued.
     pub(crate) fn leave_queue(&self) -> Option<UserConnectionKey> {
         self.0.borrow_mut().permits.queued_in.take()
     }
 
-    /// Records that none of the commands so far may wait for a turn any more.
+    /// Records that the client no longer waits for the commands that it has submitted so far, so
+    /// they may be failed instead of waiting for admission.
     pub(crate) fn mark_withdrawn(&self) {
         let state = &mut *self.0.borrow_mut();
         state.permits.withdrawn_until = state.base + state.answers.len() as u64;
@@ -175,7 +179,8 @@ impl SharedSessionState {
 }
 
 impl ReplyHandle {
-    /// Returns whether the write runs a script or long command that has never completed here.
+    /// Returns whether the write runs a script or a potentially slow command whose execution time
+    /// this replica has not measured.
     pub(crate) fn is_unmeasured(&self) -> bool {
         let state = self.pipeline.0.borrow();
         state.permits.window.as_ref().is_some_and(|window| window.is_unmeasured(self.permit))

@@ -12,9 +12,11 @@ use crate::admission::demand::WriteCostAndPriority;
 #[derive(Debug, Default)]
 pub(super) struct BlockingPopState {
     recipient: Option<Arc<dyn Recipient>>,
-    /// The number of the session's latest blocking pop or return of an element.
+    /// The command number of the session's latest blocking pop, or of its latest command that puts
+    /// an undelivered element back.
     number: Option<u64>,
-    /// The client has left, and its front-end only waits in order to return an element.
+    /// The client has left. Its connection handler awaits the pop's reply only in order to put a
+    /// popped element back.
     is_reclaiming: bool,
 }
 
@@ -26,7 +28,8 @@ impl BlockingPopState {
 }
 
 impl SessionState {
-    /// Begins a job if the session's pop has consumed something for its client.
+    /// If the session's blocking pop has returned an element, records that its client is now
+    /// processing a job.
     #[inline(never)]
     pub(super) fn pop_answered(&mut self, answer: &Answer) {
         let is_empty =
@@ -43,7 +46,8 @@ impl SharedSessionState {
         self.0.borrow_mut().pops.recipient = Some(recipient);
     }
 
-    /// Marks the next command as a blocking pop, or as the return of an element.
+    /// Marks the next command as a blocking pop or, if `is_return`, as a command that puts an
+    /// undelivered element back.
     pub(crate) fn expect_pop(&self, is_return: bool) {
         let state = &mut *self.0.borrow_mut();
         state.pops.number = Some(state.next_number());
@@ -53,12 +57,14 @@ impl SharedSessionState {
 }
 
 impl ReplyHandle {
-    /// Returns whether an element could be lost if the command's outcome remained unknown.
+    /// Returns whether the command pops an element or puts one back, so that the element could be
+    /// lost if the command's outcome remained unknown.
     pub(crate) fn guards_element(&self) -> bool {
         self.pipeline.0.borrow().pops.is_pop(self.number)
     }
 
-    /// Checks whether the client is connected. Without a recipient, the session is the client.
+    /// Checks whether the command's client is still connected. If the session has no `Recipient` to
+    /// ask, the client counts as connected until the session ends.
     pub(crate) fn presence(&self) -> Presence {
         let state = self.pipeline.0.borrow();
         match &state.pops.recipient {
@@ -67,8 +73,8 @@ impl ReplyHandle {
         }
     }
 
-    /// Disconnects the client without answering its command. Returns whether a front-end still
-    /// awaits the answer in order to return a popped element.
+    /// Disconnects the client without answering its command. Returns whether the connection handler
+    /// still awaits the reply in order to put a popped element back.
     pub(crate) fn disconnect_client(&self) -> bool {
         let state = &mut *self.pipeline.0.borrow_mut();
         if let Some(recipient) = &state.pops.recipient
@@ -79,8 +85,8 @@ impl ReplyHandle {
         state.pops.is_reclaiming && !state.is_abandoned
     }
 
-    /// Creates a waiter without a client. It takes this waiter's position in a batch, because
-    /// answers are matched to waiters by position.
+    /// Creates a reply handle without a client, to take this handle's position in a batch. Replies
+    /// are matched to handles by position, so the position must stay occupied.
     pub(crate) fn placeholder(&self) -> Self {
         let pipeline = SharedSessionState::default();
         let mut state = pipeline.0.borrow_mut();

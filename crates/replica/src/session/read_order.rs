@@ -8,8 +8,8 @@
 //!
 //! A read that is [passed to the leader](crate::read::forwarded_reads) also holds up the later
 //! reads of its session: they wait until it is answered, and then see a state at least as new.
-//! Likewise, while a read that usually runs at once waits at the barrier, later reads wait there
-//! too.
+//! Likewise, while a read that usually runs at once waits for a read index, later reads wait for
+//! one too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,17 +29,18 @@ struct OutOfOrderRead {
 pub(super) struct ReadOrderTracker {
     /// The timestamp that must be applied before each waiting (*parked*) read runs again.
     parked: BTreeMap<u64, u64>,
-    /// The reads on worker threads. The value is true if an earlier read has been parked since,
-    /// which makes the worker thread's result outdated.
+    /// The reads that are running on worker threads. The value is true if an earlier read has since
+    /// begun to wait for a newer timestamp, which makes the worker thread's result outdated.
     on_lanes: BTreeMap<u64, bool>,
     answered: BTreeMap<u64, OutOfOrderRead>,
     /// The reads that were queued for the leader, until the leader or this node answers them.
     passed: BTreeSet<u64>,
-    /// The number of the queue in which the `passed` reads wait.
+    /// The ID of the queue in which this session's reads wait to be forwarded to the leader.
     passed_queue: Option<u64>,
     /// The highest index at which the leader has answered a read of this session.
     passed_index: u64,
-    /// The last read that waits for a read index although such reads usually run immediately.
+    /// The command number of the latest read that waits for a read index, although reads of its
+    /// kind usually run immediately.
     detour: Option<u64>,
 }
 
@@ -77,8 +78,9 @@ pub(crate) struct ReadToReexecute {
 }
 
 impl ReplyHandle {
-    /// Returns the timestamp for which this read must wait because of an earlier read. Returns
-    /// `None` if the read may be executed, or if its result from a worker thread may be used.
+    /// Returns the timestamp that must be applied before this read runs, because an earlier read of
+    /// its session waits for that timestamp. Returns `None` if the read may be executed, or if its
+    /// result from a worker thread may be used.
     #[inline]
     pub(crate) fn must_wait(&self) -> Option<u64> {
         let order = &self.pipeline.0.borrow().read_order;
@@ -106,8 +108,8 @@ impl ReplyHandle {
     /// Records that this read is queued for forwarding to the leader.
     pub(crate) fn pass_on(&self) {
         let order = &mut self.pipeline.0.borrow_mut().read_order;
-        // If this read still counted as parked, later reads would be parked forever, in a busy
-        // loop.
+        // If this read still counted as waiting for a timestamp, later reads would wait for it
+        // forever, in a busy loop.
         order.forget(self.number);
         order.passed.insert(self.number);
     }
@@ -159,15 +161,15 @@ impl ReplyHandle {
         }
     }
 
-    /// Parks this read until `timestamp_ms` is applied. Discards the replies of the session's later
-    /// reads, and returns those reads in order.
+    /// Makes this read wait until an entry with `timestamp_ms` is applied. Discards the replies of
+    /// the session's later reads, and returns those reads in order, to be executed again.
     pub(crate) fn park(&self, timestamp_ms: u64) -> Vec<ReadToReexecute> {
         let state = &mut *self.pipeline.0.borrow_mut();
         let order = &mut state.read_order;
         let later = order.answered.split_off(&self.number);
         order.forget(self.number);
-        // If an earlier read is parked, the reads on worker threads were marked as outdated then,
-        // and no read has moved to a worker thread since.
+        // If an earlier read already waits for a timestamp, the reads on worker threads were marked
+        // as outdated then, and no read has moved to a worker thread since.
         if order.parked.range(..self.number).next().is_none() {
             order.on_lanes.range_mut(self.number..).for_each(|(_, outdated)| *outdated = true);
         }

@@ -1,12 +1,12 @@
-//! Hands the held commands that a split has overtaken back to the router.
+//! Hands a session's queued commands back to the router if a shard split has moved their keys.
 //!
 //! Those commands are rejected all at once, without a log entry. Their client receives no reply
 //! until the last of them is rejected, which would otherwise take as long as committing them.
 //!
 //! The router retries a command that a split has rejected, but has no copy of the commands that
-//! were submitted before the router started. Such a command can be held for seconds, because it
-//! waits for admission and the steps of a split do not. If it is released after the first split was
-//! planned, the session therefore keeps its encoding until the router has collected the answer.
+//! were submitted before the router started. Such a command can be queued for seconds, because it
+//! waits for admission and the steps of a split do not. If the command starts after the first split
+//! was planned, the session therefore keeps its encoding until the router has collected the answer.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -23,7 +23,8 @@ use crate::entry::{Command, Part, PartDecoder};
 #[derive(Debug, Default)]
 pub(super) struct ResubmitBuffer {
     by_number: BTreeMap<u64, ResubmitCommand>,
-    /// A split has rejected a write, so the held commands may be for moved keys too.
+    /// A write of this session was rejected because a shard split moved its keys. The session's
+    /// queued commands may access moved keys too.
     pub(super) has_moved_write: bool,
 }
 
@@ -43,8 +44,9 @@ impl ResubmitBuffer {
 }
 
 impl ReplyHandle {
-    /// Keeps `part`, which encodes this command, unless the router has sent the command with a
-    /// scope and so has its own copy.
+    /// Saves `part`, the encoding of this command, in case a shard split moves its keys. Does
+    /// nothing if the command has a scope (a data ownership condition): the router has then sent
+    /// the command, and has its own copy.
     #[cold]
     pub(crate) fn keep_for_resubmission(&self, part: &[u8]) {
         if !has_scope(part) {
@@ -62,8 +64,9 @@ impl SessionState {
 }
 
 impl SharedSessionState {
-    /// If a split has rejected a write of this session since the last call, also rejects the held
-    /// commands for which `has_moved` returns true. Returns whether there was such a write.
+    /// If a write of this session was rejected since the last call because a shard split moved its
+    /// keys, also rejects the queued commands for which `has_moved` returns true. Returns whether
+    /// there was such a write.
     pub(crate) fn reject_moved(&self, has_moved: impl Fn(&[u8]) -> bool) -> bool {
         let state = &mut *self.0.borrow_mut();
         if !std::mem::take(&mut state.kept.has_moved_write) {

@@ -1,12 +1,12 @@
-//! Lets the commands of a worker that is processing a job wait out an outage
-//! (`docs/design/blocking-commands.md`).
+//! Lets the commands of a job queue worker (an RQ or Celery client) wait out an outage while the
+//! worker is processing a job (`docs/design/blocking-commands.md`).
 //!
 //! Without a leader, commands fail quickly so that their clients move to another node. A worker
 //! cannot move in the middle of a job: after an error, RQ and Celery abandon a job that has already
 //! left its queue. A *job* lasts from the reply of a blocking pop until the session's next blocking
 //! pop. Workers use further connections, so a job covers all sessions with the same user and host.
 //!
-//! Such a session saves a copy of each command, and has these states:
+//! A session that a job covers saves a copy of each command, and has these states:
 //!
 //! | from | event | to |
 //! | --- | --- | --- |
@@ -54,7 +54,7 @@ impl ClientUserHostId {
 /// sessions of the replica share this state.
 #[derive(Debug, Default)]
 pub(crate) struct JobQueueConsumerTracker {
-    /// The number of jobs in progress, for each application that has any.
+    /// The number of jobs in progress, for each pair of user and client host that has any.
     jobs: RefCell<BTreeMap<ClientUserHostId, usize>>,
     paused: RefCell<Vec<Weak<RefCell<SessionState>>>>,
     /// The last tick on which the replica was not connected to a leader.
@@ -62,7 +62,8 @@ pub(crate) struct JobQueueConsumerTracker {
 }
 
 impl JobQueueConsumerTracker {
-    /// Ends the pauses that are over. Returns the sessions whose held commands must be continued.
+    /// Resumes or fails the sessions that an outage has paused, once their wait is over. Returns
+    /// the resumed sessions, whose queued commands the caller must start.
     pub(crate) fn on_tick(&self, on: &ReplicaContext) -> Vec<SharedSessionState> {
         let has_leader = on.is_connected_to_leader();
         if !has_leader {
@@ -142,7 +143,8 @@ struct CommandSavedForRetry {
     demand: WriteCostAndPriority,
     part: Rc<Vec<u8>>,
     submitted_at: Mono,
-    /// When the latest try began. Only an outage after this time can explain an error.
+    /// When the command's latest attempt began. Only an outage after this time can explain an
+    /// error.
     started_at: Mono,
 }
 
@@ -156,7 +158,7 @@ struct SessionPauseCause {
 /// The state with which one session retries its commands after an outage.
 #[derive(Debug, Default)]
 pub(super) struct OutageRetryState {
-    /// `None` for the node's own sessions.
+    /// The replica's tracker of job queue consumers. `None` for the node's own sessions.
     workers: Option<Rc<JobQueueConsumerTracker>>,
     application: Option<ClientUserHostId>,
     job: Option<ConsumerJobGuard>,
@@ -237,8 +239,8 @@ impl OutageRetryState {
 }
 
 impl SessionState {
-    /// Holds the command of `waiter` again if an outage has caused `answer`, and returns whether it
-    /// has done so. Otherwise `answer` is final, and the command's copy is dropped.
+    /// Queues the command of `waiter` for a retry if an outage has caused `answer`, and returns
+    /// whether it has done so. Otherwise `answer` is final, and the command's copy is dropped.
     #[inline(never)]
     pub(super) fn hold_for_retry(&mut self, waiter: &ReplyHandle, answer: &Answer) -> bool {
         let number = waiter.number;
@@ -255,8 +257,8 @@ impl SessionState {
         true
     }
 
-    /// Returns whether a command after the first held command has a result. A retry would then
-    /// execute the session's commands out of order.
+    /// Returns whether a command after the session's first queued command has a result. A retry
+    /// would then execute the session's commands out of order.
     fn has_later_result(&self) -> bool {
         let Some(first) = self.held.front() else { return false };
         let before = usize::try_from(first.number - self.base).unwrap_or(usize::MAX);
@@ -266,7 +268,8 @@ impl SessionState {
 }
 
 impl SharedSessionState {
-    /// Lets the session's commands wait out an outage while its application has a job in progress.
+    /// Lets the session's commands wait out an outage while a job queue consumer with the same user
+    /// and host is processing a job.
     pub(crate) fn set_workers(&self, workers: Rc<JobQueueConsumerTracker>) {
         self.0.borrow_mut().worker.workers = Some(workers);
     }
@@ -276,8 +279,8 @@ impl SharedSessionState {
         self.0.borrow().worker.has_job_in_application()
     }
 
-    /// Fails the held commands with `error`, or pauses the session if they belong to a worker and
-    /// an outage has caused the error.
+    /// Fails the session's queued commands with `error`. Pauses the session instead if they belong
+    /// to a job queue consumer and an outage has caused the error.
     pub(crate) fn refuse_held(&self, error: &Error) {
         let mut state = self.0.borrow_mut();
         let first = state.held.front().map(|held| held.number);
@@ -313,7 +316,8 @@ impl SharedSessionState {
 }
 
 impl ReplyHandle {
-    /// Returns whether this is a worker's command, which must not time out during an outage.
+    /// Returns whether this command comes from a job queue consumer in the middle of a job, and so
+    /// gets a longer timeout in order to outlast an outage.
     pub(crate) fn is_for_worker(&self) -> bool {
         self.pipeline.0.borrow().worker.position(self.number).is_some()
     }

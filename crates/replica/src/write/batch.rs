@@ -25,12 +25,12 @@ use crate::write::placed::{
     InterleavedReadNeeds, InterleavedReads, KeysLoadedByWrites, each_command,
 };
 
-/// Encoded commands from this node's own sessions, and the waiters that receive the replies.
+/// Encoded commands from this node's own sessions, and the handles that receive their replies.
 #[derive(Debug, Default)]
 pub(crate) struct LocalWriteBatch {
     /// The encoded write commands.
     pub(crate) parts: Vec<u8>,
-    /// The waiters of the writes and of the reads pipelined between them, in reply order.
+    /// The reply handles of the writes and of the reads pipelined between them, in reply order.
     pub(crate) waiters: Vec<ReplyHandle>,
     /// The pipelined reads that execute between the writes.
     pub(crate) placed: Option<Arc<InterleavedReads>>,
@@ -42,7 +42,7 @@ pub(crate) struct LocalWriteBatch {
     cold_keys: usize,
     /// The keys that the writes load from disk, so that later reads need not fetch them.
     loaded_keys: KeysLoadedByWrites,
-    /// When the timeout of the queued batch began.
+    /// The time from which the batch's timeout is counted while the batch is queued.
     pub(crate) since: Mono,
     /// The batch's position in the order of all this node's batches, proposed or forwarded.
     position: u64,
@@ -50,7 +50,7 @@ pub(crate) struct LocalWriteBatch {
     /// The length of `parts`, if [`NextEntryBatches::encode_in_place`] has moved that buffer into
     /// the entry.
     moved_bytes: usize,
-    /// The batch accepts no more commands, although it is not full.
+    /// True if the batch accepts no more commands, even if it is not full.
     is_closed: bool,
 }
 
@@ -79,7 +79,8 @@ impl LocalWriteBatch {
             if waiter.is_placed() {
                 let half = if has_moved && reads_follow { &mut rest } else { &mut *self };
                 let read = reads.next().unwrap_or_default();
-                // The write that would have loaded its keys may be in the other half.
+                // The read needs a prefetch, because the write that would have loaded its keys may
+                // be in the other half of the batch.
                 insert_read(
                     &mut half.waiters,
                     &mut half.placed,
@@ -97,8 +98,8 @@ impl LocalWriteBatch {
         rest
     }
 
-    /// Removes the writes that may grow the data, and returns their waiters. Reads stay beside the
-    /// remaining writes.
+    /// Removes the writes that may grow the data, and returns their reply handles. Pipelined reads
+    /// stay in this batch, unless all of its writes are removed.
     pub(crate) fn take_growing(&mut self) -> Option<LostBatchWaiters> {
         match entry::requests(&self.parts).filter(|(_, part)| part.needs_free_space()).count() {
             0 => None,
@@ -139,8 +140,9 @@ pub(crate) struct BatchFromFollower {
     /// The estimated work of executing the writes.
     pub(crate) work: WorkEstimate,
     pub(crate) parts: Bytes,
-    /// A trial cut an entry short just before this batch. The batch must begin a later entry, so
-    /// that its first write is executed speculatively only once more.
+    /// The leader ended an entry just before this batch while it executed the entry speculatively.
+    /// The batch must begin a later entry, so that its first write is executed speculatively only
+    /// once more.
     pub(crate) starts_entry: bool,
 }
 
@@ -171,7 +173,8 @@ impl NextEntryBatches {
         Self { attempts, ..self }
     }
 
-    /// Returns how many parts of these batches need a trial execution, such as scripts.
+    /// Returns how many requests of these batches contain scripts, which the leader must execute
+    /// speculatively.
     pub(crate) fn scripts(&self) -> usize {
         self.batch.work.scripts + self.inbound.iter().map(|one| one.work.scripts).sum::<usize>()
     }
@@ -181,9 +184,9 @@ impl NextEntryBatches {
         self.inbound.iter().map(|one| (one.from, one.number))
     }
 
-    /// Encodes the entry without timestamp and seed. Retries of blocked commands (attempts) come
-    /// first, because they have waited longest. `carried` is the cost of the attempts that will be
-    /// inserted after pushes.
+    /// Encodes the entry without timestamp and seed. Retries of blocked commands come first,
+    /// because they have waited longest. `carried` is the cost of the further retries that will be
+    /// inserted after the pushes that unblock them.
     pub(crate) fn encode(&self, carried: ApplyDurationClass) -> Vec<u8> {
         let (attempts, parts) = (&self.attempts, &self.batch.parts);
         let inbound: usize = self.inbound.iter().map(|one| one.parts.len() + 32).sum();
@@ -226,7 +229,8 @@ pub(crate) struct ProposedEntry {
     pub(crate) term: Term,
     pub(crate) waiters: Vec<ReplyHandle>,
     pub(crate) placed: Option<Arc<InterleavedReads>>,
-    /// `None` if the writes must not be submitted again.
+    /// This node's own writes in the entry, kept for resubmission if the entry is lost. `None` if
+    /// the writes must not be submitted again.
     pub(crate) retained: Option<BatchKeptForRetry>,
     /// How many replies the entry will produce, for local clients and for other members.
     pub(crate) answers: usize,
@@ -255,14 +259,14 @@ impl ProposedEntry {
 /// The leader's own batch in a proposed entry, which goes to the next leader if the entry is lost.
 #[derive(Debug)]
 pub(crate) struct BatchKeptForRetry {
-    /// The batch without its waiters and placed reads.
+    /// The batch without its reply handles and pipelined reads.
     pub(crate) batch: LocalWriteBatch,
     /// The writes of a large batch, which share the entry's buffer.
     moved: Bytes,
 }
 
 impl BatchKeptForRetry {
-    /// Retains `batch`, whose entry `group` has just appended.
+    /// Keeps `batch` for a retry. `group` must just have appended the batch's entry to its log.
     pub(crate) fn new(mut batch: LocalWriteBatch, group: &Group) -> Option<Self> {
         debug_assert!(
             batch.waiters.is_empty() && batch.placed.is_none(),
@@ -296,7 +300,7 @@ impl BatchSentToLeader {
     }
 }
 
-/// The waiters of a batch that was refused or lost, so that no applied entry will answer them.
+/// The reply handles of a batch that was refused or lost, so no applied entry will answer them.
 #[derive(Debug)]
 pub(crate) struct LostBatchWaiters {
     pub(crate) waiters: Vec<ReplyHandle>,
@@ -315,12 +319,12 @@ impl From<ProposedEntry> for LostBatchWaiters {
     }
 }
 
-/// The position of a pipelined read relative to the last write of the open batch.
+/// Where a pipelined read is inserted into a batch of writes that has not been sent yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PipelinedReadOrder {
-    /// Before the last write of the open batch.
+    /// The read executes just before the batch's last write, and so does not see that write.
     Before,
-    /// After the last write of the open batch.
+    /// The read executes after the batch's last write, and so sees that write.
     After,
 }
 
@@ -362,9 +366,9 @@ impl LocalWriteBatch {
             || self.placed.as_ref().is_some_and(|placed| placed.is_enough())
     }
 
-    /// Returns whether the batch is a likely cause of its leader's failure. A copy or a very large
-    /// command can stall a leader. A script cannot, because a slow script moves to a worker thread,
-    /// so scripts count only if the leader may have crashed.
+    /// Returns whether the batch is a likely cause of its leader's failure. A command that copies
+    /// data, such as COPY, or a very large command can stall a leader. A script cannot, because a
+    /// slow script moves to a worker thread, so scripts count only if the leader may have crashed.
     pub(crate) fn may_stop_leader(&self, may_have_crashed: bool) -> bool {
         let flags = if may_have_crashed { Flags::TRIED | Flags::COPIES } else { Flags::COPIES };
         let is_unbounded = |(_, part): (_, Part)| {

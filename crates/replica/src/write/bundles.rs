@@ -2,14 +2,15 @@
 //! (`docs/design/replication.md`).
 //!
 //! Each append costs a follower a sync and several wake-ups, and several that arrive together cost
-//! hardly more than one. So a spare follower, which commits do not wait for, gets its appends with
-//! the next heartbeat. Raft allows any delay. If a prompt follower, which commits do wait for,
-//! stalls, the bundle is sent after [`OVERDUE`] so that the waiting entries commit. The bundle's
-//! receiver is the prompt follower from then on.
+//! hardly more than one. So a follower that is not needed for a majority gets its appends in one
+//! *bundle* with the next heartbeat. Raft allows any delay. If a follower that is needed for the
+//! majority stalls, the bundle is sent after [`OVERDUE`] so that the waiting entries commit. The
+//! two followers then swap roles.
 //!
-//! If the leader fails while a bundle is pending, only the prompt follower can win the election.
-//! The leader is still woken twice per write, by its disk and by the follower. Avoiding one wake-up
-//! needs a timer for each write, which costs more CPU time than it saves.
+//! If the leader fails while a bundle is pending, only a follower that got its appends without
+//! delay can win the election. The leader is still woken twice per write, by its disk and by the
+//! follower. Avoiding one wake-up needs a timer for each write, which costs more CPU time than it
+//! saves.
 
 use std::collections::BTreeMap;
 use std::task::Context;
@@ -23,18 +24,20 @@ use quorate_env::clock::{Clock, Sleep};
 /// A commit is overdue this long after the leader's own disk has the entry. If the time counted
 /// from the proposal, every commit would be overdue on a slow disk.
 const OVERDUE: Duration = Duration::from_millis(4);
-/// Each read barrier also sends heartbeats. Heartbeats flush a bundle at most this often.
+/// A heartbeat also sends a follower's delayed appends, but at most this often, because each read
+/// index request causes heartbeats too.
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(4);
-/// The maximum number of appends in a bundle. This is half of the limit on unacknowledged appends,
-/// at which Raft would stop sending.
+/// The maximum number of appends that are delayed for one follower. This is half of the limit on
+/// unacknowledged appends, at which Raft would stop sending.
 const BUNDLE_APPENDS: usize = 32;
-/// A bundle of this size is sent immediately, because the sync is a small part of its cost.
+/// A follower's delayed appends are sent as soon as they reach this size, because the sync is then
+/// a small part of their cost.
 const BUNDLE_BYTES: usize = 128 * 1024;
 /// How long appends to a follower are not delayed after one of its clients needed the leader. Such
 /// clients wait until their own node has applied an entry.
 const HURRY_TIME: Duration = Duration::from_secs(1);
 
-/// The appends that are held back, by follower.
+/// The Raft appends that the leader delays in order to send them together, by follower.
 pub(crate) struct DelayedAppends<T> {
     followers: BTreeMap<NodeId, CoalescedAppends<T>>,
     /// The index of an uncommitted entry, and a timer that fires when its commit is overdue.
@@ -44,7 +47,7 @@ pub(crate) struct DelayedAppends<T> {
 struct CoalescedAppends<T> {
     appends: Vec<T>,
     bytes: usize,
-    /// When the last bundle was sent.
+    /// When delayed appends were last sent to this follower.
     sent_at: Mono,
     hurried_until: Mono,
 }
@@ -54,8 +57,8 @@ impl<T> DelayedAppends<T> {
         Self { followers: BTreeMap::new(), timer: None }
     }
 
-    /// Adds an append for `to`; `waiting_bytes` is its size if it may wait. Moves the appends that
-    /// are due to `out`, in order.
+    /// Adds an append for the follower `to`. `waiting_bytes` is the append's size, or `None` if it
+    /// must not be delayed. Moves the appends that must be sent now to `out`, in order.
     pub(crate) fn add(
         &mut self,
         to: NodeId,
@@ -73,7 +76,8 @@ impl<T> DelayedAppends<T> {
         }
     }
 
-    /// Moves the bundle of `node` to `out`, because a heartbeat wakes that follower anyway.
+    /// Moves the delayed appends for `node` to `out`, because a heartbeat wakes that follower
+    /// anyway. Does nothing within `HEARTBEAT_PAUSE` of the last time that they were sent.
     pub(crate) fn heartbeat(&mut self, node: NodeId, clock: &dyn Clock, out: &mut Vec<T>) {
         let Some(bundle) = self.followers.get_mut(&node).filter(|it| !it.appends.is_empty()) else {
             return;
@@ -84,7 +88,7 @@ impl<T> DelayedAppends<T> {
         }
     }
 
-    /// Moves the bundles of the followers that are `wanted` to `out`.
+    /// Moves the delayed appends of each follower for which `wanted` returns true to `out`.
     pub(crate) fn release(
         &mut self,
         wanted: impl Fn(NodeId) -> bool,
@@ -98,15 +102,16 @@ impl<T> DelayedAppends<T> {
         }
     }
 
-    /// Moves the bundle of `node` to `out`, and suspends bundling, because its clients are waiting.
+    /// Moves the delayed appends for `node` to `out`, and stops delaying its appends for a while,
+    /// because its clients are waiting.
     pub(crate) fn hurry(&mut self, node: NodeId, now: Mono, out: &mut Vec<T>) {
         let bundle = self.of(node);
         bundle.hurried_until = now + HURRY_TIME;
         bundle.release(now, out);
     }
 
-    /// Moves all bundles to `out` if a commit is overdue; `cx` is woken when one will be. `own` is
-    /// the last entry on the leader's disk.
+    /// Moves all delayed appends to `out` if a commit is overdue; `cx` is woken when one will be.
+    /// `own` is the last entry on the leader's disk.
     pub(crate) fn poll(
         &mut self,
         (commit, own): (Index, Index),
@@ -125,7 +130,8 @@ impl<T> DelayedAppends<T> {
         }
     }
 
-    /// The link to `node` is down. Moves all bundles to `out`: commits may need them now.
+    /// Handles the loss of the connection to `node`. Moves all delayed appends to `out`, because
+    /// commits may now need the other followers.
     pub(crate) fn lose(&mut self, node: NodeId, clock: &dyn Clock, out: &mut Vec<T>) {
         self.release(|_| true, clock, out);
         self.followers.remove(&node);

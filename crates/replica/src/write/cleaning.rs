@@ -1,5 +1,5 @@
-//! Adapts the rate of housekeeping to the amount of garbage, within a share of the event loop's
-//! time.
+//! Adapts the rate of housekeeping (the removal of expired keys and other garbage) to the amount of
+//! garbage, within a share of the event loop's time.
 //!
 //! The leader proposes rounds that remove expired keys, flushed databases and old idempotency keys.
 //! Each round's limit is in its entry, so all members remove the same data. If a round leaves
@@ -23,13 +23,15 @@ use crate::scrub::is_scrub_due;
 
 /// Housekeeping normally takes at most 1/`SHARE` of the event loop's time.
 const SHARE: u32 = 4;
-/// Replaces `SHARE` once housekeeping has had a backlog for `BEHIND_AFTER`.
+/// Housekeeping may take 1/`SHARE_BEHIND` of the event loop's time once it has had a backlog for
+/// `BEHIND_AFTER`.
 const SHARE_BEHIND: u32 = 2;
 const BEHIND_AFTER: Duration = Duration::from_secs(2);
-/// Housekeeping may spend its share of this window in one burst. Clients' commands still run
-/// between the rounds.
+/// The period over which housekeeping's time share is averaged, which bounds one burst of cleanup
+/// rounds. Clients' commands still run between the rounds.
 const ROUNDS_WINDOW: Duration = Duration::from_millis(30);
-/// The burst window for freeing memory. It is short, because freeing blocks the event loop.
+/// The period over which the time share for freeing memory is averaged. It is short, because
+/// freeing blocks the event loop.
 const FREEING_WINDOW: Duration = Duration::from_millis(8);
 
 /// The pause between checks for due housekeeping. Each check freezes the engine's in-memory
@@ -39,28 +41,31 @@ const ASKING_EVERY: Duration = Duration::from_secs(1);
 /// The longest pause of background work, however far it has exceeded its time share.
 const DEBT_MAX: Duration = Duration::from_millis(200);
 
-/// The limits on expired keys and garbage records in the first round, which clients should not
-/// notice.
+/// The most expired keys, and the most garbage records, that the first cleanup round removes. The
+/// limits are so low that clients should not notice the round.
 const EXPIRE_MAX: usize = 256;
 const CLEAR_MAX: usize = 512;
-/// The largest round, as a multiple of the first. With slow disks, a few rounds must be enough.
+/// The largest cleanup round, as a multiple of the first. With slow disks, a few rounds must be
+/// enough.
 const TIMES_MAX: usize = 4;
-/// Reads wait for a round, so the number of garbage records in it adapts to how long it takes. The
-/// number grows while a round takes less than this, or while commits are so slow that rounds would
-/// not use their share of the time.
+/// The target duration of a cleanup round, for which reads have to wait. The number of garbage
+/// records per round grows while a round takes less than this, or while commits are so slow that
+/// rounds would not use their share of the time.
 const SHORT_ROUND: Duration = Duration::from_micros(400);
-/// `SHORT_ROUND` for a disk engine, where the time includes reading the records.
+/// The target duration of a cleanup round with a disk engine, including the time to read the
+/// records.
 const SHORT_ROUND_ON_DISK: Duration = Duration::from_millis(1);
 /// The most garbage in a round, as a multiple of the first round. A disk engine prefetches that
 /// much.
 const CLEAR_TIMES_MAX: usize = 8;
-/// A round may remove one expired key for every this many bytes that clients write. Every write of
-/// an expiring key is longer, so removal keeps up.
+/// A cleanup round may remove one expired key for every this many bytes that clients write. Every
+/// write of an expiring key is longer, so removal keeps up.
 const WRITTEN_BYTES: usize = 16;
 /// The largest round attached to client writes, as a multiple of the first round. It keeps up with
 /// a full entry of expiring keys.
 const TIMES_WRITTEN_MAX: usize = ENTRY_BYTES_TARGET / WRITTEN_BYTES / EXPIRE_MAX;
-/// `TIMES_WRITTEN_MAX` for a disk engine, which limits how many keys it prefetches.
+/// The largest round attached to client writes with a disk engine, as a multiple of the first
+/// round. The engine limits how many keys it prefetches.
 const TIMES_WRITTEN_MAX_ON_DISK: usize = 16;
 
 /// Limits background work to a share of the event loop's time.
@@ -92,7 +97,8 @@ impl BackgroundWorkBudget {
     pub(crate) fn spend(&mut self, took: Duration, now: Mono) {
         let oldest = Mono(now.0.saturating_sub(self.window));
         let earned_at = self.earned_at.max(oldest) + took.saturating_mul(self.share);
-        // Work that could not wait must not cause a long pause.
+        // Cap the pause, so that urgent work that exceeded the budget does not stop background work
+        // for long.
         self.earned_at = earned_at.min(now + DEBT_MAX);
     }
 }
@@ -111,7 +117,7 @@ pub(crate) fn indexing_step(on: &ReplicaContext, records_max: usize) -> Option<I
 /// rounds attached to client writes.
 #[derive(Debug)]
 pub(crate) struct ExpiryCleanupScheduler {
-    /// A round should begin.
+    /// True if the leader should start a cleanup round in its next entry.
     pub(crate) is_due: bool,
     /// When a worker thread may next check whether a round is due. `None` during a check.
     ask_at: Option<Mono>,
@@ -122,21 +128,22 @@ pub(crate) struct ExpiryCleanupScheduler {
     proposed_at: Mono,
     /// When a worker thread began to prefetch the current round's records from disk.
     fetched_since: Option<Mono>,
-    /// The last round has left something to remove.
+    /// True if the last cleanup round has left expired keys or garbage for another round.
     more: bool,
-    /// Since when every round has left something to remove.
+    /// Since when every cleanup round has ended with work left over.
     behind_since: Option<Mono>,
     /// The size of the next round, as a multiple of the first.
     times: usize,
     /// The garbage record limit of the next round, as a multiple of the first round's limit.
     clear_times: usize,
-    /// The size factor that the next entry's client writes call for. Used if it exceeds `times`.
+    /// The round size that the next entry's client writes call for, as a multiple of the first
+    /// round. Used if it exceeds `times`.
     times_written: usize,
     times_written_max: usize,
     short_round: Duration,
     /// How many garbage records later rounds must remove to offset the records that clients added.
     owed: usize,
-    /// The count of added records when the last round began.
+    /// The total number of records that clients had added when the last cleanup round began.
     records_put: u64,
 }
 
@@ -171,7 +178,7 @@ impl ExpiryCleanupScheduler {
         self.under_way.is_some() || self.more
     }
 
-    /// True when the last round has left something to remove.
+    /// True if the last cleanup round has left expired keys or garbage for another round.
     pub(crate) fn have_left_some(&self) -> bool {
         self.more
     }
@@ -181,20 +188,20 @@ impl ExpiryCleanupScheduler {
         self.more && self.under_way.is_none() && self.allowance.is_left(clock.now())
     }
 
-    /// True when the next entry should have a round.
+    /// True if the leader's next entry should contain a cleanup round.
     pub(crate) fn is_wanted(&self, clock: &dyn Clock) -> bool {
         self.is_due || self.go_on(clock)
     }
 
-    /// On each tick: a leader finds out whether a round is due. A round is also due when a scrub
-    /// needs an entry to start it.
+    /// Called on each tick. On the leader, checks whether a cleanup round is due. A round is also
+    /// due when a scrub (a background consistency check) needs an entry in order to start.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) -> Result<(), EngineError> {
         if self.is_due || self.are_on() || !on.is_leading() {
             return Ok(());
         }
         let (now_ms, now) = (on.now_ms(), on.now());
-        // After a compaction or in a split, the disk engine must not wait for a worker thread's
-        // check.
+        // After a history compaction, during a shard split, and for indexing or a scrub, a round is
+        // due without waiting for a worker thread's check.
         let keyspace = on.keyspace();
         let due = if keyspace.versioned().is_cleaning
             || keyspace.has_split_work()
@@ -290,7 +297,7 @@ impl ExpiryCleanupScheduler {
         self.clear_times = clear_times.clamp(1, CLEAR_TIMES_MAX);
     }
 
-    /// Resets the size of rounds and their share of the time, once no work is known to be left.
+    /// Resets the size of cleanup rounds and their share of the time to the initial values.
     fn be_small(&mut self) {
         (self.times, self.clear_times, self.behind_since) = (1, 1, None);
         self.allowance.share = SHARE;

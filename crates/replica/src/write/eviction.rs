@@ -28,8 +28,9 @@ use crate::write::own::{own_rights, put_own};
 /// A round evicts an extra 1/`SLACK_SHARE` of the limit, so that not every write needs a round.
 const SLACK_SHARE: u64 = 128;
 const SLACK_BYTES_MAX: u64 = 1024 * 1024;
-/// A shard's limit fluctuates with the other shards' data. If it rises by up to 1/`SWAY_SHARE` and
-/// falls back, that does not count as lowering the limit, which would admit an entry immediately.
+/// A shard's memory limit fluctuates with the other shards' data. If it rises by up to
+/// 1/`SWAY_SHARE` and falls back, that does not count as lowering the limit, which would let one
+/// entry of writes proceed without waiting for eviction.
 const SWAY_SHARE: u64 = 32;
 /// How long a data size reported by another member stays valid.
 const SIZE_LIFETIME: Duration = Duration::from_secs(1);
@@ -67,21 +68,23 @@ pub(crate) struct EvictionCoordinator {
     step: EvictionRoundState,
     /// The data size that another member reported most recently.
     told: Option<ReportedDataSize>,
-    /// Memory was being freed up to this index, so a size measured earlier is too high.
+    /// The log index up to which evicted data was still being freed. A data size that was measured
+    /// at an earlier index is too high.
     freed_until: Index,
-    /// The memory limit, and the lowest usage at which an entry was proposed since it was lowered.
+    /// The memory limit, and the lowest memory usage at which an entry was proposed since that
+    /// limit was set.
     lowest: Option<(u64, u64)>,
-    /// The current memory usage, if the next entry may grow the data.
+    /// The current memory usage. `None` unless eviction lets the next entry grow the data.
     pub(crate) admits_at: Option<u64>,
-    /// Since when writes wait for eviction.
+    /// When the queued writes began to wait for eviction.
     behind_since: Option<Mono>,
-    /// When writes had last waited for eviction for half of the permitted time.
+    /// The last time that writes had been waiting for eviction for half of their time limit.
     stalled_at: Option<Mono>,
     /// Since when the shard has been far above its memory share.
     jumped_at: Option<Mono>,
     /// When writes last timed out waiting for eviction.
     failed_at: Option<Mono>,
-    /// The time up to which the clock of the usage table has been advanced.
+    /// The time up to which the key access statistics (for LRU and LFU) have been aged.
     ticked_at: Option<Mono>,
     /// A worker thread is enlarging the table that tracks key usage.
     is_growing: bool,
@@ -103,7 +106,8 @@ impl EvictionCoordinator {
         self.admits_at = None;
         if !on.is_leading()
             || !on.can_free_memory()
-            // The stored policy, from a restored backup or a removed flag, is about to be replaced.
+            // The replicated eviction policy, from a restored backup or a removed flag, is about to
+            // be replaced.
             || policy_to_store(on).is_some()
             || on.takes_no_entries()
         {
@@ -134,7 +138,8 @@ impl EvictionCoordinator {
         self.told.filter(|told| now.since(told.heard_at) < SIZE_LIFETIME)
     }
 
-    /// On a node with the disk engine, returns the size that an in-memory member recently reported.
+    /// On a node with the disk engine, returns the data size that a member with the memory engine
+    /// has recently reported.
     pub(crate) fn told_bytes(&self, on: &ReplicaContext) -> Option<u64> {
         self.told_lately(on.now()).filter(|_| on.keyspace().may_be_cold()).map(|told| told.bytes)
     }
@@ -194,8 +199,9 @@ impl EvictionCoordinator {
             EvictionRoundState::None => {}
             _ => return,
         }
-        // The elements and postings of an evicted key are freed later. Evicting more before that
-        // would evict too much. A split or the initial scan of an index takes too long to wait for.
+        // The elements and search index postings of an evicted key are freed later. Evicting more
+        // before that would evict too much. A shard split or the initial scan of an index takes too
+        // long to wait for.
         let keyspace = on.keyspace();
         let has_long_work = keyspace.has_split_work() || keyspace.has_index_work(false);
         let is_freeing = cleanup.have_left_some() && !has_long_work;
@@ -260,8 +266,8 @@ impl EvictionCoordinator {
         let held = on.keyspace().engine().stats().held_bytes.saturating_sub(reserve);
         let taken = live_bytes.saturating_add(held).saturating_add(writes.proposed_bytes());
 
-        // After the limit is lowered, usage may be far above it. An entry is then admitted whenever
-        // usage has reached a new low.
+        // After the limit is lowered, usage may be far above it. An entry of writes may then
+        // proceed whenever usage has reached a new low.
         let lowest = match self.lowest {
             Some((of, lowest)) if limit > of.saturating_add(of / SWAY_SHARE) => (limit, lowest),
             Some((of, lowest)) if limit >= of => (of, lowest),
@@ -284,7 +290,7 @@ impl EvictionCoordinator {
         waits
     }
 
-    /// True if writes were refused a moment ago, because eviction made no progress.
+    /// True if writes have recently timed out waiting for eviction.
     pub(crate) fn has_failed_lately(&self, on: &ReplicaContext) -> bool {
         self.failed_at.is_some_and(|at| on.now().since(at) < on.settings.patience / 2)
     }
@@ -292,7 +298,8 @@ impl EvictionCoordinator {
 
 /// Methods that every member uses.
 impl EvictionCoordinator {
-    /// Called on each tick. Replicates the leader's policy, and reports and ages key usage.
+    /// Called on each tick. Replicates the leader's eviction policy, and reports and ages the key
+    /// access statistics.
     pub(crate) fn on_tick(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
         // The leader makes the policy in its own settings the cluster's policy, unless the last
         // leader's settings had the same one. So a policy chosen with CONFIG SET outlasts restarts
@@ -319,7 +326,7 @@ impl EvictionCoordinator {
     fn maintain_usage(&mut self, on: &ReplicaContext, usage: Arc<Usage>) {
         let now = on.now();
         let ticked_at = self.ticked_at.get_or_insert(now);
-        // The table counts whole milliseconds: the rest is left for the next tick.
+        // The access statistics age in whole milliseconds, so leave the fraction for the next tick.
         let passed = now.since(*ticked_at);
         let passed =
             passed.saturating_sub(Duration::from_nanos((passed.subsec_nanos() % 1_000_000).into()));
@@ -333,7 +340,8 @@ impl EvictionCoordinator {
         }
     }
 
-    /// Replaces the usage table `old` with the larger copy that a worker thread has built.
+    /// Replaces `old`, the table of key access statistics, with the larger copy that a worker
+    /// thread has built.
     pub(crate) fn usage_grown(&mut self, on: &mut ReplicaContext, grown: Usage, old: Arc<Usage>) {
         self.is_growing = false;
         on.machine.keyspace_mut().replace_usage(&old, grown);

@@ -19,7 +19,7 @@ use std::time::Duration;
 use quorate_env::Mono;
 use quorate_env::clock::{Clock, Sleep};
 
-/// The longest that a write waits for others.
+/// The longest time that a write waits for other writes to join its log entry.
 const GATHER_TIME: Duration = Duration::from_millis(3);
 /// The wait for clients to write again ends when at most 1/`STRAGGLERS` of them are missing.
 const STRAGGLERS: usize = 8;
@@ -34,7 +34,8 @@ pub(crate) struct GroupCommit {
     returning: Option<GroupCommitDelay>,
     /// How many more entries skip the wait for answered clients to write again.
     skips_left: u32,
-    /// The next value of `skips_left`. It doubles when a wait times out, and halves on success.
+    /// How many entries skip the wait for answered clients after that wait times out. The value
+    /// doubles on each timeout, and halves when the clients write again in time.
     skip_backoff: u32,
 }
 
@@ -47,8 +48,9 @@ struct GroupCommitDelay {
 }
 
 impl GroupCommit {
-    /// Notes that an entry was answered, `took` after its proposal. `expected` is the number of
-    /// commands there will be if all its clients write again, including those already accumulated.
+    /// Records that an entry's replies were sent, `took` after its proposal. `expected` is the
+    /// number of commands there will be if all its clients write again, including those already
+    /// accumulated.
     pub(crate) fn answered(&mut self, expected: usize, took: Duration, now: Mono) {
         if self.skips_left > 0 {
             self.skips_left -= 1;

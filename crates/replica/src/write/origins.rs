@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use quorate_consensus::NodeId;
 
-/// Counts applied writes by the number of the member that received them from a client.
+/// Counts applied writes by the ID of the member that received them from a client.
 #[derive(Debug, Default)]
 pub(crate) struct WritesPerMember(pub(crate) BTreeMap<u64, u64>);
 
 impl WritesPerMember {
-    /// Counting restarts at this many members, so that former members do not accumulate.
+    /// All counts are cleared at this many members, so that former members do not accumulate.
     const MEMBERS_MAX: usize = 1024;
 
     /// Counts `writes` for the member `origin`, if that member is known.

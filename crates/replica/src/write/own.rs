@@ -1,4 +1,5 @@
-//! Submits internally generated writes: the steps of a staged command, and the node's own commands.
+//! Submits internally generated writes: the steps of a large command that is split into many
+//! writes, and the node's own commands.
 
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, command};
 use quorate_env::Mono;
@@ -10,7 +11,7 @@ use crate::users::UserAndAclPreconditions;
 use crate::write::batch::PendingWrites;
 
 impl PendingWrites {
-    /// Queues a write without checking the limits of the node.
+    /// Queues a write, bypassing admission control and the node's validation of client commands.
     pub(crate) fn push_command(
         &mut self,
         on: &ReplicaContext,
@@ -29,7 +30,8 @@ impl PendingWrites {
         self.push_command(on, waiter, (own_rights(on), 0), id, args.as_args());
     }
 
-    /// Queues the part that `encode` appends, with the node's own permissions and without a client.
+    /// Queues the write that `encode` appends, with the node's own permissions and without a
+    /// client.
     pub(crate) fn push_unawaited(
         &mut self,
         on: &ReplicaContext,
@@ -64,7 +66,7 @@ pub(super) fn own_rights(on: &ReplicaContext) -> AclPreconditions {
     UserAndAclPreconditions::of(on.keyspace(), &SharedSessionState::default()).conditions
 }
 
-/// Appends a command as a part.
+/// Appends the encoding of a command and of its preconditions to `out`.
 pub(super) fn put_own(
     out: &mut Vec<u8>,
     (conditions, db): (AclPreconditions, u8),
@@ -76,7 +78,7 @@ pub(super) fn put_own(
     entry::put_command(out, &Call { spec, db, args, consistency, idempotency: None });
 }
 
-/// Registers a write in an internal session that never reads, and returns the write's waiter.
+/// Registers a write in an internal session that never reads, and returns its reply handle.
 pub(super) fn write_in(session: &SharedSessionState) -> ReplyHandle {
     let CommandStartDecision::Go(waiter) = session.enter(CommandKind::Write) else {
         unreachable!("a write does not wait for writes")

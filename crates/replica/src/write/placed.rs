@@ -16,7 +16,7 @@
 //! (`docs/design/replication.md`). A batch that the leader returned was certainly not applied, so
 //! resending it is as safe for its reads as for its writes.
 //!
-//! A placed read has no revision, and does not affect the digest. It evaluates expiry at the
+//! A placed read has no revision, and does not affect the state digest. It evaluates expiry at the
 //! entry's timestamp. Scripts and reads with very many arguments are never placed. Neither are
 //! reads with large replies between commands such as APPEND, because each reply would retain
 //! another version of a large value.
@@ -47,9 +47,10 @@ struct ReadPositionInBatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InterleavedReadNeeds {
     Nothing,
-    /// A prefetch, because the preceding writes do not load all of the read's keys from disk.
+    /// The read needs a prefetch, because the preceding writes do not load all its keys from disk.
     Keys,
-    /// A view of the state, because the read accesses many keys and runs on a worker thread.
+    /// The read needs a view of the state, because it accesses many keys and runs on a worker
+    /// thread.
     View,
 }
 
@@ -61,7 +62,7 @@ pub(crate) struct InterleavedReadView {
     pub(crate) part: Vec<u8>,
 }
 
-/// The *placed* reads of one batch, which are pipelined between its writes, in order.
+/// The reads that are pipelined between the writes of one batch, in order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InterleavedReads {
     parts: Vec<u8>,
@@ -84,7 +85,8 @@ impl InterleavedReads {
         self.places.len()
     }
 
-    /// True when no more reads should be added: see [`WorkEstimate::is_enough`].
+    /// True if the reads are so much work that the batch should accept no more: see
+    /// [`WorkEstimate::is_enough`].
     pub(crate) fn is_enough(&self) -> bool {
         WorkEstimate { cost: self.cost, args: self.args, ..WorkEstimate::default() }.is_enough()
     }
@@ -112,13 +114,15 @@ impl InterleavedReads {
     }
 }
 
-/// The pipelined reads of a batch, and the owner that identifies the batch within its entry.
+/// The pipelined reads of a batch, with the reply destination that identifies the batch within its
+/// log entry.
 pub(crate) type BatchInterleavedReads = (ReplyDestination, Arc<InterleavedReads>);
 
-/// Iterates over the placed reads while an entry is applied.
+/// Iterates over the reads that are pipelined between an entry's writes, while the entry is
+/// applied.
 pub(crate) struct InterleavedReadCursor<'a> {
     all: &'a [BatchInterleavedReads],
-    /// The placed reads of the batch whose parts are being applied.
+    /// The remaining pipelined reads of the batch whose writes are being applied.
     current: Option<(Peekable<Iter<'a, ReadPositionInBatch>>, PartDecoder<'a>)>,
     /// The encoded read that `next` last returned, if that read needs a view of the state.
     wide: Option<&'a [u8]>,
@@ -127,7 +131,7 @@ pub(crate) struct InterleavedReadCursor<'a> {
 }
 
 impl<'a> InterleavedReadCursor<'a> {
-    /// Creates an iterator positioned before the first part of an entry.
+    /// Creates a cursor positioned before the first write of an entry.
     pub(crate) fn new(all: &'a [BatchInterleavedReads]) -> Self {
         let mut visit = Self { all, current: None, wide: None, writes: 0 };
         visit.enter(ReplyDestination::Proposer);
@@ -148,7 +152,7 @@ impl<'a> InterleavedReadCursor<'a> {
         self.writes += 1;
     }
 
-    /// Returns the next read that is placed at the current position.
+    /// Returns the next read that must execute before the next write is applied.
     /// [`InterleavedReadCursor::parts`] finds its arguments until the next call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryDecodeError> {
         let Some((places, parts)) = &mut self.current else { return Ok(None) };
@@ -161,9 +165,9 @@ impl<'a> InterleavedReadCursor<'a> {
         Ok(part)
     }
 
-    /// A view of `keyspace` for the read that `next` last returned, if it needs one and one is
-    /// available. It gets none while views hold more than `held_bytes_max`, because each view may
-    /// hold another version of a large value.
+    /// Returns a view of `keyspace` for the read that `next` last returned, if the read needs one
+    /// and one is available. Returns `None` while existing views pin more than `held_bytes_max`,
+    /// because each view may pin another version of a large value.
     pub(crate) fn view(
         &self,
         keyspace: &Keyspace,
@@ -190,7 +194,7 @@ pub(crate) struct KeysLoadedByWrites {
 }
 
 impl KeysLoadedByWrites {
-    /// Scans the bytes that were added to `parts`.
+    /// Collects the keys of the writes that were appended to `parts` since the last call.
     pub(crate) fn catch_up(&mut self, parts: &[u8]) {
         each_command(parts.get(self.end..).unwrap_or_default(), |command, args| {
             if leaves_keys_known(command.spec.id, args) {

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The client's node submits the steps through an internal session, so they reach the current
-//! leader like any client's commands. A node stages one command at a time, because a plan needs
-//! much memory.
+//! leader like any client's commands. A node stages one command at a time, because its *plan* (the
+//! precomputed result, cut into pieces) needs much memory.
 //!
 //! Some commands always become one long entry. The consumer groups of a stream change without
 //! changing the key's revision, so a copy of such a stream cannot be validated. A plan must fit
@@ -52,22 +52,23 @@ struct MultiStepWriteRequest {
     since: Mono,
 }
 
-/// The step of a staged command whose result is awaited.
+/// The step whose result a multi-step write is waiting for.
 enum MultiStepWritePhase {
     Begin,
     Plan,
-    /// The answer to STAGE.PUT for the first of the plan's remaining pieces.
+    /// Waiting for the reply to STAGE.PUT, which stores the next piece of the precomputed result.
     Put(Plan),
     Publish(Plan),
 }
 
-/// The command that is being staged.
+/// The client command that is currently being executed as many short writes.
 struct ActiveMultiStepWrite {
     request: MultiStepWriteRequest,
     step: MultiStepWritePhase,
-    /// The ID of the staged value: the reply to STAGE.BEGIN, which is also that write's revision.
+    /// The ID of the value that is being built: the reply to STAGE.BEGIN, which is also that
+    /// write's revision.
     object: Option<u64>,
-    /// Receives the answers to the steps.
+    /// The internal session that receives the replies to the steps.
     session: SharedSessionState,
     attempts: u32,
     cancelled: Arc<AtomicBool>,
@@ -82,17 +83,17 @@ pub(crate) struct MultiStepWriteQueue {
     measured: u64,
     waiting: VecDeque<(ExclusiveWorkTicket, MultiStepWriteRequest)>,
     build: Option<Box<ActiveMultiStepWrite>>,
-    /// The running FT.DROPINDEX commands. They need no plan, so they wait neither for `build` nor
-    /// for each other.
+    /// The running FT.DROPINDEX commands. They need no memory for a precomputed result, so they
+    /// wait neither for `build` nor for each other.
     index_drops: Vec<RunningSearchIndexDrop>,
-    /// A FIFO queue of the running and waiting staged commands of all replicas in this process, so
-    /// that a shard with many such commands can't starve another shard.
+    /// A FIFO queue of the running and waiting multi-step writes of all replicas in this process,
+    /// so that a shard with many such writes can't starve another shard.
     pub(crate) staged: ExclusiveWorkQueue,
 }
 
-/// True for a write that must be staged, or whose sources must be read from the disk to decide
-/// that. A request with an idempotency key is not staged: the entry that executes it must store its
-/// reply.
+/// True for a command that must be split into many short writes, or whose source keys must be read
+/// from disk to decide that. A request with an idempotency key is never split, because the entry
+/// that executes it must store its reply.
 #[inline]
 pub(crate) fn may_be_staged(keyspace: &mut Keyspace, call: &Call<'_>) -> bool {
     let Call { db, spec, args, .. } = *call;
@@ -111,8 +112,9 @@ fn stores_much(keyspace: &Keyspace, db: u8, spec: &'static Spec, args: Args<'_>)
         && keyspace.staged_elements(db, spec, args) > entry::LONG_ARGS as u64
 }
 
-/// The error for a command that is not staged, if its result is too large. It must stay out of the
-/// log: a member that ran out of memory applying it would do so again at every restart.
+/// Returns the error for a command that would run as a single log entry, if its result is too large
+/// for the free memory. Such a command must stay out of the log: a member that ran out of memory
+/// applying it would do so again at every restart.
 pub(crate) fn refusal_unstaged(
     on: &ReplicaContext,
     db: u8,
@@ -124,7 +126,7 @@ pub(crate) fn refusal_unstaged(
 }
 
 impl MultiStepWriteQueue {
-    /// Returns whether no command is being staged or waiting to be staged.
+    /// Returns whether no multi-step write is running or waiting.
     pub(crate) fn is_idle(&self) -> bool {
         self.build.is_none()
             && self.waiting.is_empty()
@@ -132,7 +134,8 @@ impl MultiStepWriteQueue {
             && self.index_drops.is_empty()
     }
 
-    /// Queues the command in `part`. All earlier commands of its session are answered.
+    /// Queues the command encoded in `part`, which may have to be split into many short writes. All
+    /// earlier commands of its session are answered.
     pub(crate) fn stage(
         &mut self,
         on: &mut ReplicaContext,
@@ -165,7 +168,8 @@ impl MultiStepWriteQueue {
         on.read_elsewhere(move || BackgroundJobResult::SourcesRead(number, fetch.run().into()));
     }
 
-    /// Caches the source records that a worker thread has read, and routes command `number`.
+    /// Caches the source keys that a worker thread has read for command `number`. Then queues the
+    /// command as a multi-step write if its result is large, and otherwise as an ordinary write.
     pub(crate) fn sources_read(
         &mut self,
         on: &mut ReplicaContext,
@@ -192,7 +196,7 @@ impl MultiStepWriteQueue {
         }
     }
 
-    /// Submits the next step of each staged command whose previous step has completed.
+    /// Submits the next step of each multi-step write whose previous step has completed.
     pub(crate) fn advance(
         &mut self,
         on: &mut ReplicaContext,
@@ -290,8 +294,8 @@ impl MultiStepWriteQueue {
         on.answer(request.waiter, Err(error));
     }
 
-    /// Starts computing the plan on a worker thread. This node has applied STAGE.BEGIN, so its
-    /// state is recent enough.
+    /// Starts computing the command's result, cut into pieces, on a worker thread. This node has
+    /// applied STAGE.BEGIN, so its state is recent enough.
     fn plan(&mut self, on: &ReplicaContext, mut build: Box<ActiveMultiStepWrite>, object: u64) {
         build.object = Some(object);
         let command = (build.request.db, build.request.spec, build.request.args.clone());
@@ -301,7 +305,8 @@ impl MultiStepWriteQueue {
         self.build = Some(build);
     }
 
-    /// Handles the plan that a worker thread has computed for the staged value `object`.
+    /// Handles the result (`plan`) that a worker thread has computed for the multi-step write whose
+    /// value has the ID `object`.
     pub(crate) fn planned(
         &mut self,
         on: &mut ReplicaContext,
@@ -365,8 +370,8 @@ impl MultiStepWriteQueue {
         self.build = Some(build);
     }
 
-    /// On each tick: gives up a plan whose sources have changed, and executes commands that have
-    /// waited too long without staging.
+    /// Called on each tick. Falls back to a single log entry for a command whose source keys have
+    /// changed while its result is being computed, and for commands that have waited too long.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
         let is_useless = |build: &ActiveMultiStepWrite| {
             matches!(build.step, MultiStepWritePhase::Plan) && build.is_outdated(on)
@@ -376,8 +381,8 @@ impl MultiStepWriteQueue {
         {
             build.fall_back(on, writes);
         }
-        // Without a leader, release all waiting commands at once, or each would wait for its error
-        // in turn.
+        // Without a leader, submit all waiting commands at once, or they would time out one after
+        // the other.
         let (now, is_leaderless) = (on.now(), on.is_leaderless());
         let patience = on.wait_max();
         let is_over =
@@ -387,7 +392,7 @@ impl MultiStepWriteQueue {
         }
     }
 
-    /// Fails all running and waiting staged commands, because this node has stopped.
+    /// Fails all running and waiting multi-step writes, because this node has stopped.
     pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, stopped: &Error, unknown: &Error) {
         if let Some(build) = self.build.take() {
             build.cancelled.store(true, Ordering::Relaxed);
@@ -429,14 +434,14 @@ impl ActiveMultiStepWrite {
         self.object.is_some_and(|at| on.keyspace().has_newer_source(*db, spec, args.as_args(), at))
     }
 
-    /// Gives up staging, and executes the command as one entry.
+    /// Abandons the multi-step write, and executes its command as one log entry.
     fn fall_back(self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
         assert_eq!(self.session.outstanding(), 0, "no STAGE.PUBLISH can still take effect");
         self.give_up(on, writes).push(on, writes);
     }
 
-    /// Cancels staging, and submits STAGE.DROP to delete the pieces written so far. Nobody waits
-    /// for that write: if it fails, housekeeping deletes the pieces later.
+    /// Cancels the multi-step write, and submits STAGE.DROP to delete the pieces written so far.
+    /// Nobody waits for that write: if it fails, housekeeping deletes the pieces later.
     fn give_up(self, on: &ReplicaContext, writes: &mut PendingWrites) -> MultiStepWriteRequest {
         self.cancelled.store(true, Ordering::Relaxed);
         on.free(Box::new(self.step));

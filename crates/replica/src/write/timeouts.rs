@@ -57,7 +57,7 @@ impl PendingWrites {
             if expire_partly(on, batch, (proposed.since, &mut proposed.wait), &mut late) {
                 continue;
             }
-            // The entry stays in the queue, because it may still be applied.
+            // The entry stays in `self.proposed`, because it may still be applied.
             let waiters = std::mem::take(&mut proposed.waiters);
             late.push(LostBatchWaiters { waiters, placed: proposed.placed.take() });
         }
@@ -73,9 +73,9 @@ impl PendingWrites {
         has_unsent || has_late
     }
 
-    /// A forwarded batch may have been lost with its connection, which only becomes certain when a
-    /// later batch is applied. If no batch has followed for a while, forwards an empty transaction
-    /// for that purpose.
+    /// Forwards an empty transaction if forwarded batches are unanswered and none has been sent for
+    /// a while. A batch may have been lost with its connection, which only becomes certain when a
+    /// later batch is applied.
     fn resolve_lost_batches(&mut self, on: &ReplicaContext) {
         let is_recent = |since: Mono| on.now().since(since) < on.settings.patience / 2;
         let is_idle = !self.has_open() && !self.any_sent(|sent| is_recent(sent.since));
@@ -85,9 +85,9 @@ impl PendingWrites {
     }
 }
 
-/// Moves the waiters of an overdue batch to `late`, except for the pops and the commands of job
-/// queue workers whose outcome the node still awaits. Returns false, and moves nothing, if there
-/// are none.
+/// Moves the reply handles of an overdue batch to `late`, except for the blocking pops and the
+/// commands of job queue workers that may wait longer. Returns false, and moves nothing, if the
+/// batch has no such command.
 fn expire_partly(
     on: &ReplicaContext,
     (waiters, placed): (&mut [ReplyHandle], &Option<Arc<InterleavedReads>>),
@@ -103,7 +103,8 @@ fn expire_partly(
     if !waiters.iter().any(is_awaited) {
         return false;
     }
-    // After the first timeout, the batch also contains placeholders, which are abandoned.
+    // After the first timeout, the batch also contains placeholders without a client, which must
+    // not time out again.
     let is_first =
         std::mem::replace(wait, BatchTimeoutState::PartlyTimedOut) == BatchTimeoutState::Waiting;
     let has_expired =
@@ -116,7 +117,7 @@ fn expire_partly(
         if has_expired(waiter) {
             expired.push(std::mem::replace(waiter, waiter.placeholder()));
         } else if waiter.is_placed() {
-            // Placed reads are matched to their commands by position.
+            // Add a placeholder, because pipelined reads are matched to their commands by position.
             expired.push(waiter.placeholder());
         }
     }

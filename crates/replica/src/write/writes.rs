@@ -57,7 +57,8 @@ impl PendingWrites {
         !self.is_sealed() && self.group_commit.should_wait(accumulated, in_flight, clock, cx)
     }
 
-    /// Rejects all pending writes immediately, because the disk is full. Reads are still served.
+    /// Rejects all writes that are not proposed or forwarded yet, because the disk is full. Reads
+    /// are still served.
     pub(crate) fn refuse_full(&mut self, on: &mut ReplicaContext) -> bool {
         let any = self.refuse_open(on, &Error::not_applied(FULL)) | !self.inbound.is_empty();
         refuse(on, self.take_inbound(), ForwardRefusal::Full);
@@ -99,7 +100,8 @@ impl PendingWrites {
         }
     }
 
-    /// Fails the writes whose entries a snapshot has skipped: their answers are unknown.
+    /// Fails this node's proposed and forwarded writes after a snapshot is installed. The snapshot
+    /// may include them, so their results are unknown.
     pub(crate) fn skipped_by_snapshot(&mut self, on: &mut ReplicaContext) {
         let unknown = Error::unknown(
             "this node fell behind and caught up from a snapshot, so it does not know the result \
@@ -153,7 +155,8 @@ impl PendingWrites {
         if self.any_sent(|sent| sent.term != term) || self.deposed_in == Some(term) {
             return false;
         }
-        // The same holds for the batches that this node proposed while it was the leader.
+        // Batches that this node proposed as leader may also need resending before newer batches,
+        // so wait for their outcome.
         if self.proposed.iter().any(|proposed| !proposed.waiters.is_empty()) {
             return false;
         }
@@ -222,7 +225,8 @@ impl PendingWrites {
                 return self.requeue_for_retry(sent.batch);
             }
             RejectionAction::RetryWithoutGrowth => {
-                // The leader refuses a batch as a whole. Its deletions are worth sending again.
+                // The leader rejects a batch as a whole, so resend the writes that can't grow the
+                // data, such as deletions.
                 let full = Error::not_applied(FULL);
                 if let Some(growing) = sent.batch.take_growing() {
                     if !sent.batch.waiters.is_empty() {
@@ -255,8 +259,9 @@ impl PendingWrites {
         let mut suspects = Vec::new();
         let mut timed_out = Vec::new();
         for (_, sent) in self.take_sent(|sent| sent.term < term) {
-            // A leader that is writing a core dump still looks connected, so a script that has
-            // never completed is always suspected.
+            // Decide whether the old leader may have crashed. A crashed leader still looks
+            // connected while it writes a core dump, so also assume a crash if the batch has a
+            // script or slow command that this node has never seen complete.
             let may_have_crashed = !on.links.is_up(sent.leader, LinkKind::Control)
                 || sent.batch.waiters.iter().any(ReplyHandle::is_unmeasured);
             let is_suspect = self.did_leader_fail_during(on, &sent)
@@ -271,9 +276,10 @@ impl PendingWrites {
         answer_lost(on, suspects, &Error::not_applied(SILENT));
     }
 
-    /// Returns true if the leader stopped responding while it held `sent`. A leadership transfer
-    /// does not count, because the old leader keeps sending heartbeats. Nor does a leader that had
-    /// already missed a heartbeat when the batch was sent: the batch was not the cause.
+    /// Returns true if the leader stopped responding after the batch `sent` was forwarded to it. A
+    /// leadership transfer does not count, because the old leader keeps sending heartbeats. Nor
+    /// does a leader that had already missed a heartbeat when the batch was sent: the batch was not
+    /// the cause.
     fn did_leader_fail_during(&self, on: &ReplicaContext, sent: &BatchSentToLeader) -> bool {
         let pace = on.settings.pace;
         self.heard_at.get(&sent.leader).is_some_and(|at| {
@@ -296,8 +302,8 @@ impl PendingWrites {
     }
 }
 
-/// Replies to the waiters of lost batches. Writes fail with `error`. Pipelined reads are requeued
-/// to run on their own, unless a later write of their session has overtaken them.
+/// Replies to the clients of lost batches. Writes fail with `error`. Pipelined reads are requeued
+/// to run on their own, but fail too if a later write of their session may take effect.
 pub(crate) fn answer_lost(
     on: &mut ReplicaContext,
     lost: impl IntoIterator<Item = impl Into<LostBatchWaiters>>,
@@ -318,8 +324,9 @@ pub(crate) fn answer_lost(
             }
         }
     }
-    // Whether a read is overtaken is known only when all writes are answered.
-    // The last read comes first, because each goes to the front of its session's queue.
+    // Handle the reads after all writes are answered: only then is it known whether a later write
+    // may take effect. The last read comes first, because each goes to the front of its session's
+    // queue.
     for (waiter, part) in reads.into_iter().rev() {
         match waiter.hold_again(part) {
             Ok(pipeline) => on.released.push(pipeline),

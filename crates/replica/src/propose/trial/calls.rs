@@ -1,5 +1,5 @@
-//! Executes the commands that a script calls during a trial execution, and collects its writes for
-//! the log entry.
+//! Executes the commands that a script calls while the leader runs it speculatively, and collects
+//! its writes for the log entry.
 
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;
@@ -29,24 +29,24 @@ const ASKED_EVERY_RECORDS: u64 = 16 * 1024;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RemainingEntrySpace {
     pub(super) bytes: usize,
-    /// The limit on a command's position within the entry.
+    /// The number of commands in the entry at which the script may add no more.
     pub(super) position: u64,
 }
 
-/// Executes the commands of one part, and collects the commands that changed the data.
+/// Executes the commands of one request, and collects the commands that changed the data.
 pub(super) struct TrialCommandExecutor<'t> {
     pub(super) keyspace: &'t mut Keyspace,
     pub(super) out: Vec<u8>,
     pub(super) count: usize,
     args: usize,
-    /// The part has called a write command that is not internal, even if it changed nothing.
+    /// The request has called a write command that is not internal, even if it changed nothing.
     pub(super) has_written: bool,
-    /// The part has changed the data with a command that may grow it.
+    /// The request has changed the data with a command that may grow it.
     pub(super) grows: bool,
-    /// The budget of each read.
+    /// The memory limit for each read command that the request calls.
     budget: Budget,
     space: RemainingEntrySpace,
-    /// The memory of the messages that all parts have published so far.
+    /// The memory of the Pub/Sub messages that the entry's requests have published so far.
     pub(super) published_bytes: usize,
     pub(super) messages: Vec<Message>,
     /// The SHA1 and the body of the last script, while it is certainly still stored. Most entries
@@ -91,7 +91,8 @@ impl<'t> TrialCommandExecutor<'t> {
         self.draws += 1;
         let reply = self.carry_out((start, db), spec, &spans, self.draws)?;
         self.spans = spans;
-        // SORT has reached another namespace, so its script or transaction must have no effect.
+        // The command (SORT) has accessed a key in another namespace, so its script or transaction
+        // must have no effect.
         if matches!(&reply, Reply::Error(error) if is_cross_slot(error)) {
             return Err(RequestAbortReason::Refused(reply));
         }
@@ -127,7 +128,7 @@ impl<'t> TrialCommandExecutor<'t> {
         self.last_script.as_ref().is_some_and(|(_, last)| last == body)
     }
 
-    /// Executes a part without scripts. The log entry contains such a part unchanged.
+    /// Executes a request without scripts. The log entry contains such a request unchanged.
     pub(super) fn run_as_it_is(
         &mut self,
         parts: &PartDecoder<'_>,
@@ -151,7 +152,8 @@ impl<'t> TrialCommandExecutor<'t> {
         }
     }
 
-    /// Counts a reply that stays in memory until its entry is applied.
+    /// Counts `reply` against the memory limit, because it stays in memory until its entry is
+    /// applied.
     pub(super) fn keep(&mut self, reply: Reply) -> Result<Reply, EngineError> {
         self.keyspace.keep_reply(reply_size::bytes_of(&reply)).map(|()| reply)
     }
@@ -263,13 +265,14 @@ impl<'c, 't> TrialScriptHost<'c, 't> {
 }
 
 impl TrialExecutionContext<'_> {
-    /// Halts the script if it was killed or the leader has abandoned the trial.
+    /// Halts the script if it was killed or the leader has abandoned the speculative execution.
     fn unless_ended(&self) -> Result<(), Halt> {
-        // Stop the whole trial. A mere kill would continue with other scripts, which may never end.
+        // Stop the whole speculative execution. After a mere kill, it would continue with the other
+        // scripts, which may never end.
         if self.is_given_up.load(Ordering::Relaxed) {
             return Err(Halt::TooLong);
         }
-        // Clear the flag: the kill is not meant for later scripts, which are tried again.
+        // Clear the flag: the kill is not meant for later scripts, which are executed again.
         if self.killed.load(Ordering::Relaxed) && self.killed.swap(false, Ordering::Relaxed) {
             return Err(Halt::Killed);
         }
@@ -283,7 +286,7 @@ impl TrialScriptHost<'_, '_> {
         if let Some(budget) = &self.budget {
             budget.call(calls.keyspace)?;
         } else if calls.keyspace.spent().records > self.asks_at {
-            // Check here too: few Lua instructions can make many long calls.
+            // Check for a kill here too, because a few Lua instructions can make many long calls.
             self.asks_at = calls.keyspace.spent().records + ASKED_EVERY_RECORDS;
             self.inputs.unless_ended()?;
         }

@@ -1,4 +1,4 @@
-//! Decides where an entry ends when its trial execution can't include all submitted requests.
+//! Decides where an entry ends when its speculative execution can't include all its requests.
 
 use std::time::Duration;
 
@@ -15,11 +15,12 @@ use crate::scripts::budget::ENTRY_RECORDS;
 /// mistake the first half of its batch for the whole batch.
 pub(crate) const SPLIT_FORMAT: u64 = 4;
 
-/// A trial on a worker thread starts no further request after this time, because all other writes
-/// wait for the trial.
+/// A speculative execution on a worker thread starts no further request after this time, because
+/// all other writes wait for it.
 const WORKER_TIME_MAX: Duration = Duration::from_millis(50);
 
-/// Before `SPLIT_FORMAT`: the reply to the writes that follow a refused one in its batch.
+/// The reply to the writes that follow a rejected write in its forwarded batch, in cluster formats
+/// before `SPLIT_FORMAT`.
 const BEHIND_A_REFUSAL: &str = "TRYAGAIN nothing was changed: a write that was sent together with \
                                 this one did not fit; send it again";
 
@@ -28,13 +29,14 @@ const BEHIND_A_REFUSAL: &str = "TRYAGAIN nothing was changed: a write that was s
 pub(super) struct ForwardedBatchRange {
     node: NodeId,
     forward: u64,
-    /// The byte range of the batch's origin marker in the entry.
+    /// The byte range, in the entry, of the header that names the batch's sender.
     bytes: [usize; 2],
     /// The half-open range of the batch's request indexes in the entry.
     requests: [usize; 2],
 }
 
-/// A point at which the entry can be cut: the lengths of everything that the run has collected.
+/// A point at which the entry can be cut: the lengths of everything that the speculative execution
+/// has collected so far.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryTruncationPoint {
     requests: usize,
@@ -55,8 +57,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         }
     }
 
-    /// Truncates the entry to the point `to`. The trial's temporary state keeps the removed writes,
-    /// so no part may execute afterwards.
+    /// Truncates the entry to the point `to`. The speculative state keeps the removed writes, so no
+    /// request may execute afterwards.
     pub(super) fn go_back(&mut self, to: EntryTruncationPoint) {
         self.out.truncate(to.bytes);
         self.calls.borrow_mut().messages.truncate(to.messages);
@@ -79,7 +81,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         open.map_or(0, |origin| origin.requests[1].saturating_sub(self.requests))
     }
 
-    /// If the entry may end before the next part, records that point and returns it.
+    /// If the entry may end before the next request, records that point and returns it.
     pub(super) fn mark_ending(&mut self) -> Option<EntryTruncationPoint> {
         (self.requests > 0 && self.owed() == 0).then(|| *self.ending.insert(self.here()))
     }
@@ -99,13 +101,13 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         if is_large || is_long { Err(TrialStopReason::Ends(ending)) } else { Ok(()) }
     }
 
-    /// Handles a part that has executed but does not fit. The entry ends before that part if
-    /// possible, so only a first part is rejected with `refusal`.
+    /// Handles a request that has executed but does not fit. The entry ends before that request if
+    /// possible, so only a first request is rejected with `refusal`.
     pub(super) fn does_not_fit(&self, refusal: Reply) -> TrialStopReason {
         self.ending.map_or(TrialStopReason::Refused(refusal), TrialStopReason::Ends)
     }
 
-    /// Ends the entry at the earliest permitted point, without executing another part.
+    /// Ends the entry at the earliest permitted point, without executing another request.
     pub(super) fn end_after_refusal(&mut self, parts: &mut PartDecoder<'_>) -> TrialStopReason {
         while self.owed() > 0 {
             match parts.next() {

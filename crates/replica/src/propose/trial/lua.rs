@@ -1,5 +1,5 @@
-//! Handles the commands in a trial execution that need Lua: calling and loading scripts and
-//! functions.
+//! Handles the commands that need Lua while the leader executes an entry speculatively: calling and
+//! loading scripts and functions.
 
 use std::collections::BTreeSet;
 
@@ -155,7 +155,7 @@ impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
         } else {
             Policy::from_word(args.at(1)).ok_or_else(Reply::syntax)?
         };
-        // One caller for all libraries, so that they share one budget.
+        // Use one script host for all libraries, so that they share one work budget.
         let mut caller = self.caller(self.surroundings(db, spec));
         let (mut libraries, mut bytes) = (Vec::new(), 0);
         for code in args.iter_from(2).map(|code| self.input.slice_ref(code)) {

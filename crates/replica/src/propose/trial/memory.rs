@@ -1,5 +1,5 @@
-//! Handles a request that exceeds the free memory during a trial execution: either the entry ends
-//! before the request, or the whole request is rejected.
+//! Handles a request that exceeds the free memory while the leader executes it speculatively:
+//! either the entry ends before the request, or the whole request is rejected.
 
 use quorate_api::command::{Cost, Family};
 use quorate_api::{ErrorCode, Reply};
@@ -17,25 +17,26 @@ pub(super) fn too_large() -> Reply {
 }
 
 impl TrialExecutionState<'_, '_, '_, '_> {
-    /// Returns whether the data, including the trial's writes so far, has reached the limit.
+    /// Returns whether the data, including the speculative writes so far, has reached the limit.
     pub(super) fn is_full(&self) -> bool {
         let below_limit = self.inputs.space.below_limit.max(self.versioned_bytes);
         self.growth >= below_limit.saturating_add(self.evictable())
     }
 
-    /// Returns whether the remaining parts without scripts are sure to fit, and so need no trial.
+    /// Returns whether the remaining requests without scripts are sure to fit into memory, and so
+    /// need not be executed speculatively.
     pub(super) fn rest_fits(&self) -> bool {
         let free = self.inputs.space.below_limit.saturating_sub(self.growth);
         self.inputs.known.is_some_and(|known| known.growth <= free)
     }
 
-    /// Returns the bytes that the current part may expect eviction to free. This is 0 if the entry
-    /// has grown the data and can end before the part, which can then wait for eviction instead.
+    /// Returns the bytes that the current request may expect eviction to free. This is 0 if the
+    /// entry has grown the data and can end before the request, which can then wait for eviction.
     fn evictable(&self) -> u64 {
         if self.ending.is_some() && self.growth > 0 { 0 } else { self.inputs.space.evictable }
     }
 
-    /// The most that the entry may have added to the data after this part.
+    /// Returns the most bytes that the entry may have added to the data after the current request.
     fn growth_max(&self, work: WorkEstimate) -> u64 {
         // As in Redis, a write that begins below the limit is not refused for its own size.
         let own = if self.is_full() { 0 } else { work.memory_bytes() };
@@ -43,7 +44,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         below_ceiling.saturating_add(own + self.evictable())
     }
 
-    /// Returns the refusal if the part must not run. Otherwise sets the memory limit for its run.
+    /// Returns the error reply if the request must not run. Otherwise sets its memory limit.
     pub(super) fn admit(
         &mut self,
         (parts, part): (&PartDecoder<'_>, &Part),
@@ -52,8 +53,9 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         let (space, commands) = (&self.inputs.space, part.commands());
         let is_versioned = commands.iter().all(|one| one.spec.family == Family::Versioned);
         self.versioned_bytes = if is_versioned { space.for_versioned } else { 0 };
-        // Prefer ending the entry to refusing the part. The earlier parts may have replaced more
-        // than they added, or eviction may make space, so the part may fit into the next entry.
+        // Prefer ending the entry to rejecting the request. The earlier requests may have replaced
+        // more than they added, or eviction may make space, so the request may fit into the next
+        // entry.
         let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);
         if let Some(ending) = ending.filter(|_| work.scripts > 0 && self.is_full()) {
             return Err(TrialStopReason::Ends(ending));
@@ -77,8 +79,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         ending.map_or(Ok(Some(refusal)), |ending| Err(TrialStopReason::Ends(ending)))
     }
 
-    /// Checks that the part that has just executed did not grow the data too much. `grows` is true
-    /// if one of its commands may grow the data.
+    /// Checks that the request that has just executed did not grow the data too much. `grows` is
+    /// true if one of its commands may grow the data.
     pub(super) fn check_growth(
         &mut self,
         work: WorkEstimate,
@@ -87,7 +89,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         let growth = self.calls.borrow().keyspace.growth(self.inputs.space.below_limit);
         let growth_max = self.growth_max(work);
         // A job queue worker that frees more than it adds must not be rejected. Checking that needs
-        // a pass over all the entry's writes, so the part is deferred to its own entry if possible.
+        // a pass over all the entry's writes, so the request is deferred to its own entry if
+        // possible.
         if grows
             && !planted::is(Planted::CeilingIgnored)
             && growth > self.growth.max(growth_max)
@@ -99,7 +102,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         Ok(())
     }
 
-    /// Ends the entry or rejects the current part, because that part has used too much memory.
+    /// Ends the entry or rejects the current request, because that request has used too much
+    /// memory.
     pub(super) fn out_of_memory(&self) -> TrialStopReason {
         let why = self.inputs.space.why;
         let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };

@@ -1,5 +1,5 @@
-//! Inserts retries of blocked commands after the write that unblocks them, during a trial
-//! execution.
+//! Inserts retries of blocked commands after the write that unblocks them, while the leader
+//! executes an entry speculatively.
 
 use std::sync::Arc;
 
@@ -11,25 +11,25 @@ use crate::entry::{self, PartDecoder, WorkEstimate};
 use crate::propose::carried::BlockedRetrySelector;
 use crate::tickets::waiting::{AwaitedKey, BlockedCommandIndex, BlockedCommandRecord};
 
-/// The blocked clients, as they were when the trial began.
+/// The blocked clients, as they were when the speculative execution began.
 #[derive(Debug)]
 pub(crate) struct BlockedClientsView {
     pub(crate) waiting: Arc<BlockedCommandIndex>,
     /// The awaited keys that already have elements before the entry.
     pub(crate) supplied: Vec<AwaitedKey>,
-    /// Whether retries of blocked commands may follow other parts. If not, the entry ends where the
-    /// first blocked client could be served.
+    /// Whether retries of blocked commands may follow other requests in the entry. If not, the
+    /// entry ends where the first blocked client could be served.
     pub(crate) may_carry: bool,
 }
 
 /// Describes which blocked clients an entry serves.
 #[derive(Debug, Default)]
 pub(crate) struct ServedBlockedClients {
-    /// The tickets of the blocked commands that the entry retries after other parts.
+    /// The IDs of the blocked commands that the entry retries after the writes that unblock them.
     pub(crate) carried: Vec<u64>,
-    /// The entry ends at a point where another client could be served.
+    /// The entry ends at a point where another blocked client could be served.
     pub(crate) has_left: bool,
-    /// The ticket of the first unserved client, if its retry was executed and did not fit.
+    /// The ID of the first unserved blocked command, if its retry was executed and did not fit.
     pub(crate) unfit: Option<u64>,
     /// The entry rejects a blocked command because memory is insufficient.
     pub(crate) has_refused: bool,

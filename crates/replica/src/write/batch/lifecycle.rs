@@ -1,7 +1,7 @@
 //! Defines the states of a batch of local writes, and decides whether a batch that was not applied
 //! is submitted again. The decisions change no state; [`crate::write::writes`] executes them.
 //!
-//! Each state is a type that owns the batch's waiters, so a batch is in exactly one state:
+//! Each state is a type that owns the batch's reply handles, so a batch is in exactly one state:
 //!
 //! - *queued*: a [`LocalWriteBatch`](super::LocalWriteBatch) in the queue of
 //!   [`PendingWrites`](super::PendingWrites).
@@ -30,7 +30,7 @@
 //! | proposed, forwarded | any other timeout, or a snapshot is installed | failed, as *unknown* |
 //! | any | the node stops | failed |
 //!
-//! An event that concerns only some writes splits the batch, and each part continues separately.
+//! An event that concerns only some writes splits the batch, and each half continues separately.
 //!
 //! Invariants:
 //!
@@ -65,7 +65,7 @@ pub(crate) enum FirstAttemptOrRetry {
 /// | `Waiting` | a timeout, while a pop or a job queue worker may wait longer | `PartlyTimedOut` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BatchTimeoutState {
-    /// The batch has not outlived a timeout. All of its remaining waiters expect a reply.
+    /// The batch has not timed out. All of its remaining clients expect a reply.
     Waiting,
     /// The writes have timed out, except for blocking pops and the writes of job queue workers. The
     /// batch is never submitted again, because the other clients may have sent later writes.

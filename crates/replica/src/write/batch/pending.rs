@@ -1,4 +1,4 @@
-//! Tracks a node's unanswered batches (open, forwarded or proposed) and keeps their order.
+//! Tracks a node's unanswered write batches (queued, forwarded or proposed) and keeps their order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -56,27 +56,29 @@ pub(crate) struct PendingWrites {
     pub(crate) proposed: VecDeque<ProposedEntry>,
     /// The batches that this node has forwarded, by the sequence number of their first write.
     sent: BTreeMap<u64, BatchSentToLeader>,
-    /// The number of the last batch accepted from each member. A late, older batch is rejected.
+    /// The sequence number of the last batch accepted from each member. A batch that arrives later
+    /// with a lower number is rejected.
     last_accepted: BTreeMap<NodeId, u64>,
     /// The total size of the batches in `inbound`.
     inbound_bytes: usize,
     /// The last entry had no space for the forwarded batches, so they take priority in the next
     /// one.
     inbound_has_priority: bool,
-    /// The next entry may exceed the free memory, so it is waiting for a trial execution.
+    /// The next entry's writes may exceed the free memory or unblock clients unpredictably, so the
+    /// leader is waiting to execute them speculatively.
     pub(crate) needs_trial: bool,
     /// How many sequence numbers this node has assigned to forwarded writes.
     numbers_assigned: u64,
-    /// The position of the most recently created batch.
+    /// The sort key (`position`) of the most recently created batch.
     last_position: u64,
     /// Empty buffers that new batches reuse.
     spare: Vec<Vec<u8>>,
     pub(crate) group_commit: GroupCommit,
     /// When this node last received a Raft message from each member.
     pub(crate) heard_at: BTreeMap<NodeId, Mono>,
-    /// The term whose leader has said, since the last tick, that it no longer leads. Forwarding
-    /// pauses, or batches would be refused and retried at the speed of the network until the new
-    /// term is known.
+    /// The term whose leader has rejected a batch, since the last tick, because it no longer leads.
+    /// Forwarding pauses, or batches would be refused and retried at the speed of the network until
+    /// the new term is known.
     pub(crate) deposed_in: Option<Term>,
     /// How many writes this node has forwarded.
     pub(crate) forwarded: u64,
@@ -105,7 +107,7 @@ impl PendingWrites {
         own + self.inbound.iter().map(|one| one.answers).sum::<usize>()
     }
 
-    /// Iterates over the encoded parts and the estimated work of each batch of the next entry.
+    /// Iterates over the encoded requests and the estimated work of each batch of the next entry.
     fn next_batches(&self) -> impl Iterator<Item = (&[u8], WorkEstimate)> {
         let (takes_own, count) = self.choose_next();
         let own = self.open.front().filter(|_| takes_own).map(|batch| (&*batch.parts, batch.work));
@@ -117,7 +119,7 @@ impl PendingWrites {
         self.next_batches().map(|(parts, _)| parts)
     }
 
-    /// How large the next entry will be.
+    /// Returns the size in bytes of the writes that the next entry will contain.
     pub(crate) fn next_bytes(&self) -> usize {
         self.next_parts().map(<[u8]>::len).sum()
     }
@@ -161,7 +163,7 @@ impl PendingWrites {
         self.proposed.iter().map(|entry| entry.bounds.growth).fold(0, u64::saturating_add)
     }
 
-    /// True when the oldest unsent batch is closed: new writes go into a later one.
+    /// True if more than one batch is queued, so that new writes no longer join the oldest one.
     pub(crate) fn is_sealed(&self) -> bool {
         self.open.len() > 1
     }
@@ -176,7 +178,8 @@ impl PendingWrites {
         if !self.is_sealed()
             && let Some(batch) = self.open.front_mut()
         {
-            // An entry with scripts waits for all earlier entries, so a smaller one gains nothing.
+            // Leave a batch with scripts open: its entry waits for all earlier entries, so making
+            // it smaller gains nothing.
             batch.is_closed = batch.work.scripts == 0;
         }
     }
@@ -195,7 +198,7 @@ impl PendingWrites {
         };
         if !self.open.back().is_some_and(fits) {
             let parts = self.spare.pop().unwrap_or_default();
-            // Leave a gap, so that a batch can be split later.
+            // Leave a gap between the positions of batches, so that a batch can be split later.
             self.last_position += ENTRY_COMMANDS_MAX as u64;
             let position = self.last_position;
             self.open.push_back(LocalWriteBatch {
@@ -232,7 +235,7 @@ impl PendingWrites {
         {
             return insert_read(waiters, placed, side, waiter, part, true);
         }
-        // Without a batch, the waiter is dropped, and dropping a waiter replies to its client.
+        // Without a batch, `waiter` is dropped, which sends an error to its client.
         let Some(batch) = self.open.back_mut() else { return };
         debug_assert_eq!(
             batch.submission,
@@ -245,7 +248,7 @@ impl PendingWrites {
         insert_read(&mut batch.waiters, &mut batch.placed, side, waiter, part, wants_keys);
     }
 
-    /// The waiters and placed reads of the batch that was last proposed or sent.
+    /// Returns the reply handles and pipelined reads of the batch that was last proposed or sent.
     fn last_submitted(
         &mut self,
     ) -> Option<(&mut Vec<ReplyHandle>, &mut Option<Arc<InterleavedReads>>)> {
@@ -290,7 +293,7 @@ impl PendingWrites {
         Some(batch)
     }
 
-    /// Removes the unsent writes that may grow the data, and returns their waiters.
+    /// Removes the unsent writes that may grow the data, and returns their reply handles.
     pub(crate) fn take_growing(&mut self) -> Vec<LostBatchWaiters> {
         let mut lost = Vec::new();
         for batch in &mut self.open {
@@ -339,8 +342,8 @@ impl PendingWrites {
         self.sent.insert(number, sent);
     }
 
-    /// Splits a sent batch before write `number`, if that write is inside one. The leader has ended
-    /// an entry there.
+    /// Splits the forwarded batch that contains write `number` just before that write, because the
+    /// leader has ended an entry there.
     fn split_sent(&mut self, number: u64) {
         let Some((first, sent)) = self.sent.range_mut(..number).next_back() else { return };
         let kept = usize::try_from(number - first).unwrap_or(usize::MAX);
@@ -446,7 +449,8 @@ impl PendingWrites {
         self.inbound.iter().map(|one| (one.from, one.number))
     }
 
-    /// Restarts the timeout of batch `number`, which the leader reports as waiting for a script.
+    /// Restarts the timeout of the forwarded batch `number`, because the leader reports that the
+    /// batch is waiting for a script.
     pub(crate) fn restart_timeout(&mut self, number: u64, now: Mono) {
         if let Some(sent) = self.sent.get_mut(&number) {
             sent.since = now;
@@ -460,7 +464,7 @@ impl PendingWrites {
         }
     }
 
-    /// True when the next entry has scripts.
+    /// True if this node's oldest unsent batch or any batch from another member contains a script.
     pub(crate) fn next_has_scripts(&self) -> bool {
         self.open.front().is_some_and(|batch| batch.work.scripts > 0)
             || self.inbound.iter().any(|one| one.work.scripts > 0)
@@ -495,8 +499,8 @@ impl PendingWrites {
     /// there.
     pub(crate) fn restore_after(&mut self, taken: &mut NextEntryBatches, kept: usize, now: Mono) {
         let own = taken.batch.writes();
-        // New writes can join the remainder of the batch. With the old start time, they would time
-        // out on arrival.
+        // Restart the timeout of the batch's remainder. New writes can join it, and with the old
+        // start time they would time out on arrival.
         let batch =
             LocalWriteBatch { since: now, ..taken.batch.split_off(kept).unwrap_or_default() };
         let (mut left, mut inbound) = (kept.saturating_sub(own), Vec::new());
@@ -514,8 +518,8 @@ impl PendingWrites {
             first.starts_entry = true;
         }
         self.restore_batches(NextEntryBatches { batch, inbound, ..NextEntryBatches::default() });
-        // A batch may need one entry per write. Move this member's batches to the back, so that
-        // other members get their turn in between.
+        // A batch may need one entry per write. Move the batches of the member that was served last
+        // to the back, so that it does not starve the other members.
         let member = taken.inbound.last().map(|one| one.from);
         self.inbound.sort_by_key(|one| Some(one.from) == member);
     }

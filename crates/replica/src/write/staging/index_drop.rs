@@ -14,7 +14,8 @@ use crate::session::SharedSessionState;
 use crate::write::batch::PendingWrites;
 use crate::write::own::write_in;
 
-/// Ends a command that cannot finish because clients add documents faster than it deletes them.
+/// The time limit of FT.DROPINDEX, which might otherwise never finish if clients add documents
+/// faster than it deletes them.
 const DURATION_MAX: Duration = Duration::from_secs(3600);
 
 /// A running FT.DROPINDEX command, which has one step in progress.
@@ -85,7 +86,8 @@ impl RunningSearchIndexDrop {
     }
 }
 
-/// Earlier steps have deleted documents, so the error must not claim that nothing was applied.
+/// Returns the error for an interrupted FT.DROPINDEX. Earlier steps have deleted documents, so the
+/// error must not claim that nothing was applied.
 fn interrupted(cause: &str) -> Error {
     Error::unknown(format!(
         "FT.DROPINDEX may have deleted only some documents; repeat the command. Cause: {cause}"
