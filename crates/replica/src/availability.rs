@@ -7,7 +7,8 @@ use quorate_api::Error;
 use quorate_consensus::{Group, GroupRole, Index, NoCampaignReason, NodeId};
 use quorate_env::Mono;
 
-/// How long a peer's rejection counts as recent. A rejected node reconnects much sooner.
+/// How long this node reports another member's refusal of its connection as the reason for a
+/// missing leader. A refused node reconnects, and is refused again, much sooner.
 const LATELY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -16,7 +17,8 @@ pub(crate) struct ServingReadinessState {
     pub(crate) waits_for: String,
     /// Why the node has closed this replica to clients, although it is a member.
     pub(crate) closed_to_clients: Option<String>,
-    /// The error text for clients, and the time, of the last rejection by another member.
+    /// The error text for clients, and the time, of the last occasion on which another member
+    /// refused this node.
     pub(crate) turned_away: Option<(String, Mono)>,
     /// The node is about to shut down.
     pub(crate) is_draining: bool,
@@ -28,8 +30,8 @@ pub(crate) struct ServingReadinessState {
     pub(crate) leaderless_ticks: u32,
     /// Ticks since this node could last send commands to a leader and apply their entries.
     pub(crate) unserved_ticks: u32,
-    /// The end of the log when this node last failed to receive a snapshot. Until the log grows,
-    /// the node can apply nothing that its clients write.
+    /// This node's last log index when it last failed to receive a snapshot. Until its log grows
+    /// past that index, the node cannot apply its clients' writes.
     pub(crate) log_end_at_failed_snapshot: Option<Index>,
     /// A majority is reachable, but its disks are too slow to complete an election.
     pub(crate) are_disks_stalled: bool,
@@ -45,8 +47,8 @@ impl ServingReadinessState {
     }
 
     pub(crate) fn on_tick(&mut self, group: &Group, is_linked: impl Fn(NodeId) -> bool, now: Mono) {
-        // Without a reachable majority, no clocks and logs can be compared. The missing majority is
-        // then the real cause, so report no other.
+        // Without a reachable majority, this node cannot compare its clock and log with the others.
+        // The missing majority is then the real cause, so report no other cause.
         let held_back = group.held_back().filter(|_| group.configuration().has_quorum(&is_linked));
         if std::mem::replace(&mut self.held_back, held_back) != held_back
             && let Some(cause) = held_back
@@ -74,7 +76,8 @@ impl ServingReadinessState {
         }
     }
 
-    /// Returns whether stalled disks explained the missing leader on the last tick.
+    /// Returns whether, on the last tick, a leader was missing only because stalled disks delayed
+    /// the election.
     pub(crate) fn awaits_disks(&self) -> bool {
         self.stalled_ticks > 0 && self.unserved_ticks == 0
     }

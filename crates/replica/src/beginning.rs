@@ -14,11 +14,11 @@ use crate::presentation::AdvertisedTopologySettings;
 use crate::replica::Replica;
 use crate::shards::GroupShardingRole;
 
-/// Resets `log` to continue after `mark`, unless it contains that entry. This is needed after a
-/// crash between the arrival of a snapshot and the reset of the log.
+/// Resets `log` to continue after the snapshot `mark`, unless the log contains the snapshot's last
+/// entry. This is needed after a crash between the arrival of a snapshot and the log's reset.
 ///
 /// # Errors
-/// [`SubmitError`].
+/// The log did not accept the reset ([`SubmitError`]).
 pub fn fit_log(log: &mut Log, group: GroupId, mark: &SnapshotMetadata) -> Result<(), SubmitError> {
     let (first, last) = (log.first_index(group), log.last_index(group));
     let known = log.term(group, mark.index);

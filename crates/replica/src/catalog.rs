@@ -1,8 +1,8 @@
-//! Maintains the catalog, which consists of the member table and the cluster format that this
-//! group's log has set (`docs/design/shards.md`).
+//! Maintains a Raft group's replicated metadata (the *catalog*), such as its member table and its
+//! cluster format (`docs/design/shards.md`).
 //!
-//! It is stored in system records, so it changes atomically with the entry that changes it, and it
-//! travels in snapshots.
+//! The metadata is stored in system records, so it changes atomically with the entry that changes
+//! it, and it is included in snapshots.
 
 mod planted;
 mod splits;
@@ -24,7 +24,8 @@ use crate::shards::{self, GroupShardingRole, Layout, Ownership};
 use crate::split::{self, LatestShardSplit};
 use crate::taken_over::{self, ReplacedClusters};
 
-/// A group's replicated metadata: its members, cluster format, shards and past take-overs.
+/// A group's replicated metadata: its members, cluster format and sharding role, and the clusters
+/// that this cluster has replaced.
 #[derive(Clone, Debug)]
 pub struct ReplicatedGroupMetadata {
     shards: Option<GroupShardingRole>,
@@ -37,7 +38,7 @@ pub struct ReplicatedGroupMetadata {
 }
 
 impl ReplicatedGroupMetadata {
-    /// Reads the catalog from the system records. The defaults are no members and format 1.
+    /// Reads the metadata from the system records. The defaults are no members and format 1.
     pub(crate) fn load(keyspace: &Keyspace) -> Result<Self, ApplyError> {
         let wrong = |name: &'static str| move |error| ApplyError::Record(name, error);
         let shards =
@@ -80,7 +81,8 @@ impl ReplicatedGroupMetadata {
         }
     }
 
-    /// The namespace table against which the calls of scripts are checked, in a sharded cluster.
+    /// In a sharded cluster: the table of namespaces, which is used to check that a script accesses
+    /// only keys that it may use.
     pub(crate) fn namespaces(&self) -> Option<&Arc<Namespaces>> {
         match self.shards.as_ref()? {
             GroupShardingRole::Root(layout) => Some(layout.map.namespaces()),
@@ -99,7 +101,7 @@ impl ReplicatedGroupMetadata {
         Ok(())
     }
 
-    /// Tells `keyspace` which keys this shard serves. Must follow every change of the ownership.
+    /// Tells `keyspace` which keys this shard serves. Call this whenever the owned keys change.
     pub(crate) fn share_ownership(&self, keyspace: &mut Keyspace) {
         keyspace.set_served_keys(self.ownership().map(Ownership::keys));
     }
@@ -114,13 +116,13 @@ impl ReplicatedGroupMetadata {
         self.format
     }
 
-    /// Returns how the cluster presents itself to Redis clients, if that has been stored.
+    /// Returns the settings for the topology that Redis clients see, if they have been stored.
     pub fn presentation(&self) -> Option<AdvertisedTopologySettings> {
         self.presentation
     }
 
-    /// Stores `presentation` and raises the format accordingly. If several leaders have proposed a
-    /// presentation, the first one stays.
+    /// Stores the topology settings `presentation`, and raises the cluster format to one that
+    /// supports them. If several leaders have proposed such settings, the first ones stay.
     pub(crate) fn store_presentation(
         &mut self,
         keyspace: &mut Keyspace,
@@ -131,7 +133,7 @@ impl ReplicatedGroupMetadata {
         keyspace.system_put(presentation::RECORD, stored.encode())
     }
 
-    /// The old clusters that this cluster has replaced through a take-over.
+    /// The old clusters that this cluster has replaced through `quorate recover --take-over`.
     pub fn taken_over(&self) -> &ReplacedClusters {
         &self.taken_over
     }
@@ -175,8 +177,8 @@ impl ReplicatedGroupMetadata {
         }
     }
 
-    /// True if `layout` directly succeeds the current layout. Any other version would undo a
-    /// change.
+    /// True if `layout` has the version that follows the current layout's. Applying a layout of any
+    /// other version would undo a change.
     pub fn is_next(&self, layout: &Layout) -> bool {
         self.ownership().is_none() && layout.version == self.layout().map_or(0, |it| it.version) + 1
     }
@@ -197,8 +199,8 @@ impl ReplicatedGroupMetadata {
         Ok(successor)
     }
 
-    /// Raises the format to `format`. It is never lowered: several leaders may have proposed the
-    /// same step.
+    /// Raises the cluster format to `format`. The format is never lowered, because several leaders
+    /// may have proposed the same increase.
     pub(crate) fn raise_format(
         &mut self,
         keyspace: &mut Keyspace,

@@ -22,12 +22,14 @@ use crate::replica::Replica;
 use crate::scripts::code::LuaCodeRef;
 use crate::session::SharedSessionState;
 
-/// Sampling checks this many requests of each kind, and then one in `JUDGED_EVERY`. That interval
-/// is prime so that it does not align with a client's request pattern.
+/// The first `ALL_JUDGED` requests of each command or script are all checked, and after that only
+/// one in `JUDGED_EVERY`. That interval is prime so that it does not align with a client's request
+/// pattern.
 const ALL_JUDGED: u32 = 256;
 const JUDGED_EVERY: u32 = 31;
-/// A script's run that crosses slots counts as this many towards `ALL_JUDGED`. Further checks only
-/// refine the count, and a job queue's scripts cross slots on every run.
+/// A script run that crosses slots counts as this many runs towards `ALL_JUDGED`, so sampling
+/// starts sooner. Further checks would only refine the count, and a job queue's scripts cross slots
+/// on every run.
 const CROSSING_WEIGHT: u32 = 16;
 /// The number of counters for commands (indexed by ID), and also for scripts (indexed by hash).
 const KINDS: usize = 1024;
@@ -74,7 +76,8 @@ impl CrossSlotStats {
         self.0.seen.get(kind).map_or(0, |seen| seen.load(Ordering::Relaxed))
     }
 
-    /// Counts a request of `kind`. If it is sampled, returns the number of requests it represents.
+    /// Counts a request in the counter `kind`. Returns `None` if sampling skips the request, and
+    /// otherwise the number of requests that the request represents.
     fn sample(&self, kind: usize) -> Option<u64> {
         let seen = self.0.seen.get(kind)?.fetch_add(1, Ordering::Relaxed);
         if seen < ALL_JUDGED {
@@ -89,7 +92,8 @@ impl CrossSlotStats {
         self.sample(kind_of_script(name))
     }
 
-    /// Starts sampling the script or function `name` sooner, because a run has crossed slots.
+    /// Makes sampling replace the checks of every run of the script or function `name` sooner,
+    /// because one run has already crossed slots.
     pub(crate) fn on_script_crossed(&self, name: &[u8]) {
         let kind = kind_of_script(name);
         if let Some(seen) = self.0.seen.get(kind).filter(|_| self.seen(kind) < ALL_JUDGED) {

@@ -9,12 +9,12 @@ use crate::local::ReplicaContext;
 use crate::memory_share::ReplicaMemoryBudget;
 use crate::replica::Replica;
 
-/// The bytes that one tick copies.
+/// The number of bytes that defragmentation copies in one tick.
 const STEP_BYTES: usize = 1024 * 1024;
 /// The tolerated fragmentation is the memory limit divided by this. It is allowed in addition to
 /// the limit and to the process's memory use at startup.
 const WASTE_SHARE: u64 = 8;
-/// Waste up to this size is always tolerated, because buffers alone take that much.
+/// Fragmentation up to this many bytes is always tolerated, because buffers alone use that much.
 const WASTE_BYTES_MIN: u64 = 8 * 1024 * 1024;
 /// The shortest pause between two checks of the process's memory. The pause doubles after each pass
 /// while waste remains, which may have other causes, such as the program that embeds the node.

@@ -55,7 +55,8 @@ fn change(change: &ConfigurationChange, name: impl Fn(NodeId) -> String) -> Opti
 /// Returns whether `step` adds nothing to the description of `metadata`.
 fn is_redundant(step: &MemberChange, metadata: &ConfChangeMetadata) -> bool {
     match (step, metadata) {
-        // A change needs at least one step, so the leader promotes itself to carry the metadata.
+        // A Raft configuration change needs at least one step, so a change of metadata alone is
+        // logged as a no-op promotion of the leader.
         (
             MemberChange::Promote(_),
             ConfChangeMetadata::Format(_)

@@ -32,12 +32,12 @@ use crate::replica::Replica;
 
 /// How long a diverging node waits for missing reports before it declares a dispute.
 const VERDICT: Duration = Duration::from_secs(10);
-/// Replaces the wait for missing reports once all voters have reported: how long a diverging node
-/// waits for two reports about the same log index.
+/// How long a diverging node waits, once all voters have reported, for two reports about the same
+/// log index. This replaces the longer `VERDICT` timeout.
 const SETTLED: Duration = Duration::from_secs(4);
 /// The number of recent digests that are kept per member.
 const DIGESTS: usize = 8;
-/// How long a stopping node waits for its verdict to be saved.
+/// How long a node that stops because its state has diverged waits until that finding is on disk.
 pub const NOTING_MAX: Duration = Duration::from_secs(15);
 /// Two members that have both applied this many entries have a digest checkpoint to compare.
 const ENTRIES: u64 = 256;
@@ -47,15 +47,18 @@ pub const OUTVOTED: &str =
     "before the last stop, this node's state differed from that of a majority at the same index";
 
 impl Replica {
-    /// The index and digest for the health report. Members report at different times but can be
-    /// compared only at the same index, so a higher load selects from fewer, wider-spaced indexes.
+    /// Selects the log index and state digest for this node's health report.
+    ///
+    /// Members report at different times, but digests can be compared only at the same index. So
+    /// under a higher write load, the choice is among fewer, more widely spaced indexes.
     pub fn checkpoint_to_tell(&mut self) -> Option<(Index, u64)> {
         let applied = self.machine.applied();
         let before = std::mem::replace(&mut self.divergence.told_up_to, applied);
         self.machine.checkpoint(2 * applied.0.saturating_sub(before.0))
     }
 
-    /// Compares a member's digest with ours at the same index.
+    /// Compares the state digest that member `from` has reported with this node's digest at the
+    /// same log index.
     pub fn compare_digest(&mut self, from: NodeId, checkpoint: Option<(Index, u64)>) {
         let now = self.now();
         let told = self.divergence.told.entry(from).or_default();
@@ -77,7 +80,8 @@ impl Replica {
         }
     }
 
-    /// Records the index and content hash from the scrub of member `from`, and compares the hash.
+    /// Records the log index and the hash of all records that member `from` has computed in its
+    /// daily data check (scrub), and compares the hash with this node's.
     pub(crate) fn scrubbed_there(&mut self, from: NodeId, content: (Index, u64)) {
         self.divergence.told.entry(from).or_default().content = Some(content);
         self.compare_content();
@@ -97,7 +101,8 @@ impl Replica {
         }
     }
 
-    /// Evaluates a mismatch immediately, because this node may be serving wrong data meanwhile.
+    /// Decides immediately whether this node has diverged after a digest or hash mismatch, because
+    /// the node may be serving wrong data meanwhile.
     fn found_difference(&mut self) {
         let now = self.now();
         self.divergence.since.get_or_insert(now);
@@ -141,8 +146,9 @@ impl Replica {
         }
     }
 
-    /// Whether a majority of the voters has reported the same state at one entry, and ours differs
-    /// there. A weaker rule could spread a minority's wrong state to all.
+    /// True if a majority of the voters has reported the same state at one log index, and this
+    /// node's state differs at that index. A weaker rule could spread a minority's wrong state to
+    /// all members.
     fn is_outvoted(&self, configuration: &MembershipConfig) -> bool {
         if self.divergence.since.is_none() {
             return false;
@@ -162,8 +168,9 @@ impl Replica {
             || contents.any(|other| majority(&|told| told.content == Some(other)))
     }
 
-    /// Saves the verdict and stops this node. A difference that only the scrub has found is not
-    /// saved as a dispute: the next start reloads the data, and the next scrub compares them.
+    /// Saves the divergence verdict and stops this node. A dispute is not saved if only the daily
+    /// hash of all records differs: the next start reloads the data, and the next scrub compares
+    /// the hashes again.
     fn end_over_state(&mut self, verdict: DivergenceVerdict, why: &str) {
         let by_digest = self.divergence.told.values().any(|told| told.agrees == Some(false));
         if verdict == DivergenceVerdict::Outvoted || by_digest {

@@ -21,20 +21,21 @@ use crate::divergence::state::DivergenceVerdict;
 /// An action that the node must perform for its replica.
 #[derive(Debug)]
 pub enum NodeEffect {
-    /// The replica has applied an entry that changed the members, or that the node waits for.
+    /// The replica has applied an entry that the node must handle, such as a membership change or
+    /// an entry that the node waits for.
     Applied(Box<AppliedEntry>),
     /// A snapshot was installed. Holds the previous cluster state and the snapshot's log position.
     Installed(Box<(ClusterState, SnapshotMetadata)>),
     /// A received snapshot chunk of this many bytes was written or dropped, which frees buffer
     /// space for the next chunk.
     PieceTaken(usize),
-    /// Role, term or leader have changed.
+    /// The replica's Raft role, term or leader has changed.
     RoleChanged,
-    /// Keys have changed.
+    /// An applied entry or an installed snapshot has changed these keys.
     Changed(Box<KeyChanges>),
     /// FLUSHALL, FLUSHDB or SWAPDB was applied.
     Flushed(Box<AppliedFlushOrSwap>),
-    /// A script has published a message.
+    /// A script has published this Pub/Sub message, which the node must deliver.
     Publish(Message),
     /// Save this result of the divergence check, or delete the saved result if `None`.
     Note(Option<DivergenceVerdict>),
@@ -69,16 +70,15 @@ pub struct AppliedFlushOrSwap {
 pub struct KeyChanges {
     /// The log index of the entry or snapshot.
     pub index: Index,
-    /// The changes, in their order.
+    /// The key changes, in the order in which they happened.
     pub changes: Vec<Change>,
-    /// The revisions of commands whose sessions [sign their
-    /// writes](crate::SharedSessionState::sign_writes), in ascending order, each with the session's
-    /// number.
+    /// Which session wrote which range of revisions, in ascending order. Lists only sessions that
+    /// have set an [author ID](crate::SharedSessionState::sign_writes), by that ID.
     pub authors: Vec<(Range<u64>, u64)>,
 }
 
 impl KeyChanges {
-    /// The signature of the session that wrote `revision`, if that session signs its writes.
+    /// The author ID of the session that wrote `revision`, if that session has set one.
     pub fn author_of(&self, revision: u64) -> Option<u64> {
         let next = self.authors.partition_point(|(revisions, _)| revisions.end <= revision);
         let (revisions, author) = self.authors.get(next)?;
@@ -98,8 +98,9 @@ impl NodeEffectQueue {
         self.waiting.push_back(effect);
     }
 
-    /// Queues the flushes of an entry. Flushes up to `told_to` are replays after a restart, so they
-    /// are skipped unless a client waits for them.
+    /// Queues a notification for each FLUSHALL, FLUSHDB or SWAPDB of an entry. Those at indexes up
+    /// to `told_to` are replays after a restart, and are skipped unless a client of this node sent
+    /// them.
     #[inline]
     pub(crate) fn push_flushes(&mut self, flushes: Vec<AppliedFlushOrSwap>, told_to: Index) {
         for flushed in flushes {
@@ -109,7 +110,7 @@ impl NodeEffectQueue {
         }
     }
 
-    /// Pauses applying until the node has carried out `effect`.
+    /// Queues `effect`, and stops applying entries until the node has performed the effect.
     pub(crate) fn pause_for(&mut self, effect: NodeEffect) {
         self.push(effect);
         self.is_paused = true;

@@ -45,10 +45,11 @@ const FORMAT: u8 = 1;
 /// The size of the header that precedes an entry's first part.
 pub(crate) const HEADER_BYTES: usize = 17;
 
-/// The minimum number of upcoming commands that justifies a prefetch hint to the keyspace. Fewer
-/// commands get a hint only if their arguments could name as many keys.
+/// The decoder asks the keyspace to prefetch the keys of upcoming commands if it has decoded at
+/// least this many commands, or more than this many arguments.
 const AHEAD_MIN: usize = 3;
-/// The maximum number of parts to decode ahead. A batch may contain many parts without keys.
+/// The most entry items (`Part`s) to decode in advance. The limit on commands is not enough,
+/// because an entry may contain many items without commands.
 const AHEAD_MAX: usize = 2 * EXPECTED_MAX;
 
 const COMMAND: u8 = 1;
@@ -70,7 +71,7 @@ pub struct EntryDecodeError {
     what: &'static str,
 }
 
-/// Encodes `call` as a command part, and appends it to `out`.
+/// Encodes `call` as a command item of a log entry, and appends the item to `out`.
 pub(crate) fn put_command(out: &mut Vec<u8>, call: &Call<'_>) {
     out.push(COMMAND);
     put_call(out, call.db, call.spec, call.args);
@@ -96,7 +97,8 @@ pub(crate) fn put_attempt(out: &mut Vec<u8>, ticket: u64, part: &[u8]) {
     out.extend_from_slice(part.get(1..).unwrap_or_default());
 }
 
-/// Appends a part that fails the blocked command `ticket` with an `OOM` error containing `text`.
+/// Appends an entry item that fails the blocked command with the ID `ticket` with an `OOM` error
+/// containing `text`.
 pub(crate) fn put_refused_attempt(out: &mut Vec<u8>, ticket: u64, text: &str) {
     let spec = quorate_api::command::spec(CommandId::AttemptRefused);
     out.push(ATTEMPT);
@@ -104,8 +106,8 @@ pub(crate) fn put_refused_attempt(out: &mut Vec<u8>, ticket: u64, text: &str) {
     put_call(out, 0, spec, OwnedArgs::new([spec.name, text]).as_args());
 }
 
-/// Appends a command without a part tag, and stores the byte ranges of its arguments in `spans`.
-/// Returns false if an offset in `out` exceeds `u32::MAX`.
+/// Appends a command without the leading type tag, and stores the byte ranges of its arguments in
+/// `spans`. Returns false if an offset in `out` exceeds `u32::MAX`.
 pub(crate) fn put_words(
     out: &mut Vec<u8>,
     db: u8,
@@ -128,7 +130,8 @@ pub(crate) fn put_words(
     true
 }
 
-/// Appends a command without a part tag, for use inside a part such as a transaction.
+/// Appends a command without the leading type tag, for use inside an entry item such as a
+/// transaction.
 pub(crate) fn put_call(out: &mut Vec<u8>, db: u8, spec: &'static Spec, args: Args<'_>) {
     let id = spec.asked_for(args).id;
     out.reserve(args.payload_bytes() + 8 + 5 * args.len());
@@ -156,7 +159,7 @@ pub(crate) fn put_transaction(out: &mut Vec<u8>, transaction: &Transaction) {
     }
 }
 
-/// Appends the idempotency key (client, sequence, fingerprint) of the next part.
+/// Appends the idempotency key (client, sequence, fingerprint) of the request that follows it.
 pub(crate) fn put_once(out: &mut Vec<u8>, client: &[u8], sequence: u64, fingerprint: u64) {
     out.push(ONCE);
     put_bytes(out, client);
@@ -173,7 +176,7 @@ pub(crate) fn put_origin(out: &mut Vec<u8>, node: NodeId, forward: u64, parts: u
     put_varint(out, parts as u64);
 }
 
-/// The limits of one housekeeping step.
+/// The limits of one background cleanup step, which removes expired and deleted data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ExpiryCleanupLimits {
     pub(crate) expire_max: usize,
@@ -182,7 +185,7 @@ pub(crate) struct ExpiryCleanupLimits {
     pub(crate) indexing: Indexing,
 }
 
-/// Appends a housekeeping step.
+/// Appends an entry item that runs one background cleanup (housekeeping) step within `limits`.
 pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: ExpiryCleanupLimits) {
     out.push(if limits.indexing.records_max > 0 { HOUSEKEEP_INDEXES } else { HOUSEKEEP });
     put_varint(out, limits.expire_max as u64);
@@ -199,7 +202,8 @@ pub(crate) fn put_header(out: &mut Vec<u8>) {
     out.extend_from_slice(&[0; HEADER_BYTES - 1]);
 }
 
-/// Writes the timestamp and the random seed into the header of `entry`, preserving its cost mark.
+/// Writes the timestamp and the random seed into the header of `entry`, preserving the cost class
+/// that is encoded in the seed's first bytes.
 pub(crate) fn seal(entry: &mut [u8], timestamp_ms: u64, seed: u64) {
     let cost = cost(entry);
     if let Some(header) = entry.get_mut(1..HEADER_BYTES) {
@@ -252,7 +256,8 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// Returns whether the leader must execute the part speculatively before logging it.
+    /// Returns whether the leader must execute this request speculatively, and log its writes
+    /// instead.
     pub(crate) fn is_tried(&self) -> bool {
         self.asks_for(Command::is_tried)
     }
@@ -275,7 +280,7 @@ impl Part {
         }
     }
 
-    /// Returns the part's commands. Each command occupies one position in the entry.
+    /// Returns the commands in this item. Each counts once towards the entry's command limit.
     pub(crate) fn commands(&self) -> &[Command] {
         match self {
             Self::Command(command) | Self::Attempt { command, .. } => std::slice::from_ref(command),
@@ -291,7 +296,7 @@ impl Part {
     }
 }
 
-/// A decoder that iterates over the parts of an entry.
+/// A decoder that iterates over the items (`Part`s) of a log entry.
 pub(crate) struct PartDecoder<'a> {
     bytes: &'a [u8],
     /// The offset of the next byte to decode.
@@ -302,7 +307,7 @@ pub(crate) struct PartDecoder<'a> {
     ahead: VecDeque<(Part, AclPreconditions, usize)>,
     /// A decoding error, which is returned once all parts in `ahead` have been returned.
     failed: Option<EntryDecodeError>,
-    /// The end of the last part that was returned.
+    /// The offset at which the most recently returned `Part` ends.
     given: usize,
     /// The preconditions of the part that was returned last.
     conditions: AclPreconditions,
@@ -324,7 +329,7 @@ impl<'a> PartDecoder<'a> {
         Ok((timestamp_ms, seed, parts))
     }
 
-    /// Creates a decoder for parts that have no entry header, such as a forwarded batch.
+    /// Creates a decoder for encoded requests that have no entry header, such as a forwarded batch.
     pub(crate) fn bare(bytes: &'a [u8], spans: Vec<Span>) -> Self {
         let (ahead, conditions) = (VecDeque::new(), AclPreconditions::NONE);
         Self { bytes, at: 0, spans, ahead, failed: None, given: 0, conditions }
@@ -335,7 +340,7 @@ impl<'a> PartDecoder<'a> {
         self.given == self.bytes.len()
     }
 
-    /// The end of the last part that was returned.
+    /// The offset at which the most recently returned `Part` ends.
     pub(crate) fn position(&self) -> usize {
         self.given
     }
@@ -345,7 +350,7 @@ impl<'a> PartDecoder<'a> {
         self.bytes.get(start..self.given).unwrap_or_default()
     }
 
-    /// Returns the preconditions that must hold for the current part to take effect.
+    /// Returns the ACL version and slot ownership that the most recently returned request requires.
     pub(crate) fn conditions(&self) -> AclPreconditions {
         self.conditions
     }
@@ -552,17 +557,17 @@ impl<'a> PartDecoder<'a> {
     pub(crate) fn args(&self, command: &Command) -> Args<'_> {
         let spans = self.spans.get(command.first..command.first + command.count);
         Args::new(self.bytes, spans.unwrap_or_default()).unwrap_or_else(|| {
-            // Every span was cut from these bytes.
+            // The decoder took every span from `self.bytes`, so all spans are in range.
             unreachable!("a span outside of its entry")
         })
     }
 
-    /// The client of a [`Part::Once`].
+    /// Returns the client ID of an idempotency key ([`Part::Once`]).
     pub(crate) fn client(&self, client: Span) -> &'a [u8] {
         self.slice(client)
     }
 
-    /// The reply of a [`Part::Tried`].
+    /// Decodes the script reply that is logged in a [`Part::Tried`].
     pub(crate) fn reply(&self, reply: Span) -> Result<Reply, EntryDecodeError> {
         reply_codec::decode(self.slice(reply)).ok_or_else(|| self.wrong("reply"))
     }
@@ -580,14 +585,14 @@ pub(crate) fn requests(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Part)> {
     })
 }
 
-/// Counts the commands in parts that this node has encoded. A transaction counts as one more than
-/// its commands.
+/// Counts the commands in requests that this node has encoded. A transaction counts as one more
+/// than its commands.
 pub(crate) fn commands_in(bytes: &[u8]) -> usize {
     requests(bytes).map(|(_, part)| part.positions()).sum()
 }
 
-/// Checks a peer's parts before they enter the log, because an entry that can't be applied would
-/// stop every replica. Returns the number of requests and their estimated work.
+/// Validates the requests that a follower has forwarded before they enter the log, because an entry
+/// that can't be applied would stop every replica. Returns their number and estimated work.
 pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, WorkEstimate), EntryDecodeError> {
     let mut parts = PartDecoder::bare(bytes, Vec::new());
     let (mut answers, mut work) =
@@ -640,7 +645,8 @@ pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(PartDecoder<'_>, Command), 
     }
 }
 
-/// Checks that a forwarded read is one read. A write would change only this replica.
+/// Checks that `bytes`, forwarded by a follower, are one read command or one read-only transaction.
+/// A write would bypass the log and change only this replica.
 pub(crate) fn check_passed(bytes: &[u8]) -> Result<(), EntryDecodeError> {
     let mut parts = PartDecoder::bare(bytes, Vec::new());
     let reads =

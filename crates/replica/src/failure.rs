@@ -3,7 +3,8 @@
 use quorate_api::Error;
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes};
 
-/// Appends `error` without its hint, because the receiver knows the members itself.
+/// Appends `error` without its hint (the leader's address), because the receiver knows the members'
+/// addresses itself.
 pub fn encode(error: &Error, out: &mut Vec<u8>) {
     out.push(match error {
         Error::NotApplied { .. } => 10,

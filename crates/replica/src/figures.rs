@@ -75,7 +75,8 @@ impl Replica {
         let is_full = self.lacks_space() || self.is_short_of_space() || self.takes_no_entries();
         let is_stalled = self.apply_queue.stalled_for(self).is_some()
             || (log.in_flight() > 0 && log.delay() > patience);
-        // Without a threshold, writes wait instead of being refused, which deserves the alarm too.
+        // Without a busy reply threshold, writes wait behind a slow script instead of being
+        // refused. Raise the alarm in that case too.
         let threshold = self.script_wait_limit().unwrap_or(patience);
         let is_busy = self.scripts.running_for(now) > Some(threshold);
         let mut kinds = AlarmKinds::default();
@@ -177,7 +178,8 @@ impl Replica {
         status.raised_alarms = keyspace.raised_alarms();
         status.has_garbage = keyspace.has_garbage();
         status.lazily_freed = counters.freed;
-        // Report 0 if the record is not in memory: the metric is not worth a disk read.
+        // Report 0 if the script count is not cached in memory: the metric is not worth a disk
+        // read.
         status.scripts = keyspace.code().script_count().unwrap_or_default();
         status.lua_memory_bytes =
             self.scripts.lua.as_ref().map_or(0, |lua| lua.memory_bytes() as u64);

@@ -28,15 +28,16 @@ impl ReplicaContext {
         matches!(self.stage(), Some(ShardSplitPhase::Made { at, .. }) if at == self.applied())
     }
 
-    /// The index after which the log is retained for a lagging split learner, if disk space allows.
-    /// Every member retains the log, because any member may become the leader.
+    /// During a split: the index after which the log is retained, if disk space allows, for lagging
+    /// learners of the new shard. Every member retains the log, because any member may become the
+    /// leader.
     pub(crate) fn kept_for_split(&self) -> Option<Index> {
         let Some(ShardSplitPhase::Made { kept_after, .. }) = self.stage() else { return None };
         Some(kept_after)
     }
 
-    /// True if a snapshot at `index` may be sent to `to`. A node that is, or may be, a split
-    /// learner must only receive a state from before the SPLIT entry.
+    /// True if a snapshot at `index` may be sent to `to`. A node that is, or may be, a learner for
+    /// a split's new shard must only receive a state from before the SPLIT entry.
     pub(crate) fn may_send_state(&self, to: NodeId, index: Index) -> bool {
         let is_known = index <= self.applied();
         if !self.members().is_forking(to) {
@@ -48,7 +49,8 @@ impl ReplicaContext {
         }
     }
 
-    /// The numbers of expired and evicted keys, excluding those counted for the parent shard.
+    /// The numbers of expired and evicted keys, excluding those from before a split created this
+    /// shard. The parent shard reports those keys.
     pub(crate) fn expired_and_evicted(&self) -> (u64, u64) {
         let all = self.keyspace().counters();
         let parents = if self.is_forking() { all } else { self.counted_for_parent };
@@ -67,15 +69,18 @@ impl ReplicaContext {
 }
 
 impl Replica {
-    /// Makes this replica a split learner that will join shard `child`, unless it has already
-    /// forked. `None` makes it an ordinary member. Call this before [`Replica::join`].
+    /// Makes this replica a learner that a split will turn into a member of shard `child`, unless
+    /// that has already happened. `None` makes it an ordinary member. Call this before
+    /// [`Replica::join`].
     pub fn fork_into(&mut self, child: Option<ShardId>) {
         let own = self.catalog().ownership().map(|owner| owner.shard);
         self.local.forks_into = child.filter(|_| child != own);
     }
 
-    /// Records whether this node has compared its wall clock with the others. A learner that forked
-    /// earlier could not campaign, and the new shard would wait for an election timeout.
+    /// Records whether this node has compared its wall clock with the other nodes' clocks.
+    ///
+    /// A split learner that joined the new shard before that comparison could not campaign, and the
+    /// new shard would wait for an election timeout.
     pub fn set_knows_clocks(&mut self, knows: bool) {
         self.local.knows_clocks = knows;
     }
@@ -114,7 +119,7 @@ impl Replica {
             self.local.counted_for_parent = self.local.keyspace().counters();
             return Ok(());
         }
-        // The learner of a plan that was cancelled may still get entries.
+        // A learner of a cancelled split may still receive entries, and must not fork.
         let record = catalog.split().filter(|_| catalog.members().is_forking(*node));
         let fork = group.term_at(machine.applied()).and_then(|term| machine.fork_entry(term));
         let (
@@ -148,7 +153,7 @@ impl Replica {
         on.wake();
     }
 
-    /// True when all members that [`Replica::ask_learners`] asked have confirmed.
+    /// True when all members that [`Replica::ask_learners`] asked have applied the requested index.
     pub fn have_learners_answered(&self) -> bool {
         self.awaited_learners.is_empty()
     }

@@ -17,20 +17,21 @@ use crate::tickets::message::BlockedCommandMessage;
 pub enum Frame {
     /// A batch of writes for the leader of `term`. A leader of another term rejects the batch.
     Forward { term: Term, number: u64, parts: Bytes },
-    /// A forwarded batch was certainly not proposed.
+    /// The leader has certainly not proposed the forwarded batch `number`, for the reason `why`.
     Refused { number: u64, why: ForwardRefusal },
     /// Requests a read index. If `lease` is set, the leader may rely on its lease instead of a
     /// quorum round. The sender has voted in no term after `term`; 0 makes no such promise.
     ReadAsk { number: u64, lease: bool, term: Term },
-    /// The read index, with the leader's time. It also serves as a [`Frame::Committed`], unless
-    /// `term` is 0.
+    /// The leader's response to a read index request, with its clock time. Unless `term` is 0, it
+    /// also announces that `index` is committed, like a [`Frame::Committed`].
     ReadAnswer { number: u64, index: Index, now_ms: u64, term: Term },
     /// The leader of `term` has committed up to `index`.
     Committed { index: Index, term: Term },
-    /// The sender's clients wait for changes, so the leader should announce each commit for a
-    /// while.
+    /// To the leader: announce each commit to the sender immediately for a while, because the
+    /// sender's clients wait for changes.
     Watching,
-    /// Asks the leader to commit `timestamp_ms`, because a read found a key that expires by then.
+    /// Asks the leader to commit an entry with a timestamp of at least `timestamp_ms`, because a
+    /// read found a key that expires by then.
     TimestampRequest { timestamp_ms: u64 },
     /// A health report, sent to the other members once a second. Includes the sender's wall clock
     /// and its state digest at a checkpoint.
@@ -52,18 +53,20 @@ pub enum Frame {
     ReadPass { number: u64, part: Bytes },
     /// The reply to [`Frame::ReadPass`], valid at `index` and encoded by `forwarded_reads`.
     ReadPassed { number: u64, index: Index, answer: Bytes },
-    /// The result of the sender's scrub: the hash of all records at `index`.
+    /// The result of the sender's daily data check (scrub): the hash of all records at `index`.
     Scrubbed { index: Index, hash: u64 },
-    /// Forwarded batch `number` is not lost, but waits for a script in this or another batch.
+    /// From the leader: forwarded batch `number` is not lost, but waits for a running script in
+    /// this or another batch.
     Trying { number: u64 },
-    /// The leader's trial execution of forwarded write `number` took `us` microseconds.
+    /// From the leader: executing forwarded write `number` before logging it took `us`
+    /// microseconds.
     Executed { number: u64, us: u64 },
     /// The response to [`Frame::AdminAsk`].
     AdminAnswer { number: u64, answer: Bytes },
     /// A Pub/Sub message for the receiver's subscribers.
     Publish { message: Message },
-    /// The sender's subscriber counts, encoded by the node. With `is_first` they replace all
-    /// earlier ones.
+    /// The sender's Pub/Sub subscriber counts, encoded by the node. If `is_first` is set, they
+    /// replace all counts that the sender has reported before.
     Subscriptions { is_first: bool, counts: Bytes },
     /// A message about blocked commands, such as BLPOP.
     Tickets { message: BlockedCommandMessage },

@@ -22,7 +22,7 @@ use crate::snapshots::source::{PieceReadError, SnapshotPiece};
 /// The reason why a worker thread fetches an entry's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyPrefetchReason {
-    /// To prefetch the keys for an entry that will be applied later.
+    /// The entry will be applied later, and its keys are only prefetched.
     Later,
     /// The entry is next to be applied, so the fetched records must be kept in memory.
     Now,
@@ -35,7 +35,7 @@ pub(crate) enum BackgroundJobResult {
         transfer: u64,
         piece: Result<Option<SnapshotPiece>, PieceReadError>,
     },
-    /// This node's own snapshot file of this index was read again, to check it for damage.
+    /// This node's snapshot file at this log index was read again, to check it for damage.
     Checked(Index, Result<(), SnapshotError>),
     /// A received snapshot chunk with this many payload bytes was written or dropped.
     PieceTaken(usize),
@@ -54,39 +54,41 @@ pub(crate) enum BackgroundJobResult {
     /// Old log entries that were read for a lagging follower.
     Fetched(EntryFetchRequest, Result<Vec<LogEntry>, LogError>),
     EngineWorked,
-    /// The fetched records that the entry at this index reads.
+    /// The records that the entry at this index will read, fetched from the disk.
     KeysRead(Index, FetchedRecords, KeyPrefetchReason),
-    /// The replies of the batch of deferred reads with this number.
+    /// The replies of the read job with this number, which ran on a worker thread.
     Read(u64, Result<ReadJobResult, EngineError>),
     HousekeepingDue(Result<bool, EngineError>, FetchedRecords),
-    /// The fetched records for a trial execution that has not run yet.
+    /// The records that a script or similar request needs before the leader can execute it.
     FetchedForTrial {
         number: u64,
         fetched: FetchedRecords,
     },
-    /// A trial execution has finished on a worker thread.
+    /// The leader's speculative execution of an entry's requests has finished on a worker thread.
     Tried {
         number: u64,
         made: Box<Result<BuiltEntry, ApplyError>>,
         fetched: FetchedRecords,
     },
-    /// A sample of how cold the evictable keys are.
+    /// A sampled estimate of the evictable bytes, grouped by how rarely or long ago they were used.
     ColdnessSampled(Result<crate::memory_share::EvictableBytesHistogram, EngineError>),
     /// The keys to evict.
     Victims(Result<Victims, EngineError>),
-    /// The enlarged key usage table, and the old table that it was built from.
+    /// The enlarged table of key accesses for eviction, and the old table that it was built from.
     UsageGrown(Box<Usage>, Arc<Usage>),
-    /// A worker thread has applied a long entry.
+    /// A worker thread has applied an entry that was too slow for the event loop.
     AppliedOnLane(Box<LongEntryResult>),
     /// The keys that the committed but unapplied entries write.
     WriteSet(Result<Box<UnappliedWriteKeys>, EngineError>),
-    /// The fetched source keys of a command that may have to be staged as many short writes.
+    /// The fetched source keys of the command with this number. Their size decides whether the
+    /// command is split into many short writes.
     SourcesRead(u64, FetchedRecords),
-    /// The plan for the staged object with this id.
+    /// The plan for building the large value with this ID in many short writes.
     Planned(u64, Result<Planned, EngineError>),
-    /// The scrub has hashed another chunk of the state. The flag is true if more remains.
+    /// The daily data check (scrub) has hashed another chunk of the state. The flag is true if more
+    /// remains.
     ContentScrubbed(Box<KeyspaceHashScan>, Result<bool, EngineError>),
-    /// The scrub has reread these log entries.
+    /// The daily data check (scrub) has reread these log entries.
     LogScrubbed(Result<Vec<LogEntry>, LogError>),
 }
 

@@ -32,7 +32,8 @@ pub struct WorkerThreads {
 pub(crate) struct DiskEngineThreads {
     flush: Box<dyn Lane>,
     compact: Box<dyn Lane>,
-    /// A separate thread, because a background thread can't get back the priority it has given up.
+    /// Runs urgent compactions at normal priority. This needs a separate thread, because the
+    /// low-priority `compact` thread can't raise its priority again.
     compact_urgently: Box<dyn Lane>,
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct ExclusiveWorkTicket {
 }
 
 impl ExclusiveWorkTicket {
-    /// True if this position is first. It then stays first.
+    /// True if this ticket is at the head of the queue, where it stays until it is dropped.
     pub(crate) fn is_first(&self) -> bool {
         self.line.lock().first() == Some(&self.number)
     }

@@ -28,8 +28,8 @@ const LARGE_BYTES: usize = 16 * 1024;
 pub trait Transport {
     /// Queues a frame, whose payload `write` appends.
     ///
-    /// Must: keep the order of the frames on one link, and return false only if the member will
-    /// never get this one.
+    /// An implementation must keep the order of the frames on one link, and must return false only
+    /// if the member will never receive this frame.
     fn send(
         &self,
         to: NodeId,
@@ -114,7 +114,8 @@ impl PeerLinks {
         self.transport.as_ref().is_some_and(|it| it.is_up(to, link))
     }
 
-    /// The number of bytes queued on the bulk link to `to`.
+    /// The number of bytes queued on the bulk link (the connection for entries and snapshots) to
+    /// `to`.
     pub(crate) fn queued_bytes(&self, to: NodeId) -> usize {
         self.transport.as_ref().map_or(0, |it| it.queued_bytes(to, LinkKind::Bulk))
     }
@@ -139,8 +140,8 @@ impl PeerLinks {
         self.send(to, link, FrameKind::Node, &|out| frame.encode(self.group, out))
     }
 
-    /// Sends Raft's `messages`, except for appends that are delayed to be sent together as a
-    /// bundle.
+    /// Sends Raft's `messages`, except for appends that are delayed so that several can be sent
+    /// together.
     pub(crate) fn send_raft(
         &mut self,
         messages: &mut Vec<OutgoingMessage>,
@@ -193,7 +194,7 @@ impl PeerLinks {
         self.send_now(due, group);
     }
 
-    /// Sends all appends that are held back.
+    /// Sends all appends that were delayed for batching.
     pub(crate) fn send_all_bundles(&mut self, clock: &dyn Clock, group: &mut Option<Group>) {
         let mut due = Vec::new();
         self.bundles.release(|_| true, clock, &mut due);
@@ -253,7 +254,7 @@ impl PeerLinks {
         if self.commits.is_empty() {
             return false;
         }
-        // A commit index is of no use without the entries.
+        // Send the delayed appends first: a member cannot use a commit index without the entries.
         let mut held = Vec::new();
         self.bundles.release(|node| self.commits.is_owed(node), clock, &mut held);
         self.send_now(held, group);

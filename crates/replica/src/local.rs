@@ -42,8 +42,9 @@ use crate::snapshots::disk_share::DiskSpaceAllocator;
 use crate::taken_over::TakenOverCluster;
 use crate::timestamp::TimestampClock;
 
-/// The reserve is the memory limit divided by this, and at least `RESERVE_BYTES_MIN`. A full disk
-/// gets only that minimum, because its free space is needed for deletions.
+/// The data may exceed the memory limit by a reserve: the limit divided by this, and at least
+/// `RESERVE_BYTES_MIN`. On a full disk the reserve is only that minimum, because deletions need the
+/// free space.
 const RESERVE_SHARE: u64 = 8;
 pub(crate) const RESERVE_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
@@ -68,18 +69,20 @@ pub struct ReplicaContext {
     pub(crate) cluster: ClusterId,
     /// The node's name.
     pub(crate) name: String,
-    /// A random number, chosen at start. Request numbers begin here, so that none repeats after a
-    /// restart. It also identifies this process in handshakes.
+    /// A random number, chosen at startup. Request numbers begin at this value, so that none
+    /// repeats after a restart. It also identifies this process in handshakes.
     pub(crate) epoch: u64,
-    /// The shard that this replica will join, if it is a split learner that has not forked yet.
+    /// During a split: the new shard, if this replica is a learner that has yet to become its
+    /// member.
     pub(crate) forks_into: Option<ShardId>,
     /// True once this node has compared wall clocks with the voters, and so knows if it may lead.
     pub(crate) knows_clocks: bool,
-    /// The keyspace counters at the fork. The parent shard's replica already reports these counts.
+    /// The keyspace counters at the moment when a split made this replica a member of the new
+    /// shard. The parent shard's replica already reports these counts.
     pub(crate) counted_for_parent: Counters,
     /// Bookkeeping for the removal of members.
     pub(crate) leavers: MemberRemovalProgress,
-    /// The smallest memory limit of all members; with shards, this replica's share of it.
+    /// The smallest memory limit of all members; with shards, this replica's share of that limit.
     pub(crate) memory_limit: u64,
     /// The number of bytes by which the data may exceed the limit in [`UsageAndLimit`].
     pub(crate) memory_reserve: u64,
@@ -94,14 +97,16 @@ pub struct ReplicaContext {
     pub(crate) group: Option<Group>,
     /// The state machine.
     pub(crate) machine: StateMachine,
-    /// The work that this event loop iteration did on state machines that were replaced since.
+    /// The work that this event loop iteration did on state machines that have since been replaced.
     pub(crate) spent_before_swap: Spent,
     pub(crate) timestamp: TimestampClock,
-    /// The highest timestamp that a read needs to have committed, or 0 if no read needs one.
+    /// The highest entry timestamp that a waiting read needs to be committed before it can report a
+    /// key as expired, or 0 if no read needs one.
     pub(crate) timestamp_wanted_ms: u64,
     pub(crate) availability: ServingReadinessState,
     pub(crate) links: PeerLinks,
-    /// The sessions whose held commands may now start.
+    /// The sessions with a command that waited for the session's earlier commands and may now
+    /// start.
     pub(crate) released: Vec<SharedSessionState>,
     pub(crate) listeners: Rc<dyn SubscriberCounts>,
     pub(crate) jobs: JobRunner,
@@ -114,7 +119,8 @@ pub struct ReplicaContext {
 /// Bookkeeping for the removal of members.
 #[derive(Debug, Default)]
 pub(crate) struct MemberRemovalProgress {
-    /// Removed members may know of commits up to this index.
+    /// The commit index when the last membership change was applied. Removed members may know that
+    /// entries up to this index are committed.
     pub(crate) others_know: Index,
     /// True if a removed member may have missed the entry that confirms its removal, for example
     /// through a restart, so the leader must propose another such entry.
@@ -155,7 +161,7 @@ impl ReplicaContext {
         self.epoch
     }
 
-    /// The smallest memory limit of all members; with shards, this replica's share of it.
+    /// The smallest memory limit of all members; with shards, this replica's share of that limit.
     pub fn memory_limit(&self) -> u64 {
         self.memory_limit
     }
@@ -195,9 +201,9 @@ impl ReplicaContext {
         self.leavers.asked_again
     }
 
-    /// False until this node has applied all entries that were committed before its startup or
-    /// before it became a member. Until then, keys of any age may be missing. Also false for a
-    /// split learner that has not forked yet.
+    /// False until this node has applied all entries that were committed before it started or
+    /// became a member, so keys of any age may be missing. Also false while it is a learner for a
+    /// split.
     pub fn has_state(&self) -> bool {
         let (applied, members) = (self.applied(), self.configuration());
         // The first entry is the empty state that a cluster begins with.
@@ -207,19 +213,20 @@ impl ReplicaContext {
             && (members.is_voter(self.node) || members.learners.contains(&self.node))
     }
 
-    /// True while this replica is a split learner whose state still belongs to the parent shard.
+    /// True while this replica is a learner for a split's new shard, and still follows the parent
+    /// shard's log.
     pub fn is_forking(&self) -> bool {
         self.forks_into.is_some()
     }
 
-    /// True if exactly one of this replica and `node` is a split learner. Two such members exchange
-    /// only the messages that replicate entries and snapshots.
+    /// True if exactly one of this replica and `node` is a learner for a split's new shard. Two
+    /// such members exchange only the messages that replicate entries and snapshots.
     #[inline]
     pub fn is_across(&self, node: NodeId) -> bool {
         self.members().is_forking(node) != self.is_forking()
     }
 
-    /// True when our control link to `node` is up.
+    /// True when this node's control link (the connection for small messages) to `node` is up.
     pub fn is_reachable(&self, node: NodeId) -> bool {
         self.links.is_up(node, LinkKind::Control)
     }
@@ -240,12 +247,13 @@ impl ReplicaContext {
         self.links.queued_bytes(node)
     }
 
-    /// True when our bulk link to `node` is up.
+    /// True when this node's bulk link (the connection for entries and snapshots) to `node` is up.
     pub fn has_bulk_link(&self, node: NodeId) -> bool {
         self.links.is_up(node, LinkKind::Bulk)
     }
 
-    /// Returns whether this node is the leader, or has both links to the leader.
+    /// Returns whether this node is the leader, or both its control and bulk links to the leader
+    /// are up.
     pub fn is_connected_to_leader(&self) -> bool {
         let is_connected = |leader| self.is_reachable(leader) && self.has_bulk_link(leader);
         self.is_elected() || self.other_leader().is_some_and(is_connected)
@@ -269,7 +277,7 @@ impl ReplicaContext {
         Error::NotApplied { reason, hint: self.leader_addr() }
     }
 
-    /// The client address of the leader, for hints.
+    /// The client address of the leader, which errors include so that clients can retry there.
     fn leader_addr(&self) -> Option<String> {
         self.members().get(self.leader()?).map(|member| member.client_addr.clone())
     }
@@ -284,7 +292,7 @@ impl ReplicaContext {
         self.machine.catalog().members()
     }
 
-    /// The old clusters that this cluster has replaced through a take-over.
+    /// The old clusters that this cluster has replaced through `quorate recover --take-over`.
     pub fn old_clusters(&self) -> &[TakenOverCluster] {
         self.machine.catalog().taken_over().by(self.cluster)
     }
@@ -310,7 +318,8 @@ impl ReplicaContext {
         self.settings.pace.election_timeout()
     }
 
-    /// True if this node has won the election. It may not be [leading](Self::is_leading) yet.
+    /// True if this node is the Raft leader. Unlike [`is_leading`](Self::is_leading), this does not
+    /// require that the node has applied an entry of its term.
     pub fn is_elected(&self) -> bool {
         self.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader)
     }
@@ -356,7 +365,8 @@ impl ReplicaContext {
         self.settings.live.max_memory_bytes
     }
 
-    /// The smallest memory limit of all nodes. With shards, `memory_limit` is only a share of it.
+    /// The smallest memory limit of all nodes. With shards, `memory_limit` returns only this
+    /// replica's share of that limit.
     pub fn smallest_memory_bytes(&self) -> u64 {
         self.memory_share.as_ref().map_or(self.memory_limit, |share| share.smallest_bytes)
     }
@@ -428,13 +438,14 @@ impl ReplicaContext {
     /// True when no leader has been known for longer than a change of leaders takes.
     pub(crate) fn is_leaderless(&self) -> bool {
         let ticks = self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS);
-        // The count is reset only on the next tick after a leader has appeared.
+        // `leaderless_ticks` is reset only on the tick after a leader appears, so check for a
+        // leader too.
         self.availability.leaderless_ticks >= ticks && self.leader().is_none()
     }
 
-    /// How long an unsent command may wait. During a change of leaders it waits for the next
-    /// leader. After a long time without one there is probably no majority, so it waits for only
-    /// one election timeout.
+    /// How long a command that has not been sent to a leader may wait. During a change of leaders
+    /// it waits for the next leader. After a long time without a leader there is probably no
+    /// majority, so the command waits for at most one election timeout.
     pub(crate) fn patience(&self) -> Duration {
         let patience = self.long_patience();
         if self.is_leaderless() {
@@ -464,7 +475,8 @@ impl ReplicaContext {
         self.settings.pace.tick.saturating_mul(self.availability.unserved_ticks)
     }
 
-    /// The longest time for which a started command waits: 30 seconds by default.
+    /// The long command timeout: `WAIT_MAX_TIMES` times the configured one, or 30 seconds by
+    /// default. It applies when a command is only delayed, for example by a slow disk or a backlog.
     pub(crate) fn wait_max(&self) -> Duration {
         self.settings.patience.saturating_mul(WAIT_MAX_TIMES)
     }
@@ -474,7 +486,8 @@ impl ReplicaContext {
         !self.is_empty() && !self.lacks_space() && self.is_connected_to_leader()
     }
 
-    /// Completes the command of `waiter`, and queues its session if held commands may now start.
+    /// Delivers `answer` to `waiter`. If later commands of the session were waiting for this
+    /// command, adds the session to `released` so that they can start.
     pub(crate) fn answer(&mut self, waiter: ReplyHandle, answer: quorate_api::Answer) {
         let index = self.machine.applied().0;
         self.released.extend(waiter.answer(answer, index));
@@ -486,7 +499,8 @@ impl ReplicaContext {
         }
     }
 
-    /// The time at which reads evaluate expiry: the leader's clock, or the last applied timestamp.
+    /// The time at which reads evaluate expiry: on the leader its clock, and on other members the
+    /// timestamp of the last applied entry.
     pub(crate) fn now_ms(&mut self) -> u64 {
         let applied_ms = self.machine.keyspace().timestamp_ms();
         if self.is_leading() {
@@ -532,7 +546,7 @@ impl ReplicaContext {
         }
     }
 
-    /// True if a read waits for a timestamp that is not applied yet.
+    /// True if a read waits for an entry with a later timestamp than the last applied entry has.
     pub(crate) fn is_timestamp_wanted(&self) -> bool {
         self.timestamp_wanted_ms > self.keyspace().timestamp_ms()
     }
@@ -554,7 +568,8 @@ impl ReplicaContext {
         keyspace.spare_bytes(limit.saturating_sub(share.others_memory())).max(reserve(limit))
     }
 
-    /// Schedules another entry that confirms the removal of members, if any member has left.
+    /// Makes the leader propose another empty entry that confirms member removals, if any member
+    /// has left.
     pub(crate) fn dispel_doubts(&mut self) {
         self.leavers.asked_again |= self.members().has_leavers();
     }
@@ -596,7 +611,8 @@ impl ReplicaContext {
         share.tell(data, keyspace.engine().stats().memory_bytes);
         let (evicts, whole) = (policy.evicts(), reserve(share.smallest_bytes));
         self.memory_limit = share.take_limit(evicts, is_leading);
-        // One shard may have most of the data, and its snapshot then pins most evicted values.
+        // Scale the reserve with this shard's limit: one shard may have most of the data, and while
+        // its snapshot is written, the values that it evicts stay in memory.
         let part = self.settings.share.of_u64(whole).max(self.memory_limit / RESERVE_SHARE);
         self.memory_reserve = if evicts { part } else { whole };
         if evicts {
@@ -623,14 +639,14 @@ impl ReplicaContext {
             .for_each(|it| it.arriving_bytes = if counts { bytes } else { 0 });
     }
 
-    /// With shards: this node's memory pressure, for the leader. A replica without a state reports
-    /// none, because a shard must not reject writes for a node on which it may never fit.
+    /// With shards: this node's memory usage, to report to the leader. `None` while the replica has
+    /// no data yet, because a shard must not reject writes for a node on which it may never fit.
     pub fn machine_load(&self) -> Option<NodeMemoryUsage> {
         self.memory_share.as_ref().filter(|_| !self.is_empty()).map(ReplicaMemoryBudget::load)
     }
 
-    /// True if the memory pressure differs enough from the last report, `told`, that the leader
-    /// would admit or reject the wrong writes.
+    /// True if this node's memory usage differs so much from its last report, `told`, that the
+    /// leader would admit or reject the wrong writes.
     pub fn has_load_changed(&self, told: Option<NodeMemoryUsage>) -> bool {
         let (keyspace, load) = (self.keyspace(), self.machine_load());
         let (told, evicts) = (
@@ -654,7 +670,7 @@ impl ReplicaContext {
         }
     }
 
-    /// True when the data takes more than the member with the least memory may use.
+    /// True when the data exceeds the memory limit of the member that has the least memory for it.
     pub(crate) fn is_over_memory(&self) -> bool {
         let UsageAndLimit { used, limit, .. } = self.level();
         used > limit
@@ -670,8 +686,8 @@ impl ReplicaContext {
                 || self.memory_share.as_ref().is_some_and(|share| share.relies_on_neighbours))
     }
 
-    /// True if keyspace views pin so many old values that this node has exceeded its memory
-    /// reserve.
+    /// True if open keyspace views (for snapshots and long reads) keep so many old values in memory
+    /// that this node has exceeded its memory limit plus the reserve.
     pub fn holds_too_much(&self) -> bool {
         let (keyspace, own) = (self.keyspace(), self.settings.live.max_memory_bytes);
         let (UsageAndLimit { used, limit, .. }, beyond) = match self.memory_share {

@@ -25,12 +25,13 @@ use crate::split::{self, SplitConfChange};
 pub(crate) const RECORD: &[u8] = b"members";
 /// The key of the system record that stores the group's Raft configuration.
 pub(crate) const CONFIGURATION: &[u8] = b"configuration";
-/// The origin of a recovered cluster: `1 | old id | last index | last term | new id`.
+/// The key of the system record that stores the origin of a recovered cluster:
+/// `1 | old id | last index | last term | new id`.
 pub(crate) const RECOVERED: &[u8] = b"recovered";
 
 const FORMAT: u8 = 2;
-/// The table encoding with zones and a policy. It is used only while either exists, so that members
-/// that run earlier releases produce the same bytes.
+/// The version of the table encoding that includes zones and a member policy. It is used only while
+/// either exists, so that members that run earlier releases produce the same bytes.
 const FORMAT_WITH_POLICY: u8 = 3;
 /// The table encoding that is used once the group has taken part in a split.
 const FORMAT_WITH_SPLIT: u8 = 4;
@@ -45,7 +46,7 @@ pub enum DesiredRole {
     Vote,
     /// The member remains a learner, and serves as a read replica.
     StaysLearner,
-    /// The member replaces the given member when it has caught up.
+    /// Once the member has caught up, it replaces the member with this ID.
     Replaces(NodeId),
 }
 
@@ -77,7 +78,8 @@ pub enum ConfChangeMetadata {
     Succeed(NodeId, NodeId),
     /// The cluster uses this format from this entry on.
     Format(u64),
-    /// Stores the presentation unless the cluster has one, and raises the format to at least 6.
+    /// Stores the topology settings for Redis clients unless the cluster already has them, and
+    /// raises the cluster format to at least 6.
     Presentation(AdvertisedTopologySettings),
     /// Sets a member's zone. An empty string clears the zone.
     Zone(NodeId, String),
@@ -85,13 +87,14 @@ pub enum ConfChangeMetadata {
     Policy(Option<MemberPolicy>, Vec<NodeId>),
     /// The member policy has promoted a member to voter, for this reason.
     Reason(NodeId, String),
-    /// The policy has removed a member, for this reason. Its name may be used again.
+    /// The member policy has removed a member, for this reason. The member's name may be used
+    /// again.
     Forgotten(NodeId, String),
     /// Replaces the root group's shard layout, if the new layout has the next version.
     Layout(Arc<Layout>),
     /// A step of a split.
     OfSplit(SplitConfChange),
-    /// Nothing but the voters has changed.
+    /// The entry changes only the Raft configuration, and no metadata.
     None,
 }
 
@@ -105,10 +108,10 @@ pub struct Members {
     zones: BTreeMap<NodeId, String>,
     policy: Option<MemberPolicy>,
     /// The learners that will form the new shard of a split. They run on the nodes of existing
-    /// members, so only the links and Raft treat them as members.
+    /// members, so they count as members only for Raft and for peer connections.
     forking: BTreeMap<NodeId, Member>,
-    /// The highest ID used in a split. New members get higher IDs. Learners that leave in a split
-    /// are not listed in `gone`, because they would then be told to stop.
+    /// The highest ID used in a split. New members get higher IDs. Learners that leave for the new
+    /// shard are not listed in `gone`, because they would then be told to stop.
     highest_in_split: NodeId,
 }
 
@@ -253,17 +256,17 @@ impl Members {
         current.chain(former.filter(|(_, name)| !name.is_empty()))
     }
 
-    /// Looks up a current member or a split learner.
+    /// Looks up a current member, or a learner for the new shard of a split.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
         self.present.get(&node).or_else(|| self.forking.get(&node))
     }
 
-    /// The split learners, ordered by ID.
+    /// The learners that will form the new shard of a split, ordered by ID.
     pub fn forking(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         self.forking.iter().map(|(node, member)| (*node, member))
     }
 
-    /// True if `node` is a split learner.
+    /// True if `node` is one of the learners that will form the new shard of a split.
     #[inline]
     pub fn is_forking(&self, node: NodeId) -> bool {
         !self.forking.is_empty() && self.forking.contains_key(&node)
@@ -286,7 +289,7 @@ impl Members {
         self.zones.get(&node).map_or("", String::as_str)
     }
 
-    /// The policy for members, if there is one.
+    /// The member policy, by which the cluster replaces failed voters automatically, if one is set.
     pub fn policy(&self) -> Option<&MemberPolicy> {
         self.policy.as_ref()
     }
@@ -366,7 +369,7 @@ impl Members {
             }
             ConfChangeMetadata::Replace(old, new, member) => {
                 self.present.remove(old);
-                // The name passes to the new ID.
+                // The name passes to the new ID, so the old ID is recorded without a name.
                 self.gone.insert(*old, String::new());
                 self.present.insert(*new, member.clone());
                 if let Some(zone) = self.zones.remove(old) {

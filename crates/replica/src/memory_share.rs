@@ -31,7 +31,8 @@ use crate::local::reserve;
 use crate::scale::{ByteTotalContribution, SharedByteTotal};
 use crate::snapshots::disk_share::DiskUsage;
 
-/// Two snapshots and a minimal log need twice the data size, plus the data size divided by this.
+/// The disk space for two snapshots and a minimal log is twice the data size, plus the data size
+/// divided by this.
 const LOG_PART: u64 = 4;
 /// The volume size divided by this is always split equally among the replicas, so that a replica
 /// with little data still has space for its log.
@@ -40,12 +41,13 @@ const EQUAL_PART: u64 = 4;
 /// the free memory divided by this (and by `TOLD_BYTES_MIN`), so a fuller node reports more often.
 const TOLD_PART: u64 = 16;
 const TOLD_BYTES_MIN: u64 = 16 * 1024;
-/// How long a replica's unevictable size stays valid. It is measurable only while no key is
-/// evictable, and must expire because the data may shrink or get a TTL without the replica
-/// noticing.
+/// How long a replica's measured size of unevictable data stays valid. The size can be measured
+/// only while no key is evictable. It must expire, because that data may shrink or get a TTL
+/// unnoticed.
 const KEPT_LIFETIME: Duration = Duration::from_secs(10);
-/// After a node starts or reconnects, its replicas find their leaders one by one. For this long,
-/// the first replicas do not evict keys for the outdated data of replicas that have no leader.
+/// After a node starts or reconnects, its replicas find their leaders one by one. For this long, a
+/// replica that has a leader does not evict keys to make room for the outdated data of replicas
+/// that have none.
 const RETURN_TIME: Duration = Duration::from_secs(30);
 
 /// How current a replica's copy of its shard is.
@@ -53,26 +55,29 @@ const RETURN_TIME: Duration = Duration::from_secs(30);
 pub(crate) enum ReplicaFreshness {
     /// The replica is up to date.
     Recent,
-    /// The replica is catching up. Its data may be deleted already, so no key is evicted for it.
+    /// The replica is catching up. The leader may already have deleted its data, so the node's
+    /// other replicas evict no keys to make room for that data.
     Behind,
-    /// The replica has had no leader for a while, and so can't evict.
+    /// The replica has had no leader for a while, so it can't evict keys.
     CutOff,
 }
 
 /// The counters that all replicas on a node share. Each replica has a clone.
 #[derive(Clone, Debug, Default)]
 pub struct NodeUsageCounters {
-    /// The number of shard replicas, counted from before they open their directories until dropped.
+    /// The number of shard replicas on the node. Each counts from before it opens its directory
+    /// until it is dropped.
     shards: SharedByteTotal,
     /// The total data size, which counts against the memory limit.
     data: SharedByteTotal,
-    /// With eviction: the share of the memory limit that each replica claims.
+    /// With eviction: the share of the memory limit that each replica requests.
     claims: MemoryRequestTable,
-    /// The memory of the engines.
+    /// The total memory use of the replicas' storage engines.
     memory: SharedByteTotal,
     /// The total size of the logs, snapshots and engine files.
     files: SharedByteTotal,
-    /// The queue of commands that wait to be staged, because a node stages one at a time.
+    /// The queue of large commands that wait to run as many short writes, because a node runs only
+    /// one such command at a time.
     pub(crate) staged: ExclusiveWorkQueue,
 }
 
@@ -102,7 +107,7 @@ pub struct NodeMemoryUsage {
 }
 
 impl NodeMemoryUsage {
-    /// The pressure of a node of which only the limit is known.
+    /// Returns the usage of a node of which only the memory limit is known.
     pub fn unknown(limit_bytes: u64) -> Self {
         Self { limit_bytes, others_bytes: 0, part_bytes: limit_bytes, shards: 0 }
     }
@@ -115,14 +120,16 @@ impl NodeMemoryUsage {
         i128::from(self.limit_bytes) - i128::from(self.others_bytes)
     }
 
-    /// Returns the pressure after the other replicas have evicted enough for this replica's share.
+    /// Returns the node's usage once its other replicas have evicted enough keys to leave this
+    /// replica its share.
     #[must_use]
     pub fn after_eviction(self) -> Self {
         let left_bytes = self.limit_bytes.saturating_sub(self.part_bytes);
         Self { others_bytes: self.others_bytes.min(left_bytes), ..self }
     }
 
-    /// True if a replica with `own_bytes` of data must replace its last report, `told`.
+    /// True if this usage differs so much from the last report, `told`, that a replica with
+    /// `own_bytes` of data must send a new report to its leader.
     pub(crate) fn differs(self, told: Self, own_bytes: u64, evicts: bool) -> bool {
         let free = self.limit_bytes.saturating_sub(self.others_bytes + own_bytes);
         let tolerated = (free / TOLD_PART).max(TOLD_BYTES_MIN);
@@ -142,7 +149,8 @@ pub(crate) struct KeyspaceUsage {
     pub(crate) used_bytes: u64,
     pub(crate) own_bytes: u64,
     pub(crate) can_evict: bool,
-    /// True if a `volatile` policy or the cache list excludes keys from eviction.
+    /// True if a `volatile-*` eviction policy, or the configured list of caches, exempts some keys
+    /// from eviction.
     pub(crate) spares_keys: bool,
 }
 
@@ -170,13 +178,16 @@ pub(crate) struct ReplicaMemoryBudget {
     data: ByteTotalContribution,
     part: MemoryRequestHandle,
     sampling: EvictionSamplingState,
-    /// The size above which this replica evicts. Its write limit is lower until the others evict.
+    /// The data size above which this replica evicts keys. Its limit for writes can be lower, until
+    /// the node's other replicas have evicted enough.
     pub(crate) eviction_bytes: u64,
-    /// True for a shard that has no key to evict, while other shards can evict keys for it.
+    /// True if this shard has no key to evict, but other shards can free memory for it by evicting
+    /// theirs.
     pub(crate) relies_on_neighbours: bool,
-    /// This shard's part of the quota of its namespace.
+    /// This shard's share of the memory quota of its namespace.
     quota_bytes: Option<u64>,
-    /// The most recent write limit, while this replica is the leader and eviction is enabled.
+    /// The last computed data size limit for writes, while this replica is the leader and eviction
+    /// is enabled.
     granted_bytes: Option<u64>,
     /// With the disk engine and eviction: the data size that a member with the memory engine has
     /// reported. Shares are measured in memory bytes, from which the file size can differ widely.
@@ -188,8 +199,9 @@ pub(crate) struct ReplicaMemoryBudget {
     volume_bytes: Option<u64>,
     /// The bytes of this replica's first snapshot that have arrived.
     pub(crate) arriving_bytes: u64,
-    /// The peak of `arriving_bytes`, kept until the replica has caught up. A snapshot that did not
-    /// fit is sent again, and the other replicas must continue to evict meanwhile.
+    /// The peak of `arriving_bytes`, kept until the replica has caught up. If the snapshot did not
+    /// fit in memory, the leader sends it again, and the node's other replicas must keep evicting
+    /// meanwhile.
     fetched_bytes: u64,
     standing: ReplicaFreshness,
     /// When the replica first became up to date after startup, or after a period without a leader.
@@ -199,10 +211,12 @@ pub(crate) struct ReplicaMemoryBudget {
     /// The data size when the replica last had no evictable key. It expires at `kept_until`.
     kept_bytes: u64,
     kept_until: Option<Mono>,
-    /// This node's limit. `smallest_bytes` is the lowest limit of all nodes in the group.
+    /// This node's limit on the data size. `smallest_bytes` is the lowest limit of all nodes in the
+    /// group.
     pub(crate) machine_bytes: u64,
     pub(crate) smallest_bytes: u64,
-    /// The pressure of the fullest other node, with the smallest `part_bytes` of all other nodes.
+    /// The memory usage of the fullest other node, with the smallest `part_bytes` of all other
+    /// nodes.
     fullest: NodeMemoryUsage,
     /// The smallest per-shard limit of the other nodes, if each divides its memory equally.
     equal_part_bytes: u64,
@@ -255,7 +269,8 @@ impl ReplicaMemoryBudget {
 
     /// Publishes this replica's data size and engine memory to the node's other replicas.
     pub(crate) fn tell(&mut self, data: KeyspaceUsage, memory_bytes: u64) {
-        // The snapshot is installed before the next tick resets `arriving_bytes`, so do not add.
+        // Take the maximum, not the sum: an installed snapshot is already part of `used_bytes`
+        // before the next tick resets `arriving_bytes`.
         let used_bytes = data.used_bytes.max(self.arriving_bytes);
         self.data.set(used_bytes);
         self.memory.set(memory_bytes);
@@ -263,7 +278,8 @@ impl ReplicaMemoryBudget {
         self.fetched_bytes =
             if is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
         self.can_evict = data.can_evict;
-        // All replicas of a shard restart this timer at the same entry, so it expires together.
+        // All replicas of a shard restart this timer at the same entry, so their `kept_bytes`
+        // expire at about the same time.
         self.kept_until = self.kept_until.filter(|_| data.can_evict);
         self.kept_bytes = match data {
             KeyspaceUsage { spares_keys: false, .. } => 0,
@@ -283,7 +299,7 @@ impl ReplicaMemoryBudget {
         self.standing == ReplicaFreshness::Recent || self.fetched_bytes > 0
     }
 
-    /// Records the memory pressure that the group's other nodes have reported.
+    /// Records the memory usage that the group's other nodes have reported.
     pub(crate) fn hear(&mut self, loads: impl Iterator<Item = NodeMemoryUsage>) {
         let mut fullest = NodeMemoryUsage::unknown(u64::MAX);
         let [mut part_bytes, mut equal_part_bytes] = [u64::MAX; 2];
@@ -312,8 +328,8 @@ impl ReplicaMemoryBudget {
         self.memory.others()
     }
 
-    /// This node's memory pressure. A lagging replica reports the whole limit as its share, because
-    /// another replica may still claim memory for outdated data.
+    /// This node's memory usage, to report to the leader. A lagging replica reports the whole limit
+    /// as its share, because another replica may still request memory for outdated data.
     pub(crate) fn load(&self) -> NodeMemoryUsage {
         let part_bytes = if self.is_recent() { self.part() } else { self.machine_bytes };
         NodeMemoryUsage { part_bytes, ..self.load_without_eviction() }
@@ -324,12 +340,13 @@ impl ReplicaMemoryBudget {
         NodeMemoryUsage { others_bytes, shards, ..NodeMemoryUsage::unknown(self.machine_bytes) }
     }
 
-    /// The pressure of the node that leaves this replica the least memory.
+    /// The memory usage of the node that leaves this replica the least memory.
     fn fullest(&self) -> NodeMemoryUsage {
         std::cmp::min_by_key(self.load_without_eviction(), self.fullest, |it| it.room(false))
     }
 
-    /// A shard's equal share of the tightest node's limit, regardless of the data sizes.
+    /// The smallest share that this shard would get on any node if each node divided its memory
+    /// limit equally among its shards, regardless of their data sizes.
     pub(crate) fn steady_part(&self) -> u64 {
         self.load_without_eviction().equal_part().min(self.equal_part_bytes)
     }
@@ -338,7 +355,8 @@ impl ReplicaMemoryBudget {
         self.neighbours.share().members().into()
     }
 
-    /// The current maximum data size of this replica.
+    /// The current maximum data size of this replica. `evicts` is true if the eviction policy
+    /// allows evicting keys.
     pub(crate) fn limit(&self, evicts: bool) -> u64 {
         let room = |load: NodeMemoryUsage| u64::try_from(load.room(false)).unwrap_or(0);
         if !evicts {
@@ -355,8 +373,12 @@ impl ReplicaMemoryBudget {
         self.part.bytes(self.machine_bytes, self.members())
     }
 
-    /// Recomputes the write limit. With eviction, a leader's limit may be below its share. The
-    /// other replicas exceed their shares while they evict, so half of the reserve counts as free.
+    /// Recomputes and returns the data size above which writes are rejected. `evicts` is true if
+    /// the eviction policy allows evicting keys.
+    ///
+    /// With eviction, a leader's limit is below its share until the node's other replicas have
+    /// freed that memory. Those replicas exceed their shares while they evict, so half of the
+    /// node's memory reserve counts as free.
     pub(crate) fn take_limit(&mut self, evicts: bool, is_leading: bool) -> u64 {
         let (limit, before) = (self.limit(evicts), self.granted_bytes.take().unwrap_or(u64::MAX));
         let fullest @ NodeMemoryUsage { limit_bytes, shards, .. } = self.fullest();
@@ -373,8 +395,8 @@ impl ReplicaMemoryBudget {
         *self.granted_bytes.insert(limit.min(granted))
     }
 
-    /// True if other shards can evict keys. Another node reports a share above its free memory only
-    /// in that case.
+    /// True if other shards, on this node or on another, can evict keys. Another node shows this by
+    /// reporting a share for this shard that exceeds the node's free memory.
     fn can_neighbours_evict(&self) -> bool {
         self.part.can_others_evict() || self.fullest.room(true) > self.fullest.room(false).max(1)
     }

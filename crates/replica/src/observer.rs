@@ -24,7 +24,8 @@ pub struct AppliedEntryId {
 ///
 /// Must not change a node's state, because it is called in the middle of an event loop iteration.
 pub trait SimulationObserver: GroupObserver {
-    /// Reports the catalog and voters, possibly changed, of the state that the node reports next.
+    /// Reports the replicated metadata and the membership that belong to the state which the node
+    /// reports next. Both may be unchanged.
     fn has_catalog(&self, _: NodeId, _: &ReplicatedGroupMetadata, _: &MembershipConfig) {}
     /// `node` starts from this state, or has switched to it by installing a snapshot.
     fn stood(&self, node: NodeId, state: &Keyspace);
@@ -32,7 +33,7 @@ pub trait SimulationObserver: GroupObserver {
     fn leased(&self, node: NodeId);
     /// `node` has applied an entry.
     fn applied(&self, node: NodeId, entry: AppliedEntryId, state: &Keyspace);
-    /// A split learner forks from this state of the parent shard.
+    /// A learner leaves the parent shard at this state, to become a member of a split's new shard.
     fn forks(&self, _: NodeId, _parent: ShardId, _: &Keyspace) {}
     /// `node` has finished an event loop iteration, in which it did the work `spent`.
     fn turned(&self, node: NodeId, spent: Spent);

@@ -19,9 +19,10 @@ pub struct AdvertisedTopologySettings {
     pub is_always_primary: bool,
     /// True if Redis Cluster clients see the leaders of the shards as masters.
     pub has_direct_routing: bool,
-    /// True if the leader had `always-primary` enabled explicitly when it stored the record. That
-    /// is the case if a new image runs with the Helm chart of 0.5.0. When a later chart replaces
-    /// the setting with `initial-always-primary`, the mode must stay on.
+    /// True if the leader had `always-primary` enabled explicitly when it stored the record.
+    ///
+    /// That is the case if a new image runs with the Helm chart of 0.5.0. When a later chart
+    /// replaces the setting with `initial-always-primary`, the mode must stay on.
     pub had_explicit_always_primary: bool,
 }
 

@@ -80,7 +80,8 @@ impl ReadQueues {
         Ok(self.serve_overtaking(on, scripts, queue)? || any)
     }
 
-    /// Takes the reads that need no read index, unless they are waiting for recent entries.
+    /// Takes the reads that need no read index, unless they are stale reads on a follower that
+    /// briefly wait for recent entries to be applied.
     fn take_due_immediate(&mut self, on: &mut ReplicaContext) -> Option<ReadBatch> {
         let reads = self.immediate.waiters.len();
         if reads > 0 && self.freshness.should_wait(on, reads) && !self.may_overtake_immediate() {
@@ -90,8 +91,8 @@ impl ReadQueues {
         self.take_immediate()
     }
 
-    /// True if a session with an immediate read also has a read with a read index, which may be the
-    /// later of the two.
+    /// True if a session has both a read that needs no read index and a read that has one. The
+    /// second read could overtake the first if the first were delayed.
     fn may_overtake_immediate(&self) -> bool {
         let mut indexed = self.indexed.iter().flat_map(|it| &it.batch.waiters).peekable();
         indexed.peek().is_some() && {
@@ -188,8 +189,8 @@ impl ReadQueues {
         on.answer(read.waiter, answer);
     }
 
-    /// Queues a read, and the later reads of its session, to run again once `timestamp_ms` is
-    /// applied.
+    /// Queues a read, and the later reads of its session, to run again once an entry with a
+    /// timestamp of at least `timestamp_ms` is applied.
     fn park_read(&mut self, on: &ReplicaContext, read: ExecutableRead<'_>, timestamp_ms: u64) {
         let ExecutableRead { waiter, part, now_ms } = read;
         let (later, index, now_ms) =
@@ -226,7 +227,7 @@ impl ReadQueues {
         self.deferred.on_tick(on);
         self.forwarded.on_tick(on);
         self.repeat_question(on);
-        // The leader that was asked for a timestamp may be gone.
+        // Repeat the request for an entry with this timestamp, because the leader may have changed.
         let wanted = self.indexed.iter().map(|one| one.timestamp_ms).max().unwrap_or(0);
         if wanted > on.keyspace().timestamp_ms() {
             on.want_timestamp(wanted);

@@ -101,7 +101,7 @@ pub struct Replica {
     pub(crate) clients: usize,
     /// True if, at the last tick, the other reachable voters did not form a quorum.
     pub(crate) is_needed_for_quorum: bool,
-    /// The hard state at startup, and the highest entry that log recovery may have truncated.
+    /// Raft's hard state at startup, and the highest entry that log recovery may have truncated.
     pub(crate) found_state: (HardState, Option<PossiblyLostEntry>),
     pub(crate) found_snapshot: Option<SnapshotMetadata>,
 }
@@ -244,7 +244,7 @@ impl Replica {
         crate::scripts::is_read_only(self.keyspace(), spec, args)
     }
 
-    /// Reports the calls of scripts to `tap`.
+    /// Reports the commands that scripts call to `tap`, which observes the node's traffic.
     pub fn set_tap(&mut self, tap: quorate_api::traffic::Tap) {
         self.scripts.shared.tap = tap;
     }

@@ -84,8 +84,8 @@ impl Replica {
     }
 
     /// Passes old entries that were read for a follower to Raft. Corruption stops this node,
-    /// because the follower could never catch up. The restart finds the corruption too, and fetches
-    /// the state.
+    /// because the follower could never catch up. At its restart, the node finds the corruption
+    /// again and fetches its state from the other members.
     fn fetched(
         &mut self,
         fetch: EntryFetchRequest,

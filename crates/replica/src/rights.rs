@@ -1,6 +1,6 @@
-//! Rechecks a command's permissions and slot ownership; no other module in the replica does.
-//! Front-ends check permissions and the router selects the shard, so this check catches commands
-//! for which either has changed since.
+//! Rechecks a command's permissions and slot ownership; no other module in the replica does. The
+//! protocol front-ends check permissions and the router selects the shard, so this module catches
+//! commands whose permissions or shard have changed since.
 
 use quorate_api::Error;
 use quorate_api::scope::{FullScope, Need, Scope, reaches_keys};
@@ -11,8 +11,8 @@ use quorate_keyspace::Keyspace;
 use crate::catalog::ReplicatedGroupMetadata;
 use crate::entry::{Command, Part, PartDecoder};
 
-/// Rejects a request if no user has the ACL version that it was checked against, or if it needs
-/// data that this group does not own.
+/// Rejects a request if its user's permissions have changed since they were checked (no user has
+/// that ACL version any more), or if the request needs data that this group does not own.
 #[inline]
 pub(crate) fn check(
     keyspace: &Keyspace,
@@ -40,7 +40,8 @@ pub(crate) fn check_ownership(
     }
 }
 
-/// Returns whether a split that this replica has applied certainly rejects the encoded request.
+/// Returns whether this replica will certainly reject the encoded request, because a split that it
+/// has applied has moved the request's keys to another shard.
 ///
 /// The answer is false for a request with an idempotency key, which may have a stored reply, and
 /// for a request to a whole shard, which a replica also rejects while it lags behind the router.
@@ -54,7 +55,8 @@ pub(crate) fn has_moved(catalog: &ReplicatedGroupMetadata, encoded: &[u8]) -> bo
         && check_ownership(catalog, &parts, &part).is_err()
 }
 
-/// Checks a request without a scope: its node had no router yet, or issued the request itself.
+/// Checks a request that does not declare the slots that it needs, because its node had no router
+/// yet or issued the request itself.
 #[inline(never)]
 fn check_without_scope(
     catalog: &ReplicatedGroupMetadata,
@@ -65,7 +67,8 @@ fn check_without_scope(
         Ok(need) => need != Need::One(Scope::Root),
         Err(_) => reaches_keys(it.spec),
     };
-    // The entry omits a script's reads, so every script is rejected, as it is before its trial.
+    // The entry omits a script's reads, so assume that every script uses keys. The leader assumes
+    // the same before it runs the script.
     let may_use_keys = || match part {
         Part::Tried { .. } => true,
         Part::Transaction { watches, .. } if !watches.is_empty() => true,
@@ -74,8 +77,8 @@ fn check_without_scope(
     if catalog.has_given_all_keys() && may_use_keys() { Err(Error::moved()) } else { Ok(()) }
 }
 
-/// Checks that this group owns the scope. Fails with an error, because a reply would be cached in
-/// the idempotency table.
+/// Checks that this group owns the slots or other data that a request needs. Fails with an `Error`
+/// instead of an error reply, because a reply would be cached in the idempotency table.
 #[inline(never)]
 fn check_scope(catalog: &ReplicatedGroupMetadata, full: FullScope) -> Result<(), Error> {
     let FullScope { scope, namespace, mut version } = full;
@@ -86,7 +89,8 @@ fn check_scope(catalog: &ReplicatedGroupMetadata, full: FullScope) -> Result<(),
         (Scope::Root, _) => catalog.shard_map().is_some(),
         (_, None) => catalog.has_all_keys(),
         (_, Some(owner)) if namespace != owner.namespace || version < owner.version => false,
-        // A lagging replica still has the keys of a new shard, and must not count them again.
+        // Require an exact match for a request to a whole shard: a replica that has not applied a
+        // split yet still has the new shard's keys, which would be counted twice.
         (Scope::Shard { slots }, Some(owner)) => {
             owner.slots.count() == usize::from(slots) && version == owner.version
         }

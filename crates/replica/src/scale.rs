@@ -12,7 +12,7 @@ impl SharedByteTotal {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Adds `bytes` until the load is dropped.
+    /// Adds `bytes` to the total until the returned contribution is dropped.
     pub(crate) fn put(&self, bytes: u64) -> ByteTotalContribution {
         self.0.fetch_add(bytes, Ordering::Relaxed);
         ByteTotalContribution { scale: self.clone(), bytes }
@@ -28,7 +28,8 @@ pub struct ByteTotalContribution {
 
 impl ByteTotalContribution {
     pub(crate) fn set(&mut self, bytes: u64) {
-        // The sum wraps, too, so this subtracts if the load shrinks.
+        // The total uses wrapping arithmetic too, so adding `more` subtracts if this contribution
+        // shrinks.
         let more = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
         self.scale.0.fetch_add(more, Ordering::Relaxed);
     }

@@ -28,7 +28,7 @@ use crate::settings::Settings;
 
 pub(crate) use self::node::is_read_only;
 
-/// The Lua VM of a replica, and the trial execution in progress.
+/// A replica's Lua VM, and the leader's speculative execution of scripts that is in progress.
 #[derive(Default)]
 pub(crate) struct ScriptRuntime {
     /// The event loop's Lua VM, created on first use.
@@ -36,7 +36,7 @@ pub(crate) struct ScriptRuntime {
     pub(crate) shared: SharedScriptState,
     pub(crate) trying: Option<PendingTrialExecution>,
     pub(crate) next_number: u64,
-    /// The number of trial executions that were moved to a worker thread.
+    /// The number of the leader's speculative executions that were moved to a worker thread.
     pub(crate) on_lane: u64,
     /// The minimum clock value for the next script, so that no two scripts see the same time.
     pub(crate) time_us: Cell<u64>,
@@ -60,7 +60,8 @@ pub(crate) fn limited(place: &mut Option<Interpreter>, limits: Limits) -> &mut I
 }
 
 impl ScriptRuntime {
-    /// True while a trial runs on a worker thread or waits for keys. Nothing else may be proposed.
+    /// True while the leader's speculative execution of an entry runs on a worker thread or waits
+    /// for keys from the disk. No other entry may be proposed meanwhile.
     pub(crate) fn is_trying(&self) -> bool {
         self.trying.is_some()
     }

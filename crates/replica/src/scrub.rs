@@ -28,10 +28,11 @@ use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::snapshots::PersistenceMode;
 
-/// How long a member keeps sending its scrub hash, so that slower members can compare.
+/// How long a member keeps sending the hash from its last scrub, so that slower members can compare
+/// it with theirs.
 const TOLD: Duration = Duration::from_secs(3600);
 
-/// Bytes that one step reads, so that a scrub takes a small share of each tick.
+/// The bytes that one step of a scrub reads, so that the scrub takes a small share of each tick.
 const STEP_BYTES: usize = 1024 * 1024;
 
 /// An incremental pass that hashes all records in a keyspace view.
@@ -81,8 +82,8 @@ pub(crate) struct Scrubber {
     pub(crate) done: u64,
 }
 
-/// True if a scrub period (a day) ends between two timestamps. A cluster's first timestamp never
-/// does.
+/// True if a scrub period (by default a day) ends between two timestamps. Always false for a
+/// cluster's first timestamp, where `before_ms` is 0.
 fn day_ends(every: Duration, cluster: ClusterId, before_ms: u64, after_ms: u64) -> bool {
     let every_ms = u64::try_from(every.as_millis()).unwrap_or(u64::MAX).max(1);
     let day_of = |timestamp_ms: u64| timestamp_ms.saturating_add(cluster.0 % every_ms) / every_ms;
@@ -148,7 +149,7 @@ impl Scrubber {
                 let log = on.log.borrow();
                 let low = (*next).max(log.first_index(on.id));
                 let bytes_max = u64::try_from(STEP_BYTES).unwrap_or(u64::MAX);
-                // No durable entries are left to check.
+                // End the scrub if no durable entries are left to check.
                 let Some(reader) =
                     (low < *end).then(|| log.reader(on.id, low, *end, bytes_max).ok()).flatten()
                 else {
@@ -212,7 +213,8 @@ impl Scrubber {
                 }
                 None => return self.scrub_over(on, durability),
             },
-            // The log was compacted meanwhile. Any other missing segment is corruption.
+            // The log was compacted meanwhile, which is harmless. Any other missing segment is
+            // corruption.
             Err(LogError::Purged { index, .. }) if on.log.borrow().first_index(on.id) > index => {
                 return;
             }

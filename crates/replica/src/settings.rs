@@ -28,7 +28,8 @@ pub struct Settings {
     pub live: LiveSettings,
     /// This replica's share of the other process-wide limits.
     pub share: ReplicaResourceShare,
-    /// Which keys are evicted beyond the memory limit. It takes effect when this replica leads.
+    /// The eviction policy for data beyond the memory limit. It takes effect when this replica is
+    /// the leader.
     pub eviction_policy: EvictionPolicy,
     /// A snapshot is made when the log since the last one is larger than both this size and the
     /// data. If the data exceed this size, a snapshot is made sooner while there are few writes.

@@ -25,7 +25,7 @@ const SHARD: u8 = 2;
 /// The tags of root and shard records with namespaces, which need cluster format 5.
 const ROOT_WITH_NAMESPACES: u8 = 3;
 const SHARD_WITH_NAMESPACES: u8 = 4;
-/// The record of a root with namespaces and quotas, which needs cluster format 6.
+/// The tag of a root record with namespaces and quotas, which needs cluster format 6.
 const ROOT_WITH_QUOTAS: u8 = 5;
 /// The first cluster format with [`Layout::initial_format`].
 const RECORDED_FORMAT_MIN: u64 = 5;
@@ -41,8 +41,8 @@ pub struct Layout {
     pub initial_members: Vec<(NodeId, Member)>,
     /// The target number of shards. Splits continue until it is reached.
     pub wanted_shards: u16,
-    /// The prefixes of the namespace that those splits create or spread. An empty list stands for
-    /// the default namespace.
+    /// The key prefixes of the namespace that the splits for `wanted_shards` create or spread over
+    /// more shards. An empty list stands for the default namespace.
     pub wanted_prefixes: Vec<Prefix>,
     /// The split in progress, if any. `map` does not reflect this split yet.
     pub split: Option<Split>,
@@ -56,8 +56,8 @@ pub struct Layout {
     pub placement: Vec<Vec<String>>,
     /// How many shards the initial members bootstrap. All others come from splits.
     pub initial_shards: u16,
-    /// The cluster format in which the initial shards are bootstrapped. Format 4 does not record
-    /// it.
+    /// The cluster format in which the initial shards are bootstrapped. `None` if that format is
+    /// older than 5.
     pub initial_format: Option<u64>,
     /// The placement changes that are in progress or queued.
     pub moves: Vec<Move>,

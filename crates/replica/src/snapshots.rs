@@ -36,8 +36,8 @@ pub use self::file::{RestoredState, SnapshotLoader, note_of, place_of, read, rea
 /// snapshots can be sent.
 const REPORTS_FORMAT: u64 = 3;
 
-/// The work of the entries since the last snapshot or flush, in records. A restart would have to
-/// repeat this work.
+/// The work, in records, of applying the entries since the last snapshot or flush. A restart would
+/// have to repeat this work.
 #[derive(Default)]
 struct LogReplayCost(u64);
 
@@ -57,7 +57,8 @@ pub(crate) enum PersistenceMode {
 }
 
 impl PersistenceMode {
-    /// Selects the method for `engine`. `bytes` is the size of the newest snapshot file in `store`.
+    /// Selects how the state of `engine` is persisted. `bytes` is the size of the newest snapshot
+    /// file in `store`.
     pub(crate) fn new(engine: &dyn Engine, store: SnapshotStore, bytes: u64) -> Self {
         if !engine.is_durable() {
             return Self::Files(SnapshotFileMaker::new(store, bytes));
@@ -93,7 +94,8 @@ impl PersistenceMode {
             .map_err(|error| error.to_string())
     }
 
-    /// Notes that `entry` was applied, at a cost of `records` of work.
+    /// Adds the work of applying `entry`, in `records`, to the replay cost of a restart. With a
+    /// disk engine, also remembers a membership change until it is flushed.
     #[inline]
     pub(crate) fn entry_applied(&mut self, entry: &CommittedEntry, records: u64) {
         match self {

@@ -30,20 +30,22 @@ pub(crate) const SPLIT_NOTE: &[u8] = &[NOTE, SPLIT];
 /// applying the previous step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SplitConfChange {
-    /// Starts the split. The plan's nodes may now add their learners.
+    /// Starts the split. The nodes that the plan names may now add their learners for the new
+    /// shard.
     Begin(Split),
-    /// Adds the learner of one of the plan's nodes.
+    /// Adds one node's learner, which will become a member of the new shard.
     Join(NodeId, Member),
     /// SPLIT: the parent stops serving the new shard's slots.
     Split {
         /// An index that all learners had reached at the split.
         kept_after: Index,
-        /// The leader's clock. A restore to an earlier time stops before the split.
+        /// The leader's clock time at the split. A point-in-time restore to an earlier time stops
+        /// before the split.
         at_ms: u64,
     },
     /// FORK, in the new shard's log: the learners become its voters.
     Fork,
-    /// The root group's map has the new shard, so the parent may drop the moved keys.
+    /// The root group's shard map includes the new shard, so the parent may delete the moved keys.
     End,
     /// Cancels the split before the SPLIT step.
     Cancel,
@@ -54,22 +56,23 @@ pub enum SplitConfChange {
 /// The progress of a split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShardSplitPhase {
-    /// The learners join, and catch up.
+    /// The learners for the new shard join the parent group, and catch up.
     Joining,
     /// The parent has given up the slots, but retains the log for lagging learners.
     Made {
-        /// The index of SPLIT.
+        /// The log index of the SPLIT entry, at which the parent gave up the slots.
         at: Index,
         /// An index that all learners had reached. The log after it is retained.
         kept_after: Index,
     },
-    /// The new shard is in the root group's map.
+    /// The split is complete: the root group's shard map includes the new shard.
     Ended,
-    /// The parent has all its slots, after a cancellation or an adoption.
+    /// The parent shard has all its slots, because the split was cancelled or the parent took the
+    /// slots back.
     Cancelled,
     /// This group is the new shard.
     Forked {
-        /// The index of FORK.
+        /// The log index of the FORK entry, which is the new shard's first own entry.
         at: Index,
     },
 }
@@ -159,7 +162,7 @@ impl SplitConfChange {
 }
 
 impl ShardSplitPhase {
-    /// True while the parent has another step to take.
+    /// True while the split is in progress, so that the parent shard has another step to take.
     pub fn is_open(self) -> bool {
         matches!(self, Self::Joining | Self::Made { .. })
     }

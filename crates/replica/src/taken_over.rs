@@ -13,7 +13,7 @@ use quorate_consensus::peers::ClusterId;
 /// The key of the system record.
 pub(crate) const RECORD: &[u8] = b"taken-over";
 const FORMAT: u8 = 1;
-/// How many old clusters are kept. Each fail-over and each fail-back adds one.
+/// How many replaced clusters are recorded. Each failover and each failback adds one.
 const CLUSTERS_MAX: usize = 8;
 
 /// A cluster that was taken over, and must stop serving clients.

@@ -52,12 +52,13 @@ pub(crate) struct BlockedCommandTracker {
     pub(crate) clients: BlockedClients,
     /// On the leader: the blocked commands of all nodes.
     pub(crate) queue: BlockedCommandQueue,
-    /// The clients of this node that are processing a popped element.
+    /// Tracks this node's clients that have popped an element from a job queue and are processing
+    /// it.
     pub(crate) workers: Rc<JobQueueConsumerTracker>,
 }
 
 impl BlockedCommandTracker {
-    /// Creates the state of a replica that charges its blocked commands to `pool`.
+    /// Creates a tracker that charges the memory of blocked commands to `pool`.
     pub(crate) fn new(pool: &Pool) -> Self {
         let mut tickets = Self::default();
         tickets.clients.account = pool.account_of(Consumer::BlockedCommands);
@@ -114,7 +115,7 @@ impl BlockedCommandTracker {
     }
 
     /// Handles an applied entry: the results of its retries of blocked commands, and its newly
-    /// blocked commands, each with its ticket and its byte range in the entry.
+    /// blocked commands, each with its ID (ticket) and its byte range in the entry.
     pub(crate) fn entry_applied(
         &mut self,
         on: &mut ReplicaContext,

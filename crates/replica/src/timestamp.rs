@@ -21,9 +21,11 @@ use quorate_env::{Clock, Mono};
 
 /// How much faster or slower than monotonic time timestamps may run.
 const SLEW_PERCENT: u64 = 10;
-/// How much faster timestamps run towards a trusted wall clock.
+/// How much faster than monotonic time, in percent, timestamps may run to catch up with a trusted
+/// wall clock.
 const TRUSTED_PERCENT: u64 = 900;
-/// After a larger jump between two readings, a wall clock must earn trust again.
+/// If the wall clock jumps by more milliseconds than this between two readings, it is not trusted
+/// until it has run steadily for long enough again.
 const STEADY_MS: u64 = 1_000;
 /// A wall clock reading older than this is stale.
 const LATELY: Duration = Duration::from_secs(5);
@@ -84,14 +86,16 @@ impl TimestampClock {
         self.near = Some(WallClockReading { wall_ms, at: now, steady_since, is_trusted });
     }
 
-    /// Starts a leader's term: `highest_ms` is the highest timestamp of its log.
+    /// Starts the clock for this node's term as leader. `highest_ms` is the highest timestamp in
+    /// its log.
     pub(crate) fn lead_from(&mut self, highest_ms: u64, clock: &dyn Clock) {
         self.read_at = clock.boottime();
         let wall_us = clock.wall_ms().saturating_mul(1000);
         let start_us = self.near.map_or(wall_us, |near| {
             let from_us = near.wall_ms.saturating_mul(1000);
             let (slowest, fastest) = followed(from_us, near.at, self.read_at, SLEW_PERCENT);
-            // Wall clocks are read in milliseconds: each reading may have lost almost one.
+            // Allow one millisecond on each side, because wall clock readings are rounded down to
+            // milliseconds.
             wall_us.clamp(slowest.saturating_sub(1000), fastest.saturating_add(1000))
         });
         self.last_us = start_us.max(highest_ms.saturating_mul(1000));

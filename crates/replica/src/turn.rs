@@ -13,11 +13,12 @@ use crate::local::ReplicaContext;
 /// proportion to the request sizes, and `records` allows somewhat more work in total.
 const TURN: Spent = Spent { records: 64 * 1024, excess: 8 * 1024 };
 
-/// The most work that an iteration can do: its own budget and that of one entry or trial, each
-/// exceeded by one copied value, plus the Pub/Sub budget.
+/// The most work that an event loop iteration can do: its own budget and that of one applied or
+/// speculatively executed entry, each exceeded by one copied value, plus the Pub/Sub budget.
 pub const TURN_MAX: Spent = Spent { records: 2 * 1024 * 1024, excess: 64 * 1024 };
 
-/// Checking, encoding or bounding this many arguments takes as long as reading a record.
+/// Checking or encoding this many arguments, or estimating their memory use, takes as long as
+/// reading one record.
 const ARGS_PER_RECORD: usize = 4;
 
 impl ReplicaContext {

@@ -34,8 +34,9 @@ impl Replica {
         let ran = self.scripts.on_tick(on, writes);
         writes.refuse_if_busy(on, ran);
         self.staging.on_tick(on, writes);
-        // Fail the writes that await admission too. Otherwise they would time out one window at a
-        // time, or wait behind the writes of queue consumers, which outlast an outage.
+        // Also fail the writes that wait for admission control. Otherwise they would be admitted
+        // and time out only a few at a time, or wait behind the writes of job queue consumers,
+        // which do not time out during an outage.
         let has_expired = writes.expire(on, self.scripts.is_trying());
         if !self.admission.is_idle() && (has_expired || on.unserved_for() > on.settings.patience) {
             self.admission.refuse_all(&unsent_error(on));
@@ -58,8 +59,9 @@ impl Replica {
         on.tell_neighbours();
         on.note_key_kinds();
         self.limit.watch(on);
-        // The disk engine reports half of its free memory, because a large result does not fit into
-        // the gaps of the heap. Buffers consist of small pieces.
+        // With the disk engine, `spare_bytes` is only half of the free memory, because a large
+        // result does not fit into the gaps of the heap. Buffers consist of small pieces, so they
+        // may use all of it.
         let factor = if on.keyspace().may_be_cold() { 2 } else { 1 };
         on.settings.buffers.set_spare_memory(on.spare_bytes().saturating_mul(factor));
         self.limit.size_tables(on, writes);
@@ -97,7 +99,7 @@ impl Replica {
         self.reads.drop_rounds();
         self.reads.repeat_question(&self.local);
         if role != GroupRole::Leader {
-            // Abandon the unproposed entry (a trial execution or a draft) first. That requeues its
+            // Abandon the unproposed entry, which may still be executing, first. That requeues its
             // forwarded batches, so that they return to their senders with the other batches.
             self.give_up_trial();
             self.writes.refuse_inbound(&mut self.local);
@@ -111,8 +113,9 @@ impl Replica {
         }
     }
 
-    /// When the leader, if one is known, last sent something. Knowing a leader does not prove that
-    /// it is alive: a learner remembers a dead leader for ever.
+    /// When this node last received a message from the known leader, or now if it is the leader.
+    /// Knowing a leader does not prove that the leader is alive: a learner remembers a dead leader
+    /// forever.
     pub fn leader_heard_at(&self) -> Option<Mono> {
         if self.is_elected() {
             return Some(self.now());
@@ -120,7 +123,7 @@ impl Replica {
         self.writes.heard_at.get(&self.leader()?).copied()
     }
 
-    /// The time that entries get as their timestamp. On a follower, the last applied timestamp.
+    /// On the leader, the timestamp for a new entry. On a follower, the last applied timestamp.
     pub fn timestamp_ms(&mut self) -> u64 {
         self.local.now_ms()
     }
@@ -224,8 +227,9 @@ impl Replica {
         }
     }
 
-    /// Handles a member's request to commit `timestamp_ms` for a waiting read. The request is
-    /// ignored until the leader's own clock has reached that time.
+    /// Handles a member's request to commit an entry with a timestamp of at least `timestamp_ms`,
+    /// for a waiting read. The request is ignored until the leader's own clock has reached that
+    /// time.
     fn timestamp_request(&mut self, from: NodeId, timestamp_ms: u64) {
         if !self.is_leading() || timestamp_ms > self.local.now_ms() {
             return;

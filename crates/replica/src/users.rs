@@ -19,7 +19,8 @@ use crate::frames::Frame;
 use crate::local::ReplicaContext;
 use crate::session::{ReplyHandle, SharedSessionState};
 
-/// How long a change waits for reachable members to confirm that they have applied it.
+/// How long the reply to an ACL change waits for reachable members to confirm that they have
+/// applied the change.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
 
 /// The user ID and the conditions (ACL version and scope) that are logged with a command.
@@ -31,19 +32,20 @@ pub(crate) struct UserAndAclPreconditions {
 }
 
 impl UserAndAclPreconditions {
-    /// Returns the user ID and conditions for the pipeline's next command.
+    /// Returns the user ID and conditions for the next command of the session `pipeline`.
     pub(crate) fn of(keyspace: &Keyspace, pipeline: &SharedSessionState) -> Self {
         let (users, conditions) = (keyspace.users(), pipeline.conditions());
         match conditions.acl_version {
-            // While `default` has no record, its commands need no explicit ACL version.
+            // While the `default` user has no stored record, its commands need no explicit ACL
+            // version.
             AclVersion::TRUSTED if !users.has_default() => {
                 let acl_version = AclVersion::IMPLIED;
                 Self { conditions: AclPreconditions { acl_version, ..conditions }, user: 0 }
             }
             AclVersion::IMPLIED | AclVersion::TRUSTED => Self { conditions, user: 0 },
             acl_version => {
-                // `default` keeps the id 0 when it gets a record, so that a repeated request is
-                // still recognized as coming from the same user.
+                // The `default` user keeps the ID 0 when it gets a stored record, so that a
+                // repeated request is still recognized as coming from the same user.
                 let known =
                     users.of_acl_version(acl_version).filter(|known| known.name != DEFAULT_USER);
                 let user = known.map_or(0, |known| xxh3_64(&known.name));
@@ -66,7 +68,7 @@ struct PendingAclChange {
 /// Tracks ACL changes until all members have applied them.
 #[derive(Debug, Default)]
 pub(crate) struct AclChangeTracker {
-    /// The applied users, published for this node's front-ends.
+    /// The ACL users as of the applied state, published for this node's protocol front-ends.
     pub(crate) roster: Rc<Roster>,
     spreading: Vec<PendingAclChange>,
     /// The members that await confirmation that this node has applied an index.
@@ -123,8 +125,9 @@ impl AclChangeTracker {
         if self.asked.is_empty() && self.spreading.is_empty() {
             return false;
         }
-        // A split learner's confirmation also means that it is ready to fork, so delay it until
-        // then. Only the latest request needs a confirmation.
+        // In a learner for a split's new shard, the confirmation also means that the learner is
+        // ready for that shard's first election, so delay it until then. Only the latest request
+        // needs a confirmation.
         if on.is_forking() && on.misses_learners() {
             self.asked.drain(..self.asked.len().saturating_sub(1));
             return false;

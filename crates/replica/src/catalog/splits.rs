@@ -42,15 +42,15 @@ impl ReplicatedGroupMetadata {
         self.keys().slots
     }
 
-    /// Makes this group the shard `owner` without a split in progress. Housekeeping removes the
-    /// group's other keys later.
+    /// Makes this group the shard that `owner` describes, and clears its record of a split.
+    /// Background cleanup later deletes the keys that the shard does not own.
     pub(crate) fn settle(
         &mut self,
         keyspace: &mut Keyspace,
         owner: &Ownership,
     ) -> Result<(), EngineError> {
-        // This state's format can predate namespaces, because `owner` comes from other groups'
-        // states.
+        // `owner` is derived from other groups' states, so it may use namespaces although this
+        // group's cluster format is still too old for them.
         if !owner.namespaces.is_slots_only() {
             self.raise_format(keyspace, NAMESPACES_FORMAT)?;
         }
@@ -89,7 +89,8 @@ impl ReplicatedGroupMetadata {
             self.share_ownership(keyspace);
             return keyspace.system_delete(shards::RECORD);
         }
-        // Future splits take their numbers from this version, and must exceed every shard's.
+        // Future splits take their numbers from the layout's version, and those numbers must exceed
+        // the ownership version of every shard.
         let version = map.owners().iter().map(|owner| u64::from(owner.version)).fold(1, u64::max);
         let mut quotas = self.layout().map(|layout| layout.quotas.clone()).unwrap_or_default();
         quotas.retain(|namespace, _| map.shards_in(*namespace, 0).next().is_some());
@@ -131,14 +132,16 @@ impl ReplicatedGroupMetadata {
         let plan = plan.or(before.as_ref().map(|record| &record.plan));
         let stage = step.after(before.as_ref().map(|record| record.stage), index);
         let (Some(plan), Some(stage)) = (plan, stage) else { return Ok(()) };
-        // The parent's record from before the split. The root group has no such record.
+        // The keys that the parent shard owned before the split. `None` if the parent is the root
+        // group.
         let undivided = self.ownership().map(|owner| plan.revert(owner));
         let halves = match &undivided {
             Some(owner) => plan.divide(owner).map(|(left, child)| (Some(left), child)),
             None => plan.first_shard().map(|child| (None, child)),
         };
         match (step, halves) {
-            // Count both halves' keys in advance, so that SPLIT and FORK take constant time.
+            // Count the keys of both resulting shards in advance, so that applying the SPLIT and
+            // FORK entries takes constant time.
             (SplitConfChange::Begin(_), Some((left, child))) => {
                 let kept = left.as_ref().map(Ownership::keys).unwrap_or_default();
                 keyspace.count_keys(&[kept, child.keys()]);
@@ -186,7 +189,7 @@ impl ReplicatedGroupMetadata {
         keyspace.system_put(split::RECORD, record.encode())
     }
 
-    /// Makes this group the shard `owner`, and hides all other keys.
+    /// Makes this group the shard that `owner` describes, and hides the keys outside that shard.
     fn keep(&mut self, keyspace: &mut Keyspace, owner: Ownership) -> Result<(), EngineError> {
         keyspace.keep_only(&owner.keys(), false)?;
         self.set_shards(keyspace, GroupShardingRole::Shard(owner))

@@ -35,10 +35,11 @@ fn shortened(text: &str, chars_max: usize) -> impl Iterator<Item = char> {
 }
 
 impl CrossSlotHistory {
-    /// A kind is forgotten after this time, which is long enough to cover a weekly job.
+    /// A kind of request is forgotten if it is not seen for this long. The time covers a weekly
+    /// job.
     pub const RETENTION: Duration = Duration::from_hours(8 * 24);
 
-    /// The kinds, in the order in which they were added.
+    /// The recorded kinds of cross-slot requests, in the order in which they were added.
     pub fn kinds(&self) -> &[ObservedCrossSlotCommand] {
         &self.0
     }
@@ -69,7 +70,8 @@ impl CrossSlotHistory {
         }
     }
 
-    /// Returns `None` if the history is full of kinds that were seen at `at_ms` or later.
+    /// Returns the record of the kind `name`, which replaces the oldest record if the history is
+    /// full. Returns `None` if the history is full of kinds seen at `at_ms` or later.
     fn find_or_add(&mut self, name: &str, at_ms: u64) -> Option<&mut ObservedCrossSlotCommand> {
         let name = || shortened(name, NAME_CHARS_MAX);
         if let Some(at) = self.0.iter().position(|kind| kind.name.chars().eq(name())) {
@@ -104,8 +106,8 @@ impl CrossSlotHistory {
         });
     }
 
-    /// Builds the history of a member that runs version 0.4.0, which reports only names and one
-    /// time.
+    /// Builds the history of a member that runs version 0.4.0, which reports only the names of the
+    /// requests and one timestamp for all of them.
     pub fn from_summary(summary: &CrossSlot) -> Self {
         let mut history = Self::default();
         summary.names.iter().for_each(|name| history.record(name, summary.last_ms, String::new));

@@ -33,7 +33,8 @@ pub struct LoggedWrite<'a> {
     pub args: Args<'a>,
     /// The kind of request that contained the command.
     pub within: EnclosingRequestKind,
-    /// The scope that the router gave the request, or `None` in an unsharded cluster.
+    /// The slots or other data that the router declared for the request, or `None` in an unsharded
+    /// cluster.
     pub scope: Option<Scope>,
 }
 

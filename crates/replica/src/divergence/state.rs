@@ -27,7 +27,7 @@ const FILE: &str = "differs";
 pub enum DivergenceVerdict {
     /// A majority of the voters agrees on a different state.
     Outvoted,
-    /// Another member has a different state, and nobody can tell which is right.
+    /// Another member has a different state, and neither state has a majority.
     Disputed,
 }
 
@@ -94,11 +94,13 @@ impl MemberDigestReports {
 #[derive(Debug, Default)]
 pub(crate) struct DivergenceDetector {
     pub(super) told: BTreeMap<NodeId, MemberDigestReports>,
-    /// Since when this node has known that another member's state differs from its own.
+    /// When this node first found that another member's state differs from its own.
     pub(super) since: Option<Mono>,
-    /// At least as many voters differ from this node as agree with it, counting the node itself.
+    /// True if at least as many voters differ from this node as agree with it. The node counts as
+    /// agreeing with itself.
     pub(super) is_odd: bool,
-    /// True if the node started with a saved verdict, and the dispute is not yet settled.
+    /// True if the node started with a saved divergence verdict, and no majority has agreed with
+    /// its state since.
     pub(super) disputed: bool,
     /// When this node began to save a verdict. The node exits once the verdict is on disk.
     pub(super) noting: Option<Mono>,

@@ -13,7 +13,8 @@ use super::{ACL_VERSION, EntryDecodeError, PartDecoder, SCOPE};
 const SCOPE_BYTES: usize = 5;
 const QUALIFIED_SCOPE_BYTES: usize = 10;
 
-/// The preconditions of a request. [`PartDecoder`] decodes them and the request as one part.
+/// The ACL version and slot ownership that a request requires when it is applied. [`PartDecoder`]
+/// decodes them together with the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AclPreconditions {
     /// The version of the ACL permissions against which the request was checked.
@@ -26,7 +27,7 @@ impl AclPreconditions {
     /// The preconditions of a request that specifies none.
     pub(crate) const NONE: Self = Self { acl_version: AclVersion::IMPLIED, scope: None };
 
-    /// Encodes the preconditions, which apply to the next part appended to `out`.
+    /// Appends the preconditions to `out`. They apply to the request that is appended next.
     #[inline]
     pub(crate) fn put(self, out: &mut Vec<u8>) {
         if self.acl_version != AclVersion::IMPLIED {

@@ -7,49 +7,52 @@ use quorate_keyspace::may_supply;
 
 use super::{AclPreconditions, COMMAND, Part, PartDecoder};
 
-/// An old format byte for long entries. It is read but never written, because not all builds can
-/// read it.
+/// An obsolete format byte that marks an entry as slow to apply. It is read but never written,
+/// because not all builds can read it.
 pub(super) const FORMAT_LONG: u8 = 2;
 /// The seed prefix that marks an entry as slow to apply (*long*). One in 65536 other entries has
 /// this prefix by chance, and is then applied on a worker thread with the same result.
 const SEED_LONG: [u8; 2] = *b"LO";
-/// The seed prefix of an entry that is slow only if its keys are large. Each member decides that.
+/// The seed prefix that marks an entry as slow to apply only if its keys have large values. Each
+/// member checks that against its own state.
 const SEED_BY_STATE: [u8; 2] = *b"LW";
 const SEED_AT: usize = 9;
 
-/// A command or transaction with more arguments counts as long.
+/// A command or transaction with more arguments than this counts as slow to apply (*long*).
 pub(crate) const LONG_ARGS: usize = 8 * 1024;
 
-/// How long a part or an entry may take to apply.
+/// How long a request or a log entry may take to apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ApplyDurationClass {
     #[default]
     Short,
-    /// The cost depends on the data. The entry is long if it exceeds a work budget.
+    /// The duration depends on the stored data. The entry counts as `Long` if it exceeds a work
+    /// budget.
     ByState,
     Long,
 }
 
-/// An estimate of the work needed to execute some parts, in a trial or when applying them.
+/// An estimate of the work of some requests, when the leader executes them speculatively or a
+/// replica applies them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WorkEstimate {
-    /// The cost class of the most expensive part.
+    /// The duration class of the most expensive request.
     pub(crate) cost: ApplyDurationClass,
-    /// How many parts need a trial execution, such as scripts.
+    /// The number of requests, such as scripts, that the leader must execute before logging them.
     pub(crate) scripts: usize,
-    /// The number of arguments and watched keys. `bytes` is the size of the parts.
+    /// The number of arguments and watched keys. `bytes` is the encoded size of the requests.
     pub(crate) args: usize,
     pub(crate) bytes: usize,
-    /// A command may grow the data.
+    /// True if one of the commands may increase the data size.
     pub(crate) grows: bool,
-    /// A command may move a value to another key.
+    /// True if one of the commands may move a value to another key.
     pub(crate) renames: bool,
-    /// A command other than a script may add elements that unblock clients.
+    /// True if a command other than a script may add elements that unblock clients.
     pub(crate) pushes: bool,
 }
 
 impl WorkEstimate {
-    /// Estimates the work of parts that this node has encoded. For a single command, only the
+    /// Estimates the work of requests that this node has encoded. For a single command, only the
     /// command's header is decoded, because this runs for every SET.
     pub(crate) fn of_parts(bytes: &[u8]) -> Self {
         let bare = bytes.get(AclPreconditions::length_in(bytes)..).unwrap_or_default();
@@ -104,19 +107,19 @@ impl WorkEstimate {
         self.pushes |= more.pushes;
     }
 
-    /// Returns whether the entry should accept no more parts. The event loop applies an entry
-    /// without yielding, and each argument costs some work that no budget limits.
+    /// Returns whether an entry with this much work should accept no more requests. The event loop
+    /// applies an entry without yielding, and each argument costs some work that no budget limits.
     pub(crate) fn is_enough(&self) -> bool {
         self.args >= if self.cost == ApplyDurationClass::Short { 4 * LONG_ARGS } else { LONG_ARGS }
     }
 }
 
-/// A larger entry counts as long, because copying and hashing its values would stall the event
-/// loop. Batches of small commands are closed well below this size.
+/// An entry with more bytes than this counts as slow to apply, because copying and hashing its
+/// values would stall the event loop. Batches of small commands stay well below this size.
 const LONG_BYTES: usize = 8 * 1024 * 1024;
 
-/// True if the entry is very large, or the proposer has marked it as long. Many small commands do
-/// not make it long, because an entry is closed in time: see [`WorkEstimate::is_enough`].
+/// True if the entry is slow to apply: it is very large, or the leader has marked it as slow. Many
+/// small commands do not count, because [`WorkEstimate::is_enough`] limits their number.
 pub(crate) fn is_long(entry: &[u8]) -> bool {
     // An argument takes at least two bytes, so a shorter entry can't have too many arguments.
     entry.len() > 2 * LONG_ARGS

@@ -15,10 +15,11 @@ const ROOT_GROWTH_PART: u64 = 32;
 /// Each shard gets headroom of an equal share of the node's memory divided by this, so that the
 /// shard can grow while the other shards evict.
 const GROWTH_PART: u64 = 32;
-/// Each shard also gets headroom of its size divided by this. A round of eviction ends closer to
-/// the limit than that, so the shares of a full cache stay stable.
+/// Each shard also gets headroom of its size divided by this. A round of eviction frees less than
+/// that headroom, so the shares of a full cache stay stable.
 const SLACK_PART: u64 = 64;
-/// Limits change in steps of an equal share divided by this, because each change is reported.
+/// A replica's limit changes in steps of an equal share of the node's memory divided by this,
+/// because each change causes a report to the leader.
 const STEPS: u64 = 64;
 
 /// The memory usage of one replica.
@@ -28,9 +29,10 @@ pub(super) struct ReplicaUsage {
     pub(super) used_bytes: u64,
     /// The memory of the replica's own keys that eviction can't free.
     pub(super) kept_bytes: u64,
-    /// False for a root group that has no key to evict.
+    /// True if the replica takes part in eviction and shares memory like a shard. False only for a
+    /// root group that has no key to evict.
     pub(super) evicts: bool,
-    /// True if the member has keys to evict.
+    /// True if the replica currently has keys that it can evict.
     pub(super) can_evict: bool,
     /// True if the replica has had no leader for a while.
     pub(super) is_cut_off: bool,
@@ -52,7 +54,8 @@ struct ReplicaMemoryRequest {
 }
 
 impl ReplicaMemoryRequest {
-    /// Returns `least`, raised so that the member keeps all data that is warmer than `cold_class`.
+    /// Returns the replica's minimum share: `least`, raised so that the replica keeps all data that
+    /// is warmer than the coldness class `cold_class`.
     fn floor(&self, cold_class: Option<usize>) -> u64 {
         let (Some(profile), Some(class)) = (&self.profile, cold_class) else { return self.least };
         self.least + profile.protected_bytes(class).saturating_sub(self.kept)
@@ -60,7 +63,8 @@ impl ReplicaMemoryRequest {
 }
 
 impl ReplicaUsage {
-    /// Computes this replica's claim on a node that has `limit` bytes for `members` replicas.
+    /// Computes this replica's memory request on a node that has `limit` bytes for `members`
+    /// replicas.
     fn claim(self, limit: u64, members: u64) -> ReplicaMemoryRequest {
         let Self { used_bytes: used, kept_bytes: kept, evicts, can_evict, is_cut_off } = self;
         let (least, most) = if evicts {
@@ -81,7 +85,7 @@ impl ReplicaUsage {
     }
 }
 
-/// The claims of all replicas in a process. Clones share the same table.
+/// The memory requests of all replicas in a process. Clones share the same table.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemoryRequestTable(Arc<Mutex<BTreeMap<u64, ReplicaMemoryRequest>>>);
 
@@ -105,16 +109,16 @@ impl MemoryRequestTable {
     }
 }
 
-/// One replica's row in the table of claims. Dropping it removes the row.
+/// One replica's row in the table of memory requests. Dropping the handle removes the row.
 #[derive(Debug)]
 pub(super) struct MemoryRequestHandle {
     claims: MemoryRequestTable,
     number: u64,
     own: ReplicaUsage,
-    /// True if this replica's share leaves memory for the claims of replicas that have no leader.
+    /// True if this replica's share leaves memory for the requests of replicas that have no leader.
     pub(super) heeds_cut_off: bool,
-    /// How cold the replica's data is. `None` without eviction, and while the node has much free
-    /// memory.
+    /// The replica's evictable bytes by coldness. `None` without eviction, and while the node has
+    /// much free memory.
     pub(super) profile: Option<EvictableBytesHistogram>,
     /// True if the replica is a learner that a split is about to turn into a new shard.
     pub(super) is_forking: bool,
@@ -139,7 +143,7 @@ impl MemoryRequestHandle {
         claim
     }
 
-    /// True if another member on the node has both a leader and keys to evict.
+    /// True if another replica on the node has both a leader and keys to evict.
     pub(super) fn can_others_evict(&self) -> bool {
         let all = self.claims.lock();
         all.iter().any(|(it, claim)| *it != self.number && claim.can_evict && !claim.is_cut_off)
@@ -159,8 +163,8 @@ impl MemoryRequestHandle {
         };
         let cold_class = cold_class(&Vec::from_iter(others().chain([&own])), limit);
         // A replica without cold data may displace all cold data of the other replicas. Its share
-        // must include that memory in advance, or a leader that outruns the reports evicts warm
-        // keys.
+        // must include that memory in advance. Otherwise a leader that writes faster than the nodes
+        // report their shares would evict its own warm keys.
         let is_warm = own.profile.as_ref().zip(cold_class).is_some_and(|(profile, class)| {
             profile.bytes_from(class) <= limit / members / GROWTH_PART
         });
@@ -184,20 +188,23 @@ impl MemoryRequestHandle {
     }
 }
 
-/// Returns the warmest class that may be evicted, or `None` if only sizes decide.
+/// Returns the warmest coldness class whose keys may be evicted, or `None` if only the shards'
+/// sizes decide which shard evicts.
 fn cold_class(claims: &[&ReplicaMemoryRequest], limit: u64) -> Option<usize> {
     let profiles = Vec::from_iter(claims.iter().filter_map(|claim| claim.profile.as_ref()));
     let claimed = claims.iter().map(|claim| claim.most).fold(0, u64::saturating_add);
     let class = first_cold_class(&profiles, claimed.saturating_sub(limit))?;
-    // The learner of a split shrinks only with its parent, so both must get the same part, although
-    // the learner's new usage table makes the same keys look warmer.
+    // A split's learner evicts only what its parent shard evicts, so both must get the same share.
+    // Ignore coldness then: the learner's new usage table makes the same keys look warmer.
     Some(if claims.iter().any(|claim| claim.is_forking) { 0 } else { class })
 }
 
 /// Returns the size up to which a leader may fill its shard now. `before` is the previous limit,
-/// `held` is the shard's size, and `room` is the size that fits on its fullest node. A leader can
-/// write faster than other shards evict, so it grows only into free memory. However, it does not
-/// shrink to make up for them, or each shard would evict the whole node's excess.
+/// `held` is the shard's size, and `room` is the size that fits on its fullest node.
+///
+/// A leader can write faster than other shards evict, so its shard grows only into free memory.
+/// However, the shard does not shrink to make up for the other shards' excess, or each shard would
+/// evict the whole node's excess.
 pub(super) fn granted(before: u64, held: u64, room: u64, limit: u64, members: u64) -> u64 {
     let granted = before.min(with_room_to_grow(held, limit, members)).max(room);
     (granted - granted % step(limit, members)).max(1)

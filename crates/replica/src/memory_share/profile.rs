@@ -10,7 +10,8 @@ use quorate_keyspace::COLDNESS_CLASSES;
 /// In addition to the bytes that must be freed, the evictable bytes divided by this count as cold.
 /// The margin absorbs sampling errors.
 const MARGIN_DIVISOR: u64 = 16;
-/// A histogram is outdated once its replica has added or removed its size divided by this.
+/// A histogram is outdated once the bytes added and removed since the sample exceed the replica's
+/// data size divided by this.
 const OUTDATED_DIVISOR: u64 = 32;
 
 /// An estimate of one replica's evictable bytes in each coldness class.
@@ -95,7 +96,8 @@ pub(super) fn first_cold_class(
     for class in (1..COLDNESS_CLASSES).rev() {
         found += profiles.iter().filter_map(|profile| profile.classes.get(class)).sum::<u64>();
         if found > wanted {
-            // Keys in adjacent classes may be almost equally cold.
+            // Include the next warmer class, because keys in adjacent classes may be almost equally
+            // cold.
             return Some(class - 1);
         }
     }

@@ -49,8 +49,8 @@ impl ReplicaContext {
         self.memory_reserve = self.memory_reserve.min(reserve(limit));
     }
 
-    /// Returns true if [`ReplicaContext::evict_at_quota`] has replaced the share of the node's
-    /// memory.
+    /// Returns true if this shard's memory limit comes from its namespace's quota, not from its
+    /// share of the node's memory: see [`ReplicaContext::evict_at_quota`].
     pub(crate) fn is_limit_a_quota(&self) -> bool {
         self.quota_level().is_some_and(|quota| quota.limit == self.memory_limit)
             && self.keyspace().eviction_policy().evicts()

@@ -9,12 +9,13 @@ use super::{EvictableBytesHistogram, ReplicaMemoryBudget};
 use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 
-/// The shortest interval between two samples. The interval grows by a microsecond per key and per
-/// member on the node, which bounds the CPU time of all samples together.
+/// The shortest interval between two samples. The interval grows by a microsecond per key,
+/// multiplied by the number of replicas on the node, which bounds the CPU time of all samples
+/// together.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Beyond about this number of keys, a sample seeks instead of scanning, at a constant cost.
 const SCANNED_KEYS_MAX: u64 = 1 << 18;
-/// The interval is this many times longer while the size of the data hardly changes.
+/// The sampling interval is this many times longer while the size of the data hardly changes.
 const IDLE_FACTOR: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +56,7 @@ impl ReplicaMemoryBudget {
 }
 
 impl ReplicaContext {
-    /// Starts a sample if one is due. Called on each tick.
+    /// Starts sampling how cold this replica's keys are, if a sample is due. Called on each tick.
     pub(crate) fn sample_coldness(&mut self) {
         let now = self.now();
         let is_forking = self.is_forking();

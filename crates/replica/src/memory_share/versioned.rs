@@ -1,8 +1,9 @@
 //! Keeps Redis keys from taking the last memory from versioned (etcd) keys and leases
 //! (`docs/design/memory.md`).
 //!
-//! Beside Redis keys, versioned writes may exceed the memory limit up to the ceiling. Job workers
-//! use that reserve too, so their ceiling is a sixteenth lower while versioned data exists.
+//! When they share memory with Redis keys, versioned writes may exceed the memory limit by the
+//! memory reserve. Consumers of Redis job queues use that reserve too, so while versioned data
+//! exists, their maximum is lower by a sixteenth of the limit.
 
 use super::UsageAndLimit;
 use crate::local::{ReplicaContext, reserve};
@@ -37,7 +38,8 @@ impl ReplicaContext {
         }
     }
 
-    /// Returns how much lower the ceiling of Redis keys is, given their memory `limit`.
+    /// Returns the bytes of the memory reserve that Redis writes may not use, because they are kept
+    /// for versioned keys. `limit` is the memory limit.
     #[inline]
     pub(crate) fn bytes_closed_to_redis(&self, limit: u64) -> u64 {
         let RedisOrVersionedKeyPresence { has_redis, has_versioned } = self.key_kinds;
@@ -60,7 +62,7 @@ impl ReplicaContext {
             Some(share) => share.level(own_bytes),
             None => UsageAndLimit::own(own_bytes, self.memory_limit),
         };
-        // Even empty shards have some records.
+        // Use a threshold, because even shards without keys store some system records.
         let has_filled_shards = used - own_bytes > limit / RESERVED_DIVISOR;
         if !self.key_kinds.has_redis && !has_filled_shards {
             return 0;

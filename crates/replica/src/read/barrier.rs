@@ -12,7 +12,7 @@ use crate::local::ReplicaContext;
 use crate::read::reads::{HeartbeatRound, ReadIndexRequest, ReadQueues, ReceivedReadIndexRequest};
 use crate::session::ReplyHandle;
 
-/// What this node can decide about reads without asking other members.
+/// Checks whether this node may serve a read without contacting other members.
 impl ReplicaContext {
     /// Returns true if a read may be executed immediately, without contacting another member.
     pub(crate) fn may_read_now(&self, consistency: Consistency) -> Result<bool, Error> {
@@ -51,8 +51,8 @@ impl ReplicaContext {
         self.is_leading() && (committed == Some(self.machine.applied()) || self.is_first_to_apply())
     }
 
-    /// True when no other node can be ahead of this one in applying. Then no client has seen the
-    /// unapplied entries, and a read may be ordered before them.
+    /// True when this node is the only member, so that no other node can have applied more entries.
+    /// Then no client has seen the unapplied entries, and a read may be ordered before them.
     fn is_first_to_apply(&self) -> bool {
         let alone = MembershipConfig::of_one(self.node);
         *self.machine.configuration() == alone
@@ -63,15 +63,16 @@ impl ReplicaContext {
     /// True while this node is the only voter or holds the lease, so that no other node can be
     /// leader.
     pub(super) fn may_lead_reads(&self) -> bool {
-        // Others may have elected a leader while this machine slept.
+        // Use the clock that counts system suspend: the other members may have elected a new leader
+        // while this machine slept.
         let now = || self.boottime();
         self.group.as_ref().is_some_and(|group| group.is_alone() || group.lease_holds(now()))
     }
 }
 
 impl ReadQueues {
-    /// Accepts a read. If it needs no other member, it runs at the end of this event loop
-    /// iteration.
+    /// Accepts a read from a client. A read that needs no other member runs at the end of this
+    /// event loop iteration; any other read first gets a read index.
     pub(crate) fn take_in(
         &mut self,
         on: &mut ReplicaContext,
@@ -80,7 +81,8 @@ impl ReadQueues {
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         // The read must wait if its session has seen a newer state than this node has (through a
-        // forwarded read), or if an earlier read of the session waits and will see a newer one.
+        // read forwarded to the leader), or if an earlier read of the session is waiting and will
+        // see a newer state.
         let behind = waiter.seen() > on.applied().0 || waiter.follows_detour();
         let goes_on = on.availability.stopped.is_none() && !behind;
         let leased = consistency == Consistency::Lease && goes_on && on.is_current();
@@ -176,8 +178,8 @@ impl ReadQueues {
             return false;
         };
         let (number, is_strict) = (self.next_question(), self.strict);
-        // The response may also serve earlier requests, so allow a lease only if they all allow
-        // one.
+        // The response may also serve earlier requests, so let the leader use its lease only if all
+        // those requests allow a lease too.
         let lease = !is_strict && !self.questions.iter().any(|question| question.is_strict);
         let ask = Frame::ReadAsk { number, lease, term: group.term() };
         if !on.send_frame(leader, LinkKind::Control, &ask) {
@@ -261,7 +263,7 @@ impl ReadQueues {
     }
 }
 
-/// Sends `asker` its read index, which this node has committed.
+/// Sends the requesting member its read index, which this node has committed.
 fn answer(
     on: &ReplicaContext,
     ReceivedReadIndexRequest { node, number }: ReceivedReadIndexRequest,

@@ -38,8 +38,8 @@ use crate::write::placed::InterleavedReadView;
 
 /// The most reads in one worker thread job.
 const READS_MAX: usize = 32;
-/// Once a job's answers exceed this size, it answers only short reads, because all its answers stay
-/// in memory until it ends.
+/// Once a job's replies exceed this size, the job completes only its short reads, because all its
+/// replies stay in memory until the job ends.
 const RETURNED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A keyspace view that several reads use, one after the other.
@@ -71,7 +71,7 @@ struct ReadResult {
 /// The result of one job.
 pub(crate) struct ReadJobResult {
     reads: Vec<ReadResult>,
-    /// The view, if a read still needs it.
+    /// The keyspace view, if a read has to run again on it.
     view: Option<SharedKeyspaceView>,
     fetched: FetchedRecords,
 }
@@ -108,9 +108,9 @@ struct QueuedLongRead {
 
 #[derive(Default)]
 pub(crate) struct WorkerThreadReads {
-    /// Reads for the next job, and why the first was deferred.
+    /// The reads collected for the next worker thread job, and why they were deferred.
     gathered: Option<(Deferral, ReadBatch)>,
-    /// The jobs, by number.
+    /// The jobs that have been submitted to worker threads, by job number.
     running: BTreeMap<u64, RunningReadJob>,
     last_number: u64,
     queued: VecDeque<QueuedLongRead>,
@@ -134,7 +134,8 @@ impl WorkerThreadReads {
         cause: Deferral,
         scripts: Option<ReadScriptRunner>,
     ) {
-        // Restart the read's timeout: a wait for a long entry may have used up all of it.
+        // Restart the read's timeout, which may have run out while the read waited for a slow entry
+        // to be applied.
         let since = on.now();
         waiter.leave_for_lane();
         self.cold += u64::from(cause == Deferral::NotInMemory);
@@ -167,7 +168,8 @@ impl WorkerThreadReads {
         if planted::is(Planted::ViewTakenLate) {
             view = on.keyspace().freeze();
         }
-        // No key expires after the timestamp of the view, so the read never waits for a later one.
+        // Evaluate expiry at the view's own timestamp, so that the read never has to wait for an
+        // entry with a later timestamp.
         let now_ms = view.timestamp_ms();
         let batch = ReadBatch { parts: part, waiters: vec![waiter], since: on.now() };
         let view = Some(Arc::new(Mutex::new(view)));
@@ -244,8 +246,8 @@ impl WorkerThreadReads {
     /// On each tick: fails overdue reads, cancels abandoned jobs, and starts the next long read.
     pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
         let now = on.now();
-        // The short timeout sends the clients of a stalled disk to another node. While any read
-        // from disk completes, the other reads are only waiting for their turn.
+        // If the disk is stalled, use the short timeout so that clients move to another node. As
+        // long as some disk reads complete, the others are only queued and get the long timeout.
         let is_stalled = now.since(self.disk_progress_at) > on.settings.patience;
         let disk_timeout = if is_stalled { on.settings.patience } else { on.wait_max() };
         let is_late = |_: &u64, job: &mut RunningReadJob| {
@@ -255,7 +257,8 @@ impl WorkerThreadReads {
             job.cancel();
             on.answer_all(job.batch.waiters, &takes_too_long());
         }
-        // A read whose client has gone would occupy its worker thread, and keep its view.
+        // Cancel jobs whose clients have all disconnected: such a job would occupy a worker thread
+        // and keep its keyspace view in memory.
         for job in self.running.values().filter(|job| job.batch.is_abandoned()) {
             job.cancel();
         }
@@ -341,7 +344,8 @@ impl ReadQueues {
                 (None, None) => on.answer(read.waiter, Err(takes_too_long())),
             }
         }
-        // Drop this reference first: the last long read can end the view only as its sole owner.
+        // Drop this reference first: the last long read can release the keyspace view only if it is
+        // the view's sole owner.
         drop(view);
         self.deferred.start_long(on);
     }

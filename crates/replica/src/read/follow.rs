@@ -25,7 +25,7 @@ use crate::session::SharedSessionState;
 enum BlockingReadStage {
     Asking,
     Reading,
-    /// The last read found nothing, and waits for a change of its keys.
+    /// The last read found nothing, so the command waits for a change of its keys.
     Waiting,
 }
 
@@ -39,9 +39,9 @@ pub struct BlockingStreamRead {
     ahead: usize,
     /// The timer for the read's timeout, if it has one.
     alarm: Option<Sleep>,
-    /// The first read found nothing, so the client has blocked.
+    /// True once the first read has found nothing, so that the client is blocked.
     has_waited: bool,
-    /// The wait was cut short, and ends as if it had timed out.
+    /// True if the wait was ended early. The command then replies as if it had timed out.
     is_over: bool,
     /// The version of the permissions against which the read was checked.
     acl_version: AclVersion,
@@ -114,8 +114,8 @@ impl BlockingStreamRead {
                         // blocked.
                         cx.waker().wake_by_ref();
                     }
-                    // The key was a stream or missing when the wait began, and may be a stream
-                    // again later, so keep waiting.
+                    // Ignore a WRONGTYPE error and keep waiting: the key was a stream or missing
+                    // when the wait began, and may be a stream again later.
                     Ok(Reply::Error(error))
                         if self.has_waited && error.code == ErrorCode::WrongType =>
                     {
@@ -151,7 +151,7 @@ impl BlockingStreamRead {
         if pipeline.acl_version() != self.acl_version {
             return Err(Err(rights::changed()));
         }
-        // A change from now on must cause another read.
+        // Clear the wake-up flag before the read, so that any later key change causes another read.
         debug_assert_ne!(
             self.stage,
             BlockingReadStage::Reading,

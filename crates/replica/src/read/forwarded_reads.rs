@@ -67,7 +67,8 @@ struct ReadFromFollower {
 pub(crate) struct ForwardedReads {
     /// The unsent reads, keyed by the number of their session's queue and their position in it.
     waiting: BTreeMap<(u64, u64), ReadToForward>,
-    /// The highest queue number assigned so far. `next_queue` is served next, in round-robin order.
+    /// The highest number assigned to a session's queue so far. `next_queue` is the queue that is
+    /// served next, in round-robin order.
     queues: u64,
     next_queue: u64,
     sent: BTreeMap<u64, ReadSentToLeader>,

@@ -23,16 +23,18 @@ use crate::local::ReplicaContext;
 const SUBSCRIPTION_TIME: Duration = Duration::from_secs(60);
 /// The longest time that a stale read waits.
 const WAIT_MAX: Duration = Duration::from_millis(10);
-/// Each wait adds this multiple of its duration to a debt that decreases in real time. In the long
-/// run, reads therefore wait for at most a tenth of the time.
+/// To limit waiting, each wait adds this multiple of its duration to a time debt that decreases in
+/// real time. In the long run, stale reads therefore wait for at most a tenth of the time.
 const DEBT_FACTOR: u32 = 10;
-/// Reads do not wait while the debt exceeds this limit.
+/// Stale reads run without waiting for recent entries while the time debt from earlier waits
+/// exceeds this limit.
 const DEBT_MAX: Duration = Duration::from_secs(1);
 
 /// The wait of one batch of stale reads.
 struct WaitingStaleReadBatch {
     since: Mono,
-    /// The index to apply first. `None` until the leader has replied to a new subscription.
+    /// The index that must be applied before the reads run. `None` until the leader has replied to
+    /// a new subscription to its commits.
     target: Option<Index>,
     /// The number of queued reads when `target` was chosen.
     reads: usize,
@@ -59,7 +61,8 @@ impl StaleReadScheduler {
         self.has_new_read || self.subscribed_until.is_some()
     }
 
-    /// Renews the subscription, or lets it expire.
+    /// Renews this follower's subscription to commit notifications, or lets it expire if there were
+    /// no recent stale reads.
     pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
         if std::mem::take(&mut self.has_new_read) {
             self.subscribed_until = Some(on.now() + SUBSCRIPTION_TIME);
@@ -102,7 +105,8 @@ impl StaleReadScheduler {
         now.since(wait.since) < WAIT_MAX
     }
 
-    /// Ends the current wait, if there is one, and adds its duration to the debt.
+    /// Ends the current wait of stale reads, if there is one, and adds its duration to the time
+    /// debt that limits further waits.
     pub(super) fn end_wait(&mut self, on: &ReplicaContext) {
         if let Some(wait) = self.wait.take() {
             let waited = on.now().since(wait.since).min(WAIT_MAX);
@@ -115,7 +119,8 @@ impl StaleReadScheduler {
         let Some(wait) = &mut self.wait else { return false };
         let is_over = wait.timer.as_mut().poll(cx).is_ready();
         if is_over {
-            // Every replica has applied index 0, so the reads run even if the timer was early.
+            // Every replica has applied index 0, so this target makes the reads run even if the
+            // timer fired early.
             wait.target = Some(Index(0));
         }
         is_over

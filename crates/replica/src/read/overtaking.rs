@@ -80,8 +80,9 @@ impl UnappliedWriteKeys {
         loop {
             let Ok(next) = parts.next() else { return Ok(false) };
             let Some(part) = next else { return Ok(true) };
-            // Reads detect expired keys without housekeeping. However, a hash exists until
-            // housekeeping has removed its last field.
+            // Reads detect expired keys by themselves, so the cleanup of such keys changes no
+            // reply. However, a hash with expired fields exists until cleanup has removed its last
+            // field.
             if let Part::Housekeep(_) = part {
                 let hashes = state.hashes_with_expired_fields(self.timestamp_ms, HASHES_MAX)?;
                 if hashes.len() == HASHES_MAX {
@@ -97,7 +98,7 @@ impl UnappliedWriteKeys {
         }
     }
 
-    /// True if a read has the same answer before and after the entries.
+    /// True if the read `part` has the same reply before and after the unapplied entries.
     fn spares(&self, parts: &PartDecoder<'_>, part: &Part) -> bool {
         part.commands().iter().all(|command| {
             let (spec, args) = (command.spec, parts.args(command));
@@ -162,7 +163,8 @@ impl ReadQueues {
             let Some(next) = self.indexed.get_mut(at) else { break };
             if next.index <= set.through {
                 next.is_judged = true;
-                // A key that has expired by the timestamp of one of the entries must not be shown.
+                // Evaluate expiry at the highest timestamp of the unapplied entries, so that the
+                // read returns no key that has expired by then.
                 let (spared, now_ms) =
                     (take_spared(next, &set)?, next.now_ms.max(set.timestamp_ms));
                 self.indexed.retain(|one| !one.batch.waiters.is_empty());

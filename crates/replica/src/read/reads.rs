@@ -19,7 +19,7 @@ use crate::read::overtaking::UnappliedWriteKeysState;
 use crate::read::window::ReadRoundLimiter;
 use crate::session::{PipelinedWideReadCounter, ReplyHandle};
 
-/// A batch of reads, encoded like the parts of a log entry, with one waiter for each reply.
+/// A batch of reads, encoded like the requests in a log entry, with one reply handle for each read.
 #[derive(Debug, Default)]
 pub(crate) struct ReadBatch {
     pub(crate) parts: Vec<u8>,
@@ -109,7 +109,7 @@ pub(crate) struct ReadQueues {
     /// The reads that run at the end of this event loop iteration. They needed no heartbeat round
     /// when they arrived, and that stays true, because the state only gets newer.
     pub(crate) immediate: ReadBatch,
-    /// On a follower, briefly delays `immediate` until recent entries are applied.
+    /// On a follower, briefly delays the reads in `immediate` until recent entries are applied.
     pub(crate) freshness: StaleReadScheduler,
     /// The reads that run at the end of this event loop iteration if the leader's lease is valid
     /// then. Each arrived when all committed entries were applied. A lease that is valid later in
@@ -128,8 +128,8 @@ pub(crate) struct ReadQueues {
     pub(crate) deferred: WorkerThreadReads,
     pub(super) forwarded: ForwardedReads,
     pub(super) overtaking: UnappliedWriteKeysState,
-    /// The number of the latest request to the leader. Numbering starts at the process's epoch, so
-    /// that a response to a request from before a restart matches no current request.
+    /// The number of the latest request to the leader. Numbering starts at a random value in each
+    /// process, so that a response to a request from before a restart matches no current request.
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
     pub(crate) served: u64,
@@ -140,7 +140,8 @@ pub(crate) struct ReadQueues {
 }
 
 impl ReadQueues {
-    /// Takes the reads that accept a lease, with the term that the lease must have.
+    /// Takes the reads that may be served on the leader's lease, with the term in which they
+    /// arrived.
     pub(crate) fn take_leased(&mut self) -> Option<(Term, ReadBatch)> {
         if self.leased.is_empty() {
             return None;
@@ -157,7 +158,7 @@ impl ReadQueues {
         self.strict = strict;
     }
 
-    /// Removes and returns all reads in `gathering`.
+    /// Removes and returns the reads that have not requested a read index yet (`gathering`).
     pub(crate) fn take(&mut self) -> ReadBatch {
         let next = self.spare.pop().unwrap_or_default();
         std::mem::replace(&mut self.gathering, next)

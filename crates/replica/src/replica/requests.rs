@@ -45,7 +45,7 @@ impl Replica {
     }
 
     /// True while the log has a membership change that the member table does not show yet. Raft
-    /// considers a change complete at its commit, but applying it may wait behind a long entry.
+    /// considers a change complete at its commit, but applying it may wait behind a slow entry.
     pub fn is_changing_members(&self) -> bool {
         self.local.group.as_ref().is_some_and(Group::is_changing)
             || self
@@ -57,7 +57,8 @@ impl Replica {
     /// Proposes a membership change.
     ///
     /// # Errors
-    /// Nothing was appended.
+    /// The change was not appended, for example because this node is not the leader or another
+    /// change is in progress.
     pub fn change_members(
         &mut self,
         change: &ConfigurationChange,
@@ -72,7 +73,7 @@ impl Replica {
     /// Proposes the empty entry that confirms earlier member removals.
     ///
     /// # Errors
-    /// Nothing was appended.
+    /// The entry was not appended, for example because this node is not the leader.
     pub fn confirm_removals(&mut self) -> Result<(Index, Term), ProposeError> {
         let place = self.local.group.as_mut().ok_or(ProposeError::NotLeader)?.propose(Vec::new())?;
         self.local.leavers.asked_again = false;
@@ -97,7 +98,8 @@ impl Replica {
         self.local.ask_for_commits();
     }
 
-    /// In the root group: sets the members that no shard needs any more.
+    /// In the root group: sets the members that may be removed because no shard needs them any
+    /// more.
     pub fn release(&mut self, members: Vec<NodeId>) {
         self.local.leavers.released = members;
     }
@@ -122,7 +124,8 @@ impl Replica {
         self.local.group.iter_mut().for_each(|group| group.reported(from, last));
     }
 
-    /// Sets what gossip has reported: the smallest memory limit, and the members with full disks.
+    /// Records the smallest memory limit of all members, and the members whose disks are full, from
+    /// the members' health reports.
     pub fn set_cluster_limits(&mut self, memory_limit: u64, full_disks: BTreeSet<NodeId>) {
         self.local.take_smallest_limit(memory_limit);
         self.local.disk_share.full_members = full_disks;
@@ -150,8 +153,8 @@ impl Replica {
         self.local.availability.closed_to_clients = reason;
     }
 
-    /// Records that another member has rejected this node. Clients get `reason` while no leader is
-    /// known.
+    /// Records that another member has refused this node. While no leader is known, clients get
+    /// `reason` as their error.
     pub fn turned_away(&mut self, reason: String) {
         self.local.availability.turned_away = Some((reason, self.now()));
     }
@@ -168,24 +171,25 @@ impl Replica {
         self.tickets.session_left(&mut self.local, pipeline);
     }
 
-    /// Ends the blocking commands of `pipeline` as if they had timed out.
+    /// Ends the blocking commands of the session `pipeline` as if they had timed out.
     pub fn cut_short(&mut self, pipeline: &SharedSessionState) {
         self.tickets.cut_short(&mut self.local, pipeline);
     }
 
-    /// True if a leader may pop, or may have popped, an element for a blocked command of
-    /// `pipeline`.
+    /// True if a leader may pop, or may have popped, an element for a blocked command of the
+    /// session `pipeline`.
     pub fn may_be_served(&self, pipeline: &SharedSessionState) -> bool {
         self.tickets.may_be_served(pipeline)
     }
 
-    /// On a leader, asks `node` to register its blocked commands. Call this when its bulk link is
-    /// up.
+    /// On a leader, asks `node` to register its blocked commands. Call this when the bulk link to
+    /// `node` comes up.
     pub fn call_for_tickets(&mut self, node: NodeId) {
         self.tickets.call_for_tickets(&mut self.local, node);
     }
 
-    /// Continues the blocked commands that waited for an index. Call this after applying entries.
+    /// Continues the registrations and cancellations of blocked commands that waited for a log
+    /// index to be applied. Call this after applying entries.
     pub fn advance_tickets(&mut self, cx: &mut Context<'_>) -> bool {
         !self.tickets.clients.is_empty() && self.tickets.advance(&mut self.local, cx)
     }
@@ -205,7 +209,7 @@ impl Replica {
         (self.local.cluster, self.local.node) = (cluster, node);
     }
 
-    /// Creates the pipeline for one connection's requests, without counting it as a client.
+    /// Creates the session state for one connection's requests, without counting it as a client.
     pub fn open_session(&self) -> SharedSessionState {
         let owned = if self.keyspace().may_be_cold() {
             ReplyMemoryOwnership::All
@@ -215,7 +219,8 @@ impl Replica {
         SharedSessionState::weighing(self.settings.buffers.clone(), owned)
     }
 
-    /// As [`Replica::open_session`], for a client. [`Replica::session_left`] must follow.
+    /// Like [`Replica::open_session`], but counts the session as a client. The caller must call
+    /// [`Replica::session_left`] when the client disconnects.
     pub fn open_for_client(&mut self) -> SharedSessionState {
         self.clients += 1;
         let pipeline = self.open_session();
@@ -275,7 +280,7 @@ impl Replica {
         }
     }
 
-    /// With shards: sets the memory pressure on the nodes of the other members. It takes effect at
+    /// With shards: sets the memory usage of the other members' nodes. The usage takes effect at
     /// the next [`Replica::set_cluster_limits`].
     pub fn set_other_machines(&mut self, loads: impl Iterator<Item = NodeMemoryUsage>) {
         if let Some(share) = &mut self.local.memory_share {
@@ -283,8 +288,8 @@ impl Replica {
         }
     }
 
-    /// Records that the wall clock, which shows `wall_ms` at `now`, is right according to
-    /// `witness`.
+    /// Records that this node's wall clock, which shows `wall_ms` at `now`, appears to be correct.
+    /// `witness` says whether other nodes' clocks confirm that.
     pub fn found_near(&mut self, wall_ms: u64, now: Mono, witness: PeerClockAgreement) {
         self.local.timestamp.found_near(wall_ms, now, witness);
     }
@@ -359,13 +364,14 @@ impl Replica {
         self.durability.is_flushed(index) || self.keyspace().engine().stats().disk_full
     }
 
-    /// Records data corruption that a backup has found. The node stops once a majority can do
-    /// without it.
+    /// Records data corruption that a backup has found. The node stops once all other voters are
+    /// reachable.
     pub fn found_damage(&mut self, what: String) {
         self.scrub.found_damage(&self.local, what);
     }
 
-    /// Sends the content hash of the last scrub to the other members, while that result is recent.
+    /// Sends the hash of all records from the last daily data check (scrub) to the other members,
+    /// while that result is recent.
     pub fn tell_finding(&self) {
         self.scrub.tell_finding(self);
     }
@@ -376,8 +382,8 @@ impl Replica {
         Rc::clone(&self.users.roster)
     }
 
-    /// Publishes applied user changes to the connections, and then replies to the commands that
-    /// waited for the publication.
+    /// Publishes applied ACL changes to the connections, and then replies to the ACL commands whose
+    /// changes the other members have confirmed.
     pub fn advance_users(&mut self) -> bool {
         self.users.advance(&mut self.local)
     }

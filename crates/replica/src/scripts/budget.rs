@@ -15,14 +15,15 @@ pub(crate) const CALL_RECORDS: u64 = 8;
 
 /// The work limit for one script, in records.
 const SCRIPT_RECORDS_MAX: u64 = 16 * 1024;
-/// No further script is added to an entry once its scripts have done this much work.
+/// The leader adds no further script to an entry once its scripts have done this much work, in
+/// records.
 pub(crate) const ENTRY_RECORDS: u64 = 128 * 1024;
 /// The work limit for all scripts of an entry, or all read-only scripts of an event loop iteration.
 pub(crate) const RECORDS_MAX: u64 = 2 * ENTRY_RECORDS;
 
-/// A time limit, for work that is slower than its count of records suggests. It is far below the
-/// election timeout. A shorter limit would move scripts to a worker thread only because the event
-/// loop had to wait for a CPU.
+/// The time limit for scripts on the event loop, in case they are slower than their counted work
+/// suggests. It is far below the election timeout. A shorter limit would move scripts to a worker
+/// thread only because the event loop had to wait for a CPU.
 pub(crate) const TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The budget of one script on the event loop.

@@ -1,5 +1,5 @@
-//! Looks up and runs the Lua code that a command refers to, both for trial executions on the leader
-//! and for read-only scripts.
+//! Looks up and runs the Lua code that a command refers to, both for scripts that the leader
+//! executes before logging their writes and for read-only scripts.
 
 use bytes::Bytes;
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply, Spec, functions};
@@ -20,7 +20,8 @@ pub(crate) enum LuaCodeRef<'a> {
 }
 
 impl<'a> LuaCodeRef<'a> {
-    /// `None` for a command that calls neither a script nor a function.
+    /// Returns the code that a command refers to, or `None` if it calls neither a script nor a
+    /// function.
     pub(crate) fn of(spec: &Spec, args: Args<'a>) -> Option<Self> {
         match spec.id {
             Id::Eval | Id::EvalRo => Some(Self::Text(args.at(1))),

@@ -26,7 +26,8 @@ pub(crate) struct ScriptContext {
     pub(crate) time_us: u64,
     pub(crate) may_write: bool,
     /// The reason to reject writes that may add data. As in Redis, the script's first write clears
-    /// it: a script must not be stopped between popping a job and pushing the job elsewhere.
+    /// the reason: a script must not be stopped between popping a job and pushing the job
+    /// elsewhere.
     pub(crate) full: Option<&'static str>,
     /// The cluster's format.
     pub(crate) format: u64,
@@ -40,7 +41,8 @@ pub(crate) struct ScriptContext {
 pub(crate) enum RedisCallDisposition {
     /// The call is complete, and this is its reply.
     Answered(Reply),
-    /// The script has left its namespace. The request ends with this error and has no effect.
+    /// The call accesses a key outside the script's namespace. The whole request fails with this
+    /// error and has no effect.
     Aborted(Reply),
     /// The keyspace must execute this command.
     Command(&'static Spec),
@@ -123,7 +125,8 @@ impl ScriptContext {
         }
     }
 
-    /// Returns how to handle a call that is outside the script's scope.
+    /// Returns how to handle a call that accesses keys outside the script's slots or namespace, or
+    /// `None` if the call is allowed.
     #[inline(never)]
     fn check_scope(&self, spec: &Spec, words: &[Bytes]) -> Option<RedisCallDisposition> {
         let (scope, namespaces) = self.scope.as_ref()?;

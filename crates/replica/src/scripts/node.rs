@@ -68,8 +68,9 @@ pub(crate) struct ScriptNodeInfo {
     used_bytes: u64,
     max_bytes: u64,
     policy: quorate_api::EvictionPolicy,
-    /// The command calls of the current trial execution or read. They are added to the shared
-    /// counts only when the run ends, so that a restarted run is not counted twice.
+    /// The commands that scripts have called in the current execution of an entry or read. They are
+    /// added to the shared counts only when the execution ends, so that a restarted one is not
+    /// counted twice.
     calls: RefCell<Vec<ScriptCalls>>,
     /// During the cross-slot check of a script in an unsharded cluster: the scope that the script
     /// would have with shards. `None` once the script has accessed a key outside that scope.
@@ -79,7 +80,8 @@ pub(crate) struct ScriptNodeInfo {
     /// The scripts that a sharded cluster would reject, each with the number of runs that its
     /// sample represents. Like `calls`, they are published when the run ends.
     refused: RefCell<Vec<(ObservedCrossSlotCommand, u64)>>,
-    /// The name and keys of the running script, if traffic was being watched at its start.
+    /// The name and keys of the running script, if command traffic was being monitored when it
+    /// started.
     tapped: RefCell<Option<Box<(String, ScriptRun)>>>,
     pub(crate) shared: SharedScriptState,
 }
@@ -103,7 +105,7 @@ impl ScriptNodeInfo {
         }
     }
 
-    /// A node that describes itself as a follower without data.
+    /// Returns node information for a follower without data.
     pub(crate) fn new(listeners: &dyn SubscriberCounts, shared: SharedScriptState) -> Self {
         Self {
             inquirer: listeners.frozen(),
@@ -121,7 +123,8 @@ impl ScriptNodeInfo {
         }
     }
 
-    /// Must precede every script, so that its calls can be reported to the [`Tap`].
+    /// Call this before every script, so that the script's calls can be reported to the traffic
+    /// monitor ([`Tap`]).
     #[inline]
     pub(crate) fn begin_script(&self, db: u8, spec: &Spec, args: Args<'_>) {
         let describe = || Box::new((name_of_script(spec, args), ScriptRun::of(db, spec, args)));
@@ -152,8 +155,8 @@ impl ScriptNodeInfo {
         Some(count)
     }
 
-    /// Reports a script's call of a data command to the tap, and checks the call for cross-slot
-    /// keys.
+    /// Reports a script's call of a data command to the traffic monitor, and checks the call for
+    /// cross-slot keys.
     #[inline]
     pub(crate) fn judge_call(&self, db: u8, spec: &'static Spec, words: &[Bytes]) {
         if self.shared.tap.is_active() {
@@ -242,8 +245,8 @@ impl ScriptNodeInfo {
         }
     }
 
-    /// Ends the current trial execution or read. Publishes its statistics only if `has_result` is
-    /// true.
+    /// Ends the current execution of an entry's or a read's scripts. Adds its statistics to the
+    /// shared counts only if `has_result` is true.
     pub(crate) fn end_run(&self, has_result: bool) {
         for (kind, count) in self.refused.take().into_iter().filter(|_| has_result) {
             self.shared.cross_slots.add_to_count(count);

@@ -32,7 +32,7 @@ pub(crate) struct ScriptReadView<'a> {
     pub(crate) on_loop: Option<(&'a Keyspace, (&'a dyn Clock, Mono))>,
 }
 
-/// Everything that the scripts of one read need besides the state. It can be sent to a worker
+/// Everything that the scripts of one read need besides the keyspace. It can be sent to a worker
 /// thread.
 pub(crate) struct ReadScriptRunner {
     node: ScriptNodeInfo,
@@ -72,8 +72,8 @@ impl ScriptRuntime {
         }
     }
 
-    /// Executes a read with scripts on the event loop. Defers the read if the scripts that have run
-    /// there from `since` on have used up the budget.
+    /// Executes a read with scripts on the event loop. Defers the read to a worker thread if the
+    /// scripts that have run on the event loop from `since` on have used up the budget.
     pub(crate) fn read(
         &mut self,
         on: &ReplicaContext,
@@ -163,7 +163,8 @@ struct ReadScriptHost<'a> {
     budget: Option<(&'a Keyspace, ScriptBudget<'a>)>,
     killed: Option<&'a AtomicBool>,
     seed: u64,
-    /// The outcome of the read, if it is not the script's reply.
+    /// The outcome of the read if a command call has halted the script, for example to defer the
+    /// read.
     why: Option<Result<Read, EngineError>>,
 }
 

@@ -11,8 +11,9 @@
 //! member that is slower than the writes: once a bulk load ends, the retained log is all that the
 //! member needs.
 //!
-//! The log is also retained for an unreachable member while job queues are in use. The member's
-//! clients may be waiting for elements that are already popped, and a snapshot has no replies.
+//! The log is also retained for an unreachable member while blocking pops are in use. The member's
+//! clients may be waiting for elements that are already popped. The member gets those replies only
+//! by applying the entries, not from a snapshot.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,8 +33,8 @@ use crate::local::ReplicaContext;
 const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// The minimum interval over which a member's replication rate is compared with the write rate.
 const COMPARED_OVER: Duration = Duration::from_secs(10);
-/// A member is too slow when it has fallen this much further behind. A smaller difference may just
-/// be data in transit.
+/// A member counts as too slow once its replication lag has grown by this many bytes. A smaller
+/// difference may just be data in transit.
 const LOST_BYTES_MIN: u64 = 4 * 1024 * 1024;
 /// The leader repeats its report on lagging members every `TOLD_EVERY`. A report expires after
 /// `BELIEVED_FOR`.
@@ -59,8 +60,8 @@ struct MemberProgress {
     moved_at: Mono,
     /// When the member last responded without having stalled, or when this node became its leader.
     present_at: Mono,
-    /// True if the member has begun to catch up. The log is then retained even while it is
-    /// unreachable.
+    /// True while the member is behind but making progress. The leader then retains the log for the
+    /// member even while the member is unreachable.
     is_catching_up: bool,
     /// True if the log should be retained for the member, as far as there is space.
     is_awaited: bool,
@@ -76,9 +77,9 @@ pub(crate) struct CatchUpTracker {
     findings: Option<(String, Mono)>,
     /// The members named in the last report. A warning is logged only for a newly named member.
     named: Vec<NodeId>,
-    /// The number of results of blocking commands on the last tick.
+    /// The state machine's count of results of blocking commands, as of the last tick.
     blocking_results: u64,
-    /// When `blocking_results` last changed.
+    /// When a blocking command last got a result, that is, when `blocking_results` last changed.
     popped_at: Option<Mono>,
 }
 
@@ -96,7 +97,8 @@ impl CatchUpTracker {
         }
     }
 
-    /// On each tick: decides how much of the log is kept.
+    /// On each tick: decides how much of the log is retained for lagging members, and on the leader
+    /// reports the members that can't catch up.
     pub(crate) fn on_tick(
         &mut self,
         on: &mut ReplicaContext,

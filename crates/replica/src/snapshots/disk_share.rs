@@ -96,8 +96,9 @@ impl StateDiskRequirements {
     }
 }
 
-/// Some file systems free a removed file only at their next commit. So the largest measurement of
-/// the available space remains valid for between one and two times this duration.
+/// Some file systems free a removed file only at their next commit, so a measurement of the
+/// available space can be too low. The largest measurement is therefore used for between one and
+/// two times this duration.
 const FREED_WITHIN: Duration = Duration::from_secs(20);
 
 /// A measurement of the disk space for the log and the snapshots.
@@ -154,16 +155,16 @@ pub(crate) struct DiskSpaceAllocator {
     division: Option<LogSpaceBudget>,
     /// The total bytes of applied entries when `division` was computed.
     divided_at_bytes: u64,
-    /// Since when the files of a disk engine, including dead data, have been too large for the
-    /// volume.
+    /// Since when the files of a disk engine, including deleted data that is not reclaimed yet,
+    /// have been too large for the volume.
     spares_since: Option<Mono>,
     is_sparing: bool,
     /// Since when the log has been full with no snapshot in progress that would allow compaction.
     pub(super) uncut_since: Option<Mono>,
     pub(super) is_stuck: bool,
-    /// When a snapshot that frees little space was last forced so that the log could be compacted.
+    /// When this node last forced a snapshot that frees little space, only to compact the log.
     pub(super) forced_at: Option<Mono>,
-    /// When the leader's snapshot was last refused because there was no space for it.
+    /// When this node last refused the leader's snapshot because it had no disk space for it.
     pub(super) no_space_at: Option<Mono>,
     /// Lagging members need the entries after this index: see [`super::catching_up`].
     pub(super) kept_after: Option<Index>,
@@ -205,7 +206,8 @@ impl DiskSpaceAllocator {
         self.is_stuck || (self.takes_too_much() && !self.is_sparing)
     }
 
-    /// True when the state takes too much space, perhaps because of dead data.
+    /// True when the state leaves too little disk space for the log, perhaps only because of
+    /// deleted data that is not reclaimed yet.
     pub(crate) fn takes_too_much(&self) -> bool {
         self.division.is_some_and(|division| division.is_short)
     }
@@ -215,7 +217,8 @@ impl DiskSpaceAllocator {
         self.is_sparing
     }
 
-    /// True when so many bytes of entries were applied that the division must be recomputed.
+    /// True when so many bytes of entries were applied that the division of disk space between the
+    /// state and the log must be recomputed.
     pub(crate) fn is_outdated(&self, entry_bytes: u64) -> bool {
         entry_bytes.abs_diff(self.divided_at_bytes) >= DIVIDED_EVERY_BYTES
     }
@@ -241,7 +244,8 @@ impl ReplicaContext {
         &mut self,
         state: impl FnOnce(&EngineStats, u64, u64) -> StateDiskRequirements,
     ) {
-        // A shard's part of the volume grows with its data, which may double between measurements.
+        // Update this shard's share of the volume now: the share grows with the shard's data, which
+        // may double between two measurements of the volume.
         if let Some(part) = self.memory_share.as_ref().and_then(ReplicaMemoryBudget::volume) {
             self.disk_share.note(part, 0, self.now());
         }
@@ -295,7 +299,7 @@ impl ReplicaContext {
         !self.machine.has_space() && self.keyspace().engine().stats().disk_full
     }
 
-    /// True when the remaining space should be kept for deletions.
+    /// True when the remaining disk space should be reserved for writes that delete data.
     pub fn is_short_of_space(&self) -> bool {
         self.disk_share.is_short() || self.group.as_ref().is_some_and(Group::is_short)
     }
@@ -363,7 +367,8 @@ impl ReplicaContext {
         let usual = group.cut_before(index, self.settings.entries_kept, bytes_kept);
         let cut = kept.fold(usual, Index::min);
         self.disk_share.is_cut_short = cut < usual;
-        // Each compaction costs a sync, and removes only whole segments.
+        // While entries are retained for a member or the archive, skip a compaction that frees less
+        // than a segment: each compaction costs a sync, and removes only whole segments.
         let freed = group.log_bytes_since(Index(0)).saturating_sub(group.log_bytes_since(cut));
         if cut < usual && freed < self.log.borrow().usual_bytes() {
             return Ok(());
@@ -377,8 +382,8 @@ impl ReplicaContext {
         Some(SnapshotMetadata { index, term: self.group()?.term_at(index)?, configuration })
     }
 
-    /// Tells Raft of a state that can be sent to members. Returns false if Raft already knows a
-    /// state that is at least as new.
+    /// Tells Raft that a snapshot at `mark` can be sent to members. Returns false if Raft already
+    /// knows a snapshot that is at least as new.
     pub(super) fn offer_to_members(&mut self, mark: &SnapshotMetadata) -> bool {
         let is_older = |group: &&mut Group| group.snapshot().is_none_or(|it| it.index < mark.index);
         self.group

@@ -58,7 +58,8 @@ pub(super) fn check(store: &SnapshotStore, index: Index) -> Result<(), SnapshotE
         while reader.next_chunk()?.is_some() {}
         Ok(())
     };
-    // A newer snapshot removes this file, even during the read, so an error then means no damage.
+    // Ignore an error if a newer snapshot exists: writing that snapshot removes this file, even
+    // during the read.
     read().or_else(|error| if store.newest()? > Some(index) { Ok(()) } else { Err(error) })
 }
 
@@ -119,7 +120,7 @@ impl SnapshotLoader {
     /// Returns the loaded state. Call this after all chunks of `reader` have been fed.
     ///
     /// # Errors
-    /// As [`SnapshotLoader::feed`].
+    /// The snapshot is damaged or the engine failed, as in [`SnapshotLoader::feed`].
     pub fn finish(self, reader: &SnapshotReader) -> Result<RestoredState, SnapshotError> {
         let (mark, Self { file, restore }) = (reader.mark().clone(), self);
         let keyspace = restore.finish().and_then(|keyspace| Ok(misread(keyspace, mark.index)?));
@@ -138,7 +139,8 @@ fn malformed(file: String, error: RestoreError) -> SnapshotError {
     match error {
         RestoreError::Malformed(what) => SnapshotError::Damage { file, offset: 0, what },
         RestoreError::Engine(error) => {
-            // The caller needs to know whether the disk is full.
+            // Preserve the I/O error kind, because the caller needs to know whether the disk is
+            // full.
             let kind = match &error {
                 EngineError::Io(source) => source.kind(),
                 EngineError::Damage(_) | EngineError::Deferred(_) => std::io::ErrorKind::Other,
@@ -148,8 +150,8 @@ fn malformed(file: String, error: RestoreError) -> SnapshotError {
     }
 }
 
-/// Encodes the log index and term of `mark` as the note that an engine stores with a complete
-/// state.
+/// Encodes the log index and term of `mark` as the metadata (*note*) that an engine stores with a
+/// complete state.
 pub fn note_of(mark: &SnapshotMetadata) -> Vec<u8> {
     let mut note = Vec::new();
     put_varint(&mut note, mark.index.0);
@@ -157,7 +159,7 @@ pub fn note_of(mark: &SnapshotMetadata) -> Vec<u8> {
     note
 }
 
-/// Decodes the log index and term from a note that [`note_of`] has encoded.
+/// Decodes the log index and term from the engine metadata that [`note_of`] has encoded.
 pub fn place_of(note: &[u8]) -> Result<(Index, Term), DecodeError> {
     let mut reader = WireReader::new(Bytes::copy_from_slice(note));
     let place = (Index(reader.varint()?), Term(reader.varint()?));

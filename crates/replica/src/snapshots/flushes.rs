@@ -68,7 +68,8 @@ impl EngineFlushScheduler {
         on.cut_what_is_kept(self.durable)?;
         let (now, full) = (on.now(), on.keyspace().engine().stats().disk_full);
         let Some(group) = &mut on.group else { return Ok(()) };
-        // Entries that the running flush covers are no reason for another flush.
+        // Count only the log after the last requested flush, because that flush covers the earlier
+        // entries.
         let log_bytes = group.log_bytes_since(self.durable.max(self.checkpoint));
         let pauses = !is_busy && full && now < self.retry_at;
         // The follower is sent a view of the current state, so no flush is needed first.

@@ -23,7 +23,8 @@ const WORTH_PART: u64 = 16;
 /// syncs.
 const CUT_WITHIN: Duration = Duration::from_millis(500);
 
-/// The shortest pause between forced snapshots, which free little space.
+/// The shortest pause between snapshots that free little space and are made only so that a full log
+/// can be compacted.
 const FORCED_EVERY: Duration = Duration::from_secs(10);
 
 /// The last attempt to make a snapshot, if it has failed.
@@ -36,7 +37,8 @@ struct FailedSnapshot {
 
 pub(crate) struct SnapshotFileMaker {
     pub(super) store: SnapshotStore,
-    /// The size of the state that is being written to a snapshot, or `None` if none is.
+    /// The size of the state that is being written to a snapshot, or `None` if no snapshot is in
+    /// progress.
     making: Option<u64>,
     pace: EarlySnapshotPacer,
     failed: Option<FailedSnapshot>,
@@ -51,7 +53,7 @@ pub(crate) struct SnapshotFileMaker {
 }
 
 impl SnapshotFileMaker {
-    /// `bytes` is the size of the newest snapshot file in `store`.
+    /// Creates the snapshot maker. `bytes` is the size of the newest snapshot file in `store`.
     pub(super) fn new(store: SnapshotStore, bytes: u64) -> Self {
         let (making, pace, failed, checked_at, damaged, made, replay) = Default::default();
         Self { store, making, pace, failed, checked_at, damaged, bytes, made, replay }
@@ -74,14 +76,15 @@ impl SnapshotFileMaker {
         let wanted = group.take_snapshot_wanted();
         let since = group.snapshot().map_or(Index(0), |mark| mark.index);
         let log_bytes = group.log_bytes_since(since);
-        // During replay at startup, the log is always larger than the state, so back-to-back
-        // snapshots would slow down the startup.
+        // Make no snapshot for log growth until the replay at startup has finished. The log is then
+        // always larger than the state, so back-to-back snapshots would slow down the startup.
         let is_replayed = on.machine.applied() >= group.committed_at_start();
         on.cut_what_is_kept(since)?;
         let stats = on.keyspace().engine().stats();
         let state_bytes = stats.payload_bytes;
         let usual_bytes = on.settings.snapshot_log_bytes;
-        // Leave space for entries that are written while a snapshot is made.
+        // A snapshot is also due at half of the log's disk space, which leaves space for the
+        // entries that are written while the snapshot is made.
         let has_grown = log_bytes.max(self.replay.bytes()) > usual_bytes.max(state_bytes)
             || self.pace.is_due(now, LogAndStateSizes { log_bytes, state_bytes, usual_bytes })
             || (log_bytes > on.disk_share.log_bytes() / 2 && !on.disk_share.is_short());
@@ -91,7 +94,8 @@ impl SnapshotFileMaker {
         let pause = if lacks_space { 12 * RETRY } else { RETRY };
         let failed = self.failed.as_ref();
         let recently = failed.is_some_and(|failed| now.since(failed.at) < pause);
-        // If the state has shrunk, retry at once: otherwise new writes take the freed space.
+        // If the state has shrunk since a snapshot failed, retry at once: otherwise new writes take
+        // the freed space.
         let may_fit = failed.is_some_and(|failed| state_bytes < failed.state_bytes / 4 * 3);
         let is_due = wanted
             || (has_grown && is_replayed)
@@ -233,8 +237,8 @@ impl SnapshotFileMaker {
         let (now, disk_share) = (on.now(), &mut on.disk_share);
         let is_uncut = self.making.is_none() && on.log.borrow().is_limited();
         disk_share.uncut_since = is_uncut.then(|| disk_share.uncut_since.unwrap_or(now));
-        // A log that was just compacted will have space in a moment, so writes wait and do not
-        // fail.
+        // Count the log as stuck only after a delay: a log that was just compacted will have space
+        // in a moment, so writes should wait instead of failing.
         disk_share.is_stuck =
             disk_share.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_env::Mono;
 
-/// The log counts as growing slowly if it grows by at most [`CALM_BYTES`] in this time.
+/// The log counts as growing slowly if it grows by at most [`CALM_BYTES`] within this interval.
 const WINDOW: Duration = Duration::from_millis(250);
 const CALM_BYTES: u64 = 1024 * 1024;
 /// Early snapshots may take at most the elapsed time divided by this.

@@ -35,7 +35,8 @@ pub(super) fn overlay(new: &Keyspace, old: &Keyspace) -> Result<Keyspace, Engine
     keyspace_of(records_of(&[old, new])?, new.applied())
 }
 
-/// Gives the state the wrong index, or clears the revisions of its keys.
+/// If the matching deliberate bug is enabled, gives the loaded state the wrong index, or clears the
+/// revisions of its keys.
 pub(super) fn misread(read: Keyspace, index: Index) -> Result<Keyspace, EngineError> {
     if planted::is(Planted::SnapshotWithoutIndex) {
         let mut records = records_of(&[&read])?;

@@ -27,8 +27,8 @@ use crate::memory_share::ReplicaMemoryBudget;
 use crate::snapshots::receiving::landing::ReceiveError;
 use crate::snapshots::{PersistenceMode, REPORTS_FORMAT};
 
-/// A transfer is abandoned after this long without a piece. Its sender has a shorter timeout, so it
-/// has given up by then.
+/// The receiver abandons a transfer after this long without a piece. The sender has a shorter
+/// timeout, so the sender has given up by then.
 const ABANDONED_AFTER: Duration = Duration::from_secs(90);
 /// How often the receiver tells the sender that it is still processing a long transfer.
 const REPORTED_EVERY: Duration = Duration::from_secs(10);
@@ -37,7 +37,8 @@ const NO_SPACE: &str = "it does not fit on the disk together with this node's ow
     data, enlarge the volume, or replace this member by an empty one";
 
 fn lock(receiver: &Mutex<Receiver<SnapshotSink>>) -> MutexGuard<'_, Receiver<SnapshotSink>> {
-    // The worker thread runs one job at a time, and a panic in a job stops the process.
+    // Ignore lock poisoning: the worker thread runs one job at a time, and a panic in a job stops
+    // the process.
     receiver.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -52,7 +53,7 @@ struct LastTransferResponse {
     end: Index,
 }
 
-/// The transfer to which the most recent piece belongs.
+/// The snapshot transfer to which the most recently received piece belongs.
 struct IncomingTransfer {
     from: NodeId,
     transfer: u64,
@@ -127,7 +128,8 @@ impl SnapshotReceiver {
 
     /// Responds to the sender's request for the number of bytes of `transfer` that have arrived.
     pub(crate) fn asked(&self, on: &ReplicaContext, from: NodeId, transfer: u64) {
-        // Pieces are still queued for the worker thread. The sender will repeat its request.
+        // Do not respond while pieces are still queued for the worker thread. The sender will
+        // repeat its request.
         if Arc::strong_count(&self.receiver) > 1 {
             return;
         }
@@ -178,7 +180,8 @@ impl SnapshotReceiver {
     /// Marks the last response to `node` as possibly lost, so that the next tick resends it.
     pub(crate) fn doubt_answer(&mut self, on: &ReplicaContext, node: NodeId) {
         let end = log_end(on);
-        // A leader that sends later entries has received the answer.
+        // If the log has grown since the response, the leader has received it and needs no
+        // repetition.
         let open = |answer: &&mut LastTransferResponse| answer.to == node && answer.end >= end;
         if let Some(answer) = self.answer.as_mut().filter(open) {
             answer.is_lost = true;
@@ -289,8 +292,9 @@ fn memory_max_beside(others: u64, limit: u64, own: u64) -> u64 {
     memory_max_at(limit).saturating_sub(others).max(memory_max_at(own))
 }
 
-/// Version 0.3 does not round the sizes of values up, so a state that fits the limit there may take
-/// a quarter more memory here.
+/// Returns the most memory that a received state may use under `limit`: the limit and its reserve,
+/// a quarter more, and one value. Version 0.3 does not round the sizes of values up, so a state
+/// that fits the limit there may take a quarter more memory here.
 fn memory_max_at(limit: u64) -> u64 {
     let written = limit.saturating_add(reserve(limit));
     written.saturating_add(written / 4).saturating_add(VALUE_BYTES_MAX as u64)

@@ -49,7 +49,7 @@ struct OutgoingTransfer {
     /// The offset that the receiver reported at the last resume.
     resumed_from: u64,
     progressed_at: Mono,
-    /// The reason that the receiver has reported ahead of refusing the snapshot.
+    /// The reason for a refusal, which the receiver reports before its final response.
     refusal: Option<String>,
 }
 
@@ -82,7 +82,7 @@ impl OutgoingTransfer {
 /// The failed transfers to a member since it last received a snapshot or caught up.
 #[derive(Default)]
 pub(super) struct TransferFailures {
-    /// The reason to show to operators. `None` after a single broken transfer, which needs no
+    /// The reason to show to operators. `None` after a single interrupted transfer, which needs no
     /// action.
     pub(super) why: Option<String>,
     /// How many transfers were interrupted, or rejected by the member.
@@ -116,13 +116,15 @@ impl SnapshotSender {
         self.sending.iter().any(|sending| sending.to == node)
     }
 
-    /// Returns the bytes sent to `node` so far, or `None` unless more pieces remain to be read.
+    /// Returns the snapshot bytes read so far for the transfer to `node`. Returns `None` if there
+    /// is no such transfer, or if all its pieces have been read.
     pub(super) fn sent_bytes(&self, node: NodeId) -> Option<u64> {
         let sending = self.sending.iter().find(|it| it.to == node && !it.is_all_read)?;
         Some(sending.window.end())
     }
 
-    /// Ends the transfer to `to`, if there is one. The next one begins after a pause.
+    /// Aborts the transfer to `to`, if there is one, and records `why`. The next transfer begins
+    /// after a pause.
     pub(super) fn give_up(&mut self, on: &ReplicaContext, to: NodeId, why: String) {
         if self.is_sending_to(to) {
             tracing::warn!(member = on.name_of(to), to = to.0, why, "a snapshot is given up");
@@ -171,7 +173,8 @@ impl SnapshotSender {
             return;
         }
         if is_doubted {
-            // A state that may be wrong must not spread, or it could outvote the right one.
+            // Send no state that may be wrong: its copies could form a majority against the correct
+            // state.
             let why = "the leader refuses to send a snapshot, because its own state differs from \
                 another member's. Check the leader's log output";
             return self.give_up(on, to, why.to_owned());
@@ -260,7 +263,8 @@ impl SnapshotSender {
             Ok(None) => sending.is_all_read = true,
             Ok(Some(piece)) => sending.window.push(piece),
             Err(error) => {
-                // Without a pause, the pieces up to here would be sent again and again.
+                // `give_up` pauses before the next transfer. Otherwise the pieces before the
+                // unreadable one would be sent again and again.
                 let why = format!(
                     "the leader's snapshot can't be read ({error}). Check the leader's disk"
                 );

@@ -79,7 +79,8 @@ impl StreamingSnapshotEncoder {
             }
         }
         let rest = self.pending.get(self.taken..).unwrap_or_default();
-        // Copied, because the sender keeps many pieces, and each would keep a large value alive.
+        // Copy the piece: the sender keeps many pieces, and a shared slice would keep a large
+        // buffer alive.
         let Some(bytes) = rest.chunks(PIECE_BYTES).next().map(Bytes::copy_from_slice) else {
             return Ok(None);
         };

@@ -1,5 +1,6 @@
-//! Keeps the most recent pieces of a transfer, so that they can be sent again. A broken link loses
-//! the pieces in transit, and a view can't be read again from the middle.
+//! Keeps the most recent pieces of a snapshot transfer, so that they can be sent again. A broken
+//! link loses the pieces in transit, and a snapshot that is streamed from a keyspace view can't be
+//! read again from the middle.
 
 use std::collections::VecDeque;
 

@@ -22,7 +22,7 @@ const ONE_BYTES_MAX: usize = 4 * 1024 * 1024;
 const CLIENT_BYTES: usize = 512;
 /// The leader's memory overhead for each awaited key, excluding the key's name.
 const KEY_BYTES: usize = 256;
-/// The pause before this node asks the leader again to start the registration of its tickets.
+/// The pause before this node asks the leader again to start registering its blocked commands.
 const ASK_PAUSE: Duration = Duration::from_millis(200);
 
 /// The memory of a blocked client, from the bytes and keys of its command.
@@ -30,19 +30,21 @@ fn weight(bytes: usize, keys: usize) -> usize {
     bytes + CLIENT_BYTES + keys * KEY_BYTES
 }
 
-/// The progress of registering this node's tickets with a leader.
+/// The progress of registering this node's blocked commands with a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum LeaderRegistrationState {
-    /// No leader has the tickets, as far as this node knows.
+    /// No leader has this node's blocked commands, as far as this node knows.
     #[default]
     Away,
-    /// This leader has requested the tickets. This node registers them once it has applied `index`.
+    /// This leader has asked for the blocked commands. This node registers them once it has applied
+    /// `index`.
     Called { leader: NodeId, epoch: BlockedClientRegistrationEpoch, index: Index },
-    /// The tickets are registered with this leader, and each new ticket is sent to it immediately.
+    /// The blocked commands are registered with this leader, and each new one is sent to it
+    /// immediately.
     With { leader: NodeId, epoch: BlockedClientRegistrationEpoch },
 }
 
-/// Why a client no longer waits.
+/// Why a blocked client's wait ends without an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UnblockReason {
     TimeOut,
@@ -69,20 +71,22 @@ pub(super) enum UnblockReason {
 /// | not `Unregistered` | a snapshot skips entries, or the node stops | outcome unknown |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BlockedClientState {
-    /// No leader has the ticket, so nothing can be popped for the command.
+    /// The command is not registered with any leader, so nothing can be popped for it.
     Unregistered,
-    /// A leader has the ticket, and may attempt the command.
+    /// The command is registered with a leader, which may retry it and pop an element for it.
     Registered,
-    /// The wait has ended, but an attempt may be in progress.
+    /// The wait has ended, but the leader's retry of the command may still be in progress.
     Withdrawing {
         how: UnblockReason,
         since: Mono,
-        /// The index after which no attempt follows, once the leader has reported that index.
+        /// The log index after which the leader will not retry the command, once the leader has
+        /// reported that index.
         last_attempt: Option<Index>,
     },
 }
 
-/// A leader's probe that this member has passed on to the router of the client's node.
+/// A leader's check whether a blocked client is connected, which this member has passed on to the
+/// router on the client's node.
 #[derive(Debug)]
 pub(super) struct RelayedLivenessProbe {
     pub(super) leader: NodeId,
@@ -112,21 +116,21 @@ pub(super) struct BlockedRequest<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct BlockedClients {
     all: BTreeMap<u64, BlockedClient>,
-    /// The deadline of each wait, with its ticket.
+    /// The timeout of each blocked command, with the command's ID (ticket).
     deadlines: BTreeSet<(Mono, u64)>,
-    /// The tickets in the state `Withdrawing`.
+    /// The IDs of the blocked commands in the state `Withdrawing`.
     withdrawing: BTreeSet<u64>,
     pub(super) remote_checks: BTreeMap<u64, RelayedLivenessProbe>,
     pub(super) stage: LeaderRegistrationState,
-    /// Blocked reads of streams. They remove nothing, so they need no tickets.
+    /// Blocked reads of streams. They remove nothing, so they are not registered with the leader.
     pub(crate) followers: BlockedReads,
     asked_at: Option<Mono>,
-    /// The node's account for blocked commands, which all shards share.
+    /// The node's memory account for blocked commands, which all shards share.
     pub(crate) account: Account,
 }
 
 impl BlockedClients {
-    /// True when no client of this node has a ticket.
+    /// True when no client of this node waits in a blocking write, such as BLPOP.
     pub(crate) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
@@ -174,12 +178,12 @@ impl BlockedClients {
         Some(client.waiter)
     }
 
-    /// All tickets, the oldest first.
+    /// The IDs (tickets) of all blocked commands, the oldest first.
     pub(super) fn all(&self) -> Vec<u64> {
         self.all.keys().copied().collect()
     }
 
-    /// Returns the tickets for whose encoded command `fits` returns true.
+    /// Returns the IDs of the blocked commands for whose encoding `fits` returns true.
     pub(super) fn with_command(&self, fits: impl Fn(&[u8]) -> bool) -> Vec<u64> {
         self.all
             .iter()
@@ -192,12 +196,12 @@ impl BlockedClients {
         self.all.get(&ticket).map(|client| client.state)
     }
 
-    /// Checks whether the client of `ticket` is connected.
+    /// Checks whether the client of the blocked command `ticket` is connected.
     pub(super) fn presence(&self, ticket: u64) -> Presence {
         self.all.get(&ticket).map_or(Presence::Known(false), |client| client.waiter.presence())
     }
 
-    /// Returns the tickets that a leader may have attempted.
+    /// Returns the IDs of the blocked commands that a leader may have retried.
     pub(super) fn registered(&self) -> Vec<u64> {
         self.all.keys().copied().filter(|ticket| self.is_registered(*ticket)).collect()
     }
@@ -206,7 +210,8 @@ impl BlockedClients {
         self.state(ticket).is_some_and(|state| state != BlockedClientState::Unregistered)
     }
 
-    /// Returns whether no entry after `applied` can contain an attempt for `ticket`.
+    /// Returns whether no entry after `applied` can contain a retry of the blocked command
+    /// `ticket`.
     pub(super) fn is_final(&self, ticket: u64, applied: Index) -> bool {
         match self.state(ticket) {
             None | Some(BlockedClientState::Unregistered) => true,
@@ -217,7 +222,7 @@ impl BlockedClients {
         }
     }
 
-    /// Marks `ticket` as sent to the leader, and returns its command.
+    /// Marks the blocked command `ticket` as registered with the leader, and returns its encoding.
     pub(super) fn register(&mut self, ticket: u64) -> Option<&[u8]> {
         let client = self.all.get_mut(&ticket)?;
         assert_eq!(
@@ -229,7 +234,7 @@ impl BlockedClients {
         Some(&client.part)
     }
 
-    /// Records that the leader has dropped a registered `ticket` without attempting it.
+    /// Records that the leader has dropped the blocked command `ticket` with no retry in progress.
     pub(super) fn unregister(&mut self, ticket: u64) {
         if let Some(client) =
             self.all.get_mut(&ticket).filter(|it| it.state == BlockedClientState::Registered)
@@ -238,22 +243,23 @@ impl BlockedClients {
         }
     }
 
-    /// Records that no attempt under an earlier registration can follow. Returns the tickets whose
-    /// waits have ended, which the caller must release.
+    /// Marks all blocked commands as unregistered, because no leader can retry them any more.
+    /// Returns the commands whose waits have ended, to which the caller must reply.
     pub(super) fn unregister_all(&mut self) -> Vec<(u64, UnblockReason)> {
         let ended = self.withdrawals().map(|(ticket, how, ..)| (ticket, how)).collect();
         self.all.values_mut().for_each(|client| client.state = BlockedClientState::Unregistered);
         ended
     }
 
-    /// Takes the tickets whose deadline has passed.
+    /// Removes the deadlines that have passed, and returns the IDs of their blocked commands.
     pub(super) fn take_overdue(&mut self, now: Mono) -> Vec<u64> {
         let later = self.deadlines.split_off(&(now, u64::MAX));
         let overdue = std::mem::replace(&mut self.deadlines, later);
         overdue.into_iter().map(|(_, ticket)| ticket).collect()
     }
 
-    /// Records that the wait of a registered `ticket` has ended.
+    /// Records that the wait of the blocked command `ticket` has ended while a leader may still
+    /// retry the command.
     pub(super) fn withdraw(&mut self, ticket: u64, how: UnblockReason, since: Mono) {
         if let Some(client) = self.all.get_mut(&ticket) {
             client.state = BlockedClientState::Withdrawing { how, since, last_attempt: None };
@@ -261,7 +267,8 @@ impl BlockedClients {
         }
     }
 
-    /// Records that no attempt for a withdrawing `ticket` follows `index`.
+    /// Records that no entry after `index` retries the blocked command `ticket`, whose wait has
+    /// ended.
     pub(super) fn set_last_attempt(&mut self, ticket: u64, index: Index) {
         let state = self.all.get_mut(&ticket).map(|client| &mut client.state);
         if let Some(BlockedClientState::Withdrawing { last_attempt, .. }) = state {
@@ -279,19 +286,21 @@ impl BlockedClients {
         })
     }
 
-    /// Returns the withdrawing tickets for which no entry after `applied` can contain an attempt.
+    /// Returns the blocked commands whose waits have ended, and that no entry after `applied` can
+    /// retry.
     pub(super) fn withdrawn(&self, applied: Index) -> Vec<(u64, UnblockReason)> {
         let all = self.withdrawals().map(|(ticket, how, ..)| (ticket, how));
         all.filter(|(ticket, _)| self.is_final(*ticket, applied)).collect()
     }
 
-    /// Returns the withdrawing tickets for which `has_timed_out` is true.
+    /// Returns the blocked commands in the state `Withdrawing` for which `has_timed_out` is true.
     pub(super) fn undecided(&self, has_timed_out: impl Fn(&ReplyHandle, Mono) -> bool) -> Vec<u64> {
         let late = self.withdrawals().filter(|(_, _, since, waiter)| has_timed_out(waiter, *since));
         late.map(|(ticket, ..)| ticket).collect()
     }
 
-    /// Returns true, and records the time, if this node should now send `Ask` to the leader.
+    /// Returns true, and records the time, if this node should now ask the leader to start
+    /// registering its blocked commands.
     pub(super) fn asks_again(&mut self, now: Mono) -> bool {
         let waits = |at: Mono| now.since(at) < ASK_PAUSE;
         if self.stage != LeaderRegistrationState::Away || self.asked_at.is_some_and(waits) {

@@ -9,7 +9,7 @@ use super::clients::LeaderRegistrationState;
 use super::message::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
 use crate::local::ReplicaContext;
 
-/// Decodes a list of tickets with their commands: `(ticket | command)*`.
+/// Decodes a list of blocked commands, each preceded by its ID: `(ticket | command)*`.
 fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
     let mut reader = WireReader::new(tickets);
     let mut all = Vec::new();
@@ -20,11 +20,11 @@ fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
 }
 
 impl BlockedCommandTracker {
-    /// Asks `node` to register its tickets under a new epoch, which cancels its earlier
+    /// Asks `node` to register its blocked commands under a new epoch, which cancels its earlier
     /// registrations.
     pub(crate) fn call_for_tickets(&mut self, on: &mut ReplicaContext, node: NodeId) {
-        // In an older cluster format no client waits, and old members would report the frame as
-        // malformed.
+        // In a cluster format without blocking commands no client is blocked, and old members would
+        // report the frame as malformed.
         if !on.keyspace().has_blocking_commands() || !on.is_leading() {
             return;
         }
@@ -34,13 +34,14 @@ impl BlockedCommandTracker {
         self.say_about(on, node, index, BlockedCommandMessage::Call { epoch, index });
     }
 
-    /// Asks all members to register their tickets, because a new leader's queue is empty.
+    /// Asks all members to register their blocked commands, because a new leader's queue is empty.
     pub(crate) fn call_for_all_tickets(&mut self, on: &mut ReplicaContext) {
         let members: Vec<_> = on.members().iter().map(|(node, _)| node).collect();
         members.into_iter().for_each(|node| self.call_for_tickets(on, node));
     }
 
-    /// Adds the tickets that the node `from` registers to the queue, unless `epoch` is outdated.
+    /// Adds the blocked commands that the node `from` registers to the leader's queue, unless
+    /// `epoch` is outdated.
     pub(super) fn tickets_handed_in(
         &mut self,
         on: &mut ReplicaContext,
@@ -67,8 +68,8 @@ impl BlockedCommandTracker {
         on.wake();
     }
 
-    /// Drops a ticket whose client no longer waits, and tells its node the index after which no
-    /// attempt follows.
+    /// Drops the blocked command `ticket`, whose client no longer waits, and tells the client's
+    /// node the log index after which no entry retries the command.
     pub(super) fn forget_ticket(
         &mut self,
         on: &mut ReplicaContext,
@@ -79,7 +80,8 @@ impl BlockedCommandTracker {
         if !on.is_leading() || !self.queue.is_current(from, epoch) {
             return;
         }
-        // A ticket that has left the queue was answered by an entry that is applied here.
+        // A retry in progress can be as late as the end of the log. Otherwise, all retries of the
+        // command are in entries that this leader has already applied.
         let index = match on.group() {
             Some(group) if self.queue.is_attempted(ticket) => group.last().0,
             _ => on.applied(),
@@ -88,9 +90,9 @@ impl BlockedCommandTracker {
         self.say_about(on, from, index, BlockedCommandMessage::Forgotten { ticket, index });
     }
 
-    /// Clears the queue when this node loses leadership. Only this node could make attempts for its
-    /// own clients, so their waits can end without a message from the next leader, which a
-    /// partitioned node would never get.
+    /// Clears the queue when this node loses leadership. Only this node could retry its own
+    /// clients' blocked commands, so their waits can end without a message from the next leader,
+    /// which a partitioned node would never get.
     pub(crate) fn stop_leading(&mut self, on: &mut ReplicaContext) {
         for ticket in self.queue.unattempted(on.node) {
             self.clients.unregister(ticket);
@@ -98,9 +100,9 @@ impl BlockedCommandTracker {
         self.queue.clear(on.machine.keyspace_mut());
     }
 
-    /// On each tick: suspends attempts for the clients of a member that is unreachable or needs a
-    /// snapshot, which would hide an attempt's outcome from the member. The tickets keep their
-    /// position in the queue.
+    /// On each tick: suspends retries for the blocked clients of a member that is unreachable or
+    /// needs a snapshot, because a snapshot would hide a retry's outcome from the member. The
+    /// commands keep their position in the queue.
     pub(crate) fn pass_over_silent(&mut self, on: &ReplicaContext) {
         let group = on.group().filter(|_| !self.queue.waiting.places.is_empty());
         let silent = group.into_iter().flat_map(|group| {
@@ -113,8 +115,9 @@ impl BlockedCommandTracker {
         self.queue.pass_over(silent.collect());
     }
 
-    /// Drops the tickets of a member that is unreachable or dead, so that nothing is popped for its
-    /// clients until it registers them again. If it was the leader, this node must register again.
+    /// Drops the blocked commands of a member that is unreachable or dead, so that nothing is
+    /// popped for its clients until it registers them again. If that member was the leader, this
+    /// node must register its own blocked commands again.
     pub(crate) fn member_lost(&mut self, on: &mut ReplicaContext, node: NodeId) {
         self.queue.forget_node(node, on.machine.keyspace_mut());
         if let LeaderRegistrationState::Called { leader, .. }

@@ -27,13 +27,15 @@ use crate::session::{ReplyHandle, SharedSessionState};
 
 /// How long a client waits for a majority to decide whether an element was popped for the client.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the node itself waits for that decision, so that the element can be returned.
+/// How long the node itself waits to learn whether an element was popped for a client, so that a
+/// popped element can be pushed back after the client has gone.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(600);
-/// The approximate size limit for a frame that registers tickets with the leader.
+/// The approximate size limit for a frame that registers blocked commands with the leader.
 const FRAME_BYTES: usize = 256 * 1024;
 
-/// Returns whether the node keeps waiting for the outcome of a pop, or of an element's return, that
-/// has been undecided `since` then. Disconnects a client that has waited too long.
+/// Returns whether the node keeps waiting for the outcome of a pop, or of pushing an undelivered
+/// element back, which has been unknown from `since` on. Disconnects a client that has waited too
+/// long.
 pub(crate) fn awaits_outcome(on: &ReplicaContext, waiter: &ReplyHandle, since: Mono) -> bool {
     let waited = on.now().since(since);
     if waited <= on.settings.pace.outlasting_election(CLIENT_TIMEOUT) {
@@ -63,8 +65,8 @@ impl BlockedCommandTracker {
         let Some((patience, bytes, keys)) = blocked_on else {
             return on.answer(waiter, Ok(Reply::NilArray));
         };
-        // Check the limit again: commands that arrived together all passed it before any of them
-        // was counted.
+        // Check the memory limit for blocked commands again: commands that arrived together all
+        // passed the check before any of them was counted.
         if let Some(refusal) = self.clients.refusal(bytes, keys) {
             return on.answer(waiter, refusal);
         }
@@ -81,8 +83,8 @@ impl BlockedCommandTracker {
         }
     }
 
-    /// Asks the leader to start the registration of this node's tickets, unless it has already done
-    /// so or was asked a moment ago.
+    /// Asks the leader to start the registration of this node's blocked commands, unless the leader
+    /// has already done so or was asked a moment ago.
     fn ask_for_call(&mut self, on: &mut ReplicaContext) {
         if self.clients.asks_again(on.now())
             && let Some(leader) = on.leader()
@@ -91,8 +93,8 @@ impl BlockedCommandTracker {
         }
     }
 
-    /// Handles the leader's request to register all tickets. The leader has dropped this node's
-    /// earlier registrations, and all attempts for them are at or before `index`.
+    /// Handles the leader's request to register all blocked commands. The leader has dropped this
+    /// node's earlier registrations, and all retries of those commands are at or before `index`.
     pub(super) fn called(
         &mut self,
         on: &mut ReplicaContext,
@@ -107,7 +109,8 @@ impl BlockedCommandTracker {
         }
     }
 
-    /// Checks whether the client of `ticket` is connected, because `leader` is about to pop for it.
+    /// Checks whether the client of the blocked command `ticket` is connected, because `leader` is
+    /// about to pop an element for that client.
     pub(super) fn answer_probe(
         &mut self,
         on: &mut ReplicaContext,
@@ -125,7 +128,8 @@ impl BlockedCommandTracker {
         }
     }
 
-    /// Tells the leader the result of its probe. A withdrawal is the negative answer.
+    /// Tells the leader whether the client of the blocked command `ticket` is connected. If the
+    /// client has disconnected, this node responds by withdrawing the command.
     fn report(
         &mut self,
         on: &mut ReplicaContext,
@@ -146,13 +150,13 @@ impl BlockedCommandTracker {
                 return;
             }
         };
-        // If the link is down, the probe expires on the leader.
+        // If the link is down, the leader's check for this client times out.
         self.say(on, leader, message);
     }
 
-    /// Continues the registrations and withdrawals that waited for an index, and the probes that
-    /// waited for another node's router. Runs after each event loop iteration has applied its
-    /// entries.
+    /// Continues the registrations and withdrawals of blocked commands that waited for a log index,
+    /// and the client connection checks that waited for another node's router. Runs after each
+    /// event loop iteration has applied its entries.
     pub(crate) fn advance(&mut self, on: &mut ReplicaContext, cx: &mut Context<'_>) -> bool {
         let mut answered = Vec::new();
         self.clients.remote_checks.retain(|ticket, check| {
@@ -176,8 +180,8 @@ impl BlockedCommandTracker {
                     return false;
                 }
                 self.clients.stage = LeaderRegistrationState::With { leader, epoch };
-                // No earlier attempt can follow, so release the ended waits instead of registering
-                // them.
+                // All retries under the earlier registration are applied, so reply to the commands
+                // whose waits have ended instead of registering them again.
                 for (ticket, how) in self.clients.unregister_all() {
                     self.release(on, ticket, how);
                 }
@@ -203,7 +207,7 @@ impl BlockedCommandTracker {
         }
     }
 
-    /// Registers `tickets` with the leader that has requested this node's tickets.
+    /// Registers the blocked commands `tickets` with the leader that has asked for them.
     fn hand_in(&mut self, on: &mut ReplicaContext, tickets: Vec<u64>) {
         let mut tickets = tickets.into_iter().peekable();
         while tickets.peek().is_some() {
@@ -226,8 +230,8 @@ impl BlockedCommandTracker {
         }
     }
 
-    /// On each tick: ends waits that have timed out, and fails withdrawals that no leader has
-    /// confirmed in time.
+    /// On each tick: ends the waits that have timed out. Fails a blocked command with an unknown
+    /// outcome if its wait has ended and no leader has confirmed its withdrawal in time.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
         if self.clients.is_empty() {
             return;
@@ -244,19 +248,20 @@ impl BlockedCommandTracker {
         self.ask_for_call(on);
     }
 
-    /// Ends the waits of `pipeline`, whose client has disconnected.
+    /// Ends the blocking commands of the session `pipeline`, whose client has disconnected.
     pub(crate) fn session_left(&mut self, on: &mut ReplicaContext, pipeline: &SharedSessionState) {
         for ticket in pipeline.tickets() {
             self.end_wait(on, ticket, UnblockReason::Disconnected);
         }
     }
 
-    /// True if a leader has a ticket of this pipeline, or had one that it may have attempted.
+    /// True if a leader may pop, or may have popped, an element for a blocked command of the
+    /// session `pipeline`.
     pub(crate) fn may_be_served(&self, pipeline: &SharedSessionState) -> bool {
         pipeline.tickets().into_iter().any(|ticket| self.clients.is_registered(ticket))
     }
 
-    /// Ends the waits of this pipeline as if they had timed out.
+    /// Ends the blocking commands of the session `pipeline` as if they had timed out.
     pub(crate) fn cut_short(&mut self, on: &mut ReplicaContext, pipeline: &SharedSessionState) {
         for ticket in pipeline.tickets() {
             self.end_wait(on, ticket, UnblockReason::TimeOut);
@@ -285,8 +290,8 @@ impl BlockedCommandTracker {
         self.clients.followers.ring_all();
     }
 
-    /// Ends a client's wait. If an attempt may be in progress, the client is released only once the
-    /// attempt's outcome is known, and receives any element that the attempt has popped.
+    /// Ends a client's wait. If the leader may be retrying the command, the client gets its reply
+    /// only once the retry's outcome is known, and receives any element that the retry has popped.
     fn end_wait(&mut self, on: &mut ReplicaContext, ticket: u64, how: UnblockReason) {
         match self.clients.state(ticket) {
             Some(BlockedClientState::Unregistered) => return self.release(on, ticket, how),
@@ -301,14 +306,15 @@ impl BlockedCommandTracker {
         on.wake();
     }
 
-    /// Records the leader's promise that no entry after `index` contains an attempt for `ticket`.
+    /// Records the leader's promise that no entry after `index` retries the blocked command
+    /// `ticket`.
     pub(super) fn forgotten(&mut self, on: &mut ReplicaContext, ticket: u64, index: Index) {
         self.clients.set_last_attempt(ticket, index);
         on.wake();
     }
 
-    /// Releases a client whose wait has ended. Call this only when nothing was removed for the
-    /// client, and nothing will be.
+    /// Replies to a client whose wait has ended without an element. Call this only when nothing was
+    /// popped for the client, and nothing will be.
     fn release(&mut self, on: &mut ReplicaContext, ticket: u64, how: UnblockReason) {
         assert!(
             self.clients.is_final(ticket, on.applied()),
@@ -332,8 +338,8 @@ impl BlockedCommandTracker {
         }
     }
 
-    /// Fails all registered commands, because the installed snapshot has skipped entries that may
-    /// contain attempts for them.
+    /// Fails all blocked commands that are registered with a leader, because the installed snapshot
+    /// has skipped entries that may have popped elements for them.
     pub(crate) fn snapshot_installed(&mut self, on: &mut ReplicaContext) {
         for ticket in self.clients.registered() {
             let unknown = "this node fell behind and caught up from a snapshot, so it can't \
@@ -342,8 +348,8 @@ impl BlockedCommandTracker {
         }
     }
 
-    /// Fails all blocked commands when this node stops. Registered commands get the `unknown`
-    /// error.
+    /// Fails all blocked commands when this node stops. Those that are registered with a leader get
+    /// the `unknown` error, because an element may have been popped for them.
     pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, stopped: &Error, unknown: &Error) {
         for ticket in self.clients.all() {
             let error = if self.clients.is_registered(ticket) { unknown } else { stopped };

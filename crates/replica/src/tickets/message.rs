@@ -5,8 +5,8 @@ use quorate_consensus::codec::{DecodeError, WireReader, put_varint};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, Term};
 
-/// Identifies one request of a leader that a node register its tickets. A new epoch cancels the
-/// node's earlier registrations.
+/// Identifies one request from a leader to a node to register its blocked commands. A new epoch
+/// cancels the node's earlier registrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockedClientRegistrationEpoch {
     pub(crate) term: Term,
@@ -33,25 +33,29 @@ impl BlockedClientRegistrationEpoch {
 /// A message about blocked commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlockedCommandMessage {
-    /// To the leader: this node has blocked clients, but has received no `Call` for their tickets.
+    /// To the leader: this node has blocked commands, and asks for a `Call` so that it can register
+    /// them.
     Ask,
-    /// From the leader: register your clients' tickets once you have applied `index`.
+    /// From the leader: register your clients' blocked commands once you have applied `index`.
     Call { epoch: BlockedClientRegistrationEpoch, index: Index },
-    /// To the leader: registers tickets, each with its encoded command.
+    /// To the leader: registers blocked commands, each encoded with its ID (ticket).
     HandIn { epoch: BlockedClientRegistrationEpoch, tickets: Bytes },
-    /// To the leader: the client of `ticket` no longer waits.
+    /// To the leader: the client of the blocked command `ticket` no longer waits.
     Back { epoch: BlockedClientRegistrationEpoch, ticket: u64 },
-    /// From the leader: no entry after `index` contains an attempt for `ticket`.
+    /// From the leader: no entry after `index` retries the blocked command `ticket`.
     Forgotten { ticket: u64, index: Index },
-    /// From the leader, since format 6: check whether the client of `ticket` is connected.
+    /// From the leader, since format 6: check whether the client of the blocked command `ticket` is
+    /// connected.
     Probe { epoch: BlockedClientRegistrationEpoch, ticket: u64 },
-    /// To the leader: the client of `ticket` was connected after the probe arrived.
+    /// To the leader: the client of the blocked command `ticket` was still connected when this node
+    /// handled the `Probe`.
     Present { epoch: BlockedClientRegistrationEpoch, ticket: u64 },
 }
 
 impl BlockedCommandMessage {
     /// Returns the link for this message. Registrations and withdrawals share one link, which keeps
-    /// their order. A probe must not wait behind large entries, because writes wait for its answer.
+    /// their order. A `Probe` and its answer must not wait behind large entries, because writes
+    /// wait for that answer.
     pub(super) fn link(&self) -> LinkKind {
         match self {
             Self::Probe { .. } | Self::Present { .. } => LinkKind::Control,

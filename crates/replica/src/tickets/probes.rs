@@ -1,12 +1,12 @@
 //! Confirms that a blocked client is still connected before the leader pops an element for it.
 //!
-//! The leader sends a *probe* to the client's node after it has drafted the entry, so an answer
-//! proves that the client outlived every push that precedes the attempt. The leader's own clients
-//! are confirmed without a message.
+//! The leader sends a *probe* to the client's node after it has built the unproposed entry (the
+//! *draft*). An answer therefore proves that the client was connected after every push that
+//! precedes the retry of its command. The leader's own clients are confirmed without a message.
 //!
 //! All writes wait while a draft waits for answers, so a draft only waits for nodes that answer
 //! about as fast as an entry commits. Otherwise the push is proposed alone, the element is
-//! reserved, and the attempt follows in a later entry.
+//! reserved, and the retry follows in a later entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,28 +23,33 @@ use super::queue::BlockedCommandQueue;
 use super::waiting::BlockedCommandRetryState;
 use crate::local::ReplicaContext;
 
-/// A draft may always wait this long for a node, and longer if commits are slow.
+/// How long the leader may delay an entry until a nearby node confirms that its blocked client is
+/// connected. The limit is higher if commits are slow.
 const WAIT_MIN: Duration = Duration::from_millis(50);
-/// A draft may wait for a node whose average probe delay is at most this, even if commits are
-/// faster.
+/// A node that answers client connection checks within this time on average counts as nearby, even
+/// if commits are faster. The leader may delay an entry for the answer of such a node.
 const NEAR_DELAY: Duration = Duration::from_millis(10);
-/// The number of recent answers that dominate a node's average delay.
+/// The number of recent answers that dominate the moving average of a node's probe latency.
 const AVERAGED_ANSWERS: u32 = 8;
-/// A new pop can take a reserved element. After a client has lost this many reservations, the draft
-/// waits for the client's node, so that nearby clients cannot starve a distant client.
+/// A new pop can take an element that is reserved for a blocked client. After the client has lost
+/// this many reservations, the leader delays the entry until the client's node answers, so that
+/// nearby clients cannot starve a distant client.
 const LOST_RESERVATIONS_MAX: u32 = 3;
-/// A probe counts as lost after this many election timeouts.
+/// A client connection check (probe) counts as lost after this many election timeouts.
 const LOST_PROBE_TIMEOUTS: u32 = 5;
 
-/// The leader's probes. A ticket has at most one unanswered probe.
+/// The leader's checks (probes) of whether blocked clients are connected. A blocked command has at
+/// most one unanswered probe.
 #[derive(Debug, Default)]
 pub(super) struct BlockedClientLivenessProbes {
-    /// The node and the send time of each unanswered probe, by ticket.
+    /// The node and the send time of each unanswered probe, by the ID of the blocked command.
     unanswered: BTreeMap<u64, (NodeId, Mono)>,
-    /// The tickets that may be attempted once without another probe.
+    /// The blocked commands whose clients are confirmed as connected, and that may be retried once
+    /// without another probe.
     pub(super) confirmed: BTreeSet<u64>,
     delays: BTreeMap<NodeId, LivenessProbeLatency>,
-    /// The shorter of the two latest commit times, so that one slow fsync changes nothing.
+    /// The shorter of the two latest commit latencies, so that one slow fsync does not change how
+    /// long the leader waits for probes.
     commit_time: Duration,
     latest_commit_time: Option<Duration>,
 }
@@ -52,7 +57,7 @@ pub(super) struct BlockedClientLivenessProbes {
 #[derive(Debug, Default)]
 struct LivenessProbeLatency {
     average: Duration,
-    /// The send time of the last measured probe. All probes of one draft count as one measurement.
+    /// The send time of the last measured probe. All probes for one entry count as one measurement.
     measured: Mono,
 }
 
@@ -71,7 +76,8 @@ impl BlockedClientLivenessProbes {
     }
 
     fn record_delay(&mut self, node: NodeId, sent_at: Mono, now: Mono) {
-        // The cap prevents one pause of a node from making the node look distant.
+        // Cap the measured latency, so that one pause of a node does not make the node look
+        // distant.
         let latest = now.since(sent_at).min(self.wait_max());
         let delay = self.delays.entry(node).or_default();
         if std::mem::replace(&mut delay.measured, sent_at) != sent_at {
@@ -79,8 +85,9 @@ impl BlockedClientLivenessProbes {
         }
     }
 
-    /// Returns until when a draft may wait for answers from `node`. The time counts from the node's
-    /// oldest unanswered probe, so a node that fails delays other writes only once.
+    /// Returns until when the leader may delay an entry for probe answers from `node`. The time
+    /// counts from the node's oldest unanswered probe, so a node that fails delays other writes
+    /// only once.
     fn deadline_for(&self, node: NodeId, now: Mono) -> Mono {
         let near_delay = NEAR_DELAY.max(2 * self.commit_time);
         if self.delays.get(&node).is_some_and(|delay| delay.average > near_delay) {
@@ -92,8 +99,8 @@ impl BlockedClientLivenessProbes {
 }
 
 impl BlockedCommandTracker {
-    /// Probes the clients for which a draft entry pops elements. Returns the deadline for the
-    /// answers.
+    /// Checks that the clients for which an unproposed entry pops elements are still connected.
+    /// Returns the deadline for their nodes' answers.
     pub(crate) fn probe(&mut self, on: &mut ReplicaContext, tickets: &[u64]) -> Mono {
         let now = on.now();
         let mut awaited = BTreeSet::new();
@@ -125,8 +132,8 @@ impl BlockedCommandTracker {
     }
 
     /// On each tick: offers elements that have been reserved for an election timeout to newer
-    /// commands. If a probe was lost, its node must register its tickets again under a new epoch,
-    /// so that a late answer cannot be mistaken for the answer to a new probe.
+    /// blocked commands. If a probe was lost, its node must register its blocked commands again
+    /// under a new epoch, so that a late answer cannot be mistaken for the answer to a new probe.
     pub(crate) fn expire_probes(&mut self, on: &mut ReplicaContext) {
         let mut nodes = BTreeSet::new();
         for (ticket, (node, sent_at)) in self.queue.probes.unanswered.clone() {
@@ -143,7 +150,7 @@ impl BlockedCommandTracker {
         nodes.into_iter().for_each(|node| self.call_for_tickets(on, node));
     }
 
-    /// Handles a node's answer that the client of `ticket` is connected.
+    /// Handles a node's answer that the client of the blocked command `ticket` is connected.
     pub(super) fn confirm(
         &mut self,
         on: &ReplicaContext,
@@ -165,7 +172,7 @@ impl BlockedCommandTracker {
             if queue.waiting.heard(ticket).is_none() {
                 return;
             }
-            // The attempt begins the next entry, so it precedes all pushes that arrive from now on.
+            // The retry begins the next entry, so it precedes all pushes that arrive from now on.
             queue.ready.insert(ticket);
         }
         queue.probes.confirmed.insert(ticket);
@@ -182,8 +189,9 @@ impl BlockedCommandQueue {
         self.probes.confirmed.contains(&ticket)
     }
 
-    /// Handles the `tickets` of a discarded draft: reserves elements for the unanswered probes, and
-    /// drops the confirmations that the next draft could otherwise use for newer pushes.
+    /// Handles the blocked commands `tickets` of an entry that was discarded before its proposal.
+    /// Reserves elements for those with unanswered probes, and drops the confirmations that the
+    /// next entry could otherwise use for newer pushes.
     pub(crate) fn reserve_unconfirmed(&mut self, tickets: &[u64]) {
         for &ticket in tickets {
             if self.probes.unanswered.contains_key(&ticket) {

@@ -18,8 +18,8 @@ use crate::tickets::waiting::{
 /// The most attempts (retries of blocked commands) in one log entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
 
-/// True when an entry has enough attempts. The event loop applies them without yielding, and must
-/// also unregister each of their keys.
+/// True when an entry has enough retries of blocked commands. The event loop applies them without
+/// yielding, and must also stop watching each of their keys.
 pub(crate) fn is_enough(attempts: WorkEstimate) -> bool {
     attempts.bytes >= ENTRY_BYTES_TARGET || attempts.is_enough()
 }
@@ -28,14 +28,15 @@ pub(crate) fn is_enough(attempts: WorkEstimate) -> bool {
 /// which clients wait: every `IDLE_CHECK_MS`, and at most `IDLE_CHECKS_MAX` groups in one tick.
 const IDLE_CHECK_MS: u64 = 200;
 const IDLE_CHECKS_MAX: usize = 8;
-/// If polling a group costs too much, the leader makes an attempt for a client this often instead.
+/// If polling a consumer group costs too much, the leader instead retries a blocked command of that
+/// group at this interval.
 const IDLE_ATTEMPT_MS: u64 = 1000;
 
 /// The retries (attempts) of blocked commands that go into the next log entry.
 #[derive(Debug, Default)]
 pub(crate) struct BlockedRetryBatch {
     pub(crate) tickets: Vec<u64>,
-    /// The attempts, encoded as parts of a log entry.
+    /// The retries, encoded as items of a log entry.
     pub(crate) parts: Vec<u8>,
     pub(crate) work: WorkEstimate,
 }
@@ -46,33 +47,34 @@ impl BlockedRetryBatch {
     }
 }
 
-/// The blocked commands, and which of them are due for an attempt.
+/// The leader's blocked commands from all nodes, and which of them are due for a retry.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct BlockedCommandQueue {
-    /// The registered commands. Copied on write while a trial execution on a worker thread shares
-    /// them.
+    /// The registered blocked commands. Copied on write while a worker thread shares them to
+    /// execute an entry speculatively.
     pub(crate) waiting: Arc<BlockedCommandIndex>,
-    /// Keys that may have new elements.
+    /// The keys at which commands are blocked, and that must be checked for new elements.
     pub(super) stirred: BTreeSet<AwaitedKey>,
     /// The keys at which commands wait for idle pending stream entries, and when to poll each next.
     idle_checks: BTreeMap<AwaitedKey, u64>,
-    /// The tickets to attempt in the next entry.
+    /// The IDs of the blocked commands to retry in the next entry.
     pub(super) ready: BTreeSet<u64>,
-    /// The keys whose elements have caused tickets to be added to `ready`.
+    /// The keys whose elements have caused blocked commands to be added to `ready`.
     supplied: BTreeSet<AwaitedKey>,
-    /// True if the ready attempts need a trial execution, because they may not fit in the free
-    /// space.
+    /// True if the leader must execute the ready retries speculatively first, because their writes
+    /// may not fit in the free space.
     pub(crate) needs_trial: bool,
-    /// True if the last entry ended although another client could have been served. The next entry
-    /// waits until the last entry is applied, and then begins with that client.
+    /// True if the last entry ended although another blocked client could have been served. The
+    /// next entry waits until the last entry is applied, and then begins with that client.
     pub(crate) has_left_clients: bool,
-    /// True if the last entry refused a client for lack of memory, so that queued writes get the
-    /// next entry. Otherwise deletions that would free memory would wait behind one entry for each
-    /// refused client.
+    /// True if the last entry refused a blocked client for lack of memory. The next entry then
+    /// contains the queued writes: otherwise deletions that would free memory would wait behind one
+    /// entry for each refused client.
     pub(crate) gives_way: bool,
-    /// True if the last trial execution was discarded because it included an attempt for a client
-    /// that then left. The next trial includes no attempts, or a long script might restart forever.
+    /// True if the last speculative execution was discarded because it served a blocked client that
+    /// then left. The next execution serves no blocked clients, or a long script might restart
+    /// forever.
     pub(crate) carries_none: bool,
     /// The current registration epoch of each node.
     pub(super) epochs: BTreeMap<NodeId, BlockedClientRegistrationEpoch>,
@@ -81,7 +83,8 @@ pub(crate) struct BlockedCommandQueue {
 }
 
 impl BlockedCommandQueue {
-    /// Drops the tickets of `node`, and returns the epoch under which it must register them again.
+    /// Drops the blocked commands of `node`, and returns the epoch under which the node must
+    /// register them again.
     pub(crate) fn begin_epoch(
         &mut self,
         node: NodeId,
@@ -100,7 +103,8 @@ impl BlockedCommandQueue {
         self.epochs.get(&node) == Some(&epoch)
     }
 
-    /// Drops the epoch and all tickets of `node`, so that none of its commands is attempted again.
+    /// Drops the registration epoch and all blocked commands of `node`, so that none is retried
+    /// again.
     pub(crate) fn forget_node(&mut self, node: NodeId, keyspace: &mut Keyspace) {
         self.epochs.remove(&node);
         self.probes.forget_node(node);
@@ -110,8 +114,8 @@ impl BlockedCommandQueue {
         }
     }
 
-    /// Suspends attempts for the tickets of the `silent` (unreachable or lagging) nodes, and
-    /// resumes attempts for all other nodes.
+    /// Suspends retries for the blocked commands of the `silent` (unreachable or lagging) nodes,
+    /// and resumes retries for all other nodes.
     pub(crate) fn pass_over(&mut self, silent: Vec<NodeId>) {
         if silent == self.waiting.silent {
             return;
@@ -202,7 +206,7 @@ impl BlockedCommandQueue {
         }
     }
 
-    /// Returns the tickets of `node` that have no attempt in progress.
+    /// Returns the IDs of the blocked commands of `node` that have no retry in progress.
     pub(crate) fn unattempted(&self, node: NodeId) -> impl Iterator<Item = u64> {
         let found = self
             .waiting
@@ -212,7 +216,8 @@ impl BlockedCommandQueue {
         found.map(|(ticket, _)| *ticket)
     }
 
-    /// True when an attempt for `ticket` is in progress, so that its outcome is not known yet.
+    /// True when a retry of the blocked command `ticket` is in progress, so that its outcome is not
+    /// known yet.
     pub(crate) fn is_attempted(&self, ticket: u64) -> bool {
         self.waiting.tickets.get(&ticket).is_some_and(BlockedCommandRecord::is_attempted)
     }
@@ -230,8 +235,8 @@ impl BlockedCommandQueue {
         }
     }
 
-    /// On each tick: schedules an attempt for the oldest command of each consumer group in which a
-    /// pending stream entry has been idle for long enough.
+    /// On each tick: schedules a retry of the oldest blocked command of each consumer group in
+    /// which a pending stream entry has been idle for long enough.
     pub(crate) fn check_idle(&mut self, keyspace: &Keyspace, now_ms: u64) {
         let mut due: Vec<_> =
             self.idle_checks.iter_mut().filter(|(_, at)| **at <= now_ms).collect();
@@ -255,13 +260,14 @@ impl BlockedCommandQueue {
         }
     }
 
-    /// True when a command waits for pending entries to become idle.
+    /// True when a blocked command waits for pending stream entries to become idle.
     pub(crate) fn awaits_idle(&self) -> bool {
         !self.idle_checks.is_empty()
     }
 
-    /// Schedules attempts for the changed keys, and returns true if any attempt is ready. At each
-    /// key, the oldest commands are chosen, as many as the key has elements for.
+    /// Schedules retries of the commands that are blocked on changed keys, and returns true if any
+    /// retry is ready. At each key, the oldest commands are chosen, as many as the key has elements
+    /// for.
     pub(crate) fn is_ready(&mut self, keyspace: &Keyspace) -> bool {
         if self.ready.is_empty() {
             self.supplied.clear();
@@ -294,7 +300,7 @@ impl BlockedCommandQueue {
         }
     }
 
-    /// Takes up to `count` attempts for the next entry, the oldest first.
+    /// Takes up to `count` retries of blocked commands for the next entry, the oldest first.
     pub(crate) fn take_ready(&mut self, count: usize) -> BlockedRetryBatch {
         let mut attempts = BlockedRetryBatch::default();
         while attempts.tickets.len() < count
@@ -312,24 +318,26 @@ impl BlockedCommandQueue {
         attempts
     }
 
-    /// True if more attempts are ready than were taken.
+    /// True if some blocked commands are ready for a retry, but are not in an entry yet.
     pub(crate) fn has_more(&self) -> bool {
         !self.ready.is_empty()
     }
 
-    /// Returns the keys that hold the elements for the ready tickets.
+    /// Returns the keys that hold the elements for the blocked commands that are ready for a retry.
     pub(crate) fn supplied(&self) -> Vec<AwaitedKey> {
         self.supplied.iter().filter(|_| self.has_more()).cloned().collect()
     }
 
-    /// Returns false if a ticket that a trial execution has attempted (`carried`) has since been
-    /// suspended or dropped. The node of a dropped ticket was promised that no attempt follows.
+    /// Returns false if one of the blocked commands `carried`, which a speculative execution has
+    /// served, has since been suspended or dropped. The node of a dropped command was promised that
+    /// no retry follows.
     pub(crate) fn may_carry(&self, carried: &[u64]) -> bool {
         carried.iter().all(|ticket| self.waiting.free(*ticket).is_some())
     }
 
-    /// Adds the `carried` tickets, which an entry attempts directly after its pushes, to the
-    /// entry's `attempts`. A later attempt for any ticket in `attempts` needs a new probe.
+    /// Adds the blocked commands `carried`, which an entry retries directly after its pushes, to
+    /// the entry's `attempts`. Before any of these `attempts` is repeated, the client's connection
+    /// must be checked again.
     pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut BlockedRetryBatch) {
         for ticket in carried.iter().filter(|_| !planted::is(Planted::CarriedTwice)) {
             let entry = Arc::make_mut(&mut self.waiting).tickets.entry(*ticket);
@@ -344,8 +352,8 @@ impl BlockedCommandQueue {
         }
     }
 
-    /// Makes the next attempt for `ticket` the first part of an entry, because it did not fit
-    /// behind other parts.
+    /// Makes the next retry of the blocked command `ticket` the first item of an entry, because the
+    /// retry did not fit behind other requests.
     pub(crate) fn let_go_first(&mut self, ticket: u64) {
         Arc::make_mut(&mut self.waiting)
             .tickets
@@ -353,15 +361,15 @@ impl BlockedCommandQueue {
             .and_modify(|it| it.goes_first = true);
     }
 
-    /// Returns false if a ticket in `attempts` has been suspended or dropped since the attempts
-    /// were taken. The node of a dropped ticket was promised that no attempt follows.
+    /// Returns false if a blocked command in `attempts` has been suspended or dropped since the
+    /// retries were taken. The node of a dropped command was promised that no retry follows.
     pub(crate) fn still_wants(&self, attempts: &BlockedRetryBatch) -> bool {
         attempts.tickets.iter().all(|ticket| {
             self.waiting.heard(*ticket).is_some_and(BlockedCommandRecord::is_attempted)
         })
     }
 
-    /// Puts `attempts` that were certainly not proposed back into the queue.
+    /// Puts retries of blocked commands that were certainly not proposed back into the queue.
     pub(crate) fn give_back(&mut self, attempts: &BlockedRetryBatch) {
         for ticket in &attempts.tickets {
             let BlockedCommandIndex { tickets, silent, .. } = Arc::make_mut(&mut self.waiting);
@@ -376,8 +384,8 @@ impl BlockedCommandQueue {
         }
     }
 
-    /// Handles an applied attempt: removes the ticket if the attempt found an element. Returns the
-    /// node of the ticket's client.
+    /// Handles an applied retry of the blocked command `ticket`, and removes the command if the
+    /// retry found an element. Returns the node of the command's client.
     pub(crate) fn attempted(
         &mut self,
         ticket: u64,
@@ -389,8 +397,7 @@ impl BlockedCommandQueue {
         if has_found {
             self.leave(ticket, keyspace);
         } else {
-            // The command keeps waiting. A later write to one of its keys schedules another
-            // attempt.
+            // The command keeps waiting. A later write to one of its keys schedules another retry.
             (of_ticket.turn, of_ticket.goes_first) = (BlockedCommandRetryState::Free, false);
         }
         Some(node)

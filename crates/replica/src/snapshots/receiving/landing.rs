@@ -155,7 +155,7 @@ impl IncomingSnapshotStorage {
 #[derive(Debug)]
 pub(crate) struct ReceiveError {
     pub(super) why: String,
-    /// The disk or the user's quota is full.
+    /// True if the cause is a full disk or an exceeded file system quota.
     pub(super) no_space: bool,
 }
 
