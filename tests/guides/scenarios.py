@@ -30,7 +30,7 @@ def expect_greeting(host: Host) -> None:
 
 
 def shard_rows(output: str) -> list[str]:
-    return re.findall(r"^\d+ +\d+-\d+.*", output, re.MULTILINE)
+    return re.findall(r"^\d+ +(?:all |\d+-\d+).*", output, re.MULTILINE)
 
 
 def fill_memory(cluster: Cluster) -> str:
@@ -201,6 +201,22 @@ def undo(cluster: Cluster, page: Page) -> None:
         host.start()
     cluster.expect_voters("n1 n2 n3")
     assert cluster.n2.redis("MGET user:1 user:2 greeting").split() == ["old", "old", "hello"]
+
+
+def undo_a_split(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    cluster.run("quorate shard split --prefix mail: --watch 1s --yes")
+    assert cluster.n1.redis("SET mail:1 letter") == "OK"
+    cluster.run("quorate quota set 1gb --prefix mail:")
+    cluster.run(page["backup create"])
+    assert "Omitted: the quota of 1 GiB" in cluster.run(page["--unsharded"])
+    for host in cluster.initial:
+        host.lose_disk()
+    cluster.run("mv /var/lib/quorate-new /var/lib/quorate")
+    for host in cluster.initial:
+        host.start()
+    cluster.expect_voters("n1 n2 n3")
+    assert cluster.n2.redis("MGET mail:1 greeting").split() == ["letter", "hello"]
 
 
 def recover(cluster: Cluster, page: Page) -> None:
@@ -386,7 +402,9 @@ def check_cluster(cluster: Cluster, page: Page) -> None:
 
 def data_commands(cluster: Cluster, page: Page) -> None:
     cluster.create()
+    cluster.n1.path("order.json").write_text('{"items": ["tea"]}')
     outputs = {command: cluster.run(command) for command in page.commands}
+    assert outputs[page["JSON.GET"]] == '[["tea"]]'
     assert outputs[page["keys"]] == "session:7"
     assert 0 < int(outputs[page["TTL"]].split()[-1]) <= 3600
     assert cluster.n2.redis("EXISTS session:7") == "0"
@@ -422,6 +440,7 @@ SCENARIOS = [
     Scenario(settings, "configuration", "Change a setting", "Configure a node"),
     Scenario(backup, "backup", "Create a backup", "Schedule backups"),
     Scenario(restore, "restore", "Restore a cluster", "Test a backup"),
+    Scenario(undo_a_split, "restore", "Undo a split"),
     Scenario(recover, "recover", "Recover from a surviving node"),
     Scenario(grow_by_slots, "scale", "Spread a database by hash slots"),
     Scenario(initial_shards, "scale"),
