@@ -130,7 +130,8 @@ fn concurrent_reads_of_a_large_value_all_succeed_within_the_headroom_of_the_char
         };
         thread::scope(|scope| (0..40).for_each(|_| drop(scope.spawn(over_http))));
         thread::scope(|scope| (0..40).for_each(|_| drop(scope.spawn(|| get.run(&addr, true)))));
-        let grown = peak_memory(&mut cluster) - before;
+        // Linux updates the peak lazily, so the reported peak can fall slightly.
+        let grown = peak_memory(&mut cluster).saturating_sub(before);
         assert!(grown < headroom, "the {engine} engine has grown by {grown} MiB");
     }
 }

@@ -117,6 +117,10 @@ fn split_under_load(cluster: &Cluster) {
         }
         wait_for(ROUNDS_PER_PHASE);
         let is_by_prefix = random.below(3) > 0;
+        if !is_by_prefix {
+            // Only a shard can give a slot to another shard.
+            done(&["shard", "grow", "1", "--watch", "1ms", "--addr", &addrs[0]]);
+        }
         let first = random.below(LOADERS);
         for loader in loaders.iter().cycle().skip(first).take(1 + random.below(3)) {
             let counter = format!("{}counter", loader.prefix);
