@@ -81,7 +81,8 @@ pub enum Frame {
     Ping { sent_ns: u64 },
     /// The response to a ping, which echoes `sent_ns`.
     Pong { sent_ns: u64 },
-    /// The receiver of a snapshot is still processing it, or rejects it for the reason `refusal`.
+    /// The receiver of a snapshot is still processing the snapshot if `refusal` is empty, and
+    /// otherwise rejects the snapshot for that reason.
     Transfer { transfer: u64, refusal: String },
     /// The sender of a snapshot asks for the offset at which to resume after a broken connection.
     TransferAsk { transfer: u64 },

@@ -21,7 +21,7 @@ const CLUSTERS_MAX: usize = 8;
 pub struct TakenOverCluster {
     /// The old cluster's ID.
     pub cluster: ClusterId,
-    /// When it was taken over, in Unix milliseconds.
+    /// When the replacement took over the old cluster, in Unix milliseconds.
     pub at_ms: u64,
     /// The peer addresses of its members.
     pub addrs: Vec<String>,

@@ -82,7 +82,7 @@ impl Session {
             Id::Sentinel => self.sentinel(args),
             Id::Cluster => self.cluster(args),
             Id::Debug => self.debug_within_transaction(args),
-            // Not reached: the arms above cover every command that the front-end executes itself.
+            // Not reached: callers handle all other commands before they call this method.
             _ => Reply::err(format!("'{}' can't be executed here", spec.name)),
         }
     }

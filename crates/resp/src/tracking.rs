@@ -36,7 +36,7 @@ pub(crate) enum TrackingMode {
     Broadcast,
 }
 
-/// The options of CLIENT TRACKING ON, which CLIENT LIST shows.
+/// The options of CLIENT TRACKING ON. CLIENT LIST shows some of them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TrackingOptions {
     pub(crate) mode: TrackingMode,

@@ -7,8 +7,8 @@ use quorate_keyspace::{Budget, Read, reply_too_large};
 use crate::entry::{Command, Part};
 use crate::session::bytes_of;
 
-/// Executes `part` by calling `read` for each command. All replies of a transaction together must
-/// fit the limit that `budget` sets for one reply.
+/// Executes `part` by calling `read` for each command. A transaction fails before its next command
+/// if its replies so far exceed the limit that `budget` sets for one reply.
 pub(crate) fn outcome_of(
     part: &Part,
     budget: &Budget,

@@ -39,7 +39,8 @@ impl SlowLogEntry {
 pub(crate) struct SlowLog {
     /// The minimum duration of a logged command. `None` disables the slow log.
     pub(crate) threshold: Option<Duration>,
-    /// The commands whose execution time alone has reached the threshold, with their entry IDs.
+    /// The commands, other than INFO, CLIENT and SLOWLOG, whose execution time alone has reached
+    /// the threshold, with their entry IDs.
     executed: VecDeque<(u64, SlowLogEntry)>,
     /// The commands that were slow because they waited, and all INFO, CLIENT and SLOWLOG commands,
     /// which monitoring tools send regularly.
