@@ -7,7 +7,7 @@ use std::rc::Rc;
 use raft::eraftpb::{Message, MessageType};
 
 use super::*;
-use crate::configuration::MemberChange;
+use crate::configuration::{ConfigurationChange, MemberChange};
 use crate::log::tests::world::{GROUP, World, drain, write};
 use crate::log::{LogBatch, LogEntry};
 
