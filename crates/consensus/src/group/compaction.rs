@@ -3,8 +3,8 @@
 use raft::GetEntriesContext;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 
-use super::Group;
 use super::advance::FatalLogError;
+use super::{Group, GroupError};
 use crate::configuration::ConfigurationChange;
 use crate::log::{LogBatch, LogEntry};
 use crate::observer::FaultInjectionPoint;
@@ -146,17 +146,17 @@ impl Group {
     }
 
     /// Reads the entry at `index` for inspection by an operator. Returns `None` if the log does not
-    /// contain the entry, or if the read fails.
+    /// contain the entry.
     ///
     /// # Errors
-    /// Currently none: a failed read also returns `None`.
-    pub fn read_log(&self, index: Index) -> Result<Option<LogEntry>, crate::log::LogError> {
+    /// The log can't be read.
+    pub fn read_log(&self, index: Index) -> Result<Option<LogEntry>, GroupError> {
         if index < self.first() || index > self.last().0 {
             return Ok(None);
         }
         let context = GetEntriesContext::empty(false);
         let read = raft::Storage::entries(self.raw.store(), index.0, index.0 + 1, None, context);
-        Ok(read.ok().and_then(|entries| entries.first().map(message::to_log)))
+        Ok(read?.first().map(message::to_log))
     }
 
     /// Decodes the membership change in `entry`.
