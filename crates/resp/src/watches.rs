@@ -49,8 +49,13 @@ impl WatchedKeys {
 
     /// Checks that `count` more keys, with a total length of `bytes`, may be watched.
     pub(crate) fn check(&self, count: usize, bytes: usize) -> Result<(), Reply> {
-        if self.keys.len() + count > WATCHES_MAX || self.bytes + bytes > COMMAND_BYTES_MAX {
+        if self.keys.len() + count > WATCHES_MAX {
             return Err(Reply::err(format!("a connection can watch at most {WATCHES_MAX} keys")));
+        }
+        if self.bytes + bytes > COMMAND_BYTES_MAX {
+            return Err(Reply::err(format!(
+                "a connection can watch at most {COMMAND_BYTES_MAX} bytes of key names"
+            )));
         }
         Ok(())
     }
