@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-pub use self::cause::{ReplyCause, ReplyClass};
+pub use self::cause::{ReplyCause, ReplyClass, TOO_MANY_CLIENTS};
 
 /// The error code, which is the first word of a Redis error reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,12 +20,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate::tls::{MemberFiles, Renewal, Tls};
-use quorate::{AuditLog, End, Env, IdentityError, ServeError, Server, StartError};
+use quorate::{AuditLog, End, Env, ServeError, Server};
 use quorate_api::Api;
 use quorate_api::versioned::first;
 use quorate_backup::{Plan, Schedules};
 use quorate_client::progress;
-use quorate_node::shards::WITHOUT_SETTING;
 use tokio::sync::mpsc;
 
 use self::keeper::{Keeper, Running, Sources};
@@ -262,12 +261,7 @@ async fn run_until(server: &Server, mut stop: Stop, harness: Option<&dyn Harness
 
 /// True when the settings contradict the data directory, so that another start would fail, too.
 fn is_of_settings(error: &ServeError) -> bool {
-    matches!(
-        error,
-        ServeError::Node(StartError::Identity(
-            IdentityError::OtherEngine { .. } | IdentityError::OtherName { .. }
-        ))
-    ) || matches!(error, ServeError::Node(StartError::Usage(why)) if why.ends_with(WITHOUT_SETTING))
+    matches!(error, ServeError::Node(error) if error.contradicts_data_directory())
 }
 
 /// Logs why the node in `dir` has ended. That is `failure`, unless the node was removed.

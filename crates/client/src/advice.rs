@@ -2,53 +2,65 @@
 
 use std::io;
 
-use quorate_tls::reasons;
-
-/// The message for an address without a node.
-const NOBODY: &str = "no server is listening";
+use crate::cause::{ConnectionFailure, NO_SERVER};
 
 /// Why a connection failed.
 pub fn unreachable(error: &io::Error) -> String {
     match error.kind() {
-        io::ErrorKind::ConnectionRefused => format!("{NOBODY} ({error})"),
+        io::ErrorKind::ConnectionRefused => format!("{NO_SERVER} ({error})"),
         _ => error.to_string(),
     }
 }
 
 /// Adds the way out to the reason why no node has answered.
 pub fn on_asking(text: String) -> String {
-    if text.contains(NOBODY) {
+    if ConnectionFailure::NoServer.is_in(&text) {
         return text
             + "; use --addr to connect to another node, or start a node with `quorate serve`";
     }
     on_tls(text)
 }
 
-/// Adds the flag to a failure of TLS.
+/// Adds the flag that fixes a TLS failure.
 pub fn on_tls(text: String) -> String {
-    let advice = [
-        ("takes TLS only", "; pass --tls to enable TLS for this command"),
-        ("takes HTTPS only", "; pass --tls to enable TLS for this command"),
-        (
-            reasons::UNKNOWN_AUTHORITY,
-            "; give the CA certificate (or the server's certificate, if self-signed) with --tls-ca",
-        ),
-        (
-            reasons::CERTIFICATE_REQUIRED,
-            "; give a client certificate and its private key with --tls-cert and --tls-key",
-        ),
-        (
-            reasons::NO_TLS,
-            "; to connect without TLS, omit --tls and --tls-ca, or set QUORATE_TLS=off",
-        ),
-        (reasons::OTHER_NAME, "; give a host name from the server's certificate with --tls-name"),
-    ];
-    let found = advice.iter().find(|(said, _)| text.contains(said));
-    text + found.map_or("", |(_, advice)| advice)
+    let advice = ConnectionFailure::all_in(&text).find_map(|cause| match cause {
+        ConnectionFailure::TlsRequired => Some("pass --tls to enable TLS for this command".into()),
+        ConnectionFailure::TlsUnsupported => {
+            Some("to connect without TLS, omit --tls and --tls-ca, or set QUORATE_TLS=off".into())
+        }
+        cause => on_certificate(cause, "--"),
+    });
+    match advice {
+        Some(advice) => format!("{text}; {advice}"),
+        None => text,
+    }
+}
+
+/// Returns the advice for a failure that is caused by a certificate. `flags` is the prefix of the
+/// connection's flags, such as `--source-`.
+pub fn on_certificate(cause: ConnectionFailure, flags: &str) -> Option<String> {
+    match cause {
+        ConnectionFailure::UnknownAuthority => Some(format!(
+            "give the CA certificate (or the server's certificate, if self-signed) with \
+             {flags}tls-ca"
+        )),
+        ConnectionFailure::CertificateRequired => Some(format!(
+            "give a client certificate and its private key with {flags}tls-cert and {flags}tls-key"
+        )),
+        ConnectionFailure::HostNameMismatch => {
+            Some(format!("give a host name from the server's certificate with {flags}tls-name"))
+        }
+        ConnectionFailure::NoServer
+        | ConnectionFailure::TooManyClients
+        | ConnectionFailure::TlsRequired
+        | ConnectionFailure::TlsUnsupported => None,
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_tls::reasons;
+
     use super::*;
 
     #[test]

@@ -5,6 +5,8 @@ use std::fmt;
 
 use quorate_rdb::Quoted;
 
+const REFUSES: &str = "refuses";
+
 /// Whether and how a step can be tried again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {
@@ -38,6 +40,16 @@ impl Halt {
     /// True if another attempt is worth it.
     pub fn is_broken(&self) -> bool {
         matches!(self, Self::Broken(_))
+    }
+
+    /// The server at `addr` has answered `command` with the error `text`.
+    pub(crate) fn refusal(addr: &str, command: &str, text: &str) -> Self {
+        Self::Failed(format!("{addr} {REFUSES} {command}: {text}"))
+    }
+
+    /// True if a server has answered `command` with an error.
+    pub fn is_refusal_of(&self, command: &str) -> bool {
+        matches!(self, Self::Failed(text) if text.contains(&format!(" {REFUSES} {command}: ")))
     }
 
     /// The same, with `place` in front of its text.

@@ -4,6 +4,7 @@
 //! retry a request on another node when that is safe. Error messages refer to the binary's flags.
 
 pub mod advice;
+pub mod cause;
 pub mod encoding;
 pub mod halt;
 pub mod http;

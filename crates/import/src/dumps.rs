@@ -83,7 +83,7 @@ impl<'a> Dumps<'a> {
             match self.retry(db, |it| it.connection.call(&["DBSIZE"])) {
                 Ok(Value::Int(keys)) => databases.insert(db, Some(keys.unsigned_abs())),
                 Ok(_) => databases.insert(db, None),
-                Err(Halt::Failed(why)) if why.contains("refuses SELECT") => break,
+                Err(halt) if halt.is_refusal_of("SELECT") => break,
                 Err(halt) => return Err(halt),
             };
         }

@@ -26,7 +26,7 @@ use super::replica::Replica;
 use super::report::{Copied, Report, mib};
 use super::routes::{Route, Routes};
 use super::scan::Scan;
-use super::sink::WAY_OUT;
+use super::sink::{self, WAY_OUT};
 use super::source::Source;
 use super::spool;
 use super::survey::Survey;
@@ -395,7 +395,7 @@ fn way_on(options: &Options, halt: &Halt) -> String {
         return format!("The import can't be resumed; {restart}.");
     }
     let command = if options.restarts { " without --restart" } else { "" };
-    let skip = match halt.to_string().contains(WAY_OUT) {
+    let skip = match sink::advises_skip(halt) {
         true => " If you change --skip, you must also pass --restart.",
         false => "",
     };

@@ -8,6 +8,11 @@ use super::survey::Findings;
 /// The start of every note about search indexes.
 pub(crate) const NOT_COPIED: &str = "search indexes are not copied";
 
+/// True if `note` is about search indexes.
+pub(crate) fn is_note(note: &str) -> bool {
+    note.starts_with(NOT_COPIED)
+}
+
 /// Returns the note for a reply to `FT._LIST`, or `None` if the source has no index or no search
 /// module.
 pub(crate) fn note(reply: &Value) -> Option<String> {

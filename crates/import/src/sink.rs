@@ -42,6 +42,11 @@ pub(crate) trait Sink {
 
 pub(crate) const WAY_OUT: &str = "change or delete that at the source, or name its key with --skip";
 
+/// True if the message of `halt` ends an import with the advice [`WAY_OUT`].
+pub(crate) fn advises_skip(halt: &Halt) -> bool {
+    halt.to_string().contains(WAY_OUT)
+}
+
 /// Gives `sink` the source's `key`, with the database and the name that it has in the cluster.
 fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
     let named = |key: &Key| key_name(key.db, &key.name);

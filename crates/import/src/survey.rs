@@ -14,7 +14,7 @@ use quorate_script::portable;
 
 use super::commands::{self, Meaning, is};
 use super::mapping::Selection;
-use super::search_indexes::NOT_COPIED;
+use super::search_indexes::{self, NOT_COPIED};
 use super::sink::{Pieces, Sink};
 
 /// How many problems are listed.
@@ -193,7 +193,7 @@ impl Sink for Survey {
     fn module(&mut self, name: String) {
         let note = match name.as_str() {
             "scdtype00" | "ft_index0" => {
-                if self.notes.iter().any(|note| note.starts_with(NOT_COPIED)) {
+                if self.notes.iter().any(|note| search_indexes::is_note(note)) {
                     return;
                 }
                 format!(

@@ -41,7 +41,7 @@ pub use crate::events::shard_events::ShardEvent;
 pub use crate::figures::Durations;
 pub use crate::health::machines::Obstacles;
 pub use crate::zone_spread::ZoneSpread;
-pub use directories::{WITHOUT_SETTING, cluster_of_shard, directory_of};
+pub use directories::{cluster_of_shard, directory_of};
 pub use directories::{delete, finish_deleting, shards_in};
 pub use quorate_consensus::ReplicaResourceShare;
 pub use quorate_consensus::peers::{NodeShardingRole, named_shard};
@@ -52,7 +52,7 @@ pub use reports::{ArchiveRow, Row, Table};
 pub use splits::{LearnerReport, SplitReport};
 
 /// The error message for a shard request in an unsharded cluster.
-pub const NO_SHARDS: &str = "the cluster has no shards";
+pub const NO_SHARDS: &str = "the cluster has no shards; create them with `quorate shard grow`";
 
 /// The first cluster format that supports shards.
 pub(crate) const FIRST_FORMAT: u64 = 4;

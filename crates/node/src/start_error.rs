@@ -32,3 +32,41 @@ pub enum StartError {
     #[error("{0}")]
     Io(#[from] std::io::Error),
 }
+
+/// The end of the text of [`shards_in_unsharded_cluster`]. That cause has no variant of its own,
+/// because programs that embed a node match [`StartError`] exhaustively.
+const WITHOUT_SHARDS: &str = "start the node without the setting shards";
+
+/// Returns the text of the [`StartError::Usage`] for a node that is configured with `shards`
+/// shards, although its cluster has none.
+pub(crate) fn shards_in_unsharded_cluster(shards: u16) -> String {
+    format!(
+        "the cluster has no shards, but the node is configured with {shards}. That setting only \
+         applies to a new cluster: {WITHOUT_SHARDS}"
+    )
+}
+
+impl StartError {
+    /// Returns true if the settings contradict the data directory, so that every further start
+    /// fails until the settings change.
+    pub fn contradicts_data_directory(&self) -> bool {
+        match self {
+            Self::Identity(IdentityError::OtherEngine { .. } | IdentityError::OtherName { .. }) => {
+                true
+            }
+            Self::Usage(why) => why.ends_with(WITHOUT_SHARDS),
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shards_in_an_unsharded_cluster_contradict_the_data_directory() {
+        assert!(StartError::Usage(shards_in_unsharded_cluster(4)).contradicts_data_directory());
+        assert!(!StartError::Usage("the name is empty".to_owned()).contradicts_data_directory());
+    }
+}

@@ -11,6 +11,7 @@ use quorate_api::acl::Logins;
 use quorate_api::acl::{Roster, Users};
 use quorate_api::audit::Audit;
 use quorate_api::buffers::Pool;
+use quorate_api::reply::TOO_MANY_CLIENTS;
 use quorate_api::topology::Group;
 use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT};
 use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply, Session};
@@ -360,7 +361,7 @@ impl PerThreadServer {
 
     pub(crate) fn too_many(&self) -> Answer {
         stats::add(&self.counters.refused, 1);
-        Ok(Reply::err("max number of clients reached"))
+        Ok(Reply::err(TOO_MANY_CLIENTS))
     }
 
     /// Returns an empty I/O buffer, reusing a spare one if possible.

@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use crate::acceptor::Acceptor;
 use crate::error::TlsError;
 use crate::files::Files;
+use crate::reasons::{HTTPS_ONLY, TLS_ONLY};
 use crate::watched::Renewal;
 
 /// What to do with clients that do not use TLS. Other members are always accepted, because they
@@ -216,10 +217,10 @@ async fn opened(
     let (protocol, mut stream) = mux::sniff(stream).await?;
     let refusal = match protocol {
         Protocol::Peer => return Ok(stream),
-        Protocol::Resp => "-ERR this port takes TLS only: turn it on in the client\r\n".to_owned(),
+        Protocol::Resp => format!("-ERR this port {TLS_ONLY}: turn it on in the client\r\n"),
         Protocol::Http => format!(
             "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: 53\r\n{}\
-             connection: close\r\n\r\nThis port takes HTTPS only: ask it with https://...\r\n",
+             connection: close\r\n\r\nThis port {HTTPS_ONLY}: ask it with https://...\r\n",
             quorate_env::browsers::HEADERS.map(|(name, it)| format!("{name}: {it}\r\n")).concat()
         ),
     };

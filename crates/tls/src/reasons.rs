@@ -17,6 +17,10 @@ pub const OTHER_NAME: &str = "its certificate is not for the name";
 pub const CERTIFICATE_REQUIRED: &str = "it requires a certificate, and none was shown";
 /// The other side has sent something else than TLS.
 pub const NO_TLS: &str = "it does not speak TLS";
+/// The port has refused a Redis client that does not use TLS.
+pub const TLS_ONLY: &str = "takes TLS only";
+/// The port has refused an HTTP client that does not use TLS.
+pub const HTTPS_ONLY: &str = "takes HTTPS only";
 
 /// The keys that `ring` supports.
 pub(crate) const KEYS: &str = "ECDSA on P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits";

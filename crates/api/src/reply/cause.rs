@@ -10,6 +10,9 @@ use std::borrow::Cow;
 use super::{ErrorCode, Reply, ReplyError};
 use crate::limits::KEY_BYTES_MAX;
 
+/// The text with which a node, like Redis, refuses a connection above its connection limit.
+pub const TOO_MANY_CLIENTS: &str = "max number of clients reached";
+
 /// The cause of an error reply that belongs to a [`ReplyClass`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplyCause {

@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate_api::duration;
 use quorate_client::Login;
 use quorate_client::advice;
+use quorate_client::cause::ConnectionFailure;
 use quorate_client::report::{self, Report};
 use quorate_cluster::doctor::rules::{self, judged_fsync, leader, voters};
 use quorate_cluster::doctor::{Finding, State};
@@ -56,7 +57,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let mut findings = match &met {
         Ok((from, met)) => cluster(from, met),
         Err(text) => {
-            let remedy = if text.contains("max number of clients reached") {
+            let remedy = if ConnectionFailure::TooManyClients.is_in(text) {
                 "raise the limit with `quorate config set max-connections NUMBER`, and then look \
                  for leaked connections with `quorate clients`"
             } else {

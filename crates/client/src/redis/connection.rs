@@ -11,6 +11,7 @@ use quorate_resp::value::{Decoder, Value};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::advice;
+use crate::cause::ConnectionFailure;
 use crate::halt::{Halt, Outcome};
 use crate::login::Login;
 
@@ -98,18 +99,23 @@ impl Endpoint {
 
     /// Adds the flag that fixes a failure of TLS.
     fn advised(&self, text: String) -> String {
-        let advised = advice::on_tls(text.clone());
-        let advice = advised.get(text.len()..).unwrap_or_default();
-        match self.flags {
-            "--" => advised,
-            _ if advice.contains("QUORATE_TLS") => {
-                format!("{text}; to connect without TLS, use redis:// instead of rediss://")
+        if self.flags == "--" {
+            return advice::on_tls(text);
+        }
+        let advice = ConnectionFailure::all_in(&text).find_map(|cause| match cause {
+            ConnectionFailure::TlsRequired => Some("use rediss:// instead of redis://".into()),
+            ConnectionFailure::TlsUnsupported => {
+                Some("to connect without TLS, use redis:// instead of rediss://".into())
             }
-            _ if advice.contains("--tls ") => format!("{text}; use rediss:// instead of redis://"),
-            _ if advice.is_empty() && (text.contains("closed") || text.contains("reset")) => {
+            cause => advice::on_certificate(cause, self.flags),
+        });
+        match advice {
+            Some(advice) => format!("{text}; {advice}"),
+            // Redis closes a plain connection to its TLS port without a reply.
+            None if text.contains("closed") || text.contains("reset") => {
                 format!("{text}; if the server requires TLS, use rediss://")
             }
-            flags => text + &advice.replace("--tls-", &format!("{flags}tls-")),
+            None => text,
         }
     }
 }
@@ -234,7 +240,7 @@ impl Connection {
         match self.call(words)? {
             Value::Error(text) => {
                 let name = words.first().unwrap_or(&"");
-                Err(Halt::Failed(format!("{} refuses {name}: {text}", self.addr)))
+                Err(Halt::refusal(&self.addr, name, &text))
             }
             value => Ok(value),
         }

@@ -39,19 +39,6 @@ pub enum DialError {
     Slow,
 }
 
-impl DialError {
-    /// Returns true if the other side could not decode the handshake. That is how versions up to
-    /// 0.3.0 refuse a connection purpose that they don't know.
-    pub(super) fn is_malformed_handshake(&self) -> bool {
-        matches!(self, Self::Stranger(why) if why.starts_with("malformed handshake"))
-    }
-
-    /// Returns true for a refusal that is a normal step of a shard split.
-    pub(super) fn is_caused_by_split(&self) -> bool {
-        matches!(self, Self::Refused(reason) if reason.starts_with(super::IN_A_SPLIT))
-    }
-}
-
 /// An outgoing connection whose handshake the peer has accepted.
 pub struct DialledConnection {
     /// The accepting node's information about itself.
@@ -254,18 +241,5 @@ async fn hear_welcome(
              node there?"
                 .to_owned(),
         )),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_released_rejections_of_the_handshake_are_recognized() {
-        let malformed = DialError::Stranger("malformed handshake: unknown purpose".to_owned());
-        let in_split = DialError::Refused("in a split, this learner is unknown".to_owned());
-        assert!(malformed.is_malformed_handshake() && !malformed.is_caused_by_split());
-        assert!(in_split.is_caused_by_split() && !in_split.is_malformed_handshake());
     }
 }

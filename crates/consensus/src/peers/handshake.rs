@@ -30,6 +30,7 @@ use bytes::Bytes;
 use super::cluster_id::ClusterId;
 use super::node_info::{Formats, NodeInfo};
 use super::nonce::Nonce;
+use super::refusal::HandshakeRefusal;
 use super::sharding::NodeShardingRole;
 use crate::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use crate::{Index, NodeId, Term};
@@ -171,7 +172,7 @@ fn read_info(reader: &mut WireReader) -> Result<NodeInfo, DecodeError> {
 /// Why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum HelloError {
-    #[error("malformed handshake: {0}")]
+    #[error("{cause}: {0}", cause = HandshakeRefusal::Malformed)]
     Malformed(#[from] DecodeError),
     #[error(
         "the other side speaks format {0}, this one {WIRE_FORMAT}: run the same version on all \

@@ -17,6 +17,7 @@ use super::beat::KeepaliveTimer;
 use super::dial::{DialError, dial};
 use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::outbox::Outbox;
+use super::refusal::HandshakeRefusal;
 use super::sharding::PASSING_REFUSAL;
 use super::{
     ConnectionPurpose, FrameKind, HandshakeAcceptance, Hello, Inbox, LinkKind, PeerAdmissionPolicy,
@@ -148,7 +149,9 @@ pub(super) async fn run(link: Rc<ReconnectingPeerLink>, parts: LinkContext) {
             Err(error) => {
                 let text = error.to_string();
                 let is_trouble = match &error {
-                    DialError::Refused(_) => !error.is_caused_by_split(),
+                    DialError::Refused(_) => {
+                        HandshakeRefusal::of(&error) != Some(HandshakeRefusal::InSplit)
+                    }
                     error => matches!(error, DialError::Stranger(_)),
                 };
                 if is_trouble && text != last_error {

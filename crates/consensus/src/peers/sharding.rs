@@ -12,10 +12,6 @@ use super::dial::take_message;
 use super::{ClusterId, Hello};
 use crate::codec::{DecodeError, WireReader, put_varint};
 
-/// The prefix of handshake rejections that are expected in every shard split, because the parent's
-/// members and the learners do not perform its steps simultaneously.
-pub const IN_A_SPLIT: &str = "in a split, ";
-
 /// How long a shard member's connection may be rejected before it logs a warning. Every shard move
 /// causes brief rejections, because nodes learn of its steps at different times.
 pub const PASSING_REFUSAL: Duration = Duration::from_secs(10);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate::Bytes;
 use quorate_api::versioned::{KeyRange, KeyValue, first};
 use quorate_client::advice;
+use quorate_client::cause::ConnectionFailure;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::connection::{Endpoint, SILENCE_MAX};
 use quorate_client::shown;
@@ -119,10 +120,12 @@ impl<'a> Source<'a> {
 
     fn failure(&self, status: &Status) -> Halt {
         let text = shown::text(status.message.as_bytes());
-        let on_tls = advice::on_tls(text.clone()).split_off(text.len());
-        let on_tls = on_tls.replace(" --tls-", " --source-tls-");
+        let on_certificate = ConnectionFailure::all_in(&text)
+            .find_map(|cause| advice::on_certificate(cause, "--source-"))
+            .map(|advice| format!("; {advice}"))
+            .unwrap_or_default();
         let advice = match status.code {
-            _ if on_tls.starts_with("; give") => &on_tls,
+            _ if !on_certificate.is_empty() => &on_certificate,
             Code::OutOfRange => {
                 ". Stop etcd's clients, disable its automatic compaction, and retry"
             }

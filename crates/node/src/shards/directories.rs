@@ -17,11 +17,7 @@ use quorate_env::Disk;
 
 use crate::config::Config;
 use crate::identity::{self, Identity};
-use crate::start_error::StartError;
-
-/// The suffix of the error message for a node that is configured with shards in an unsharded
-/// cluster.
-pub const WITHOUT_SETTING: &str = "start the node without the setting shards";
+use crate::start_error::{self, StartError};
 
 /// The file name extension of a shard directory that is being deleted.
 const DELETED: &str = "deleted";
@@ -220,8 +216,5 @@ pub(crate) fn check_number(found: u16, asked: NodeShardingRole) -> Result<(), St
     if asked == 0 || found != 0 {
         return Ok(());
     }
-    Err(format!(
-        "the cluster has no shards, but the node is configured with {asked}. That setting only \
-         applies to a new cluster: {WITHOUT_SETTING}"
-    ))
+    Err(start_error::shards_in_unsharded_cluster(asked))
 }
