@@ -6,7 +6,7 @@ import re
 import subprocess
 
 from . import HOST
-from .clients import fetch, until
+from .clients import fetch
 from .server import Server
 from .stores import Quorate, Store
 
@@ -28,16 +28,9 @@ async def operate(store: Store, *words: str) -> str:
 
 
 async def split_off_noisy(store: Store) -> None:
-    """Moves the noisy user's keys to a shard of their own, and waits for the balancer, whose transfer would count as an election."""
+    """Moves the noisy user's keys to a shard of their own."""
     if isinstance(store, Quorate):
         await operate(store, "shard", "split", "--prefix", "noisy:", "--watch", "1s", "--force", "--yes")
-        await until(lambda: has_balanced_leaders(store), 30)
-
-
-async def has_balanced_leaders(store: Store) -> bool:
-    """Whether the two shards have different leaders."""
-    shards = json.loads(await fetch(store.leader.port, "/v1/cluster")).get("shards", [])
-    return len({shard["leader"] for shard in shards if shard["leader"]}) == 2
 
 
 async def diagnose(store: Store, culprit: str = NOISY_USER, after: float = 4) -> None:

@@ -110,7 +110,8 @@ pub struct Split {
     pub child: ShardId,
     /// The slots of the new shard. A new namespace has all slots.
     pub slots: Slots,
-    /// The names of the nodes that will be the new shard's voters.
+    /// The names of the nodes that will be the new shard's voters. The first node is the preferred
+    /// leader.
     pub machines: Vec<String>,
     /// The prefixes of the new shard's namespace. If the list is empty, the new shard takes `slots`
     /// of the parent's namespace instead.

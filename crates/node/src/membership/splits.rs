@@ -9,9 +9,9 @@
 //! The parent lists split learners separately from its members. Otherwise, all code that lists
 //! members would have to exclude them.
 
-use quorate_api::shards::ShardId;
+use quorate_api::shards::{ShardId, Split};
 use quorate_api::{AdminReply, Error};
-use quorate_consensus::peers::{ClusterId, IN_A_SPLIT, NodeInfo, NodeShardingRole};
+use quorate_consensus::peers::{ClusterId, HandshakeRefusal, NodeInfo, NodeShardingRole};
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{ConfChangeMetadata, DesiredRole};
@@ -83,11 +83,12 @@ pub(super) fn check_caller(
     replica: &Replica,
     caller: &NodeInfo,
 ) -> Result<(), String> {
+    let in_split = HandshakeRefusal::InSplit;
     if is_unknown_learner(replica, caller) {
-        return Err(format!("{IN_A_SPLIT}the connecting node is not a known learner"));
+        return Err(format!("{in_split}, the connecting node is not a known learner"));
     }
     if local.is_parent(caller) && !replica.is_forking() {
-        return Err(format!("{IN_A_SPLIT}this learner has become a member of the new shard"));
+        return Err(format!("{in_split}, this learner has become a member of the new shard"));
     }
     // Only the parent group may assign a node ID to a learner in a shard split. Any other shard
     // member receives its ID from its own shard.
@@ -107,6 +108,19 @@ pub(super) fn check_caller(
 pub(super) fn remove_leftover_learner(replica: &Replica) -> Option<ConfigurationChange> {
     let (node, _) = replica.members().forking().next()?;
     replica.catalog().split().is_none_or(|it| !it.stage.is_open()).then(|| drop_learner(node))
+}
+
+/// True if the learner of the node `name` must let the plan's preferred leader join first. The first
+/// learner receives the lowest node ID, and so campaigns in the new shard's first election.
+fn awaits_first_leader(replica: &Replica, plan: &Split, name: &str) -> bool {
+    let Some(preferred) = plan.machines.first().filter(|first| *first != name) else {
+        return false;
+    };
+    let is_unreachable = replica
+        .members()
+        .by_name(preferred)
+        .is_some_and(|(node, _)| node != replica.node() && !replica.is_reachable(node));
+    !is_unreachable && replica.members().forking().next().is_none()
 }
 
 fn drop_learner(node: NodeId) -> ConfigurationChange {
@@ -176,6 +190,10 @@ impl Membership {
             // The learner was removed before the split took effect, so its node must create a new
             // learner.
             return respond(reply_to, refused(PeerRejection::Removed));
+        }
+        if awaits_first_leader(replica, &record.plan, &info.name) {
+            let why = "the new shard's first leader must join before the other learners; retry";
+            return respond(reply_to, Err(Error::not_applied(why)));
         }
         let row = member_of(info, DesiredRole::StaysLearner);
         let earlier = replica.members().forking().find(|(_, it)| it.name == row.name);

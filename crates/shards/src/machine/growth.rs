@@ -36,7 +36,7 @@ use super::moves::{self, change_layout};
 use super::overview::ClusterOverview;
 use super::placement::Shortage;
 use super::status::describe_layout;
-use super::{Machine, Work, quotas};
+use super::{Machine, Work, leader_balance, quotas};
 use crate::member::REPORT_EVERY;
 
 type Outcome = Result<AdminReply, Error>;
@@ -209,6 +209,7 @@ fn plan_slot_split(overview: &ClusterOverview, slots: &Slots) -> Result<Layout, 
     Ok(with_plan(&overview.layout, map.plan_slots(parent, slots.clone()), machines))
 }
 
+/// Chooses the voters of the shard that a split of `parent` creates, with its first leader first.
 fn machines_for_child(overview: &ClusterOverview, parent: ShardId) -> Result<Vec<String>, String> {
     if parent != ShardId::ROOT && !overview.table.shards.contains_key(&parent) {
         return Err(format!("no member of shard {parent} has reported its status yet"));
@@ -216,7 +217,16 @@ fn machines_for_child(overview: &ClusterOverview, parent: ShardId) -> Result<Vec
     if is_moving(overview, parent) {
         return Err(format!("shard {parent} is moving; split it after the move has finished"));
     }
-    Capacity::of(overview).machines_for_child(parent)
+    let mut voters = Capacity::of(overview).machines_for_child(parent)?;
+    let members = overview.table.shards.values().flat_map(|row| &row.status.members);
+    let leaders = members.filter(|member| member.leader).map(|member| member.id.as_str());
+    let is_in_lead_zone = |name: &str| overview.is_in_lead_zone(name);
+    leader_balance::sort_by_leader_preference(
+        &mut voters,
+        &Vec::from_iter(leaders),
+        is_in_lead_zone,
+    );
+    Ok(voters)
 }
 
 fn is_moving(overview: &ClusterOverview, shard: ShardId) -> bool {

@@ -55,6 +55,18 @@ pub(super) fn next_transfer<'a>(
     None
 }
 
+/// Sorts the `voters` of a new shard with its best leader first, so that balancing need not
+/// interrupt the shard right after its split. `leaders` has the leader of each existing shard.
+pub(super) fn sort_by_leader_preference(
+    voters: &mut [String],
+    leaders: &[&str],
+    is_in_lead_zone: impl Fn(&str) -> bool,
+) {
+    let leader_count = |name: &str| leaders.iter().filter(|leader| **leader == name).count();
+    let cost = |name: &str| (!is_in_lead_zone(name), leader_count(name));
+    voters.sort_by_cached_key(|name| cost(name));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,6 +108,18 @@ mod tests {
             leads.sort_unstable();
             assert_eq!(leads, [0, 2, 2, 3], "{start}");
         }
+    }
+
+    #[test]
+    fn a_new_shard_starts_on_the_voter_that_leads_fewest_shards_in_the_preferred_zone() {
+        let order = |leaders: &[&str], zone: &str| {
+            let mut voters = ["a", "b", "c"].map(str::to_owned);
+            sort_by_leader_preference(&mut voters, leaders, |name| zone.contains(name));
+            voters.concat()
+        };
+        assert_eq!(order(&[], ""), "abc");
+        assert_eq!(order(&["a", "b", "d"], ""), "cab");
+        assert_eq!(order(&["a", "a", "b"], "ab"), "bac");
     }
 
     #[test]

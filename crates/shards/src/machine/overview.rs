@@ -93,6 +93,12 @@ impl ClusterOverview {
         })
     }
 
+    /// Returns true if the member policy prefers leaders in the zone of the node `name`.
+    pub(super) fn is_in_lead_zone(&self, name: &str) -> bool {
+        let zone = self.root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
+        self.machine(name).is_some_and(|node| Some(&node.zone) == zone)
+    }
+
     /// Returns the role that the node `machine` should have in `shard`: voter, learner or none.
     pub(super) fn wanted(&self, machine: &MemberStatus, shard: ShardId) -> Wanted {
         match shard.pick(&self.layout.placement) {

@@ -252,9 +252,7 @@ impl Reconciler {
         let shards = Vec::from_iter(
             overview.shards().filter_map(|shard| self.leadership_of(overview, rows, shard)),
         );
-        let zone = root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
-        let is_in_zone =
-            |name: &str| overview.machine(name).is_some_and(|node| Some(&node.zone) == zone);
+        let is_in_zone = |name: &str| overview.is_in_lead_zone(name);
         let to_clients = self.machine.next_transfer_to_clients(root, &shards);
         let for_balance = || leader_balance::next_transfer(&root.id, &shards, is_in_zone);
         let Some((shard, to)) = to_clients.or_else(for_balance) else { return };

@@ -9,6 +9,7 @@ use quorate_api::growth::SplitStep;
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::slot::slot;
 use quorate_api::versioned::{LeaseGrant, Put};
+use quorate_consensus::TERMS_APART;
 use quorate_engine::EngineKind;
 use quorate_env::tasks::Task;
 use quorate_node::Config;
@@ -288,6 +289,25 @@ fn a_cluster_without_shards_grows_to_four_while_its_clients_stay() {
     let events = watcher.events(sim, 3);
     let changed = Vec::from_iter(events.iter().map(|event| &event.kv.key[..]));
     assert_eq!(changed, [&b"leased"[..], b"after", b"leased"], "the lease ends after the splits");
+}
+
+#[test]
+fn new_shards_start_on_different_leaders_and_keep_them() {
+    for seed in 1..=4 {
+        let sim = &mut three(seed, 0, |_, _| ());
+        assert_eq!(order(sim, "GROW 3"), ok());
+        until_at_rest(sim, 3);
+        watch_for(sim, 6);
+        let mut leaders = [1, 2, 3].map(|shard| {
+            sim.group = ShardId(shard);
+            let leader = sim.leader().unwrap();
+            let elections = sim.status(leader).term % TERMS_APART;
+            assert_eq!(elections, 1, "seed {seed}, shard {shard}");
+            leader
+        });
+        leaders.sort_unstable();
+        assert_eq!(leaders, [1, 2, 3], "seed {seed}");
+    }
 }
 
 #[test]
