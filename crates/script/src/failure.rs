@@ -107,12 +107,23 @@ pub(crate) fn describe(value: &Value) -> Vec<u8> {
             Ok(Value::String(text)) => cut(&text.as_bytes()).to_vec(),
             _ => b"ERR the script raised a table without a text in its field 'err'".to_vec(),
         },
-        Value::String(text) => [b"ERR ", cut(&text.as_bytes())].concat(),
+        Value::String(text) => [b"ERR ", cut(without_own_place(&text.as_bytes()))].concat(),
         other => {
             format!("ERR {}", other.to_string().unwrap_or_else(|_| other.type_name().to_owned()))
                 .into()
         }
     }
+}
+
+/// Removes a leading position in our own Lua code, such as `sandbox:7: `. Lua adds that position if
+/// a script attributes an error to its caller, as `error(text, 2)` does.
+fn without_own_place(text: &[u8]) -> &[u8] {
+    let message = || {
+        let rest = text.strip_prefix(b"sandbox:")?;
+        let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        rest.get(digits..)?.strip_prefix(b": ")
+    };
+    message().unwrap_or(text)
 }
 
 /// The place from which the running function was called, if a script has called it:

@@ -146,6 +146,47 @@ function globals.load(read, name)
   return compile(concat(pieces), name)
 end
 
+-- Lua's `pcall` and `xpcall` add their status to the results without reserving a stack slot. If Lua is compiled with its
+-- API checks, as in every debug build, they abort the process when a function returns about twenty values. So they must
+-- never call a script's function directly: `protect` passes more than RESULTS_MAX results in a table.
+local RESULTS_MAX, UNPACKED_MAX = 16, 7990
+
+local function gather(...)
+  local count = select("#", ...)
+  if count <= RESULTS_MAX then return false, ... end
+  return { count = count, ... }
+end
+
+-- Calls the first argument. The function has no name here, so errors call it '?', as if `pcall` had called it.
+local function call_gathering(...)
+  return gather((...)(select(2, ...)))
+end
+
+-- The position that Lua adds to an error that it attributes to `call_gathering`. `pcall` itself has no position.
+local _, GATHERING = pcall(call_gathering, error, "")
+
+local function spread(values, first)
+  if values.count - first < UNPACKED_MAX then return unpack(values, first, values.count) end
+  return values[first], spread(values, first + 1)
+end
+
+local function scatter(fine, result, ...)
+  if fine then
+    if result then return true, spread(result, 1) end
+    return true, ...
+  end
+  if type(result) == "string" and sub(result, 1, #GATHERING) == GATHERING then
+    return false, sub(result, #GATHERING + 1)
+  end
+  return false, result
+end
+
+-- Lua's `pcall`, for any number of results.
+local function protect(...)
+  if select("#", ...) == 0 then return pcall() end
+  return scatter(pcall(call_gathering, ...))
+end
+
 -- Code that catches an error converts it with `plain` or `raised`. They raise it again if the host has ended the script.
 local function caught(fine, ...)
   if fine then return true, ... end
@@ -153,7 +194,7 @@ local function caught(fine, ...)
 end
 
 function globals.pcall(...)
-  return caught(pcall(...))
+  return caught(protect(...))
 end
 
 -- The handler runs after the stack is unwound, because Lua would run it without the hook after an error of the hook.
@@ -162,7 +203,7 @@ local function handled(handler, fine, ...)
   if fine then return true, ... end
   local result = ...
   for _ = 1, 200 do
-    fine, result = pcall(handler, raised(result))
+    fine, result = protect(handler, raised(result))
     if fine then return false, result end
   end
   raised()
@@ -170,7 +211,7 @@ local function handled(handler, fine, ...)
 end
 
 function globals.xpcall(f, handler)
-  return handled(handler, pcall(f))
+  return handled(handler, protect(f))
 end
 
 local function resumed(fine, ...)
@@ -408,11 +449,17 @@ setmetatable(globals, { __index = unknown })
 local seen = lock(globals)
 globals._G = seen
 
-local report = native.report
+-- `xpcall(first_result, report)` calls `entry`, and drops all results but the first (see RESULTS_MAX).
+local report, entry = native.report, nil
+
+local function first_result()
+  return (entry())
+end
+
 local function run(script, keys, args, call)
-  globals.KEYS, globals.ARGV, redis.call, trade = keys, args, call, call
-  local fine, result = xpcall(script, report)
-  globals.KEYS, globals.ARGV = nil, nil
+  globals.KEYS, globals.ARGV, redis.call, trade, entry = keys, args, call, call, script
+  local fine, result = xpcall(first_result, report)
+  globals.KEYS, globals.ARGV, entry = nil, nil, nil
   return fine, result
 end
 
@@ -445,7 +492,7 @@ loading.server = loading.redis
 local function load_library(chunk, call, is_first)
   local callbacks = {}
   view.__index, view.callbacks, is_load, trade = loading, callbacks, is_first, call
-  local fine, problem = pcall(chunk)
+  local fine, problem = protect(chunk)
   view.__index, view.callbacks = globals, nil
   if fine then return true, callbacks end
   return false, problem
@@ -453,7 +500,7 @@ end
 
 local function call_function(callback, keys, args, call)
   redis.call, trade = call, call
-  return xpcall(function() return callback(keys, args) end, report)
+  return xpcall(function() return (callback(keys, args)) end, report)
 end
 
 return run, compile, load_library, call_function, globals, view, seen

@@ -140,3 +140,12 @@ fn the_top_level_writes_to_the_log_only_when_it_is_loaded() {
     let lines: Vec<_> = node.keys.logged.iter().map(|(_, line)| line.as_slice()).collect();
     assert_eq!(lines, [b"loaded", b"called", b"called"]);
 }
+
+#[test]
+fn a_library_and_its_function_may_return_many_values() {
+    let mut node = Node::new();
+    let many = "local function many() return 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, \
+                0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0 end";
+    let library = node.load(&format!("{many} redis.register_function('f', many) return many()"));
+    assert_eq!(node.call(&library), "7");
+}

@@ -294,3 +294,91 @@ fn a_reply_for_which_a_script_has_no_memory_is_refused_and_small_ones_never_add_
         for _ = 1, 100 do n = n + #redis.call('echo', s) end return n";
     assert_eq!(run(many), "100000000");
 }
+
+/// Development builds compile Lua with API checks, which abort the process if a native function
+/// exceeds its part of the stack.
+#[test]
+fn any_number_of_values_passes_through_protected_calls() {
+    let mut machine = Interpreter::new(Limits::default());
+    let calls = [
+        "select(2, pcall(many))",
+        "select(2, pcall(unpack, {many()}))",
+        "select(3, pcall(pcall, many))",
+        "select(2, xpcall(many, error))",
+        "select(2, pcall(coroutine.wrap(many)))",
+        "select(2, pcall(select, 1, many()))",
+        "select(2, pcall(string.byte, string.char(many()), 1, -1))",
+        "select(2, coroutine.resume(coroutine.create(function() coroutine.yield(many()) end)))",
+    ];
+    for count in (1..=24).chain([100, 7000]) {
+        let many = format!(
+            "local t = {{}} for i = 1, {count} do t[i] = 7 end \
+             local function many() return unpack(t) end"
+        );
+        let mut check = |code: &str, expected: &str| {
+            let reply = run(&mut machine, &format!("{many} {code}"), &mut Keys::default());
+            assert_eq!(reply.as_deref(), Ok(expected), "{count} values: {code}");
+        };
+        for call in calls {
+            let code = format!("local all = {{{call}}} return {{#all, all[#all]}}");
+            check(&code, &format!("[{count}, 7]"));
+        }
+        check("return many()", "7");
+        check("return {xpcall(error, many)}", "[nil, 7]");
+    }
+}
+
+#[test]
+fn pcall_returns_trailing_nils_and_more_values_than_unpack_can() {
+    let mut machine = Interpreter::new(Limits::default());
+    let mut check = |script: &str, expected: &str| {
+        assert_eq!(run(&mut machine, script, &mut Keys::default()).as_deref(), Ok(expected));
+    };
+    check("return select('#', pcall(unpack, {}, 1, 30))", "31");
+    check(
+        "local t = {} for i = 1, 7998 do t[i] = i + 3 end \
+         local all = {select(2, pcall(function() return 1, 2, 3, unpack(t) end))} \
+         for i = 1, #all do assert(all[i] == i) end return #all",
+        "8001",
+    );
+}
+
+#[test]
+fn errors_do_not_name_the_code_that_protects_a_call() {
+    let mut machine = Interpreter::new(Limits::default());
+    let cases = [
+        ("error, 'mine'", "mine"),
+        ("function() error('mine', 2) end", "mine"),
+        ("nil", "attempt to call a nil value"),
+        ("math.floor", "bad argument #1 to '?' (number expected, got no value)"),
+        ("coroutine.wrap(function() error('mine', 0) end)", "mine"),
+    ];
+    for (arguments, message) in cases {
+        let script = format!("return select(2, pcall({arguments}))");
+        let reply = run(&mut machine, &script, &mut Keys::default());
+        assert_eq!(reply, Ok(format!("\"{message}\"")), "{script}");
+    }
+    let reply = run(&mut machine, "error('mine', 2)", &mut Keys::default());
+    assert_eq!(reply.as_deref(), Ok("err ERR mine script: SHA, on @user_script:1."));
+}
+
+/// No function may trip Lua's API checks, whether it accepts the arguments or not.
+#[test]
+fn every_function_survives_many_arguments() {
+    let mut machine = Interpreter::new(Limits::default());
+    let script = "local called = 0 \
+        for _, library in ipairs{_G, string, table, math, coroutine, bit, cjson, cmsgpack, \
+                                 struct, redis} do \
+          for _, f in pairs(library) do \
+            for _, count in ipairs{19, 20, 21, 300, 7990} do \
+              if type(f) == 'function' then \
+                local t = {} for i = 1, count do t[i] = '1' end \
+                pcall(f, unpack(t)) \
+                called = called + 1 \
+              end \
+            end \
+          end \
+        end \
+        return called > 500";
+    assert_eq!(run(&mut machine, script, &mut Keys::default()).as_deref(), Ok("1"));
+}
