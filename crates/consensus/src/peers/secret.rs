@@ -82,6 +82,13 @@ impl Secret {
         self.bytes.is_empty()
     }
 
+    /// Returns the length of the primary secret and of the second accepted secret, in bytes. A
+    /// secret that is not set has the length 0.
+    #[doc(hidden)]
+    pub fn lengths(&self) -> [usize; 2] {
+        [self.bytes.len(), self.other.len()]
+    }
+
     fn mac(&self, side: &[u8], said: &[&[u8]]) -> Option<Hmac<Sha256>> {
         let mut mac = Hmac::<Sha256>::new_from_slice(&self.bytes).ok()?;
         mac.update(side);
