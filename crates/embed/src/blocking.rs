@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::io::Write;
 use std::ops::RangeBounds;
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,8 +23,9 @@ use bytes::Bytes;
 use quorate_api::{Reply, Status};
 
 use crate::channels::Message;
-use crate::error::Error;
+use crate::error::{BackupError, Error};
 use crate::kv::{Entry, Expected, Put, Revision, Swap};
+use crate::reply::FromReply;
 use crate::transaction::{Transaction, Watched};
 
 struct ThreadWaker(Thread);
@@ -38,7 +40,9 @@ impl Wake for ThreadWaker {
 /// future of this crate, and with any other future that does not require an async runtime.
 pub fn run<F: Future>(future: F) -> F::Output {
     let waker = Waker::from(Arc::new(ThreadWaker(thread::current())));
-    let mut future = pin!(future);
+    // Inside a tokio task, channels stop working once the task has used up its cooperative budget,
+    // and only the runtime, which this function blocks, would renew the budget.
+    let mut future = pin!(tokio::task::unconstrained(future));
     loop {
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {
             Poll::Ready(output) => return output,
@@ -66,6 +70,11 @@ impl Node {
     /// Returns the underlying async [`crate::Node`].
     pub fn as_async(&self) -> &crate::Node {
         &self.0
+    }
+
+    /// Blocks until the node stops on its own, and returns the cause. See [`crate::Node::stopped`].
+    pub fn stopped(&self) -> Error {
+        run(self.0.stopped())
     }
 
     /// Shuts the node down gracefully, and blocks until it has stopped. See
@@ -241,6 +250,27 @@ impl Store {
     /// `store.as_async().timeout(t).blocking()`.
     pub fn as_async(&self) -> &crate::Store {
         &self.0
+    }
+
+    /// Blocking version of [`crate::Store::query`].
+    ///
+    /// # Errors
+    /// Returns the same errors as the async method.
+    pub fn query<T: FromReply>(
+        &self,
+        parts: impl IntoIterator<Item: AsRef<[u8]>>,
+    ) -> Result<T, Error> {
+        run(self.0.query(parts))
+    }
+
+    /// Blocking version of [`crate::Store::backup`]. The writer is used on the calling thread, so
+    /// it may be borrowed.
+    ///
+    /// # Errors
+    /// Returns the same errors as the async method.
+    pub fn backup<W: Write>(&self, mut writer: W) -> Result<W, BackupError> {
+        crate::backup::copy(run(self.0.begin_backup())?, &mut writer)?;
+        Ok(writer)
     }
 
     /// Returns an iterator over the keys that start with `prefix`. See [`crate::Store::scan`].

@@ -1,7 +1,11 @@
 //! Defines [`Builder`], which collects and validates the configuration of an embedded node and then
 //! starts the node.
 
+mod joining;
+mod validation;
+
 use std::borrow::Cow;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,19 +14,20 @@ use quorate_api::Consistency;
 use quorate_env::local::{Host, MemoryDisk, Network};
 use quorate_env::mux::Protocol;
 use quorate_env::net::Connecting;
-use quorate_env::{Disk, Listener, Net};
+use quorate_env::{Disk, Env, Listener, Net};
 use quorate_node::{JoinMode, Pace, Secret};
 use quorate_tls::{MemberFiles, Tls};
 
+use self::joining::{Joining, with_local_port};
 use crate::address::Address;
 use crate::audit::AuditLog;
-use crate::blocking;
 use crate::error::OpenError;
 use crate::guard::{self, Advertised, Exposure, Guards, Words};
 use crate::listen::Listen;
 use crate::node::Node;
 use crate::plan::NodeStartConfig;
 use crate::server::ServerConfig;
+use crate::{backup, blocking};
 
 /// The storage engine that holds a node's keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -96,6 +101,7 @@ pub struct Builder {
     disk: Option<MemoryDisk>,
     network: Option<Network>,
     advertised: Option<String>,
+    joining: Joining,
     exactly_once: bool,
     join_time: Duration,
     is_open: bool,
@@ -156,6 +162,7 @@ impl Builder {
             disk: Some(MemoryDisk::new()),
             network: None,
             advertised: None,
+            joining: Joining::default(),
             exactly_once: true,
             join_time: JOIN_TIME,
             is_open: false,
@@ -224,7 +231,7 @@ impl Builder {
     /// use quorate::{Builder, OpenError, Secret};
     /// let open = Builder::new("n1").listen("0.0.0.0:0").advertise("node1.example:7400").bootstrap();
     /// assert!(matches!(open.clone().start().await, Err(OpenError::Invalid(_))));
-    /// let guarded = open.password("for clients").cluster_secret(Secret::new(b"for members"));
+    /// let guarded = open.password("for clients").cluster_secret(Secret::new(b"32 random bytes from a safe place"));
     /// let node = guarded.start().await?;
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
@@ -316,9 +323,42 @@ impl Builder {
     ///
     /// This is the default if the node has neither a listener for other members nor an in-process
     /// network, because such a node could never be added to a cluster.
+    ///
+    /// Call this method on only one node, because each node would create a separate cluster. If you
+    /// also call [`Builder::join`], the later call applies, with a [warning](Node::warnings).
     #[must_use]
     pub fn bootstrap(mut self) -> Self {
         self.config.node.entrance = JoinMode::Bootstrap;
+        self.joining.bootstraps = true;
+        self
+    }
+
+    /// Creates a new cluster of `count` voters (1 to 7) together with the nodes at `peers`, so that
+    /// all nodes can run the same code. If those nodes already form a cluster, this node joins it.
+    /// Cannot be combined with [`Builder::bootstrap`] or [`Builder::join`].
+    ///
+    /// Each address has the form `host:port`. The list may include this node, and a host name may
+    /// resolve to several nodes. On the first start, [`Builder::start`] waits up to
+    /// [`Builder::join_time`] for all `count` nodes, so start the nodes concurrently.
+    ///
+    /// ```no_run
+    /// # async fn run(name: &str, addr: &str) -> Result<(), Box<dyn std::error::Error>> {
+    /// let peers = ["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"];
+    /// let builder = quorate::Builder::new(name).data_dir(name).listen(addr);
+    /// let node = builder.bootstrap_expect(3, peers).start().await?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn bootstrap_expect<I>(mut self, count: usize, peers: I) -> Self
+    where
+        I: IntoIterator<Item: Into<String>>,
+    {
+        self.config.node.entrance = match count {
+            // There are no other nodes to wait for.
+            1 => JoinMode::Bootstrap,
+            _ => JoinMode::Expect(count),
+        };
+        self.joining.expected = Some((count, peers.into_iter().map(Into::into).collect()));
         self
     }
 
@@ -329,7 +369,9 @@ impl Builder {
     where
         I: IntoIterator<Item: Into<String>>,
     {
-        self.config.node.entrance = JoinMode::Join(addrs.into_iter().map(Into::into).collect());
+        let addrs: Vec<String> = addrs.into_iter().map(Into::into).collect();
+        self.config.node.entrance = JoinMode::Join(addrs.clone());
+        self.joining.members = Some(addrs);
         self
     }
 
@@ -409,7 +451,8 @@ impl Builder {
         self
     }
 
-    /// Sets the shared secret with which the members of the cluster authenticate each other.
+    /// Sets the shared secret with which the members of the cluster authenticate each other. Use at
+    /// least 16 random bytes. A shorter secret causes a [warning](Node::warnings).
     #[must_use]
     pub fn cluster_secret(mut self, secret: Secret) -> Self {
         self.config.node.secret = secret;
@@ -421,6 +464,17 @@ impl Builder {
     #[must_use]
     pub fn pace(mut self, pace: Pace) -> Self {
         self.config.node.pace = pace;
+        self
+    }
+
+    /// Limits the size of the stored data, like `maxmemory` in Redis. At the limit, writes that
+    /// could add data fail with [`crate::Error::Rejected`]. The default is 0, which means no limit.
+    ///
+    /// The lowest limit among the members applies to the whole cluster. The limit does not apply to
+    /// [`Engine::Disk`]. See `docs/operate/memory.md`.
+    #[must_use]
+    pub fn max_memory(mut self, bytes: u64) -> Self {
+        self.config.node.max_memory_bytes = if bytes == 0 { u64::MAX } else { bytes };
         self
     }
 
@@ -448,8 +502,7 @@ impl Builder {
     /// ```
     /// # quorate::blocking::run(async {
     /// let builder = quorate::Builder::new("n1");
-    /// let node = builder.configure(|config| config.node.max_memory_bytes = 1 << 30).start().await?;
-    /// assert_eq!(node.store().status().await?.max_memory_bytes, 1 << 30);
+    /// let node = builder.configure(|config| config.connections_max = 100).start().await?;
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     #[must_use]
@@ -484,57 +537,78 @@ impl Builder {
         blocking::run(self.start()).map(blocking::Node::new)
     }
 
+    /// Restores a backup into this node's storage, which must not contain a node yet. The result is
+    /// a new cluster with this node as its only member. Then call [`Builder::start`], and let the
+    /// other nodes join with empty data directories.
+    ///
+    /// `backup` is the output of [`crate::Store::backup`], or an unencrypted file from
+    /// `quorate backup create`. It is read on a separate thread. Without an async runtime, pass the
+    /// future to [`blocking::run`].
+    ///
+    /// ```
+    /// # quorate::blocking::run(async {
+    /// let old = quorate::Builder::new("n1").start().await?;
+    /// old.store().set("greeting", "hello").await?;
+    /// let backup = old.store().backup(Vec::new()).await?;
+    ///
+    /// let builder = quorate::Builder::new("n2");
+    /// builder.restore(std::io::Cursor::new(backup)).await?;
+    /// let new = builder.start().await?;
+    /// assert_eq!(new.store().get("greeting").await?.as_deref(), Some(&b"hello"[..]));
+    /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`OpenError::NotRestored`] if the backup is damaged, incomplete or from a sharded
+    /// cluster, or if the storage is in use or cannot be written. You can then try again.
+    pub async fn restore(&self, backup: impl Read + Send + 'static) -> Result<(), OpenError> {
+        let (config, disk) = self.settings()?;
+        check_names(&config)?;
+        backup::restore(env_with(disk, &config)?, config.node, backup).await
+    }
+
     pub(crate) fn plan(self) -> Result<NodeStartConfig, OpenError> {
         let (mut config, disk) = self.settings()?;
         let Self { network, exactly_once, join_time, is_open, tls, members, audit, .. } = self;
-        let mut env = quorate_env::real::env();
         let name = config.node.id.clone();
         check_names(&config)?;
+        let by_name = network.is_some();
+        let mut warnings = Vec::from_iter(self.joining.apply(&mut config.node, by_name)?);
+        warnings.extend(validation::check(&config, self.engine)?);
         let exposures = exposures(&config)?;
-        check_reachable(&config, &exposures, network.is_some())?;
+        check_reachable(&config, &exposures, by_name)?;
         let guards = Guards {
             password: config.password.is_some()
                 || tls.as_ref().is_some_and(Tls::demands_certificates),
             cluster_secret: !config.node.secret.is_empty(),
             insecure: is_open,
         };
-        if let Some(disk) = disk {
-            if config.node.cellar.kind().name() != "memory" {
-                return Err(invalid(
-                    "the disk engine requires a data directory; set one with data_dir",
-                ));
-            }
-            env.disk = Arc::new(disk) as Arc<dyn Disk>;
-        }
-        let by_name = network.is_some();
+        let mut env = env_with(disk, &config)?;
         if let Some(network) = network {
             let local = network.host(name.clone());
             let addr = format!("{name}:{LOCAL_PORT}");
             config.listeners.insert(0, Listen::only(addr, [Protocol::Peer]));
             env.net = Arc::new(InProcessPeersRealClientsNet { local, name, real: env.net });
             if let JoinMode::Join(addrs) = &mut config.node.entrance {
-                for addr in addrs.iter_mut().filter(|addr| !addr.contains(':')) {
-                    addr.push_str(&format!(":{LOCAL_PORT}"));
+                for addr in addrs {
+                    *addr = with_local_port(addr);
                 }
             }
         }
         let can_be_found = config.listeners.iter().any(|listen| listen.takes(Protocol::Peer));
-        match (&config.node.entrance, can_be_found) {
-            (JoinMode::Join(_), false) => {
-                return Err(invalid(
-                    "can't join a cluster, because other members could not connect to this \
-                     node; call Builder::listen or Builder::network",
-                ));
-            }
-            (JoinMode::Bootstrap, _) if config.node.replace_lost => {
-                return Err(invalid(
-                    "replace_lost can't be combined with bootstrap, because the node would \
-                     create a second cluster after losing its data; use join instead of \
-                     bootstrap",
-                ));
-            }
-            (JoinMode::Wait, false) => config.node.entrance = JoinMode::Bootstrap,
-            _ => {}
+        let needs_peers = match config.node.entrance {
+            JoinMode::Join(_) => true,
+            JoinMode::Expect(_) => self.joining.expected.is_some(),
+            JoinMode::Wait | JoinMode::Bootstrap => false,
+        };
+        if needs_peers && !can_be_found {
+            return Err(invalid(
+                "can't join a cluster, because other members could not connect to this node; \
+                 call Builder::listen or Builder::network",
+            ));
+        }
+        if config.node.entrance == JoinMode::Wait && !can_be_found {
+            config.node.entrance = JoinMode::Bootstrap;
         }
         if members.is_some() && config.node.secret.is_empty() {
             return Err(invalid("member_certificates requires a cluster_secret"));
@@ -550,6 +624,7 @@ impl Builder {
             audit,
             exposures,
             guards,
+            warnings,
         })
     }
 
@@ -592,6 +667,20 @@ impl Builder {
 
 fn invalid(text: impl Into<Cow<'static, str>>) -> OpenError {
     OpenError::Invalid(text.into())
+}
+
+/// Returns the real environment, with `disk` instead of the file system if the node uses one.
+fn env_with(disk: Option<MemoryDisk>, config: &ServerConfig) -> Result<Env, OpenError> {
+    let mut env = quorate_env::real::env();
+    if let Some(disk) = disk {
+        if config.node.keeps_on_disk() {
+            return Err(invalid(
+                "the disk engine requires a data directory; set one with data_dir",
+            ));
+        }
+        env.disk = Arc::new(disk) as Arc<dyn Disk>;
+    }
+    Ok(env)
 }
 
 fn check_names(config: &ServerConfig) -> Result<(), OpenError> {

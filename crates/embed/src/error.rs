@@ -1,5 +1,5 @@
-//! Defines the library's error types: [`Error`] for operations on a running node, and [`OpenError`]
-//! for starting a node.
+//! Defines the library's error types: [`Error`] for operations on a running node, [`OpenError`] for
+//! starting or restoring a node, and [`BackupError`] for writing a backup.
 
 use std::borrow::Cow;
 
@@ -47,6 +47,15 @@ pub enum Error {
     /// The arguments are invalid, so the library did not send the request.
     #[error("invalid: {0}")]
     Invalid(Cow<'static, str>),
+    /// The command was executed, but [`crate::Store::query`] cannot convert its reply to the
+    /// requested type.
+    #[error("the command was executed, but its reply ({found}) can't be read as {expected}")]
+    Mismatch {
+        /// The name of the requested type.
+        expected: &'static str,
+        /// The type of the reply, such as "an array".
+        found: &'static str,
+    },
 }
 
 /// The category of an [`Error`], which determines how the caller should handle the error.
@@ -70,6 +79,9 @@ pub enum ErrorKind {
     Rejected,
     /// The arguments are invalid. Fix the calling code.
     Invalid,
+    /// The command was executed, but its reply has another type than the caller requested. Do not
+    /// repeat a write.
+    Mismatch,
 }
 
 impl Error {
@@ -82,6 +94,7 @@ impl Error {
             Self::Stopped { .. } => ErrorKind::Stopped,
             Self::Rejected(_) => ErrorKind::Rejected,
             Self::Invalid(_) => ErrorKind::Invalid,
+            Self::Mismatch { .. } => ErrorKind::Mismatch,
         }
     }
 
@@ -115,7 +128,7 @@ impl From<quorate_api::Error> for Error {
     }
 }
 
-/// The error returned when a [`crate::Node`] fails to start.
+/// The error returned when a [`crate::Node`] fails to start, or when a backup cannot be restored.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -145,4 +158,23 @@ pub enum OpenError {
     /// without authentication.
     #[error("invalid: {0}")]
     Invalid(Cow<'static, str>),
+    /// [`crate::Builder::restore`] failed. An existing node was not changed, and no new node was
+    /// created.
+    #[error("the backup was not restored: {reason}")]
+    NotRestored {
+        /// What is wrong with the backup or with the node's storage.
+        reason: String,
+    },
+}
+
+/// The error returned when [`crate::Store::backup`] fails.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// The node could not begin or complete the backup.
+    #[error(transparent)]
+    Node(#[from] Error),
+    /// The writer failed, or its thread could not be created.
+    #[error("can't write the backup: {0}")]
+    Write(std::io::Error),
 }

@@ -4,6 +4,8 @@
 //! A setting has different names in the library and on the command line, such as `.password(..)`
 //! and `--password-file`. The caller passes [`Words`] to select the names that error messages use.
 
+pub mod rules;
+
 pub use quorate_api::name::check_name;
 use quorate_env::mux::Protocol;
 

@@ -44,6 +44,7 @@ pub struct Node {
     store: Store,
     name: String,
     addrs: Vec<String>,
+    warnings: Vec<String>,
     orders: watch::Sender<NodeShutdownSignal>,
     thread: Thread<Option<End>>,
 }
@@ -85,6 +86,10 @@ impl Node {
         let name = config.node.id.clone();
         let joins = config.node.entrance.clone();
         let patience = config.node.patience;
+        let warnings = plan.warnings.clone();
+        for warning in &warnings {
+            tracing::warn!(node = name, "{warning}");
+        }
         let main = move || async move {
             let (env, server) = match begin(plan).await {
                 Ok(begun) => begun,
@@ -102,7 +107,7 @@ impl Node {
         };
         let thread = thread(&format!("quorate-{name}"), main).map_err(OpenError::Thread)?;
         // If the caller drops this future, `node` is dropped too, which stops the thread.
-        let mut node = Self { store, name, addrs: Vec::new(), orders, thread };
+        let mut node = Self { store, name, addrs: Vec::new(), warnings, orders, thread };
         let gone = || {
             OpenError::Thread(std::io::Error::other(
                 "the node's thread has panicked while starting",
@@ -160,6 +165,21 @@ impl Node {
     /// network comes first.
     pub fn addrs(&self) -> &[String] {
         &self.addrs
+    }
+
+    /// Returns a warning for each unsafe or contradictory setting, such as a short cluster secret.
+    /// The `quorate` binary would refuse to start with such a setting. The library also logs the
+    /// warnings with `tracing` when the node starts.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Waits until the node stops on its own, for example because its disk has failed or it was
+    /// removed from the cluster. Returns [`crate::Error::Stopped`] with the cause. A stopped node
+    /// never resumes, so most applications should then exit. The future is cancel-safe.
+    pub async fn stopped(&self) -> crate::Error {
+        self.store.closed().await;
+        self.store.is_over()
     }
 
     /// Shuts the node down gracefully. The node transfers leadership if it is the leader, and

@@ -15,7 +15,8 @@ use std::time::Duration;
 use quorate_api::channels::Told;
 use quorate_api::retry::{Operation, RetryPolicy};
 use quorate_api::{
-    AdminReply, AdminRequest, Answer, Api, OwnedCall, Reply, Session, Status, Topic, Transaction,
+    AdminReply, AdminRequest, Answer, Api, Backup, Consistency, OwnedCall, Reply, Session, Status,
+    Topic, Transaction,
 };
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Mono};
@@ -85,6 +86,8 @@ pub(crate) enum StoreRequest {
     /// Replies with the first status that meets the condition, or fails with the latest status if
     /// the timeout expires or the node stops.
     Await(StatusPredicate, Duration, oneshot::Sender<Result<Status, Status>>),
+    /// Begins a backup, and replies with the stream of its chunks.
+    BackUp(Consistency, Duration, oneshot::Sender<Result<Backup, Error>>),
     /// Calls the closure on the node's thread, and spawns the returned task there.
     Run(Box<dyn FnOnce(InProcessClient) -> Task + Send>),
     /// Publishes a message, and replies with the number of subscribers.
@@ -167,6 +170,9 @@ pub(crate) async fn serve(
                 let result = unless_cancelled(&mut answer, execution).await;
                 drop(result.map(|result| answer.send(result)));
             }),
+            StoreRequest::BackUp(consistency, timeout, answer) => {
+                Box::pin(back_up(env, api, consistency, Timeouts { timeout, leader_wait }, answer))
+            }
             StoreRequest::Await(condition, timeout, mut answer) => Box::pin(async move {
                 let waiting = await_status(&env, &*api, &condition, timeout);
                 let found = unless_cancelled(&mut answer, waiting).await;
@@ -240,6 +246,32 @@ async fn administer(
             "the cluster accepted the membership change, but the change did not \
              complete before the timeout; check the status of the members",
         )),
+    }
+}
+
+/// Begins a backup, with retries until the timeout, and sends the backup to the caller.
+async fn back_up(
+    env: Env,
+    api: Rc<dyn Api>,
+    consistency: Consistency,
+    timeouts: Timeouts,
+    mut answer: oneshot::Sender<Result<Backup, Error>>,
+) {
+    let clock = &env.clock;
+    let deadline = clock.now() + timeouts.timeout;
+    let attempt = async || {
+        let left = deadline.since(clock.now());
+        let begun = quorate_env::timeout(&env, left, api.back_up(consistency)).await;
+        begun.unwrap_or_else(|| Err(quorate_api::Error::not_applied(TIMED_OUT)))
+    };
+    let schedule = |_: &quorate_api::Error, failures| {
+        let pause = backoff(failures);
+        (clock.now() + pause < timeouts.last_start(deadline)).then_some(pause)
+    };
+    let policy = RetryPolicy::for_client(Operation::Read);
+    let beginning = policy.run(schedule, |pause| clock.sleep(pause), attempt);
+    if let Some(result) = unless_cancelled(&mut answer, beginning).await {
+        drop(answer.send(result.map_err(Error::from)));
     }
 }
 

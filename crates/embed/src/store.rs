@@ -263,6 +263,16 @@ impl Store {
         self.options.timeout
     }
 
+    /// The consistency level of this handle's reads.
+    pub(crate) fn read_consistency(&self) -> Consistency {
+        self.options.consistency
+    }
+
+    /// Waits until the node's thread no longer accepts requests.
+    pub(crate) async fn closed(&self) {
+        self.link.requests.closed().await;
+    }
+
     /// Returns true if the node uses an in-process network, where node names serve as addresses.
     pub(crate) fn finds_by_name(&self) -> bool {
         self.link.by_name
@@ -284,8 +294,8 @@ impl Store {
         answer.await.map_err(lost)
     }
 
-    /// Returns the error for a pub/sub subscription or an election observer that has ended because
-    /// the node stopped.
+    /// Returns the error for an operation, such as a subscription, that has ended because the node
+    /// stopped.
     pub(crate) fn is_over(&self) -> Error {
         Error::stopped(self.link.ending.reason())
     }

@@ -1,18 +1,22 @@
 //! Tests the library's API against real nodes, each of which runs on its own thread in the test
 //! process.
 
+mod backups;
 mod bulk;
 mod calls;
 mod changes;
 mod channels;
 mod cluster;
 mod collections;
+mod dependent;
 mod errors;
 mod life;
 mod members;
 mod once;
 mod pubsub_timeouts;
+mod replies;
 mod retries;
+mod settings;
 mod streams;
 mod versioned;
 

@@ -86,6 +86,8 @@ pub(super) const SUITES: &[Suite] = &[
     ])).requires(&[needs::CPP_COMPILER]),
     check("doc", Full, Lines(&["cargo doc --workspace --no-deps"]))
         .variable("RUSTDOCFLAGS", "-D warnings"),
+    // An application that embeds a node gets none of the workspace's profiles.
+    check("dependent", Full, Lines(&["tests/dependent/run"])),
 
     test("sim-unit", Full, OptimizedTest("--no-fail-fast --lib --bin quorate-sim")),
     // The unit tests that exist only with the feature `failpoints`.

@@ -69,8 +69,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn hgetall(&self, key: impl AsRef<[u8]>) -> Result<BTreeMap<Bytes, Bytes>, Error> {
-        let fields: Vec<(Bytes, Bytes)> = CommandArgs::new("HGETALL").arg(key).run(self).await?;
-        Ok(fields.into_iter().collect())
+        CommandArgs::new("HGETALL").arg(key).run(self).await
     }
 
     /// Returns the field names of a hash, in no particular order.

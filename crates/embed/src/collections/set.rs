@@ -67,8 +67,7 @@ impl Store {
     /// # Errors
     /// Returns [`Error::Rejected`] if the key holds another type. See [`Error`] for other failures.
     pub async fn smembers(&self, key: impl AsRef<[u8]>) -> Result<BTreeSet<Bytes>, Error> {
-        let members: Vec<Bytes> = CommandArgs::new("SMEMBERS").arg(key).run(self).await?;
-        Ok(members.into_iter().collect())
+        CommandArgs::new("SMEMBERS").arg(key).run(self).await
     }
 
     /// Returns the members that are in all of the sets.

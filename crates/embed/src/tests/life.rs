@@ -126,6 +126,19 @@ fn a_handle_works_in_any_runtime_and_on_any_thread() {
     assert_eq!(last, 6);
 }
 
+/// tokio lets a task use its channels only 128 times before the task must yield.
+#[test]
+fn an_async_task_can_make_many_blocking_calls_without_yielding() {
+    let node = Builder::new("n1").start_blocking().unwrap();
+    let store = node.store();
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    runtime.block_on(async {
+        for _ in 0..300 {
+            store.status().unwrap();
+        }
+    });
+}
+
 #[test]
 fn a_call_that_is_given_up_does_no_harm() {
     run(async {
@@ -187,6 +200,26 @@ fn a_member_leaves_for_good() {
         store.set("k", "v").await.unwrap();
         let again = builder("n3").join(["n1"]).start().await;
         assert!(again.is_err(), "a name is never used again");
+    });
+}
+
+#[test]
+fn stopped_completes_with_the_cause_when_the_node_is_removed() {
+    run(async {
+        let network = Network::new();
+        let builder = |name: &str| stable_leader(Builder::new(name)).network(&network);
+        let n1 = builder("n1").bootstrap().start().await.unwrap();
+        let n2 = builder("n2").join(["n1"]).start().await.unwrap();
+        let mut stopped = std::pin::pin!(n2.stopped());
+        let polled = std::future::poll_fn(|cx| std::task::Poll::Ready(stopped.as_mut().poll(cx)));
+        assert!(polled.await.is_pending());
+        n1.store().timeout(LONG).remove_member("n2").await.unwrap();
+        // This wait has a deadline, and fails as soon as the node stops.
+        let ended = n2.store().timeout(LONG).wait_until(|_| false).await.unwrap_err();
+        assert_eq!(ended.kind(), crate::ErrorKind::Stopped, "{ended}");
+        let cause = stopped.await;
+        assert_eq!(cause.kind(), crate::ErrorKind::Stopped);
+        assert!(cause.to_string().contains("removed"), "{cause}");
     });
 }
 
