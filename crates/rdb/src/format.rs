@@ -6,7 +6,8 @@ use std::fmt;
 /// the two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// 10 is Redis 7.0, 11 is Redis 7.2 and Valkey 8, 12 is Redis 7.4, and 14 is Redis 8.8.
+    /// 10 is Redis 7.0, 11 is Redis 7.2 and Valkey 8, 12 is Redis 7.4, 14 is Redis 8.8, and 15 is
+    /// Redis 8.10.
     Redis(u16),
     /// 80 is Valkey 9.
     Valkey(u16),
@@ -81,6 +82,12 @@ pub(crate) mod form {
     /// With the pending entries that XNACK has released.
     pub(crate) const STREAM_5: u8 = 27;
     pub(crate) const ARRAY: u8 = 28;
+    /// The compact hashes of Redis 8.10. A dump contains the field names, whereas a file refers to
+    /// a template by its ID.
+    pub(crate) const HASH_TEMPLATE_LISTPACK: u8 = 29;
+    pub(crate) const HASH_TEMPLATE_LISTPACK_BY_ID: u8 = 30;
+    pub(crate) const HASH_TEMPLATE_ARRAY: u8 = 31;
+    pub(crate) const HASH_TEMPLATE_ARRAY_BY_ID: u8 = 32;
 }
 
 /// The numbers within the value of a module.
@@ -89,12 +96,19 @@ pub(crate) mod module {
     pub(crate) const VERSIONS: u64 = 1 << 10;
     /// The ID of `ReJSON-RL` in version 3.
     pub(crate) const JSON_TEXT: u64 = 0x45e2_5238_df91_2c03;
+    /// The ID of `ReJSON-RL` in version 4, which RedisJSON writes since 8.8.
+    pub(crate) const JSON_CBOR: u64 = JSON_TEXT + 1;
     pub(crate) const END: u64 = 0;
     pub(crate) const STRING: u64 = 5;
 }
 
 /// The bytes that begin something else than a value.
 pub(crate) mod opcode {
+    /// In Redis Enterprise, the access time and the slot of the next key. Each is one number.
+    pub(crate) const ENTERPRISE_LRU: u8 = 107;
+    pub(crate) const ENTERPRISE_SLOT: u8 = 121;
+    /// In Redis, the field names that compact hashes share.
+    pub(crate) const HASH_TEMPLATE: u8 = 242;
     /// In Redis, what modules have attached to the next key. In Valkey, a slot that is moving in.
     pub(crate) const KEY_META: u8 = 243;
     pub(crate) const SLOT_SIZES: u8 = 244;

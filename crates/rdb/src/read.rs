@@ -8,6 +8,7 @@ mod input;
 mod lzf;
 mod pack;
 mod stream;
+mod template;
 mod value;
 
 pub use dump::Dump;

@@ -1,5 +1,6 @@
 //! Provides the value constructors that the tests of RDB files and DUMP payloads share.
 
+mod compact_hashes;
 mod dumps;
 mod files;
 mod mutations;

@@ -13,6 +13,10 @@ use crate::error::{Cause, Error};
 use crate::format::{Version, opcode};
 use crate::piece::{Kind, Piece};
 
+/// The first version in which a checksum of 0 means that none was calculated. Redis 8.10 replicates
+/// HIMPORT SET as a RESTORE with such a payload.
+const VERSION_OF_OPTIONAL_CHECKSUMS: u16 = 15;
+
 /// Reads the value of a payload.
 #[derive(Debug)]
 pub struct Dump<'a> {
@@ -26,7 +30,10 @@ pub(crate) fn unframed(payload: &[u8]) -> Result<(&[u8], Version), Error> {
     let parts = payload.split_last_chunk().and_then(|(before, crc)| {
         let (content, version) = before.split_last_chunk()?;
         let version = Version::of_number(u16::from_le_bytes(*version));
-        (crc::update(0, before) == u64::from_le_bytes(*crc)).then_some((content, version))
+        let written = u64::from_le_bytes(*crc);
+        let is_optional = matches!(version, Version::Redis(VERSION_OF_OPTIONAL_CHECKSUMS..));
+        let is_sound = (is_optional && written == 0) || crc::update(0, before) == written;
+        is_sound.then_some((content, version))
     });
     parts.ok_or(Error::at(payload.len() as u64, Cause::Checksum))
 }

@@ -7,9 +7,9 @@
 use std::io::BufRead;
 
 use super::collection::deadline;
-use super::foreign;
 use super::input::Input;
 use super::value::{self, Value};
+use super::{foreign, template};
 use crate::error::{Cause, Error};
 use crate::format::{BROKEN_OFF, Version, opcode};
 use crate::piece::{Key, Piece};
@@ -45,8 +45,8 @@ pub enum Item {
 
 /// Reads a file from its beginning, and no byte after its end.
 ///
-/// It holds one piece, one listpack, and the pending entries of one consumer group. Only the end of
-/// the file tells that the checksum is right.
+/// It holds one piece, one listpack, the pending entries of one consumer group, and the hash
+/// templates. Only the end of the file tells that the checksum is right.
 #[derive(Debug)]
 pub struct Reader<R> {
     input: Input<R>,
@@ -168,6 +168,7 @@ impl<R: BufRead> Reader<R> {
 
     fn opcode(&mut self) -> Result<Found, Cause> {
         let input = &mut self.input;
+        let is_redis = matches!(self.version, Version::Redis(_));
         match input.byte()? {
             opcode::END => self.end()?,
             opcode::DATABASE => self.db = input.number()?,
@@ -178,6 +179,10 @@ impl<R: BufRead> Reader<R> {
             }
             opcode::FREQUENCY => input.skip(1)?,
             opcode::IDLE => input.skip_numbers(1)?,
+            opcode::ENTERPRISE_LRU | opcode::ENTERPRISE_SLOT if is_redis => {
+                input.skip_numbers(1)?;
+            }
+            opcode::HASH_TEMPLATE if is_redis => template::define(input)?,
             opcode::SLOT_SIZES => input.skip_numbers(3)?,
             opcode::SIZES => {
                 let (keys, _with_deadlines) = (input.number()?, input.number()?);
@@ -196,7 +201,7 @@ impl<R: BufRead> Reader<R> {
                 return Ok(Found::Item(Item::ModuleData(foreign::module(input.number()?, input)?)));
             }
             // The file has only some of that slot's keys, and nothing tells which they are.
-            opcode::KEY_META if matches!(self.version, Version::Valkey(_)) => {
+            opcode::KEY_META if !is_redis => {
                 let what = "a slot that is being migrated; save the file again after the \
                             migration has finished";
                 return Err(Cause::Unsupported(what.to_owned()));

@@ -8,13 +8,14 @@ use std::io::{BufRead, ErrorKind};
 use quorate_api::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
 use super::lzf;
+use super::template::Templates;
 use crate::crc;
 use crate::error::Cause;
 use crate::format::{LENGTH_32_BITS, LENGTH_64_BITS};
 use crate::piece::Quoted;
 
 /// A listpack is read whole. It may have one element of the largest size, and many small ones.
-const PACK_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
+pub(super) const PACK_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
 
 /// An `Err` means that nothing more can be read. What spoils only the present value is a *flaw*:
 /// the value is read to its end, and its strings come back empty.
@@ -28,6 +29,8 @@ pub(crate) struct Input<R> {
     /// What all compressed strings so far have unpacked to, and the limit for that.
     pub(super) unpacked_bytes: usize,
     pub(super) unpacked_bytes_max: usize,
+    /// The hash templates that the input has defined so far.
+    pub(super) templates: Templates,
 }
 
 /// What comes before the bytes of a string.
@@ -46,6 +49,7 @@ impl<R: BufRead> Input<R> {
             flaw: None,
             unpacked_bytes: 0,
             unpacked_bytes_max: usize::MAX,
+            templates: Templates::default(),
         }
     }
 
@@ -187,8 +191,8 @@ impl<R: BufRead> Input<R> {
         self.string("a string", VALUE_BYTES_MAX)
     }
 
-    /// The text of a JSON document, which can be longer than its binary form.
-    pub(super) fn json_text(&mut self) -> Result<Vec<u8>, Cause> {
+    /// The text or the CBOR of a JSON document, which can be longer than its binary form.
+    pub(super) fn document(&mut self) -> Result<Vec<u8>, Cause> {
         self.string("a JSON document", quorate_json::limits::TEXT_BYTES_MAX)
     }
 

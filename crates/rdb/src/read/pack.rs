@@ -21,7 +21,7 @@ pub(super) enum Packing {
 }
 
 /// One of them, read an element at a time: as separate strings, all would take many times its size.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Pack {
     packing: Packing,
     bytes: Vec<u8>,

@@ -7,17 +7,22 @@ use super::collection::{self, Collection};
 use super::foreign;
 use super::input::Input;
 use super::stream::Stream;
+use super::template::CompactHash;
 use crate::document;
 use crate::error::{Cause, Error};
 use crate::format::{Version, form, module};
 use crate::piece::{Kind, Piece};
 
+/// Parses the string in which a document is stored.
+type DocumentParser = fn(&[u8]) -> Result<Piece, Cause>;
+
 /// What is left of a value.
 #[derive(Debug)]
 pub(super) enum Value {
     String,
-    Json,
+    Json(DocumentParser),
     Collection(Collection),
+    CompactHash(CompactHash),
     Stream(Box<Stream>),
     End,
 }
@@ -28,7 +33,7 @@ pub(super) fn is_known(form: u8, version: Version) -> bool {
         (6 | 8, _) => false,
         (..=form::STREAM_3, _)
         | (form::VALKEY_HASH_WITH_DEADLINES, Version::Valkey(_))
-        | (form::HASH_WITH_DEADLINES..=form::ARRAY, Version::Redis(_)) => true,
+        | (form::HASH_WITH_DEADLINES..=form::HASH_TEMPLATE_ARRAY_BY_ID, Version::Redis(_)) => true,
         _ => false,
     }
 }
@@ -53,9 +58,16 @@ impl Value {
                 return Ok(Some((Kind::Stream, Self::Stream(Stream::begin(form, input)?.into()))));
             }
             form::MODULE => match input.number()? {
-                module::JSON_TEXT => return Ok(Some((Kind::Json, Self::Json))),
+                module::JSON_TEXT => return Ok(Some((Kind::Json, Self::Json(document::parse)))),
+                module::JSON_CBOR => {
+                    return Ok(Some((Kind::Json, Self::Json(document::parse_cbor))));
+                }
                 id => skip_module(id, input)?,
             },
+            form::HASH_TEMPLATE_LISTPACK..=form::HASH_TEMPLATE_ARRAY_BY_ID => {
+                let hash = CompactHash::begin(form, input)?;
+                return Ok(hash.map(|hash| (Kind::Hash, Self::CompactHash(hash))));
+            }
             form::ARRAY => foreign::array(input).map(|()| "an array".to_owned())?,
             form::HASH_ZIPMAP => {
                 input.skip_string()?;
@@ -84,7 +96,8 @@ impl Value {
     fn step(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Piece>, Cause> {
         let piece = match self {
             Self::String => input.text().map(|text| Some(Piece::String(text))),
-            Self::Json => read_document(input),
+            Self::Json(parse) => read_document(input, *parse),
+            Self::CompactHash(hash) => hash.next_piece(input),
             Self::Collection(collection) => collection.next_piece(input),
             Self::Stream(stream) => stream.next_piece(input),
             Self::End => Ok(None),
@@ -122,15 +135,18 @@ fn skip_module(id: u64, input: &mut Input<impl BufRead>) -> Result<String, Cause
     })
 }
 
-/// Returns `None` and notes a flaw if the text is not a document that Quorate can store.
-fn read_document(input: &mut Input<impl BufRead>) -> Result<Option<Piece>, Cause> {
+/// Returns `None` and notes a flaw if the string is not a document that Quorate can store.
+fn read_document(
+    input: &mut Input<impl BufRead>,
+    parse: DocumentParser,
+) -> Result<Option<Piece>, Cause> {
     let damaged = Cause::Damaged("a JSON document does not consist of one string");
     if input.number()? != module::STRING {
         return Err(damaged);
     }
-    let text = input.json_text()?;
+    let bytes = input.document()?;
     if input.number()? != module::END {
         return Err(damaged);
     }
-    Ok(document::parse(&text).map_err(|cause| input.spoil(cause)).ok())
+    Ok(parse(&bytes).map_err(|cause| input.spoil(cause)).ok())
 }

@@ -107,7 +107,7 @@ fn nonsense_with_a_right_checksum_is_refused_with_its_cause() {
         (b"\x05\x01\x01k\0\0\0\0\0\0\xf8\x7f", "not a number"),
         (b"\x10\x0a\x0a\0\0\0\x01\0\x81a\x02\xff", "malformed"),
         (b"\x16\x01\x01a\x01b\xff\xff\xff\xff\xff\xff\xff\xff", "type 22 is unknown"),
-        (b"\x1d", "type 29 is unknown"),
+        (b"\x21", "type 33 is unknown"),
         (b"\x1c\x01\0\0\x03\x01x", "can't hold an array"),
     ] {
         let error = read_content(content).unwrap_err().to_string();
@@ -276,8 +276,24 @@ fn a_document_is_dumped_with_the_bytes_of_redis_json() {
 }
 
 #[test]
+fn a_document_in_cbor_is_read_and_its_strings_are_validated() {
+    let with = |cbor: &[u8]| {
+        let mut content = b"\x07\x81\x45\xe2\x52\x38\xdf\x91\x2c\x04\x05".to_vec();
+        put_string(&mut content, cbor);
+        content.push(0);
+        assert!(!crate::document::has_unknown_encoding(&content));
+        read_content(&content)
+    };
+    let expected = crate::document::parse(br#"{"a":"\n","v":[0.5,1.5]}"#).unwrap();
+    assert_eq!(with(b"\xa2\x61a\x61\n\x61v\xd8\x54\x44\x00\x38\x00\x3e").unwrap(), [expected]);
+    for damaged in [&b"\x61\xff"[..], b"\x82\x01"] {
+        assert!(with(damaged).unwrap_err().is_passable());
+    }
+}
+
+#[test]
 fn a_document_in_another_encoding_or_with_invalid_text_is_refused_by_name() {
-    for (at, byte, message) in [(9, 4, "version 4 of the ReJSON-RL"), (13, b'?', "invalid JSON")] {
+    for (at, byte, message) in [(9, 5, "version 5 of the ReJSON-RL"), (13, b'?', "invalid JSON")] {
         let mut content = DOCUMENT[..DOCUMENT.len() - 10].to_vec();
         content[at] = byte;
         let error = read_content(&content).unwrap_err();

@@ -16,13 +16,13 @@ pub(super) const REDIS_8: &[u8] = include_bytes!("../../testdata/redis-8.8.rdb")
 pub(super) const VALKEY: &[u8] = include_bytes!("../../testdata/valkey-9.1.rdb");
 
 #[derive(Debug, Default, PartialEq)]
-struct Contents {
-    keys: BTreeMap<String, (Key, Vec<Piece>)>,
+pub(super) struct Contents {
+    pub(super) keys: BTreeMap<String, (Key, Vec<Piece>)>,
     libraries: Vec<Vec<u8>>,
-    passed_over: Vec<String>,
+    pub(super) passed_over: Vec<String>,
 }
 
-fn read(file: &[u8]) -> Result<Contents, Error> {
+pub(super) fn read(file: &[u8]) -> Result<Contents, Error> {
     // Hardly anything arrives whole.
     let mut reader = Reader::new(BufReader::with_capacity(3, file))?;
     let mut all = Contents::default();
@@ -176,7 +176,8 @@ fn an_unknown_type_names_its_key_and_ends_the_file() {
 
 #[test]
 fn the_rarer_opcodes_are_understood() {
-    let middle: [&[u8]; 4] = [
+    let middle: [&[u8]; 5] = [
+        b"\x6b\x41\x00\x79\x05",
         b"\xf4\x05\x01\x00",
         b"\xf7\x81\xbd\xe7-\xa2\xbb\x1e\xb4\x00\x02\x01\x04abcdefgh\x03abcd\0",
         b"\xfd\x02\0\0\0\xf8\x09\xf9\xc8",
