@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::process::{Directory, Ended, Node, ask, run, until};
+use crate::process::{Directory, Ended, Node, ask, quorate, run, run_command, until};
 
 fn status(addr: &str, args: &[&str]) -> Ended {
     run(&[&["status", "--addr", addr], args].concat())
@@ -69,6 +69,8 @@ fn a_health_check_by_the_binary_tells_a_node_that_lives_from_one_that_is_ready()
     let alone = Node::start_as("n2", &dir.path().join("n2"), &[]);
     let health = |args: &[&str]| run(&[&["health", "--addr", &alone.addr], args].concat());
     assert_eq!(health(&[]).code, Some(0));
+    let by_variable = run_command(quorate().arg("health").env("QUORATE_LISTEN", &alone.addr));
+    assert_eq!(by_variable.code, Some(0), "{by_variable:?}");
     let waits = health(&["--ready"]);
     assert_eq!((waits.code, waits.err.contains("no cluster")), (Some(1), true), "{waits:?}");
     let first_node = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);

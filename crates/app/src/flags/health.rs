@@ -10,7 +10,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
         this check fails. Pass --ready to check readiness instead.\n\n\
         Exit codes: 0 if the node is healthy, 1 if it is unhealthy or does not respond within 3 \
         seconds, 2 for a usage error.\n\n\
-        Flags can also be set through environment variables, such as QUORATE_ADDR for --addr.",
+        Flags can also be set through environment variables, such as QUORATE_ADDR for --addr. \
+        Without an address, the command checks the node at QUORATE_HTTP_LISTEN or QUORATE_LISTEN.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",

@@ -17,7 +17,7 @@ use crate::failure::Failure;
 use crate::flags::s3::S3;
 use crate::flags::table::CommandTable;
 use crate::flags::{
-    BACKUP_LIST, BACKUP_LOG, BACKUP_RESTORE, BACKUP_VERIFY, FOR_TOOLS, IMPORT, SERVE,
+    BACKUP_LIST, BACKUP_LOG, BACKUP_RESTORE, BACKUP_VERIFY, FOR_TOOLS, HEALTH, IMPORT, SERVE,
 };
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{self, file, secret, tls};
@@ -35,9 +35,21 @@ pub(crate) fn layers(
     let config = flags.get("config").map(str::to_owned);
     let mut layers = Layers::new(table, vec![flags, env]);
     let mut fallback = Fallback::SavedConnection;
-    if let Some(name) = config {
-        let file = file::read(&[table, SERVE, FOR_TOOLS], &name)?;
-        let mut layer = of_file(&file, &name, &layers, protocol);
+    let file = config.as_ref().map(|name| file::read(&[table, SERVE, FOR_TOOLS], name));
+    let file = file.transpose()?;
+    // A container's health check runs with the environment of the node.
+    let mut local = Layer::new(Source::Env);
+    if table.name == HEALTH.name
+        && let Some(addr) = http_addr_in_variables(file.as_ref(), |name| std::env::var(name).ok())
+    {
+        local.put("addr", addr);
+    }
+    let from_file = config.zip(file).map(|(name, file)| {
+        let layer = of_file(&file, &name, &layers, protocol);
+        (file, layer)
+    });
+    layers.push(local);
+    if let Some((file, mut layer)) = from_file {
         if table.name == BACKUP_RESTORE.name {
             // The node will start with this file, and refuses a directory that differs from it.
             for name in ["data-dir", "id", "engine"] {
@@ -166,6 +178,23 @@ fn of_file(file: &Layer, name: &str, given: &Layers, protocol: Protocol) -> Laye
     layer
 }
 
+/// Returns the address at which a node serves HTTP if an environment variable selects it, and
+/// `file` does not override the variable.
+fn http_addr_in_variables(
+    file: Option<&Layer>,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Option<String> {
+    let is_in_file = |name| file.is_some_and(|file| file.get(name).is_some());
+    let variable = |name| variable(name).filter(|value| !value.is_empty());
+    let listen = match variable("QUORATE_HTTP_LISTEN") {
+        _ if is_in_file("addr") => return None,
+        Some(listen) => listen,
+        None if is_in_file("http-listen") => return None,
+        None => variable("QUORATE_LISTEN")?,
+    };
+    Some(on_this_machine(&listen))
+}
+
 /// The address at which a listener is reached from its own machine.
 fn on_this_machine(listen: &str) -> String {
     match Address::parse(listen) {
@@ -206,6 +235,28 @@ mod tests {
         let text = "listen = '0.0.0.0:1'\nhttp-listen = '[::]:2'\npassword-file = 'p'";
         assert_eq!(taken(text, None, Protocol::Resp), ["addr=127.0.0.1:1", "password-file=p"]);
         assert_eq!(taken(text, None, Protocol::Http), ["addr=[::1]:2", "password-file=p"]);
+    }
+
+    #[test]
+    fn a_health_check_finds_the_listener_that_the_node_takes_from_its_variables() {
+        for (text, http, expected) in [
+            ("", "", Some("127.0.0.1:1")),
+            ("listen = 'h:3'", "", Some("127.0.0.1:1")),
+            ("http-listen = 'h:3'", "", None),
+            ("http-listen = 'h:3'", "[::]:2", Some("[::1]:2")),
+            ("addr = 'h:3'", "[::]:2", None),
+        ] {
+            let file = file::layer(&[HEALTH, SERVE], "q.toml", text).unwrap();
+            let variable = |name: &str| {
+                Some(if name == "QUORATE_LISTEN" { "0.0.0.0:1" } else { http }.to_owned())
+            };
+            assert_eq!(
+                http_addr_in_variables(Some(&file), variable).as_deref(),
+                expected,
+                "{text}"
+            );
+        }
+        assert_eq!(http_addr_in_variables(None, |_| None), None);
     }
 
     #[test]
