@@ -48,6 +48,36 @@ fn every_server_loads_what_a_follower_exports() {
 }
 
 #[test]
+fn a_server_with_an_old_append_only_file_keeps_the_export_if_it_follows_the_guide() {
+    let cluster = Cluster::of(1);
+    cluster.tell(0, &["SET", "orders", "2"]);
+    for program in servers::all() {
+        let dir = tempfile::tempdir().unwrap();
+        let start = |appendonly: &str| {
+            let flags = ["--appendonly", appendonly, "--appendfsync", "always"];
+            Redis::start(&program, &[&["--dir", &text(dir.path())][..], &flags].concat())
+        };
+        start("yes").tell("MSET orders 1 obsolete 1");
+        let dump = text(&dir.path().join("dump.rdb"));
+        let said = quorate::done(&["export", &dump, "--addr", cluster.addr(0)]);
+        assert!(said.contains("CONFIG SET appendonly yes"), "{said}");
+        assert_eq!(start("yes").ask::<i64>("GET orders"), 1, "{program} prefers the old file");
+
+        let redis = start("no");
+        redis.tell("CONFIG SET appendonly yes");
+        redis.await_info(
+            "INFO persistence",
+            "aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0",
+        );
+        redis.await_info("INFO persistence", "aof_last_bgrewrite_status:ok");
+        redis.tell("INCR orders");
+        drop(redis);
+        let values: Vec<Option<i64>> = start("yes").ask("MGET orders obsolete");
+        assert_eq!(values, [Some(3), None], "{program}");
+    }
+}
+
+#[test]
 fn fields_with_a_ttl_are_written_for_the_server_that_is_named() {
     let (Some(redis), Some(valkey)) = (servers::newest(), Reference::Valkey.program()) else {
         return;

@@ -25,6 +25,11 @@ use crate::output::{self, Output};
 use crate::settings::layers::Layer;
 use crate::settings::{self, tool};
 
+/// Without these steps, a server's next start silently returns to the data before the migration.
+const APPEND_ONLY_NOTE: &str = "a server with `appendonly yes` ignores this file, and loads its \
+    old append-only file. Start the server with --appendonly no, run CONFIG SET appendonly yes, \
+    and wait for the rewrite to finish before any restart";
+
 /// What a complete file has.
 #[derive(Default)]
 struct Contents {
@@ -83,9 +88,10 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         });
         Ok(receive(&mut asked.map_err(Failure::Other)?, target, sink)?)
     })?;
-    let note = format!("an export does not contain {}", omitted_by(coverage));
+    let omitted = format!("an export does not contain {}", omitted_by(coverage));
+    let notes = vec![omitted, APPEND_ONLY_NOTE.to_owned()];
     let Some(Contents { version, servers, keys, libraries, bytes, left_out }) = written else {
-        say(&format!("note: {note}"));
+        notes.iter().for_each(|note| say(&format!("note: {note}")));
         return Ok(());
     };
     let mut facts = vec![
@@ -98,11 +104,11 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     ];
     facts.extend(left_out.map(|keys| ("left_out", format!("{keys} versioned keys").into())));
     if output == Output::Json {
-        facts.push(("notes", vec![note].into()));
+        facts.push(("notes", notes.into()));
         return output::show(&facts, true, out);
     }
     output::show(&facts, false, out)?;
-    Ok(writeln!(out, "note: {note}")?)
+    Ok(notes.iter().try_for_each(|note| writeln!(out, "note: {note}"))?)
 }
 
 /// A connection on which the file is about to arrive.
