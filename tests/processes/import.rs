@@ -2,6 +2,8 @@
 //! that starts and controls an import.
 
 pub(crate) mod backups;
+mod check;
+mod cut_over;
 pub(crate) mod etcd;
 mod files;
 mod mapped;

@@ -18,7 +18,7 @@ use quorate_rdb::{Key, Piece, Rebuild};
 use super::blocks::Blocks;
 use super::commands::{self, is, number};
 use super::dumps::Dumps;
-use super::events::Names;
+use super::events::{Keys, Names};
 use super::rewrite;
 use super::sink::{Pieces, Sink};
 
@@ -53,12 +53,33 @@ impl Inexact {
         }
     }
 
-    /// Copies them, and the groups of all streams.
+    /// Forgets the keys that are not `unverified`, after a comparison of all keys.
+    pub(crate) fn retain(&mut self, unverified: &Keys) {
+        for (db, key) in Vec::from_iter(self.0.keys().difference(unverified).cloned()) {
+            self.0.remove((db, &key));
+        }
+    }
+
+    /// Copies the keys again.
     pub(crate) fn copy_again(self, dumps: &mut Dumps<'_>, blocks: &mut Blocks) -> Outcome<()> {
         // One that has expired stays: the paused source counts it, too.
-        dumps.fetch_all(self.0.into_keys(), blocks, |_, _, _| Ok(()))?;
-        dumps.streams_with_groups(&mut Groups(blocks))
+        dumps.fetch_all(self.0.into_keys(), blocks, |_, _, _| Ok(()))
     }
+}
+
+/// Copies the consumer groups of the streams among `candidates`, or of all streams.
+pub(crate) fn copy_groups(
+    candidates: Option<Keys>,
+    dumps: &mut Dumps<'_>,
+    blocks: &mut Blocks,
+) -> Outcome<()> {
+    let mut groups = Groups(blocks);
+    let mut copy = |dumps: &mut Dumps<'_>, streams: Keys| {
+        dumps.fetch_all(streams, &mut groups, |_, _, _| Ok(()))
+    };
+    let Some(candidates) = candidates else { return dumps.streams_with_groups(copy) };
+    let streams = dumps.with_groups(candidates)?;
+    copy(dumps, streams)
 }
 
 fn is_inexact(args: Args<'_>) -> bool {
@@ -68,6 +89,7 @@ fn is_inexact(args: Args<'_>) -> bool {
         // rounded or overflows (`docs/design/documents.md`).
         b"JSON.NUMINCRBY" | b"JSON.NUMMULTBY" | b"JSON.NUMPOWBY" => true,
         b"JSON.MSET" => args.iter_from(2).step_by(3).any(may_match_many),
+        b"JSON.SET" if rewrite::float_type_at(args).is_some() => true,
         name if name.starts_with(b"JSON.") => may_match_many(args.at(2)),
         // A sum of three scores depends on their order.
         b"ZUNIONSTORE" | b"ZINTERSTORE" => number(args.at(2)) > Some(2),

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_client::halt::{Halt, Outcome};
@@ -23,6 +23,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 /// The times of arrival that are kept to tell the lag: at most one a second, for a day.
 const ARRIVALS_MAX: usize = 24 * 3600;
+
+/// The stage in which keys are compared. Its progress is shown even while the source is followed.
+pub(crate) const COMPARED: &str = "compared";
 
 /// Locks what a thread that has panicked may have held: the import ends then anyway.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -129,6 +132,8 @@ pub(crate) struct Board {
     pub(crate) cuts_over: AtomicBool,
     /// The servers whose writes are paused; `None` once the import has failed.
     pub(crate) paused: Mutex<Option<Vec<Endpoint>>>,
+    /// When the first server was paused.
+    pub(crate) paused_at: OnceLock<Instant>,
     /// The number of the import that this process has begun or taken over in the cluster.
     pub(crate) run: Mutex<Option<u64>>,
     /// The routes with which it has begun.
@@ -147,6 +152,7 @@ impl Board {
             followed: Mutex::default(),
             cuts_over: AtomicBool::new(false),
             paused: Mutex::new(Some(Vec::new())),
+            paused_at: OnceLock::new(),
             run: Mutex::new(None),
             routes: Mutex::default(),
             spool: Mutex::new(None),
@@ -207,7 +213,8 @@ impl Board {
         let (amount, age) = lags.fold((0, Duration::ZERO), |(sum, oldest), (amount, age)| {
             (sum + amount, oldest.max(age))
         });
-        if !shards.is_empty() && shards.iter().all(|shard| shard.has_reached(0)) {
+        let is_following = !shards.is_empty() && shards.iter().all(|shard| shard.has_reached(0));
+        if is_following && what != COMPARED {
             return format!("following, lag {:.1} s, {amount} {lag_unit}", age.as_secs_f64());
         }
         if what.is_empty() {

@@ -8,6 +8,7 @@
 //! selects keys by pattern or merges them with existing keys.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use quorate_api::Args;
 use quorate_client::halt::{Halt, Outcome, key_name};
@@ -23,6 +24,7 @@ use super::probes::{Probe, Probes, Rule};
 use super::sink::{Pieces, Sink};
 use super::survey::{Count, Findings};
 use super::target::Target;
+use super::unverified::Unverified;
 
 /// Reads that are sent at once, and about the bytes of their replies.
 const BATCH_PROBES: usize = 4096;
@@ -40,6 +42,8 @@ pub(crate) struct Comparison {
     pub(crate) tolerance_ms: u64,
     /// The keys that were compared, by database.
     compared: BTreeMap<u64, u64>,
+    /// Replaces their sum if most keys were compared earlier.
+    pub(crate) total: Option<u64>,
     libraries: Vec<Vec<u8>>,
     /// The reads that are not sent yet: the number of their key, its database, and they.
     batch: Vec<(u64, u64, Probe)>,
@@ -50,6 +54,9 @@ pub(crate) struct Comparison {
     pub(crate) differences: Findings,
     /// If it is set, the keys that the cluster lacks are here, and not among the `differences`.
     pub(crate) missing: Option<Findings>,
+    /// If it is set, the keys that differ go here to be compared again, because the source may be
+    /// writing them.
+    pub(crate) deferred: Option<Arc<Unverified>>,
     /// A likely cause of differences.
     pub(crate) hint: &'static str,
     pub(crate) notes: Vec<String>,
@@ -64,6 +71,7 @@ impl Comparison {
             merges: selection.merges,
             tolerance_ms: 0,
             compared: BTreeMap::new(),
+            total: None,
             libraries: Vec::new(),
             batch: Vec::new(),
             batch_bytes: 0,
@@ -71,6 +79,7 @@ impl Comparison {
             reported: 0,
             differences: Findings::default(),
             missing: None,
+            deferred: None,
             hint: "",
             notes: Vec::new(),
         }
@@ -120,12 +129,46 @@ impl Comparison {
                     (Some(missing), Value::Simple(kind), [_, key]) if kind == "none" => {
                         missing.add(key_name(db, key));
                     }
-                    _ => self.differences.add(difference(db, &probe, &found)),
+                    _ => self.differ((db, key_of(&probe)), &difference(&probe, &found)),
                 }
             }
         }
         self.batch_bytes = 0;
         Ok(())
+    }
+
+    /// Records that the cluster's `key` in its `db` differs, and `how`.
+    fn differ(&mut self, (db, key): (u64, &[u8]), how: &str) {
+        let at_source = self.mapping.source_database(db).zip(self.mapping.source_name(key));
+        match (&self.deferred, at_source) {
+            (Some(deferred), Some(key)) => deferred.add(key),
+            (Some(deferred), None) => deferred.add_all(),
+            (None, _) => self.differences.add(format!("{}: {how}", key_name(db, key))),
+        }
+    }
+
+    /// Verifies that the cluster has none of the `keys` that the source lacks in its `db`.
+    pub(crate) fn expect_absent(&mut self, db: u64, keys: &[Vec<u8>]) -> Outcome<()> {
+        let Some(to) = self.mapping.database(db).filter(|_| !keys.is_empty()) else {
+            return Ok(());
+        };
+        let keys = Vec::from_iter(keys.iter().map(|key| self.mapping.name(key)));
+        let mut commands = Vec::new();
+        put_command(&mut commands, &["SELECT", &to.to_string()]);
+        keys.iter().for_each(|key| put_command(&mut commands, &[b"PEXPIRETIME", key.as_slice()]));
+        let deadlines = self.target.read(&commands, 1 + keys.len())?;
+        let settled_ms = (now_ms() + CLOCKS_MS).cast_signed();
+        for (key, deadline) in keys.iter().zip(deadlines.iter().skip(1)) {
+            if matches!(deadline, Value::Int(ms) if *ms == -1 || *ms > settled_ms) {
+                self.differ((to, key), "the source lacks it");
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how many keys were compared.
+    pub(crate) fn compared(&self) -> u64 {
+        self.total.unwrap_or_else(|| self.compared.values().sum())
     }
 
     /// `found` is the reply to `probe`, from between these two times of the cluster.
@@ -203,7 +246,7 @@ impl Comparison {
             return Err(Halt::Spoiled(text.trim_end().to_owned()));
         }
         notes.append(&mut self.notes);
-        Ok(self.compared.values().sum())
+        Ok(self.compared())
     }
 }
 
@@ -213,14 +256,18 @@ pub(crate) fn time_ms(reply: &Value) -> Option<i64> {
     Some(number(0)? * 1000 + number(1)? / 1000)
 }
 
-/// Says what differs, without the values: they may be secret.
-fn difference(db: u64, probe: &Probe, found: &Value) -> String {
+/// Returns the key that `probe` reads.
+fn key_of(probe: &Probe) -> &[u8] {
     let is_xinfo = probe.words.first().is_some_and(|name| name == b"XINFO");
-    let key = probe.words.get(1 + usize::from(is_xinfo)).map_or(&[][..], Vec::as_slice);
+    probe.words.get(1 + usize::from(is_xinfo)).map_or(&[][..], Vec::as_slice)
+}
+
+/// Says what differs, without the values: they may be secret.
+fn difference(probe: &Probe, found: &Value) -> String {
     let names = probe.words.get(probe.words.len() - probe.named..).unwrap_or_default();
     let mut named = names.iter().zip(items(found).iter().zip(items(&probe.expected)));
     let what = probe.what;
-    let how = match (found, &probe.expected, named.find(|(_, (one, other))| one != other)) {
+    match (found, &probe.expected, named.find(|(_, (one, other))| one != other)) {
         (Value::Error(why), ..) => format!("reading the key from the cluster failed: {why}"),
         (Value::Nil, ..) => "the key is missing from the cluster".to_owned(),
         (Value::Int(found), Value::Int(expected), _) => {
@@ -228,8 +275,7 @@ fn difference(db: u64, probe: &Probe, found: &Value) -> String {
         }
         (.., Some((name, _))) => format!("there is a difference in the {what} {}", Quoted(name)),
         _ => format!("there is a difference in its {what}"),
-    };
-    format!("{}: {how}", key_name(db, key))
+    }
 }
 
 impl Sink for Comparison {

@@ -23,6 +23,8 @@ use super::sink::{self, Sink};
 const PAGE_KEYS: usize = 256;
 /// Keys that the server looks through at once for the few that are streams.
 const SEARCHED_KEYS: &str = "10000";
+/// The errors of XINFO for a key that is not a stream on this server.
+const NO_STREAM: [&str; 3] = ["WRONGTYPE", "ERR no such key", "MOVED"];
 
 pub(crate) struct Dumps<'a> {
     server: &'a Endpoint,
@@ -126,22 +128,20 @@ impl<'a> Dumps<'a> {
         Ok(())
     }
 
-    /// Gives `sink` the streams, except those of which the server tells that they have no group.
-    pub(crate) fn streams_with_groups(&mut self, sink: &mut dyn Sink) -> Outcome<()> {
+    /// Gives `take` all streams that may have consumer groups, a page at a time.
+    pub(crate) fn streams_with_groups(
+        &mut self,
+        mut take: impl FnMut(&mut Self, Keys) -> Outcome<()>,
+    ) -> Outcome<()> {
         let filter = ["COUNT", SEARCHED_KEYS, "TYPE", "stream"];
         for db in self.databases()?.into_keys() {
             let mut cursor = 0;
             loop {
-                let (next, keys) =
+                let (next, mut keys) =
                     self.retry(db, |it| page(&mut it.connection, cursor, &filter))?;
-                for keys in keys.chunks(PAGE_KEYS) {
-                    let mut groups = self.ask_of_each(db, &["XINFO", "GROUPS"], keys)?.into_iter();
-                    let keys = keys.iter().filter(|_| groups.next() != Some(Value::Array(vec![])));
-                    let keys = Vec::from_iter(
-                        keys.filter(|key| !self.selection.leaves_out((db, key))).cloned(),
-                    );
-                    self.fetch(db, &keys, sink)?;
-                }
+                keys.retain(|key| !self.selection.leaves_out((db, key)));
+                let streams = self.with_groups(keys.into_iter().map(|key| (db, key)).collect())?;
+                take(self, streams)?;
                 cursor = next;
                 if cursor == 0 {
                     break;
@@ -151,33 +151,46 @@ impl<'a> Dumps<'a> {
         Ok(())
     }
 
+    /// Returns `keys`, except those of which the server tells that they have no consumer group.
+    pub(crate) fn with_groups(&mut self, keys: Keys) -> Outcome<Keys> {
+        let mut streams = Keys::new();
+        for (db, page) in pages(keys) {
+            let replies = self.ask_of_each(db, &["XINFO", "GROUPS"], &page)?;
+            for (key, reply) in page.into_iter().zip(replies) {
+                let has_none = match reply {
+                    Value::Array(groups) => groups.is_empty(),
+                    Value::Error(why) => NO_STREAM.iter().any(|start| why.starts_with(start)),
+                    _ => false,
+                };
+                if !has_none {
+                    streams.insert((db, key));
+                }
+            }
+        }
+        Ok(streams)
+    }
+
     /// Gives `sink` those of `keys` that exist and are not left out, and `gone` the cluster's
     /// names for the others.
     pub(crate) fn fetch_all<S: Sink>(
         &mut self,
-        keys: Keys,
+        mut keys: Keys,
         sink: &mut S,
         gone: impl Fn(&mut S, u64, &[u8]) -> Outcome<()>,
     ) -> Outcome<()> {
-        let mut by_database = BTreeMap::<u64, Vec<_>>::new();
-        for (db, key) in keys.into_iter().filter(|(db, key)| !self.selection.leaves_out((*db, key)))
-        {
-            by_database.entry(db).or_default().push(key);
-        }
+        keys.retain(|(db, key)| !self.selection.leaves_out((*db, key)));
         let mapping = &self.selection.mapping;
-        for (db, keys) in by_database {
+        for (db, page) in pages(keys) {
             let Some(to) = mapping.database(db) else { continue };
-            for page in keys.chunks(PAGE_KEYS) {
-                self.fetch(db, page, sink)?
-                    .into_iter()
-                    .try_for_each(|key| gone(sink, to, &mapping.name(key)))?;
-            }
+            self.fetch(db, &page, sink)?
+                .into_iter()
+                .try_for_each(|key| gone(sink, to, &mapping.name(key)))?;
         }
         Ok(())
     }
 
     /// Gives `sink` those of `keys` that exist; returns the others.
-    fn fetch<'k>(
+    pub(crate) fn fetch<'k>(
         &mut self,
         db: u64,
         keys: &'k [Vec<u8>],
@@ -253,12 +266,16 @@ impl<'a> Dumps<'a> {
         Ok(true)
     }
 
-    /// Keeps those of `keys` that the server lacks.
-    pub(crate) fn keep_missing(&mut self, db: u64, keys: &mut Vec<Vec<u8>>) -> Outcome<()> {
-        let mut replies = self.ask_of_each(db, &["PTTL"], keys)?.into_iter();
+    /// Removes those of `keys` that the server has, and returns them.
+    pub(crate) fn take_present(
+        &mut self,
+        db: u64,
+        keys: &mut Vec<Vec<u8>>,
+    ) -> Outcome<Vec<Vec<u8>>> {
+        let time = if self.is_exact { "PEXPIRETIME" } else { "PTTL" };
+        let mut replies = self.ask_of_each(db, &[time], keys)?.into_iter();
         // Another shard's key is answered with MOVED.
-        keys.retain(|_| !matches!(replies.next(), Some(Value::Int(-1..))));
-        Ok(())
+        Ok(keys.extract_if(.., |_| matches!(replies.next(), Some(Value::Int(-1..)))).collect())
     }
 
     /// The reply to `command` for each of `keys`.
@@ -273,6 +290,16 @@ impl<'a> Dumps<'a> {
             keys.iter().map(|_| it.connection.answer()).collect()
         })
     }
+}
+
+/// Divides `keys` into pages that can be requested at once, each with its database.
+pub(crate) fn pages(keys: Keys) -> impl Iterator<Item = (u64, Vec<Vec<u8>>)> {
+    let mut keys = keys.into_iter().peekable();
+    std::iter::from_fn(move || {
+        let db = keys.peek()?.0;
+        let same_database = std::iter::from_fn(|| keys.next_if(|(next, _)| *next == db));
+        Some((db, same_database.take(PAGE_KEYS).map(|(_, key)| key).collect()))
+    })
 }
 
 /// The keys at `cursor`, and the next cursor. `options` are those of SCAN.

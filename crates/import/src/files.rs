@@ -268,6 +268,9 @@ impl<'a> Files<'a> {
                     }
                 }
                 Ok(Meaning::Exec) => multi_at = None,
+                Ok(Meaning::Nothing) if translation::index_command(command.args).is_some() => {
+                    survey.note_indexes();
+                }
                 Ok(Meaning::Nothing) => {}
                 Ok(meaning) => {
                     survey.command((db, command.args), &meaning, self.selection)?;

@@ -16,6 +16,7 @@ use super::board::{Board, Shard, locked};
 use super::chains::{Chain, Chains};
 use super::clock::Clock;
 use super::compare::Comparison;
+use super::differences;
 use super::files::Files;
 use super::lag;
 use super::obstacles::{self, NO_REPLAY, RESTART};
@@ -130,6 +131,7 @@ fn keys(
         (open(options, board, run, (&routes, is_shared))?, &mut report.survey);
     let identity = source.identity() + &selection.identity();
     refuse(options, survey, obstacles::in_cluster(options, target, &status, &identity)?)?;
+    differences::report(source.servers(), options, target, survey)?;
     let (mapping, merges) = (selection.mapping.clone(), selection.merges);
     let layout = routes.layout();
     let fresh = Record { run, source: identity, mapping, merges, layout, ..Record::default() };
@@ -169,13 +171,12 @@ fn keys(
     spool::remove(board);
     lag::repair(options, target, survey);
     if keys == 0 && !selection.mapping.is_whole() {
-        survey.notes.push(format!(
-            "the source has no keys selected by {}",
-            selection.mapping.flags().join(" ")
-        ));
+        let flags = selection.mapping.flags().join(" ");
+        survey.notes.push(format!("the source has no keys selected by {flags}"));
     }
     survey.notes.extend(notes);
-    report.copied = Some(Copied { keys, compared, took: started.elapsed() });
+    let paused = board.paused_at.get().map(Instant::elapsed);
+    report.copied = Some(Copied { keys, compared, took: started.elapsed(), paused });
     Ok(())
 }
 
@@ -376,7 +377,7 @@ fn copy(
         let notes = board.guard(|| match options.follows {
             true => {
                 pause::await_cut_over(options, board, shards);
-                source.cut_over()
+                source.cut_over(target)
             }
             false => Ok(Vec::new()),
         })?;

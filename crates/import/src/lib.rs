@@ -27,6 +27,7 @@ mod changed;
 mod clock;
 mod commands;
 mod compare;
+mod differences;
 mod dumps;
 mod etcd;
 mod events;
@@ -59,7 +60,10 @@ mod spool;
 mod survey;
 mod target;
 mod translation;
+mod unverified;
+mod usage;
 mod users;
+mod verifier;
 mod writer;
 
 use std::sync::Arc;

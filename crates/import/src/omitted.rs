@@ -7,7 +7,7 @@ use quorate_client::halt::Outcome;
 use quorate_client::redis::connection::{Connection, items, text};
 
 use super::options::Options;
-use super::{search_indexes, settings};
+use super::search_indexes;
 
 /// Asks the source for one kind of content, and returns notes if the source has such content.
 type Probe = fn(&mut Connection) -> Outcome<Vec<String>>;
@@ -17,6 +17,8 @@ enum Handling {
     /// The content is copied with `--users`, and reported otherwise.
     CopiedWithUsers(Probe),
     Reported(Probe),
+    /// The content is reported if it differs from the cluster's; see [`crate::settings`].
+    ReportedIfDifferent,
     /// Only a source that is a Quorate cluster has the content. One note names all such content.
     ReportedForQuorate,
 }
@@ -36,7 +38,7 @@ fn handling(content: Content) -> Handling {
         Content::Users => Handling::CopiedWithUsers(users),
         Content::SearchIndexes => Handling::Reported(indexes),
         Content::Scripts => Handling::Reported(scripts),
-        Content::ReplicatedSettings => Handling::Reported(settings::notes),
+        Content::ReplicatedSettings => Handling::ReportedIfDifferent,
         Content::VersionedKeys
         | Content::Leases
         | Content::Roles
@@ -54,7 +56,9 @@ pub fn coverage(content: Content) -> Coverage {
     match handling(content) {
         Handling::Copied => Coverage::Included,
         Handling::CopiedWithUsers(_) => Coverage::WithFlag("--users"),
-        Handling::Reported(_) | Handling::ReportedForQuorate => Coverage::Omitted,
+        Handling::Reported(_) | Handling::ReportedIfDifferent | Handling::ReportedForQuorate => {
+            Coverage::Omitted
+        }
     }
 }
 
@@ -67,7 +71,7 @@ pub(crate) fn notes(source: &mut Connection, options: &Options) -> Outcome<Vec<S
             Handling::CopiedWithUsers(probe) | Handling::Reported(probe) => {
                 notes.extend(probe(source)?);
             }
-            Handling::Copied | Handling::ReportedForQuorate => {}
+            Handling::Copied | Handling::ReportedIfDifferent | Handling::ReportedForQuorate => {}
         }
     }
     if source.info("server")?.get("quorate_version").is_some() {
@@ -87,7 +91,7 @@ fn users(source: &mut Connection) -> Outcome<Vec<String>> {
     if count == 0 {
         return Ok(Vec::new());
     }
-    let advice = "run the same command with --only-users to copy them";
+    let advice = "to copy them, run the same command with --only-users before the cut-over";
     Ok(vec![format!("the source's {count} users are not copied: {advice}")])
 }
 

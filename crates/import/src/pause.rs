@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-use quorate::address::Address;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::say;
-use quorate_client::redis::connection::{Connection, Endpoint, Info, items};
+use quorate_client::redis::connection::{Connection, Endpoint, Info};
 use quorate_env::real::Executor;
 use quorate_resp::Value;
 use rustix::termios;
@@ -17,15 +16,13 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::board::{Board, Shard, locked};
 use super::options::Options;
-use super::servers::primary_of;
+use super::servers::{has_sentinels, primary_of_any, replicas_in};
 
 /// Writes that wait at the source would take effect there when the pause ends, and be lost. So it
 /// lasts until the server is long out of use.
 const PAUSE_HOURS: u64 = 24;
 const STALL_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(5);
-/// Every sentinel subscribes to it at the servers that it watches.
-const SENTINELS_CHANNEL: &str = "__sentinel__:hello";
 
 /// From now on SIGUSR1 asks for the cut-over.
 pub(crate) fn listen_for_cut_over(board: &Arc<Board>) -> io::Result<()> {
@@ -81,9 +78,11 @@ pub(crate) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Ar
     if !options.cuts_over {
         // A process in the background would be stopped if it read the terminal.
         let terminal = termios::tcgetpgrp(io::stdin());
+        // Without a terminal, the process group may be outside the PID namespace, and have no ID.
+        let is_foreground = terminal.is_ok_and(|group| group == rustix::process::getpgrp());
         // What was typed during the copy is no answer to this.
-        let has_keyboard = terminal == Ok(rustix::process::getpgrp())
-            && termios::tcflush(io::stdin(), termios::QueueSelector::IFlush).is_ok();
+        let has_keyboard =
+            is_foreground && termios::tcflush(io::stdin(), termios::QueueSelector::IFlush).is_ok();
         let (enter, pid) = (if has_keyboard { "press Enter, or " } else { "" }, std::process::id());
         say(&format!("caught up; to cut over, {enter}run: kill -USR1 {pid}"));
         if has_keyboard {
@@ -149,11 +148,7 @@ pub(crate) struct Pause {
 impl Pause {
     /// Pauses the server that takes the writes which `servers` have.
     pub(crate) fn begin(board: &Board, servers: &[Endpoint]) -> Outcome<Self> {
-        let mut found = Err(Halt::Elsewhere);
-        for server in servers {
-            found = found.or_else(|_| primary_of(server));
-        }
-        let (primary, mut connection) = found?;
+        let (primary, mut connection) = primary_of_any(servers)?;
         let addr = &primary.addr;
         let mut notes = Vec::from_iter(pause(board, &primary, &mut connection)?.err().map(|why| {
             format!("{why}, so writes that this server accepts after the cut-over are not copied")
@@ -166,6 +161,11 @@ impl Pause {
             ));
         }
         Ok(Self { primary, info, notes })
+    }
+
+    /// Returns false if the shard may still accept writes.
+    pub(crate) fn is_certain(&self) -> bool {
+        self.notes.is_empty()
     }
 
     /// The offset of the last write.
@@ -211,14 +211,13 @@ impl Pause {
     /// replica. A paused replica applies nothing, so the import must have the last write by now.
     pub(crate) fn extend(&mut self, board: &Board) -> Outcome<()> {
         let replicas = replicas_in(&self.info);
-        if replicas.is_empty() || !self.notes.is_empty() {
+        if replicas.is_empty() || !self.is_certain() {
             return Ok(());
         }
-        let listeners = self.primary.connect()?.call(&["PUBSUB", "NUMSUB", SENTINELS_CHANNEL])?;
-        let is_watched = match items(&listeners) {
-            [_, Value::Int(0)] => return Ok(()),
-            [_, Value::Int(_)] => true,
-            _ => false,
+        let is_watched = match has_sentinels(&mut self.primary.connect()?)? {
+            Some(false) => return Ok(()),
+            Some(true) => true,
+            None => false,
         };
         for replica in replicas.iter().map(|addr| self.primary.at(addr)) {
             let paused = self
@@ -239,17 +238,6 @@ impl Pause {
     }
 }
 
-/// The addresses of the replicas in INFO replication. An import has no port.
-fn replicas_in(info: &Info) -> Vec<String> {
-    let addr = |(name, facts): (&str, &str)| {
-        name.strip_prefix("slave")?.parse::<u64>().ok()?;
-        let fact = |name| facts.split(',').find_map(|fact| fact.strip_prefix(name));
-        let (host, port) = (fact("ip=")?.to_owned(), fact("port=")?.parse().ok()?);
-        (port != 0).then(|| Address { host, port }.to_string())
-    };
-    info.fields().filter_map(addr).collect()
-}
-
 /// Pauses the writes of `server`, on `connection` to it. The inner error is its refusal.
 fn pause(
     board: &Board,
@@ -265,6 +253,7 @@ fn pause(
         paused.pop();
         return Ok(Err(format!("{} rejected CLIENT PAUSE ({why})", server.addr)));
     }
+    board.paused_at.get_or_init(Instant::now);
     Ok(Ok(()))
 }
 
@@ -274,9 +263,9 @@ pub(crate) fn notes(board: &Board, pauses: Vec<Pause>) -> Vec<String> {
     let addrs: Vec<_> = paused.iter().flatten().map(|server| server.addr.as_str()).collect();
     let paused = (!addrs.is_empty()).then(|| {
         format!(
-            "the source's writes stay paused for {PAUSE_HOURS} hours. Point the application at \
-             the cluster, and then shut the source down. To keep using the source instead, send \
-             CLIENT UNPAUSE to {}",
+            "the source's writes stay paused for {PAUSE_HOURS} hours, unless the source restarts. \
+             Point the application at the cluster, and then shut the source down. To keep using \
+             the source instead, send CLIENT UNPAUSE to {}",
             addrs.join(", ")
         )
     });

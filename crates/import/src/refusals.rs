@@ -4,6 +4,7 @@
 use quorate_api::Args;
 use quorate_api::command::Spec;
 use quorate_api::limits::{DATABASES, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_rdb::document;
 
 use super::commands::{is, number, other_databases};
 
@@ -24,8 +25,23 @@ pub(crate) fn of(spec: &Spec, args: Args<'_>) -> Option<String> {
     } else if is(args.at(0), "GEOSEARCHSTORE") && has_polygon(args) {
         Some("Quorate does not support BYPOLYGON".to_owned())
     } else {
-        None
+        json_paths(spec, args).filter(|path| has_regex(path)).find_map(document::path_refusal)
     }
+}
+
+/// The paths of a JSON command that writes.
+fn json_paths<'a>(spec: &Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let count = match spec.name {
+        "JSON.MSET" => usize::MAX,
+        "JSON.STRAPPEND" if args.len() == 3 => 0,
+        name => usize::from(name.starts_with("JSON.")),
+    };
+    args.iter_from(2).step_by(3).take(count)
+}
+
+/// Returns false if a path certainly has no regular expression, so that it need not be parsed.
+fn has_regex(path: &[u8]) -> bool {
+    path.windows(2).any(|pair| pair == b"=~")
 }
 
 fn has_polygon(args: Args<'_>) -> bool {

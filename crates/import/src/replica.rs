@@ -3,14 +3,15 @@
 
 use std::io::BufReader;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 
 use quorate_client::halt::{Halt, Outcome};
-use quorate_client::progress::Unit;
+use quorate_client::progress::{Unit, say};
 use quorate_client::redis::connection::{Connection, Endpoint};
 
-use super::again::Inexact;
+use super::again::{self, Inexact};
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
 use super::changed::Changed;
@@ -23,12 +24,14 @@ use super::options::Options;
 use super::pause::{self, Pause};
 use super::record::{Position, Record};
 use super::routes::Routes;
-use super::scan;
-use super::servers::Servers;
+use super::servers::{Servers, primary_of_any};
 use super::sink::{self, Sink};
 use super::source::Source;
 use super::spool::Spool;
 use super::survey::Survey;
+use super::target::Target;
+use super::unverified::Unverified;
+use super::verifier::Verifier;
 
 const BUFFER_BYTES: usize = 64 * 1024;
 
@@ -45,6 +48,9 @@ pub(crate) struct Replica<'a> {
     snapshots: Vec<Mutex<Option<(u64, Part)>>>,
     /// The servers that the cut-over has found to take the writes.
     primaries: Mutex<Vec<Endpoint>>,
+    unverified: Arc<Unverified>,
+    /// How many keys the scan before the pause has compared.
+    scanned: AtomicU64,
 }
 
 impl<'a> Replica<'a> {
@@ -73,6 +79,8 @@ impl<'a> Replica<'a> {
             shards,
             snapshots: Vec::new(),
             primaries: Mutex::default(),
+            unverified: Arc::default(),
+            scanned: AtomicU64::new(0),
         })
     }
 
@@ -142,15 +150,32 @@ impl<'a> Replica<'a> {
     }
 
     /// Copies from a paused shard what its commands have not carried over.
-    fn copy_again(&self, at: usize, inexact: Inexact, blocks: &mut Blocks) -> Outcome<()> {
+    fn copy_again(&self, at: usize, mut inexact: Inexact, blocks: &mut Blocks) -> Outcome<()> {
         if self.options.compared_max == 0 {
             return Ok(());
         }
         let primary = locked(&self.primaries).get(at).cloned().ok_or(Halt::Elsewhere)?;
         blocks.reach(Position::Again);
-        inexact.copy_again(&mut Dumps::open(&primary, &self.options.selection)?, blocks)?;
+        let unverified = self.unverified.keys();
+        if let (Some(keys), u64::MAX) = (&unverified, self.options.compared_max) {
+            inexact.retain(keys);
+        }
+        let mut dumps = Dumps::open(&primary, &self.options.selection)?;
+        inexact.copy_again(&mut dumps, blocks)?;
+        again::copy_groups(unverified, &mut dumps, blocks)?;
         // After the end of the pause, the copies may have writes that would be replayed, too.
         locked(&self.board.paused).as_ref().map(drop).ok_or(Halt::Elsewhere)
+    }
+
+    /// Compares as many keys as possible while the source still accepts writes.
+    fn compare_before_pause(&self, target: &Target) -> Outcome<()> {
+        say("comparing the keys while the source still accepts writes");
+        let primary = |(_, servers): &(String, Vec<Endpoint>)| Ok(primary_of_any(servers)?.0);
+        let primaries = self.servers.shards.iter().map(primary).collect::<Outcome<Vec<_>>>()?;
+        let mut verifier = Verifier::open((self, &primaries), self.options, self.board)?;
+        self.scanned.store(verifier.before_pause(target, &self.unverified)?, SeqCst);
+        pause::catch_up(&self.shards);
+        Ok(())
     }
 
     /// Follows the commands of a shard until its spool is closed.
@@ -189,13 +214,16 @@ impl<'a> Replica<'a> {
                     blocks.reach(Position::Commands { offset, db });
                     return Ok(());
                 }
-                Ok(Some(command)) => match &mut changed {
-                    Some(changed) => changed.note(&command, (&mut db, origin), blocks)?,
-                    None => {
+                Ok(Some(command)) => {
+                    // Order matters: once the cluster has a write, its keys must be in the set.
+                    self.unverified.note(&command, db, selection);
+                    if let Some(changed) = &mut changed {
+                        changed.note(&command, (&mut db, origin), blocks)?;
+                    } else {
                         commands::replay(&command, &mut db, (origin, selection), blocks)?;
                         inexact.note(db, command.args);
                     }
-                },
+                }
                 Ok(None) => {
                     return Err(Halt::Spoiled(
                         "data is missing from the spool directory".to_owned(),
@@ -220,8 +248,11 @@ impl Source for Replica<'_> {
         &self.shards
     }
 
+    fn servers(&self) -> Option<&Servers> {
+        Some(&self.servers)
+    }
+
     fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()> {
-        survey.notes.extend(self.servers.notes(self.options)?);
         self.servers.check_slots()?;
         self.board.begin("received", Unit::Bytes, 0);
         let snapshots = self.board.each(self.shards.len(), |at| self.connect(at, record))?;
@@ -252,9 +283,17 @@ impl Source for Replica<'_> {
         self.replay(at, reached, blocks).map_err(|halt| halt.within(self.name(at)))
     }
 
-    fn cut_over(&self) -> Outcome<Vec<String>> {
+    fn cut_over(&self, target: &Target) -> Outcome<Vec<String>> {
+        if self.options.compared_max > 0 {
+            self.compare_before_pause(target)?;
+        }
+        say("pausing writes on the source");
         let begin = |at| Pause::begin(self.board, &self.link(at)?.servers);
         let mut pauses = self.board.each(self.shards.len(), begin)?;
+        if !pauses.iter().all(Pause::is_certain) {
+            // Only a comparison of all keys can notice a client that continues to write.
+            self.unverified.add_all();
+        }
         for (pause, shard) in pauses.iter_mut().zip(&self.shards) {
             pause::await_offset(shard, pause.offset()?)
                 .map_err(|halt| halt.within(&pause.primary.addr))?;
@@ -279,7 +318,11 @@ impl Source for Replica<'_> {
                 comparison.notes.push(note.to_owned());
             }
             let primaries = locked(&self.primaries);
-            return scan::compare((self, &primaries), self.options, self.board, comparison);
+            let mut verifier = Verifier::open((self, &primaries), self.options, self.board)?;
+            return match self.unverified.take() {
+                Some(keys) => verifier.compare_rest(keys, self.scanned.load(SeqCst), comparison),
+                None => verifier.compare_all(comparison),
+            };
         }
         self.begin("compared");
         for at in (0..self.shards.len()).filter(|_| self.options.compared_max > 0) {

@@ -30,6 +30,8 @@ pub(crate) struct Copied {
     pub(crate) keys: u64,
     pub(crate) compared: u64,
     pub(crate) took: Duration,
+    /// How long the source had been paused when the import ended; `None` without a pause.
+    pub(crate) paused: Option<Duration>,
 }
 
 pub(crate) fn mib(bytes: u64) -> u64 {
@@ -58,7 +60,7 @@ impl Report {
                 "problems": problems.listed,
                 "notes": notes,
             }),
-            Some(Copied { keys, compared, took }) => json!({
+            Some(Copied { keys, compared, took, .. }) => json!({
                 "keys": keys,
                 "compared": compared,
                 "skipped": self.skipped,
@@ -81,6 +83,10 @@ impl Report {
         if let Some((fields, users)) = json.as_object_mut().zip(self.users) {
             fields.insert("users".to_owned(), users.into());
         }
+        let paused = self.copied.and_then(|copied| copied.paused);
+        if let Some((fields, paused)) = json.as_object_mut().zip(paused) {
+            fields.insert("paused_seconds".to_owned(), paused.as_secs_f64().into());
+        }
         json
     }
 
@@ -90,10 +96,13 @@ impl Report {
         self.users.map_or(Ok(()), |users| row("users", users.to_string()))?;
         if self.is_without_keys {
             row("problems", format!("{}{}", survey.problems.count, survey.problems.lines()))?;
-        } else if let Some(Copied { keys, compared, took }) = self.copied {
+        } else if let Some(Copied { keys, compared, took, paused }) = self.copied {
             row("keys", keys.to_string())?;
             row("compared", format!("{compared} keys, no difference"))?;
             row("took", format!("{:.1} s", took.as_secs_f64()))?;
+            if let Some(paused) = paused {
+                row("paused", format!("{:.2} s until now", paused.as_secs_f64()))?;
+            }
         } else {
             row("keys", survey.kinds.values().sum::<u64>().to_string())?;
             for (kind, count) in &survey.kinds {

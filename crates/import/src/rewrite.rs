@@ -23,6 +23,9 @@ pub(crate) fn of(args: Args<'_>, selection: &Selection) -> Meaning {
         b"SET" => one_of_each(args, 3),
         b"MSETEX" => one_of_each(args, count(args.at(1)).saturating_mul(2).saturating_add(2)),
         b"HSETEX" => one_of_each(args, 2),
+        b"JSON.SET" => float_type_at(args).map_or(Meaning::Same, |at| {
+            instead(args.iter_from(0).take(at).chain(args.iter_from(at + 2)))
+        }),
         // The cluster may have had a library of that name before the import.
         b"FUNCTION" if is(args.at(1), "LOAD") && args.len() == 3 => {
             instead([args.at(0), args.at(1), b"REPLACE", args.at(2)])
@@ -36,6 +39,12 @@ pub(crate) fn of(args: Args<'_>, selection: &Selection) -> Meaning {
 
 fn instead(words: impl IntoIterator<Item: AsRef<[u8]>>) -> Meaning {
     Meaning::Instead(OwnedArgs::new(words))
+}
+
+/// Returns the position of the option FPHA in a JSON.SET. With that option, Redis 8.8 rounds arrays
+/// of numbers to a smaller type of float, whereas Quorate stores only doubles.
+pub(crate) fn float_type_at(args: Args<'_>) -> Option<usize> {
+    (4..args.len().saturating_sub(1)).find(|at| is(args.at(*at), "FPHA"))
 }
 
 fn count(word: &[u8]) -> usize {

@@ -1,7 +1,6 @@
 //! Imports with SCAN and DUMP from a server that does not allow PSYNC. With `--follow`, each key
 //! that changes is copied again.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
@@ -9,18 +8,15 @@ use std::time::{Duration, Instant};
 
 use quorate_api::OwnedArgs;
 use quorate_api::limits::DATABASES;
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::Unit;
-use quorate_client::redis::connection::{Endpoint, put_command};
-use quorate_resp::Value;
+use quorate_client::redis::connection::Endpoint;
 
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
-use super::compare::{CLOCKS_MS, Comparison};
+use super::compare::Comparison;
 use super::dumps::Dumps;
 use super::events::Events;
-use super::job::now_ms;
-use super::mapping::Mapping;
 use super::options::Options;
 use super::pause::{self, Pause};
 use super::record::{Position, Record};
@@ -28,6 +24,8 @@ use super::servers::Servers;
 use super::sink::Sink as _;
 use super::source::Source;
 use super::survey::Survey;
+use super::target::Target;
+use super::verifier::Verifier;
 
 /// The rest between two rounds of changed keys, in which the changes of a busy key add up to one.
 const REST_MIN: Duration = Duration::from_millis(50);
@@ -84,8 +82,11 @@ impl Source for Scan<'_> {
         &self.shards
     }
 
+    fn servers(&self) -> Option<&Servers> {
+        Some(&self.servers)
+    }
+
     fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()> {
-        survey.notes.extend(self.servers.notes(self.options)?);
         self.servers.check_slots()?;
         if self.options.follows && !record.shards.is_empty() {
             return Err(Halt::Spoiled(
@@ -153,7 +154,8 @@ impl Source for Scan<'_> {
         dumps.libraries(blocks).map(drop)
     }
 
-    fn cut_over(&self) -> Outcome<Vec<String>> {
+    /// Compares nothing before the pause, because events do not reveal every write.
+    fn cut_over(&self, _: &Target) -> Outcome<Vec<String>> {
         self.is_pausing.store(true, SeqCst);
         let mut pauses = Vec::new();
         for server in self.servers.firsts() {
@@ -182,107 +184,11 @@ impl Source for Scan<'_> {
     fn compare(&self, _: &Survey, comparison: &mut Comparison) -> Outcome<()> {
         self.servers.check_slots()?;
         let servers: Vec<_> = self.servers.firsts().cloned().collect();
-        compare((self, &servers), self.options, self.board, comparison)?;
+        Verifier::open((self, &servers), self.options, self.board)?.compare_all(comparison)?;
         comparison.hint = match self.options.follows {
             true => "FLUSHDB, FLUSHALL and SWAPDB cause no keyspace notification.",
             false => "If clients are writing to the source, stop them or pass --follow.",
         };
         Ok(())
     }
-}
-
-/// Compares the cluster with what `servers`, the shards of a source, have now.
-pub(crate) fn compare(
-    (source, servers): (&dyn Source, &[Endpoint]),
-    options: &Options,
-    board: &Board,
-    comparison: &mut Comparison,
-) -> Outcome<()> {
-    let (selection, mapping) = (&options.selection, &options.selection.mapping);
-    let open = |server| Dumps::open(server, &options.selection);
-    let mut shards = servers.iter().map(open).collect::<Outcome<Vec<_>>>()?;
-    let mut sizes = BTreeMap::<u64, u64>::new();
-    for dumps in &mut shards {
-        for (db, keys) in dumps.databases()? {
-            *sizes.entry(db).or_default() += keys.unwrap_or(0);
-        }
-    }
-    board.begin("compared", Unit::Keys, sizes.values().sum());
-    for dumps in &mut shards {
-        comparison.tolerance_ms = if dumps.is_exact { 0 } else { CLOCKS_MS };
-        dumps.libraries(comparison)?;
-        dumps.scan([0, 0], board, comparison)?;
-    }
-    let found = comparison.target.sizes(mapping, None)?;
-    for db in found.keys().filter_map(|db| mapping.source_database(*db)) {
-        sizes.entry(db).or_default();
-    }
-    // While expiry is held back, the cluster has even the expired keys that the source counts.
-    let is_exact = source.holds_expiry() && !selection.has_patterns();
-    let lasting = match is_exact || selection.has_patterns() {
-        true => None,
-        false => lasting_keys(&mut shards)?,
-    };
-    if !is_exact && lasting.is_none() && comparison.keys_max < u64::MAX {
-        let note = "key counts are not compared, because the source does not report them or a \
-                    pattern excludes some keys; only a comparison of all keys can detect missing \
-                    keys";
-        comparison.notes.push(note.to_owned());
-    }
-    for (db, size) in sizes.into_iter().filter(|_| !options.selection.merges) {
-        let Some(to) = mapping.database(db) else { continue };
-        let found = found.get(&to).copied().unwrap_or(0);
-        let least = lasting.as_ref().and_then(|lasting| lasting.get(&db)).copied().unwrap_or(0);
-        if found < least || (found != size && is_exact) {
-            comparison.differ_in_size(to, size, found);
-        }
-        if found > 0 && (found != size || !is_exact) && comparison.wants_keys() {
-            find_extras([db, to], mapping, &mut shards, comparison)?;
-        }
-    }
-    Ok(())
-}
-
-/// How many keys of each database have no deadline; `None` if a shard does not tell.
-fn lasting_keys(shards: &mut [Dumps<'_>]) -> Outcome<Option<BTreeMap<u64, u64>>> {
-    let mut lasting = BTreeMap::new();
-    for dumps in shards {
-        let Some(info) = dumps.keyspace()? else { return Ok(None) };
-        // A hash goes with its last field.
-        let figures = ["keys=", "expires=", "subexpiry=", "keys_with_volatile_items="];
-        let [keys, expiring @ ..] = figures.map(|figure| info.databases(figure));
-        keys.for_each(|(db, keys)| *lasting.entry(db).or_default() += keys);
-        for (db, count) in expiring.into_iter().flatten() {
-            lasting.entry(db).and_modify(|keys: &mut u64| *keys = keys.saturating_sub(count));
-        }
-    }
-    Ok(Some(lasting))
-}
-
-/// Looks for keys that the cluster has in its database `to`, and the source lacks in its `db`.
-fn find_extras(
-    [db, to]: [u64; 2],
-    mapping: &Mapping,
-    shards: &mut [Dumps<'_>],
-    comparison: &mut Comparison,
-) -> Outcome<()> {
-    let (Comparison { target, differences, keys_max, .. }, mut seen) = (comparison, 0);
-    target.each_page(to, mapping, |target, keys| {
-        seen += keys.len() as u64;
-        let mut keys =
-            Vec::from_iter(keys.iter().filter_map(|it| mapping.source_name(it)).map(Vec::from));
-        shards.iter_mut().try_for_each(|dumps| dumps.keep_missing(db, &mut keys))?;
-        let keys = Vec::from_iter(keys.iter().map(|key| mapping.name(key)));
-        let mut commands = Vec::new();
-        put_command(&mut commands, &["SELECT", &to.to_string()]);
-        keys.iter().for_each(|key| put_command(&mut commands, &[b"PEXPIRETIME", key.as_slice()]));
-        let deadlines = target.read(&commands, 1 + keys.len())?;
-        let settled_ms = (now_ms() + CLOCKS_MS).cast_signed();
-        for (key, deadline) in keys.iter().zip(deadlines.iter().skip(1)) {
-            if matches!(deadline, Value::Int(ms) if *ms == -1 || *ms > settled_ms) {
-                differences.add(format!("{}: the source lacks it", key_name(to, key)));
-            }
-        }
-        Ok(seen < *keys_max)
-    })
 }

@@ -4,19 +4,17 @@
 use std::collections::BTreeMap;
 
 use quorate::address::Address;
-use quorate_api::command;
 use quorate_client::halt::{Halt, Outcome};
-use quorate_client::redis::connection::{Connection, Endpoint, items, text};
+use quorate_client::redis::connection::{Connection, Endpoint, Info, items, text};
 use quorate_resp::Value;
-
-use super::omitted;
-use super::options::Options;
 
 /// How long a chain of replicas may be.
 const CHAIN_MAX: usize = 8;
+/// Every sentinel subscribes to it at the servers that it watches.
+const SENTINELS_CHANNEL: &str = "__sentinel__:hello";
 
 pub(crate) struct Servers {
-    given: Endpoint,
+    pub(crate) given: Endpoint,
     pub(crate) is_cluster: bool,
     /// By the shards' names: the primary, and then its replicas.
     pub(crate) shards: Vec<(String, Vec<Endpoint>)>,
@@ -84,37 +82,6 @@ impl Servers {
         }
         Ok(())
     }
-
-    /// What the source has or does that is not copied.
-    pub(crate) fn notes(&self, options: &Options) -> Outcome<Vec<String>> {
-        let mut connection = self.given.connect()?;
-        let mut notes = omitted::notes(&mut connection, options)?;
-        let missing = missing_commands(&mut connection)?;
-        if !missing.is_empty() {
-            let names = missing.join(", ");
-            notes.push(format!(
-                "the source's clients have used commands that Quorate does not support: {names}"
-            ));
-        }
-        Ok(notes)
-    }
-}
-
-/// The commands on data that the server has executed and that Quorate does not have.
-fn missing_commands(connection: &mut Connection) -> Outcome<Vec<String>> {
-    let (stats, mut missing) = (connection.info("commandstats")?, Vec::new());
-    for name in stats.fields().filter_map(|(name, _)| name.strip_prefix("cmdstat_")) {
-        if name.contains('|') || command::lookup(name.as_bytes()).is_some() {
-            continue;
-        }
-        let row = connection.call(&["COMMAND", "INFO", name])?;
-        let flags = items(&row).first().and_then(|row| items(row).get(2)).map_or(&[][..], items);
-        if flags.iter().filter_map(text).any(|flag| flag == "write" || flag == "readonly") {
-            missing.push(name.escape_debug().to_string().to_uppercase());
-        }
-    }
-    missing.sort();
-    Ok(missing)
 }
 
 /// The shards in a reply of CLUSTER SLOTS. Each is named after its slots, because its servers may
@@ -152,17 +119,49 @@ fn shards(given: &Endpoint, slots: &Value) -> Outcome<Vec<(String, Vec<Endpoint>
     Ok(named.collect())
 }
 
+/// Returns the address of the primary in a replica's INFO replication.
+pub(crate) fn primary_in(info: &Info) -> Option<String> {
+    let (host, port) = (info.get("master_host")?, info.get("master_port")?.parse().ok()?);
+    Some(Address { host: host.to_owned(), port }.to_string())
+}
+
+/// The addresses of the replicas in INFO replication. An import has no port.
+pub(crate) fn replicas_in(info: &Info) -> Vec<String> {
+    let addr = |(name, facts): (&str, &str)| {
+        name.strip_prefix("slave")?.parse::<u64>().ok()?;
+        let fact = |name| facts.split(',').find_map(|fact| fact.strip_prefix(name));
+        let (host, port) = (fact("ip=")?.to_owned(), fact("port=")?.parse().ok()?);
+        (port != 0).then(|| Address { host, port }.to_string())
+    };
+    info.fields().filter_map(addr).collect()
+}
+
+/// Returns whether sentinels monitor a server, or `None` if the server does not tell.
+pub(crate) fn has_sentinels(server: &mut Connection) -> Outcome<Option<bool>> {
+    Ok(match items(&server.call(&["PUBSUB", "NUMSUB", SENTINELS_CHANNEL])?) {
+        [_, Value::Int(subscribers)] => Some(*subscribers > 0),
+        _ => None,
+    })
+}
+
+/// Returns the primary of a shard and a connection to it. Tries each of the shard's `servers`.
+pub(crate) fn primary_of_any(servers: &[Endpoint]) -> Outcome<(Endpoint, Connection)> {
+    let mut found = Err(Halt::Elsewhere);
+    for server in servers {
+        found = found.or_else(|_| primary_of(server));
+    }
+    found
+}
+
 /// The server that takes the writes which `server` has, and a connection to it.
-pub(crate) fn primary_of(server: &Endpoint) -> Outcome<(Endpoint, Connection)> {
+fn primary_of(server: &Endpoint) -> Outcome<(Endpoint, Connection)> {
     let mut server = server.clone();
     for _ in 0..CHAIN_MAX {
         let mut connection = server.connect()?;
-        let info = connection.info("replication")?;
-        let port = info.get("master_port").and_then(|port| port.parse().ok());
-        let Some((host, port)) = info.get("master_host").zip(port) else {
+        let Some(primary) = primary_in(&connection.info("replication")?) else {
             return Ok((server, connection));
         };
-        server = server.at(&Address { host: host.to_owned(), port }.to_string());
+        server = server.at(&primary);
     }
     Err(Halt::Failed(format!(
         "can't find the primary of {}: the chain of replicas is too long or circular",

@@ -1,33 +1,65 @@
-//! Reports the settings of a running source on which an application may depend, because an import
-//! does not copy settings.
+//! Compares the settings of a running source on which an application may depend with those of the
+//! cluster, because an import does not copy settings.
 
-use quorate_api::KeyEvents;
+use quorate_api::limits::DATABASES;
+use quorate_api::{EvictionSettings, KeyEvents};
 use quorate_client::halt::Outcome;
 use quorate_client::redis::connection::{Connection, items, text};
 use quorate_client::shown;
-use quorate_resp::Value;
 
 const NOTIFICATIONS: &str = "notify-keyspace-events";
 
-/// Returns a note for each setting that changes what the source's clients observe.
-pub(crate) fn notes(connection: &mut Connection) -> Outcome<Vec<String>> {
-    let notifications = notifications(&connection.call(&["CONFIG", "GET", NOTIFICATIONS])?);
-    // Unlike CONFIG, INFO is available on hosted services.
-    let eviction = connection.info("memory")?.get("maxmemory_policy").and_then(eviction);
-    Ok(notifications.into_iter().chain(eviction).collect())
+/// The values at one server. A value is `None` if the server does not report it.
+#[derive(Debug, Default)]
+pub(crate) struct Settings {
+    notifications: Option<String>,
+    policy: Option<String>,
+    timeout: Option<String>,
+    databases: Option<String>,
 }
 
-/// Returns the note for the source's reply to CONFIG GET, unless the source publishes no events.
-fn notifications(reply: &Value) -> Option<String> {
-    let Some(flags) = items(reply).get(1).and_then(text) else {
-        return Some(format!(
-            "the source does not report its setting {NOTIFICATIONS}, which is not copied; if your \
-             application subscribes to keyspace notifications, enable them in the cluster with \
-             CONFIG SET"
-        ));
-    };
+impl Settings {
+    pub(crate) fn read(server: &mut Connection) -> Outcome<Self> {
+        // Unlike CONFIG, INFO is available on hosted services.
+        let policy = server.info("memory")?.get("maxmemory_policy").map(str::to_owned);
+        let mut get = |name: &str| -> Outcome<Option<String>> {
+            Ok(items(&server.call(&["CONFIG", "GET", name])?).get(1).and_then(text))
+        };
+        Ok(Self {
+            notifications: get(NOTIFICATIONS)?,
+            policy,
+            timeout: get("timeout")?,
+            databases: get("databases")?,
+        })
+    }
+
+    /// Returns the names of the settings that the server does not report.
+    pub(crate) fn unknown(&self) -> impl Iterator<Item = &'static str> {
+        let all = [
+            (NOTIFICATIONS, &self.notifications),
+            (EvictionSettings::POLICY, &self.policy),
+            ("timeout", &self.timeout),
+            ("databases", &self.databases),
+        ];
+        all.into_iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name)
+    }
+
+    /// Returns a note for each setting of a source that has another effect than in `cluster`.
+    pub(crate) fn notes(&self, cluster: &Self) -> Vec<String> {
+        let notes = [
+            self.notifications.as_deref().and_then(|flags| notifications(flags, cluster)),
+            self.policy.as_deref().and_then(|policy| eviction(policy, cluster)),
+            self.timeout.as_deref().and_then(|seconds| timeout(seconds, cluster)),
+            self.databases.as_deref().and_then(databases),
+        ];
+        notes.into_iter().flatten().collect()
+    }
+}
+
+fn notifications(flags: &str, cluster: &Settings) -> Option<String> {
     let events = KeyEvents::parse(flags.as_bytes());
-    if events.is_some_and(KeyEvents::is_silent) {
+    let own = cluster.notifications.as_ref().and_then(|it| KeyEvents::parse(it.as_bytes()));
+    if events.is_some_and(|events| events.is_silent() || Some(events) == own) {
         return None;
     }
     let flags = shown::plain(flags.as_bytes());
@@ -40,12 +72,42 @@ fn notifications(reply: &Value) -> Option<String> {
     ))
 }
 
-fn eviction(policy: &str) -> Option<String> {
-    (policy != "noeviction").then(|| {
+fn eviction(policy: &str, cluster: &Settings) -> Option<String> {
+    if policy == "noeviction" || cluster.policy.as_deref() == Some(policy) {
+        return None;
+    }
+    let is_supported = EvictionSettings::default().set(EvictionSettings::POLICY, policy).is_ok();
+    let policy = shown::plain(policy.as_bytes());
+    let (but, own) = match is_supported {
+        true => ("but its settings are not copied", policy.as_str()),
+        false => ("which Quorate does not support", "allkeys-lru"),
+    };
+    Some(format!(
+        "the source evicts keys with the maxmemory-policy {policy}, {but}; for a cache, run \
+         `quorate config set max-memory-policy {own}` after the import. `quorate cache add` limits \
+         eviction to some keys"
+    ))
+}
+
+fn timeout(seconds: &str, cluster: &Settings) -> Option<String> {
+    let own = cluster.timeout.as_deref().unwrap_or("0");
+    if seconds == own {
+        return None;
+    }
+    let seconds = shown::plain(seconds.as_bytes());
+    Some(format!(
+        "the timeout for idle connections is {seconds} seconds on the source and {own} in the \
+         cluster, where 0 means never; to apply the source's value, run `quorate config set \
+         timeout {seconds}`"
+    ))
+}
+
+fn databases(count: &str) -> Option<String> {
+    let count: u64 = count.parse().ok()?;
+    (count > DATABASES.into()).then(|| {
         format!(
-            "the source evicts keys with the policy {}, but its settings are not copied; for a \
-             cache, run `quorate cache add` and set max-memory-policy after the import",
-            shown::plain(policy.as_bytes())
+            "the source has {count} databases, but Quorate has {DATABASES}; if your application \
+             selects a higher database, choose a lower number, and map it with --db FROM:TO"
         )
     })
 }
@@ -54,26 +116,43 @@ fn eviction(policy: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn note_for(flags: &'static str) -> Option<String> {
-        let pair = [NOTIFICATIONS, flags].map(|word| Value::Bulk(word.into()));
-        notifications(&Value::Array(pair.into()))
+    fn settings(values: [&str; 4]) -> Settings {
+        let [notifications, policy, timeout, databases] = values.map(|it| Some(it.to_owned()));
+        Settings { notifications, policy, timeout, databases }
+    }
+
+    fn defaults() -> Settings {
+        settings(["", "noeviction", "0", "16"])
     }
 
     #[test]
-    fn notifications_are_reported_if_the_source_publishes_any_or_does_not_tell() {
+    fn notifications_are_reported_if_the_source_publishes_any() {
         for silent in ["", "KE", "x"] {
-            assert_eq!(note_for(silent), None, "{silent}");
+            assert_eq!(notifications(silent, &defaults()), None, "{silent}");
         }
-        let note = note_for("xE").unwrap();
+        let note = notifications("xE", &defaults()).unwrap();
         assert!(note.ends_with("CONFIG SET notify-keyspace-events xE in the cluster"), "{note}");
-        assert!(note_for("Em").unwrap().ends_with("flags that Quorate rejects"));
-        let denied = notifications(&Value::Error("NOPERM config|get".to_owned())).unwrap();
-        assert!(denied.contains("does not report"), "{denied}");
+        assert!(notifications("Em", &defaults()).unwrap().ends_with("flags that Quorate rejects"));
     }
 
     #[test]
-    fn only_a_policy_that_evicts_is_reported() {
-        assert_eq!(eviction("noeviction"), None);
-        assert!(eviction("allkeys-lru").unwrap().contains("policy allkeys-lru"));
+    fn each_difference_is_reported_with_its_remedy_until_the_cluster_has_the_setting() {
+        assert_eq!(defaults().notes(&defaults()), [""; 0]);
+        let source = settings(["xE", "volatile-ttl", "300", "32"]);
+        let notes = source.notes(&defaults());
+        let remedies = ["events xE", "max-memory-policy volatile-ttl`", "timeout 300`", "--db"];
+        assert_eq!(notes.len(), remedies.len());
+        for (note, remedy) in notes.iter().zip(remedies) {
+            assert!(note.contains(remedy), "{note}");
+        }
+        assert_eq!(source.notes(&settings(["Ex", "volatile-ttl", "300", "16"])), notes[3..]);
+        assert!(eviction("newest-first", &defaults()).unwrap().contains("does not support"));
+    }
+
+    #[test]
+    fn a_setting_that_the_source_does_not_report_is_named() {
+        let source = Settings { notifications: None, ..defaults() };
+        assert_eq!(Vec::from_iter(source.unknown()), [NOTIFICATIONS]);
+        assert_eq!(Settings::default().notes(&defaults()), [""; 0]);
     }
 }

@@ -8,7 +8,9 @@ use super::blocks::Blocks;
 use super::board::Shard;
 use super::compare::Comparison;
 use super::record::{Position, Record};
+use super::servers::Servers;
 use super::survey::Survey;
+use super::target::Target;
 
 /// The methods are called in this order.
 pub(crate) trait Source: Sync {
@@ -16,6 +18,11 @@ pub(crate) trait Source: Sync {
     fn identity(&self) -> String;
 
     fn shards(&self) -> &[Arc<Shard>];
+
+    /// `None` if the source is a file.
+    fn servers(&self) -> Option<&Servers> {
+        None
+    }
 
     /// Gets ready to go on from `record`, and tells `survey` what it can know before the copy.
     fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()>;
@@ -28,8 +35,8 @@ pub(crate) trait Source: Sync {
     fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()>;
 
     /// Pauses the source's writes, and waits until the cluster has them all. Returns what the user
-    /// must know about the pause.
-    fn cut_over(&self) -> Outcome<Vec<String>> {
+    /// must know about the pause. To shorten the pause, it may compare keys with `target` first.
+    fn cut_over(&self, _target: &Target) -> Outcome<Vec<String>> {
         Ok(Vec::new())
     }
 

@@ -101,6 +101,16 @@ impl Survey {
         alone.problems.listed.into_iter().try_for_each(|why| self.unfit(why))
     }
 
+    /// Notes that the source has search indexes, unless a note already says so.
+    pub(crate) fn note_indexes(&mut self) {
+        if !self.notes.iter().any(|note| search_indexes::is_note(note)) {
+            self.notes.push(format!(
+                "{NOT_COPIED}: list them with FT._LIST on the source, and create them with \
+                 FT.CREATE"
+            ));
+        }
+    }
+
     /// Looks at the libraries that the cluster has already, in a reply of FUNCTION LIST WITHCODE.
     pub(crate) fn own_libraries(&mut self, listed: &Value, selection: &Selection) {
         // No mapping keeps the libraries of two applications apart.
@@ -191,18 +201,10 @@ impl Sink for Survey {
     }
 
     fn module(&mut self, name: String) {
-        let note = match name.as_str() {
-            "scdtype00" | "ft_index0" => {
-                if self.notes.iter().any(|note| search_indexes::is_note(note)) {
-                    return;
-                }
-                format!(
-                    "{NOT_COPIED}: list them with FT._LIST on the source, and create them with \
-                     FT.CREATE"
-                )
-            }
-            _ => format!("the settings of the module {name} are not copied"),
-        };
+        if matches!(name.as_str(), "scdtype00" | "ft_index0") {
+            return self.note_indexes();
+        }
+        let note = format!("the settings of the module {name} are not copied");
         if !self.notes.contains(&note) && self.notes.len() < LISTED_MAX {
             self.notes.push(note);
         }

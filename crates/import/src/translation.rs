@@ -19,28 +19,53 @@ pub(crate) const LISTS_OF_KEYS: [&str; 6] =
     ["DEL", "UNLINK", "MSET", "MSETNX", "MSETEX", "JSON.MSET"];
 
 /// The commands with which a source replicates the definitions of its search indexes.
-const INDEX_COMMANDS: [&str; 6] = [
+/// Outside Redis Enterprise, Redis 8 adds a leading underscore.
+const INDEX_COMMANDS: [&str; 17] = [
     "FT.CREATE",
     "FT._CREATEIFNX",
     "FT.ALTER",
     "FT._ALTERIFNX",
     "FT.DROPINDEX",
     "FT._DROPINDEXIFX",
+    "FT.DROP",
+    "FT._DROPIFX",
+    "FT.ALIASADD",
+    "FT._ALIASADDIFNX",
+    "FT.ALIASDEL",
+    "FT._ALIASDELIFX",
+    "FT.ALIASUPDATE",
+    "FT.SYNUPDATE",
+    "FT.DICTADD",
+    "FT.DICTDEL",
+    "FT.INTERNAL_UPDATE",
 ];
+
+/// Returns the entry of [`INDEX_COMMANDS`] for a command, if there is one.
+pub(crate) fn index_command(args: Args<'_>) -> Option<&'static str> {
+    let name = args.at(0).strip_prefix(b"_").unwrap_or(args.at(0));
+    INDEX_COMMANDS.into_iter().find(|known| is(name, known))
+}
+
+/// Skips a command on a search index, unless it deletes documents; `None` for other commands.
+fn of_indexes(args: Args<'_>) -> Outcome<Option<Meaning>> {
+    let option = args.at(2);
+    let deletes_keys = match index_command(args) {
+        None => return Ok(None),
+        Some("FT.DROPINDEX" | "FT._DROPINDEXIFX") => is(option, "DD"),
+        Some("FT.DROP" | "FT._DROPIFX") => !is(option, "KEEPDOCS") && !is(option, "_FORCEKEEPDOCS"),
+        Some(_) => false,
+    };
+    if deletes_keys {
+        let why = "search indexes are not copied, so the deleted keys are unknown";
+        return Err(unfollowable(args, why));
+    }
+    Ok(Some(Meaning::Nothing))
+}
 
 /// What becomes of `args`, which were executed in the source's `db`.
 pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Meaning> {
     if let Some(meaning) = of_databases(db, args, selection)? {
         return Ok(meaning);
-    }
-    if INDEX_COMMANDS.iter().any(|name| is(args.at(0), name)) {
-        return match is(args.at(2), "DD") {
-            true => Err(unfollowable(
-                args,
-                "search indexes are not copied, so the deleted keys are unknown",
-            )),
-            false => Ok(Meaning::Nothing),
-        };
     }
     let mapping = &selection.mapping;
     if mapping.is_whole() && !selection.has_patterns() {
@@ -84,7 +109,8 @@ pub(crate) fn unfollowable(args: Args<'_>, why: &str) -> Halt {
     Halt::Spoiled(format!("the source's {} command can't be followed: {why}", Quoted(&name)))
 }
 
-/// The same for FLUSHALL, FLUSHDB and SWAPDB; `None` for other commands.
+/// The same as [`of`] for FLUSHALL, FLUSHDB, SWAPDB and the commands on search indexes, which name
+/// no keys; `None` for other commands.
 pub(crate) fn of_databases(
     db: u64,
     args: Args<'_>,
@@ -114,7 +140,7 @@ pub(crate) fn of_databases(
             _ => renamed(args, mapping).map_or(Meaning::Same, Meaning::Instead),
         }
     } else {
-        return Ok(None);
+        return of_indexes(args);
     };
     if !matches!(meaning, Meaning::Nothing) && (selection.merges || !mapping.has_whole_databases())
     {
@@ -242,6 +268,11 @@ mod tests {
             (0, "UNLINK tmp a", "UNLINK p:a"),
             (0, "FT._CREATEIFNX i SCHEMA f TAG", "Nothing"),
             (0, "FT.DROPINDEX i DD", "the deleted keys are unknown"),
+            (0, "_FT._CREATEIFNX i SCHEMA f TAG", "Nothing"),
+            (0, "_FT._DROPINDEXIFX i _FORCEKEEPDOCS", "Nothing"),
+            (0, "_FT._ALIASADDIFNX alias DD", "Nothing"),
+            (0, "FT._DROPIFX i KEEPDOCS", "Nothing"),
+            (0, "_FT._DROPIFX i", "the deleted keys are unknown"),
             (0, "RENAME a tmp", "DEL p:a"),
             (0, "RENAME tmp a", "only some of its keys"),
             (0, "XGROUP CREATE s g 0", "XGROUP CREATE p:s g 0"),

@@ -311,7 +311,7 @@ fn a_scan_that_compares_few_keys_still_finds_that_keys_are_missing() {
     import.cut_over().fails_with(&["database 0 has 3 keys at the source, 1 in the cluster"]);
 }
 
-fn replica_of(primary: &Redis, program: &str, flags: &[&str]) -> Redis {
+pub(super) fn replica_of(primary: &Redis, program: &str, flags: &[&str]) -> Redis {
     let link = ["--replicaof", "127.0.0.1", &primary.port];
     let replica = Redis::start(program, &[&link, flags].concat());
     replica.await_info("INFO replication", "master_link_status:up");

@@ -42,8 +42,21 @@ pub(crate) struct Redis {
 
 impl Redis {
     pub(crate) fn start(program: &str, flags: &[&str]) -> Self {
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+        Self::launch(program, tempfile::tempdir().unwrap(), &[], flags)
+    }
+
+    /// A sentinel that monitors nothing yet.
+    pub(crate) fn sentinel(program: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("sentinel.conf"), "").unwrap();
+        Self::launch(program, dir, &["sentinel.conf", "--sentinel"], &[])
+    }
+
+    /// `first` comes before all flags, as the name of a configuration file must.
+    fn launch(program: &str, dir: TempDir, first: &[&str], flags: &[&str]) -> Self {
+        let port = free_port();
         let child = Command::new(program)
+            .args(first)
             .args(["--bind", "127.0.0.1", "--port", &port, "--save", ""])
             .args(["--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"])
             .args(flags)

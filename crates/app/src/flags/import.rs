@@ -26,8 +26,9 @@ const OPTIONS: &[Flag] = &[
     Flag::switch(
         "check",
         "Report data that is unsupported or would not fit, without importing anything. For a \
-         backup, report which of its keys are missing from the cluster, which differ, and which \
-         are identical.",
+         running server, also report unsupported commands that its clients have used, and \
+         settings that differ. For a backup, report which of its keys are missing from the \
+         cluster, which differ, and which are identical.",
     )
     .on_command_line_only(),
     Flag::switch("dry-run", "An alias for --check.").on_command_line_only(),
@@ -164,9 +165,9 @@ pub(super) const TABLE: CommandTable = CommandTable {
         Unless you pass --merge, the destination must be empty. To import a second source, use \
         --db or --add-prefix to give it a separate database or prefix. If the import is \
         interrupted, run the same command again to resume it.\n\n\
-        With --follow, the import ends with a cut-over, which pauses writes on the source, copies \
-        the remaining writes and compares the data. After the cut-over, point your application at \
-        the cluster.\n\n\
+        With --follow, the import ends with a cut-over, which compares the data, pauses writes on \
+        the source, and then copies and compares the remaining writes. After the cut-over, point \
+        your application at the cluster.\n\n\
         From etcd, the command copies the keys as of one revision into the versioned keyspace, \
         preserving their revision numbers and leases. It then copies roles and users, but not \
         passwords. An interrupted etcd import restarts from the beginning.\n\n\
