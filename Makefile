@@ -9,10 +9,14 @@ BUILD_FLAGS ?=
 FORMAT = $(if $(findstring podman,$(ENGINE)),--format docker)
 COMMIT = $(shell git --git-dir=.git rev-parse --verify HEAD 2>/dev/null)
 
-.PHONY: image run stop clean
+.PHONY: image image-redis run stop clean
 
 image:
 	$(ENGINE) build $(FORMAT) --build-arg SOURCE_COMMIT=$(COMMIT) $(BUILD_FLAGS) --tag localhost/quorate --file packaging/container/Dockerfile .
+
+# The image that replaces the images of Redis and Valkey.
+image-redis: image
+	$(ENGINE) build $(FORMAT) $(BUILD_FLAGS) --tag localhost/quorate:redis packaging/container/redis
 
 run: image
 	$(COMPOSE) up

@@ -21,6 +21,7 @@ mod launcher;
 mod migration;
 mod newcomer;
 mod process;
+mod redis_server;
 mod stopping;
 mod usage;
 mod users;

@@ -11,6 +11,7 @@ mod flags;
 mod output;
 mod platform;
 mod private;
+mod redis_server;
 mod serve;
 mod settings;
 mod stop;
@@ -36,7 +37,16 @@ pub fn main() -> ExitCode {
 
 /// Runs the command line of this process. `version` is what it and its nodes call themselves.
 pub fn run(version: &'static str) -> ExitCode {
-    let (args, is_demo_node) = demo::child::as_serve(std::env::args_os().collect());
+    let args: Vec<_> = std::env::args_os().collect();
+    if redis_server::is_invoked(&args) {
+        return exit_code(flags::SERVE, redis_server::run(&args, version));
+    }
+    run_command(args, version)
+}
+
+/// Runs one of the commands of `quorate`.
+fn run_command(args: Vec<std::ffi::OsString>, version: &'static str) -> ExitCode {
+    let (args, is_demo_node) = demo::child::as_serve(args);
     let invocation = match cli::parse(args) {
         Ok(invocation) => invocation,
         Err(error) if error.kind() == clap::error::ErrorKind::DisplayVersion => {

@@ -42,14 +42,23 @@ use crate::{private, stop};
 /// How often the members of shards are asked whether they have loaded their data.
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
-/// What the nodes of the demo have in addition. `serve` has none, whatever its settings say.
+/// The additions that the demo and `redis-server` make to a node. `serve` has none, whatever its
+/// settings say.
 pub(crate) trait Harness {
     /// The environment in which the node runs, made from the real one.
-    fn surround(&self, env: Env) -> Env;
+    fn surround(&self, env: Env) -> Env {
+        env
+    }
+    /// Changes the initial values of `CONFIG` settings, which `quorate config set` overrides.
+    fn configure(&self, _: &Server) -> Result<(), String> {
+        Ok(())
+    }
     /// The node has loaded its data, and is about to run.
     fn attach(&self, env: &Env, server: &Server);
     /// True if all nodes of the cluster are stopping now.
-    fn stops_all(&self) -> bool;
+    fn stops_all(&self) -> bool {
+        false
+    }
 }
 
 /// Runs the command.
@@ -145,7 +154,7 @@ fn fake_formats(mut server: quorate::ServerConfig) -> Result<quorate::ServerConf
 const FAKE_FORMATS: &str = "QUORATE_TEST_FORMATS";
 
 /// Flags > environment > file > systemd's credentials > defaults.
-fn layers(
+pub(crate) fn layers(
     flags: Layer,
     variable: impl Fn(&str) -> Option<std::ffi::OsString>,
 ) -> Result<Layers, Failure> {
@@ -215,6 +224,8 @@ async fn serve(
     );
     let scheduled = backups.follow(plan);
     scheduled.map_err(|error| told(&format!("can't start the thread for backups: {error}")))?;
+    let configured = harness.map_or(Ok(()), |harness| harness.configure(&server));
+    configured.map_err(|why| ended(&dir, &why, Failure::Settings))?;
     let running = Running::new(&env, &server, refilter, backups);
     let keeper = Keeper::start(sources, running, dir.clone(), audit);
     if let Some(harness) = harness {

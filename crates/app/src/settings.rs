@@ -57,6 +57,13 @@ pub(crate) struct Settings {
     pub(crate) stop_on_eof: bool,
 }
 
+/// The key of a layer that holds the client password itself. Only `redis-server` sets it. It is not
+/// a flag, so no file or variable can set it, and no listing of the settings shows it.
+pub(crate) const REQUIREPASS: &str = "requirepass";
+/// The key of a layer that lets a Redis-only listener accept other hosts without a password. Like
+/// [`REQUIREPASS`], it is not a flag. Unlike `--insecure`, it exposes neither HTTP nor peers.
+pub(crate) const UNPROTECTED: &str = "protected-mode no";
+
 const MB: u64 = 1 << 20;
 const SNAPSHOT_LOG_BYTES: std::ops::RangeInclusive<u64> = 1024..=u64::MAX;
 /// On every member, a segment must be large enough for the largest entry. Offsets must fit into 32
@@ -84,7 +91,10 @@ impl Settings {
         let advice = "specify the node's data directory, as in --data-dir n1";
         let dir = layers.require("data-dir", path::resolve, advice)?;
         let mut server = ServerConfig::new(id, dir);
-        server.password = layers.parse("password-file", secret::password)?;
+        server.password = match layers.get(REQUIREPASS) {
+            Some(given) => Some(given.text.to_owned()),
+            None => layers.parse("password-file", secret::password)?,
+        };
         server.node.unlock = layers.is_on("unlock")?;
         if server.node.unlock && server.password.is_none() {
             let advice = "--unlock needs --password-file, because the unlocked default user \

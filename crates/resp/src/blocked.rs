@@ -7,6 +7,7 @@ use quorate_api::admin::AdminReply;
 use quorate_api::api::Administering;
 use quorate_api::{Answer, Args, CommandId, Error, ErrorCode, Reply, Spec};
 use quorate_env::clock::Sleep;
+use tokio::sync::oneshot;
 
 use crate::calls::CommandStatsIndex;
 use crate::commands::admin;
@@ -89,6 +90,8 @@ pub(crate) enum StallReason {
     Multi { administering: Administering, answer: Answer, splice: ExecReplyMerger, muted: bool },
     /// SYNC is sending an RDB file. This state lasts until SYNC fails or the connection closes.
     Sync(Box<RdbTransferProgress>),
+    /// SAVE is waiting until the RDB file is stored.
+    Save { done: oneshot::Receiver<Reply>, muted: bool },
     /// CLIENT PAUSE has suspended the next command, at most until this timer fires.
     Pause(Sleep),
     /// DEBUG SLEEP delays the connection until its timer fires.
@@ -114,6 +117,7 @@ impl Session {
             | StallReason::TranslatingMulti(_)
             | StallReason::Worker(_) => return self.poll_worker(cx),
             StallReason::Sync(_) => return self.poll_sync(cx),
+            StallReason::Save { .. } => return self.poll_save(cx),
             StallReason::Subscribing(_) => return self.go_on_subscribing(),
             StallReason::Confirmation if self.unconfirmed.is_none() => {
                 self.blocked = StallReason::No;

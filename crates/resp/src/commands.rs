@@ -21,6 +21,7 @@ mod monitor;
 pub(crate) mod pause;
 pub(crate) mod pubsub;
 pub(crate) mod role;
+pub(crate) mod save;
 mod search;
 pub(crate) mod select;
 pub(crate) mod sentinel;

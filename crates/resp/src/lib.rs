@@ -55,6 +55,7 @@ mod words;
 use quorate_env::worker;
 
 pub use client::{Client, ClientError};
+pub use commands::save::StoreDump;
 pub use diagnostics::secrets_from;
 pub use documentation::commands_markdown;
 pub use fronts::{ConnectionThreadApi, ConnectionThreadContext};

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use crate::atomic::{AtomicTime, ThreadSafeCell};
 use crate::commands::pause::state::ClientPause;
 use crate::commands::role::leading;
+use crate::commands::save::Saver;
 use crate::denials::AclLog;
 use crate::diagnostics::Diagnostics;
 use crate::diagnostics::hot_keys::HotKeySampler;
@@ -126,6 +127,8 @@ pub struct PerThreadServer {
     /// ID.
     pub(crate) redirected: RefCell<BTreeMap<u64, Rc<Invalidations>>>,
     pub(crate) pause: Cell<Option<ClientPause>>,
+    /// `None` unless [`PerThreadServer::enable_saves`] was called.
+    pub(crate) saver: RefCell<Option<Rc<Saver>>>,
     pub(crate) draining: Cell<bool>,
     /// False once the node is known to have loaded its data.
     loading: Cell<bool>,
@@ -207,6 +210,7 @@ impl PerThreadServer {
             tracked_keys_max: TRACKED_KEYS_DEFAULT.into(),
             invalidation_bytes: Rc::default(),
             pause: Cell::new(None),
+            saver: RefCell::default(),
             draining: Cell::new(false),
             loading: Cell::new(matches!(thread, ThreadRole::Main(_))),
             spare_buffers: RefCell::default(),

@@ -1,7 +1,8 @@
 //! Maps the setting and command names of Redis, etcd and similar programs to their Quorate
-//! equivalents, so that the error for an unknown name can suggest the right name.
+//! equivalents, so that the error for an unknown name can suggest the right name. Also lists the
+//! directives of `redis.conf` that `redis-server` ignores or rejects.
 
-use quorate_api::settings;
+use quorate_api::{glob, settings};
 
 use super::COMMANDS;
 use super::table::CommandTable;
@@ -37,6 +38,91 @@ const NAMES: &[(&[&str], &str, &str)] = &[
     (&["tls-ca-cert-file", "trusted-ca-file"], "tls-client-ca", ""),
     (&["cacert"], "tls-ca", ""),
 ];
+
+/// The variable that sets the default of `protected-mode`, which Redis' images compile into their
+/// server.
+pub(crate) const PROTECTED_MODE_VARIABLE: &str = "QUORATE_REDIS_PROTECTED_MODE";
+
+/// Patterns for the directives that change neither replies nor access in Quorate: persistence,
+/// tuning, logging, and options of features whose main directive is rejected.
+const IGNORED: &str = "\
+    save appendfsync aof[-_]* auto-aof-* no-appendfsync-on-rewrite rdb* sanitize-dump-payload \
+    stop-writes-on-bgsave-error \
+    *-max-listpack-* *-max-ziplist-* set-max-intset-entries list-compress-depth array-* \
+    hll-sparse-max-bytes stream-node-max-* active-* activedefrag activerehashing lazyfree-* hz \
+    dynamic-hz io-threads* *[-_]cpulist jemalloc-bg-thread disable-thp oom-score-adj* lookahead \
+    prefetch-batch-max-size tcp-backlog max-new-* client-*-buffer-limit proto-max-bulk-len \
+    maxmemory-clients maxmemory-eviction-tenacity maxmemory-samples lfu-* shutdown-* \
+    logfile log-* syslog-* crash-* pidfile supervised always-show-logo set-proc-title \
+    proc-title-template locale-collate ignore-warnings hide-user-data-from-log latency-tracking* \
+    commandlog-* enable-* \
+    repl-* replica-* slave-* masterauth masteruser primaryauth primaryuser min-*-max-lag cluster-*";
+
+/// Patterns for unsupported directives, each with the value that disables the feature, if there is
+/// one, and with advice. These take precedence over [`IGNORED`].
+const REJECTED: &[(&str, Option<&str>, &str)] = &[
+    (
+        "replicaof slaveof",
+        Some("no one"),
+        "nodes replicate through Raft. To add this node to a cluster, set QUORATE_JOIN. To copy a \
+         running Redis server, use `quorate import`",
+    ),
+    (
+        "min-replicas-to-write min-slaves-to-write",
+        Some("0"),
+        "every write already waits for a majority of the nodes. Remove the directive",
+    ),
+    ("sentinel", None, "every node already acts as a sentinel. Remove the Sentinel service"),
+    (
+        "cluster-enabled",
+        Some("no"),
+        "to serve Redis Cluster clients, set QUORATE_CLUSTER_MODE=true instead. To copy a Redis \
+         Cluster, use `quorate import`",
+    ),
+    ("loadmodule", None, "JSON and search are built in, and other modules cannot be loaded"),
+    (
+        "rename-command",
+        None,
+        "deny the command with an ACL rule instead, such as ACL SETUSER default -flushall. The \
+         cluster stores the rule",
+    ),
+    (
+        "aclfile user",
+        None,
+        "the cluster stores its users. Remove the directive, set requirepass, and copy the users \
+         once with `quorate import FILE --users`",
+    ),
+    (
+        "acl-pubsub-default",
+        Some("resetchannels"),
+        "add the rule allchannels to the users that need it",
+    ),
+    (
+        "tls-*",
+        Some("0"),
+        "set QUORATE_TLS_CERT and QUORATE_TLS_KEY instead, which enable TLS on the regular port",
+    ),
+    ("include", None, "copy the included directives into the main file"),
+];
+
+/// Returns true if `name` matches one of the space-separated `patterns`.
+fn is_among(patterns: &str, name: &str) -> bool {
+    patterns.split(' ').any(|pattern| glob::matches(pattern.as_bytes(), name.as_bytes()))
+}
+
+/// Checks that a directive without a Quorate equivalent is safe to ignore.
+///
+/// # Errors
+/// Returns advice if ignoring the directive could change the server's behaviour.
+pub(crate) fn check_ignorable(name: &str, value: &str) -> Result<(), &'static str> {
+    match REJECTED.iter().find(|(patterns, ..)| is_among(patterns, name)) {
+        Some((_, Some(disabled), _)) if value.eq_ignore_ascii_case(disabled) => Ok(()),
+        Some((.., advice)) => Err(advice),
+        None if is_among(IGNORED, name) => Ok(()),
+        None => Err("check the spelling, or remove the directive. Quorate's own settings are \
+                     environment variables here, which `quorate serve --help` describes"),
+    }
+}
 
 /// What `table` has for the setting that others call `name`, without leading dashes.
 pub(crate) fn instead_of(table: &CommandTable, name: &str) -> Option<String> {

@@ -2,7 +2,7 @@
 //! misspelled names.
 
 use crate::commands::versioned::lock::VARIABLES;
-use crate::flags::{COMMANDS, SERVE};
+use crate::flags::{COMMANDS, SERVE, foreign};
 use crate::settings::tool::saved;
 
 /// The ones of this process. Each comes with the variable that was probably meant, if there is one.
@@ -27,6 +27,7 @@ fn strange_among(names: impl Iterator<Item = String>) -> Vec<String> {
             && !name.starts_with("QUORATE_TEST_")
             && !VARIABLES.contains(&name.as_str())
             && name != saved::VARIABLE
+            && name != foreign::PROTECTED_MODE_VARIABLE
             && !known.contains(name)
     };
     let mut strange: Vec<String> = names.filter(is_strange).collect();

@@ -100,7 +100,12 @@ fn advertised(
     exposures: &[Exposure],
     guards: Guards,
 ) -> Result<Advertised, String> {
-    exposures.iter().try_for_each(|exposure| exposure.check(guards, &WORDS))?;
+    let is_unprotected = layers.get(super::UNPROTECTED).is_some();
+    for exposure in exposures {
+        if !(is_unprotected && exposure.protocols == [Protocol::Resp]) {
+            exposure.check(guards, &WORDS)?;
+        }
+    }
     let [advertise, peer_advertise] = ["advertise", "peer-advertise"].map(|name| layers.get(name));
     let [advertise, peer_advertise] = [&advertise, &peer_advertise]
         .map(|given| given.as_ref().map(|it| Setting { place: &it.place, text: it.text }));
@@ -180,6 +185,18 @@ mod tests {
         let peers = [("peer-listen", "10.0.0.1:1")];
         assert!(refusal(&peers).starts_with("--peer-listen is 10.0.0.1:1: peers"));
         assert!(refusal(&[("http-listen", "10.0.0.1:1")]).contains("Set a --password-file"));
+    }
+
+    #[test]
+    fn disabling_protected_mode_exposes_only_the_redis_listener() {
+        let redis = [("resp-listen", "10.0.0.1:6379"), (crate::settings::UNPROTECTED, "")];
+        assert!(check(&redis, Guards::default()).is_ok());
+        for name in ["listen", "http-listen", "peer-listen"] {
+            for address in ["10.0.0.1:7400", "10.0.0.1:6379"] {
+                let text = refusal(&[redis.as_slice(), &[(name, address)]].concat());
+                assert!(text.contains("without authentication"), "{name} {address}: {text}");
+            }
+        }
     }
 
     #[test]

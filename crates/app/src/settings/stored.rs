@@ -65,7 +65,7 @@ pub(super) fn read_json<T: Default + DeserializeOwned>(
 }
 
 /// Replaces the file `name` in `dir`, atomically and durably.
-pub(super) fn write_json(dir: &Path, name: &str, content: &impl Serialize) -> io::Result<()> {
+pub(crate) fn write_json(dir: &Path, name: &str, content: &impl Serialize) -> io::Result<()> {
     let temporary = dir.join(format!("{name}.tmp"));
     let mut file = File::create(&temporary)?;
     file.write_all(&serde_json::to_vec_pretty(content)?)?;

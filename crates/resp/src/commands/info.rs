@@ -20,6 +20,7 @@ use quorate_env::Usage;
 
 use crate::commands::hello::REDIS_VERSION;
 use crate::commands::role::{host_and_port, leading};
+use crate::commands::save::SaveStatus;
 use crate::commands::sentinel::summary;
 use crate::commands::text;
 use crate::denials::DenialReason;
@@ -276,19 +277,34 @@ fn cpu(facts: &InfoData<'_>, lines: &mut InfoLines) {
     }
 }
 
+/// Returns the state of the RDB file. A node without such a file reports its snapshots and
+/// scheduled backups instead.
+fn save_status(facts: &InfoData<'_>) -> SaveStatus {
+    let (server, status) = (&facts.session.server, &facts.status);
+    if let Some(saver) = server.saver.borrow().as_ref() {
+        return saver.status.get();
+    }
+    let backup = status.backup.as_ref().and_then(|backup| backup.history.last.as_ref());
+    SaveStatus {
+        is_running: false,
+        has_failed: status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::BackupFailed),
+        // Without a backup, report the node's start time, as Redis does before its first save.
+        saved_ms: backup.map_or(server.started_ms, |backup| backup.at_ms),
+        saved_index: status.snapshot_index,
+        count: status.snapshots_made,
+    }
+}
+
 fn persistence(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let status = &facts.status;
     lines.put("loading", u8::from(status.loading));
     lines.put("async_loading", 0);
-    lines.put("rdb_changes_since_last_save", status.applied.saturating_sub(status.snapshot_index));
-    lines.put("rdb_bgsave_in_progress", 0);
-    // Without a backup, report the node's start time, as Redis does before its first save.
-    let backup = status.backup.as_ref().and_then(|backup| backup.history.last.as_ref());
-    let saved_ms = backup.map_or(facts.session.server.started_ms, |backup| backup.at_ms);
-    lines.put("rdb_last_save_time", saved_ms / 1000);
-    let has_failed = status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::BackupFailed);
-    lines.put("rdb_last_bgsave_status", if has_failed { "err" } else { "ok" });
-    lines.put("rdb_saves", status.snapshots_made);
+    let saves = save_status(facts);
+    lines.put("rdb_changes_since_last_save", status.applied.saturating_sub(saves.saved_index));
+    lines.put("rdb_bgsave_in_progress", u8::from(saves.is_running));
+    lines.put("rdb_last_save_time", saves.saved_ms / 1000);
+    lines.put("rdb_last_bgsave_status", if saves.has_failed { "err" } else { "ok" });
+    lines.put("rdb_saves", saves.count);
     lines.put("aof_enabled", 1);
     lines.put("aof_rewrite_in_progress", 0);
     lines.put("aof_rewrite_scheduled", 0);

@@ -95,6 +95,7 @@ impl Session {
             self.end_access();
             return DispatchResult::Done;
         }
+        let found = found.or_else(|| self.server.save_command(args.at(0)));
         let Some(spec) = found.filter(|spec| !spec.flags.has(Flags::INTERNAL)) else {
             return self.unknown(args);
         };
@@ -194,7 +195,7 @@ impl Session {
             Id::Reset => return self.reset(),
             Id::Hello => return self.hello(args),
             Id::Wait | Id::Waitaof => return self.wait(spec.id, args),
-            Id::Sync => return self.sync(),
+            Id::Sync => return self.sync_or_save(spec, args),
             Id::Monitor => return self.monitor(),
             Id::Memory if is_about_node(spec, args) => self.reply(self.memory(args)),
             Id::Debug => return self.debug(args),

@@ -1,0 +1,165 @@
+//! Runs a node in place of a Redis server when the binary is invoked as `redis-server` or
+//! `valkey-server` (`docs/use/redis-server.md`).
+//!
+//! `directives` reads Redis' arguments and configuration file, and `translation` converts them to
+//! settings. On the first start, `first_start` imports Redis' data files. The process then runs
+//! `quorate serve`, and `data_files` keeps the RDB file up to date for SAVE and BGSAVE.
+
+mod data_files;
+mod directives;
+mod first_start;
+mod translation;
+
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::net::TcpListener;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate::{Env, JoinMode, Server};
+use quorate_api::{CommandId, Consistency, Handle, OwnedArgs, OwnedCall, Reply, command};
+use quorate_env::mux::Protocol;
+use quorate_resp::ConfigParameter;
+use tokio::sync::oneshot;
+
+use self::translation::RedisConfig;
+use crate::failure::Failure;
+use crate::flags::foreign::PROTECTED_MODE_VARIABLE;
+use crate::serve::{self, Harness, allocator, logging};
+use crate::settings::Settings;
+use crate::{USAGE_CODE, private};
+
+const NAMES: [&str; 2] = ["redis-server", "valkey-server"];
+
+const HELP: &str = "\
+Runs a Quorate node in place of Redis or Valkey
+
+Usage: redis-server [FILE] [--DIRECTIVE VALUE...]...
+
+FILE is a redis.conf, and directives on the command line override it. The first start imports the
+existing append-only file or dump.rdb into the directory `quorate` below Redis' data directory.
+
+Quorate's own settings are read from environment variables; see `quorate serve --help`.";
+
+/// The pause between attempts to store `notify-keyspace-events`, which requires a leader.
+const EVENTS_PAUSE: Duration = Duration::from_millis(100);
+const EVENTS_ATTEMPTS_MAX: usize = 3_000;
+
+/// Returns true if the program's name in `args` is the name of a Redis server.
+pub(crate) fn is_invoked(args: &[OsString]) -> bool {
+    let name = args.first().and_then(|program| Path::new(program).file_name());
+    name.is_some_and(|name| NAMES.iter().any(|known| name == *known))
+}
+
+/// Runs the server. `args` begins with the program's name.
+///
+/// # Errors
+/// A directive is unsupported, Redis' data cannot be imported, or the node fails.
+pub(crate) fn run(args: &[OsString], version: &'static str) -> Result<(), Failure> {
+    let args = args.get(1..).unwrap_or_default();
+    let outcome = match args.first().and_then(|first| first.to_str()) {
+        Some("-v" | "--version") => Ok(writeln!(std::io::stdout(), "quorate {version}")?),
+        Some("-h" | "--help") => Ok(writeln!(std::io::stdout(), "{HELP}")?),
+        _ => start(args, version),
+    };
+    // The usage of `quorate serve` does not apply to this command line.
+    outcome.map_err(|failure| match failure {
+        Failure::Usage(text) => Failure::Code(USAGE_CODE, Some(text)),
+        other => other,
+    })
+}
+
+fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
+    private::make_new_files_private();
+    let mut directives = Vec::from_iter(directives::of_variable(
+        "protected-mode",
+        PROTECTED_MODE_VARIABLE,
+        std::env::var(PROTECTED_MODE_VARIABLE).ok(),
+    ));
+    directives.extend(directives::read(args).map_err(Failure::Usage)?);
+    let mut config = RedisConfig::of(directives).map_err(Failure::Usage)?;
+    let layers = |flags| serve::layers(flags, |name| std::env::var_os(name));
+    config.complete(&layers(config.flags.clone())?).map_err(Failure::Usage)?;
+    let mut settings = Settings::check(&layers(config.flags.clone())?)?;
+    // Order matters: this may execute the binary again, which must not interrupt an import.
+    allocator::tune();
+    // Order matters: if Redis still has the port, it may also still write to its files.
+    check_ports(&settings)?;
+    let source = config.files.source().map_err(Failure::Other)?;
+    if let Some(source) = source {
+        let is_new = config.files.is_first_start().map_err(Failure::Other)?;
+        if is_new && settings.server.node.entrance == JoinMode::Bootstrap {
+            drop(logging::start(settings.logging));
+            settings.server.node.version = version;
+            return first_start::import(&config.files, &source, settings.server);
+        }
+        config.files.check_imported(&source).map_err(Failure::Other)?;
+    }
+    serve::run_in(Some(&config), config.flags.clone(), version, &mut std::io::stdout())
+}
+
+/// Checks that the listen addresses are free, so that the error can name the right setting.
+fn check_ports(settings: &Settings) -> Result<(), Failure> {
+    for listen in &settings.server.listeners {
+        let Err(error) = TcpListener::bind(&listen.addr) else { continue };
+        let advice = if listen.takes(Protocol::Resp) {
+            "stop the server that uses this port, or change the directives port and bind"
+        } else {
+            "this address is for HTTP clients and other nodes; set QUORATE_LISTEN to another one"
+        };
+        return Err(Failure::other(format!("can't listen on {}: {error}; {advice}", listen.addr)));
+    }
+    Ok(())
+}
+
+impl Harness for RedisConfig {
+    fn configure(&self, server: &Server) -> Result<(), String> {
+        let (resp, _) = server.front_ends();
+        for (name, value) in &self.node_settings {
+            resp.set(name, value).map_err(|why| format!("{name} is {value:?}: {why}"))?;
+        }
+        let files = self.files.clone();
+        let location = vec![
+            ConfigParameter::fixed("dir", files.dir.display().to_string()),
+            ConfigParameter::fixed("dbfilename", files.dump_name.clone()),
+        ];
+        let saved_ms = files.saved_ms();
+        let store: quorate_resp::StoreDump = Box::new(move |backup| {
+            let (files, (sender, stored)) = (files.clone(), oneshot::channel());
+            Box::pin(async move {
+                let thread = std::thread::Builder::new().name("save".to_owned());
+                let spawned = thread.spawn(move || drop(sender.send(files.save(backup))));
+                spawned.map_err(|error| format!("can't start a thread: {error}"))?;
+                stored.await.map_err(|error| error.to_string())?
+            })
+        });
+        resp.enable_saves(store, saved_ms, location);
+        Ok(())
+    }
+
+    fn attach(&self, env: &Env, server: &Server) {
+        for warning in self.warnings() {
+            tracing::warn!("{warning}");
+        }
+        if let Some(classes) = self.key_events.clone() {
+            env.tasks.spawn(Box::pin(store_key_events(env.clone(), server.handle(), classes)));
+        }
+    }
+}
+
+/// Sets `notify-keyspace-events`, which the Raft log replicates, as soon as there is a leader.
+async fn store_key_events(env: Env, node: Handle, classes: String) {
+    let spec = command::spec(CommandId::KeyEvents);
+    let mut why = String::new();
+    for _ in 0..EVENTS_ATTEMPTS_MAX {
+        let args = OwnedArgs::new([spec.name, classes.as_str()]);
+        let consistency = Consistency::Linearizable;
+        match node.call(OwnedCall { spec, db: 0, args, consistency, idempotency: None }).await {
+            Ok(Reply::Error(error)) => why = format!("{error:?}"),
+            Ok(_) => return,
+            Err(error) => why = error.to_string(),
+        }
+        env.clock.sleep(EVENTS_PAUSE).await;
+    }
+    tracing::error!("notify-keyspace-events was not applied: {why}; set it with CONFIG SET");
+}

@@ -1,0 +1,328 @@
+//! Locates Redis' data files, and replaces the RDB file for SAVE and BGSAVE.
+//!
+//! Redis loads its files at every start, but a node imports them only once. The node therefore
+//! records fingerprints of the files that it has imported or written, and refuses to start beside
+//! any other file. Otherwise, it would silently ignore a restored backup, or the writes that Redis
+//! accepted during a temporary return to Redis.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use quorate_api::backup::Backup;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::settings::stored::write_json;
+
+/// The file in the node's data directory that contains the [`KnownFiles`].
+const RECORD: &str = "redis-files.json";
+/// A fingerprint covers this much of the end of a file, where an RDB file has its checksum.
+const TAIL_BYTES: u64 = 64 * 1024;
+/// The maximum number of RDB files of Redis that are kept under another name.
+const ORIGINALS_MAX: usize = 1_000;
+
+/// The names of Redis' data files.
+#[derive(Clone, Debug)]
+pub(super) struct DataFiles {
+    pub(super) dir: PathBuf,
+    pub(super) dump_name: String,
+    pub(super) is_append_only: bool,
+    pub(super) append_dir_name: String,
+    pub(super) append_file_name: String,
+}
+
+impl Default for DataFiles {
+    fn default() -> Self {
+        Self {
+            dir: ".".into(),
+            dump_name: "dump.rdb".to_owned(),
+            is_append_only: false,
+            append_dir_name: "appendonlydir".to_owned(),
+            append_file_name: "appendonly.aof".to_owned(),
+        }
+    }
+}
+
+/// The fingerprints of the files whose contents the node's data supersedes.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct KnownFiles {
+    /// The append-only file at the first start.
+    append_only: Option<String>,
+    /// The RDB file at the first start, until a save has replaced it.
+    original: Option<String>,
+    /// The RDB file of the last save. While a save replaces the file, both versions are listed.
+    saved: Vec<String>,
+}
+
+impl KnownFiles {
+    fn read(data_dir: &Path) -> Result<Self, String> {
+        let path = data_dir.join(RECORD);
+        match fs::read(&path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| at(&path)(error.into())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) => Err(at(&path)(error)),
+        }
+    }
+
+    pub(super) fn write(&self, data_dir: &Path) -> Result<(), String> {
+        write_json(data_dir, RECORD, self).map_err(at(data_dir))
+    }
+}
+
+/// Returns a function that adds `path` to an I/O error.
+pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> String {
+    move |error| format!("{}: {error}", path.display())
+}
+
+/// Makes the changes to the entries of `dir` durable.
+pub(super) fn sync_dir(dir: &Path) -> Result<(), String> {
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(at(dir))
+}
+
+/// Returns the sorted entries of `dir`, or nothing if `dir` does not exist.
+fn entries(dir: &Path) -> Result<Vec<PathBuf>, String> {
+    if !fs::exists(dir).map_err(at(dir))? {
+        return Ok(Vec::new());
+    }
+    let entries = fs::read_dir(dir).map_err(at(dir))?.map(|entry| Ok(entry?.path()));
+    let mut entries = entries.collect::<io::Result<Vec<_>>>().map_err(at(dir))?;
+    entries.sort_unstable();
+    Ok(entries)
+}
+
+/// Identifies the contents of a file, or of the files in a directory. Returns `None` if there is no
+/// data. The result does not depend on timestamps, which change when a volume is copied.
+fn fingerprint(path: &Path) -> Result<Option<String>, String> {
+    if !fs::exists(path).map_err(at(path))? {
+        return Ok(None);
+    }
+    let mut files = vec![path.to_owned()];
+    if path.is_dir() {
+        files = entries(path)?;
+        files.retain(|file| file.extension().is_some_and(|it| it == "aof" || it == "rdb"));
+        if files.is_empty() {
+            // The directory is damaged rather than empty. The import reports what is missing.
+            return Ok(Some("no files".to_owned()));
+        }
+    }
+    let mut parts = Vec::new();
+    for path in &files {
+        let file = File::open(path).map_err(at(path))?;
+        let length = file.metadata().map_err(at(path))?.len();
+        let start = length.saturating_sub(TAIL_BYTES);
+        let mut tail = vec![0; usize::try_from(length - start).unwrap_or_default()];
+        file.read_exact_at(&mut tail, start).map_err(at(path))?;
+        if length > 0 {
+            parts.push(format!("{length}:{:016x}", xxh3_64(&tail)));
+        }
+    }
+    Ok((!parts.is_empty()).then(|| parts.join(" ")))
+}
+
+impl DataFiles {
+    /// Returns the node's data directory.
+    pub(super) fn data_dir(&self) -> PathBuf {
+        self.dir.join("quorate")
+    }
+
+    fn dump(&self) -> PathBuf {
+        self.dir.join(&self.dump_name)
+    }
+
+    /// Returns the append-only directory of Redis 7, or else the single file of older versions.
+    fn append_only(&self) -> Result<PathBuf, String> {
+        let dir = self.dir.join(&self.append_dir_name);
+        Ok(if entries(&dir)?.is_empty() { self.dir.join(&self.append_file_name) } else { dir })
+    }
+
+    pub(super) fn is_first_start(&self) -> Result<bool, String> {
+        Ok(entries(&self.data_dir())?.is_empty())
+    }
+
+    /// Returns the file or directory that holds Redis' data, unless there is no data.
+    pub(super) fn source(&self) -> Result<Option<PathBuf>, String> {
+        let mut source = self.dump();
+        if self.is_append_only {
+            let append_only = self.append_only()?;
+            if fs::exists(&append_only).map_err(at(&append_only))? {
+                source = append_only;
+            }
+        }
+        Ok(fingerprint(&source)?.map(|_| source))
+    }
+
+    /// Returns the fingerprints of the files as they are now.
+    pub(super) fn fingerprints(&self) -> Result<KnownFiles, String> {
+        Ok(KnownFiles {
+            append_only: fingerprint(&self.append_only()?)?,
+            original: fingerprint(&self.dump())?,
+            saved: Vec::new(),
+        })
+    }
+
+    /// Checks that the node's data supersedes the data in `source`.
+    pub(super) fn check_imported(&self, source: &Path) -> Result<(), String> {
+        let (data_dir, found) = (self.data_dir(), fingerprint(source)?);
+        let KnownFiles { append_only, original, saved } = KnownFiles::read(&data_dir)?;
+        let mut known = append_only.into_iter().chain(original).chain(saved);
+        if found.is_none_or(|found| known.any(|it| it == found)) {
+            return Ok(());
+        }
+        let (source, data_dir) = (source.display(), data_dir.display());
+        if self.is_first_start()? {
+            return Err(format!(
+                "{source} contains data, but a node that joins a cluster cannot import data. To \
+                 join, move {source} away. To import it into a new cluster, start once without \
+                 the variables for joining"
+            ));
+        }
+        Err(format!(
+            "{source} has changed since Quorate last imported or wrote it, so it may contain \
+             other data than {data_dir}. To import it, move {data_dir} away. To keep Quorate's \
+             data, move {source} away"
+        ))
+    }
+
+    /// Returns the modification time of the RDB file in Unix milliseconds, if the file exists.
+    pub(super) fn saved_ms(&self) -> Option<u64> {
+        let modified = fs::metadata(self.dump()).ok()?.modified().ok()?;
+        u64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()
+    }
+
+    /// Writes `export` to a temporary file, and then replaces the RDB file. Blocks the thread.
+    pub(super) fn save(&self, export: Backup) -> Result<(), String> {
+        let partial = self.dir.join(format!("{}.partial", self.dump_name));
+        let saved = write_export(&partial, export).and_then(|()| self.publish(&partial));
+        if saved.is_err() {
+            // If this fails too, the next save overwrites the file.
+            drop(fs::remove_file(&partial));
+        }
+        saved
+    }
+
+    fn publish(&self, partial: &Path) -> Result<(), String> {
+        let (dump, data_dir) = (self.dump(), self.data_dir());
+        let mut known = KnownFiles::read(&data_dir)?;
+        let (old, new) = (fingerprint(&dump)?, fingerprint(partial)?);
+        known.saved.retain(|saved| Some(saved) == old.as_ref());
+        let is_foreign = old.is_some() && known.saved.is_empty();
+        if old.is_some() {
+            // A backup script may run as another user.
+            let permissions = fs::metadata(&dump).map_err(at(&dump))?.permissions();
+            fs::set_permissions(partial, permissions).map_err(at(partial))?;
+        }
+        // Order matters: after a crash at any point, the next start must know the RDB file.
+        known.saved.extend(new.clone());
+        known.write(&data_dir)?;
+        if is_foreign {
+            self.keep_original()?;
+        }
+        fs::rename(partial, &dump).map_err(at(&dump))?;
+        sync_dir(&self.dir)?;
+        KnownFiles { original: None, saved: Vec::from_iter(new), ..known }.write(&data_dir)
+    }
+
+    /// Renames an RDB file that this node has not written, without replacing any file.
+    fn keep_original(&self) -> Result<(), String> {
+        for number in 1..=ORIGINALS_MAX {
+            let suffix = if number == 1 { String::new() } else { format!("-{number}") };
+            let kept = self.dir.join(format!("{}.before-quorate{suffix}", self.dump_name));
+            if !fs::exists(&kept).map_err(at(&kept))? {
+                fs::rename(self.dump(), &kept).map_err(at(&kept))?;
+                tracing::info!("the previous RDB file is kept as {}", kept.display());
+                return sync_dir(&self.dir);
+            }
+        }
+        Err(format!("remove some of the files {}.before-quorate-*", self.dump().display()))
+    }
+}
+
+/// Writes a complete export to `path`, durably.
+fn write_export(path: &Path, mut export: Backup) -> Result<(), String> {
+    let mut file = File::create(path).map_err(at(path))?;
+    loop {
+        match export.pieces.blocking_recv() {
+            Some(Ok(bytes)) if bytes.is_empty() => return file.sync_all().map_err(at(path)),
+            Some(Ok(bytes)) => file.write_all(&bytes).map_err(at(path))?,
+            Some(Err(error)) => return Err(error.to_string()),
+            None => return Err("the node has stopped".to_owned()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tempfile::TempDir;
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    /// Returns the files of a node that has imported the RDB file `original`.
+    fn imported() -> (TempDir, DataFiles) {
+        let dir = tempfile::tempdir().unwrap();
+        let files = DataFiles { dir: dir.path().to_owned(), ..DataFiles::default() };
+        fs::write(files.dump(), "original").unwrap();
+        fs::create_dir(files.data_dir()).unwrap();
+        files.fingerprints().unwrap().write(&files.data_dir()).unwrap();
+        (dir, files)
+    }
+
+    fn export(chunks: &[&'static str]) -> Backup {
+        let (sender, pieces) = mpsc::channel(chunks.len());
+        for chunk in chunks {
+            sender.try_send(Ok((*chunk).into())).unwrap();
+        }
+        Backup { index: 1, pieces }
+    }
+
+    #[test]
+    fn saves_keep_the_original_once_and_an_incomplete_export_changes_nothing() {
+        let (_dir, files) = imported();
+        let read = |name: &str| fs::read_to_string(files.dir.join(name)).unwrap();
+        assert!(files.save(export(&["cut"])).is_err());
+        assert_eq!(
+            (read("dump.rdb").as_str(), entries(&files.dir).unwrap().len()),
+            ("original", 2)
+        );
+        for text in ["first", "second"] {
+            files.save(export(&[text, ""])).unwrap();
+            assert_eq!(read("dump.rdb"), text);
+            assert_eq!(files.check_imported(&files.dump()), Ok(()));
+        }
+        assert_eq!(read("dump.rdb.before-quorate"), "original");
+        assert_eq!(entries(&files.dir).unwrap().len(), 3);
+    }
+
+    #[test]
+    fn a_restored_file_is_neither_ignored_nor_overwritten() {
+        let (_dir, files) = imported();
+        files.save(export(&["first", ""])).unwrap();
+        files.save(export(&["second", ""])).unwrap();
+        for text in ["original", "first"] {
+            fs::write(files.dump(), text).unwrap();
+            assert!(files.check_imported(&files.dump()).unwrap_err().contains("has changed"));
+        }
+        files.save(export(&["third", ""])).unwrap();
+        assert_eq!(fs::read(files.dir.join("dump.rdb.before-quorate-2")).unwrap(), b"first");
+    }
+
+    #[test]
+    fn the_append_only_file_is_the_source_only_if_it_is_enabled_and_exists() {
+        let (_dir, mut files) = imported();
+        let (single, multi) = (files.dir.join("appendonly.aof"), files.dir.join("appendonlydir"));
+        files.is_append_only = true;
+        assert_eq!(files.source(), Ok(Some(files.dump())));
+        fs::write(&single, "").unwrap();
+        assert_eq!(files.source(), Ok(None), "Redis would not load the older RDB file either");
+        fs::write(&single, "*").unwrap();
+        assert_eq!(files.source(), Ok(Some(single)));
+        fs::create_dir(&multi).unwrap();
+        fs::write(multi.join("appendonly.aof.1.incr.aof"), "*").unwrap();
+        assert_eq!(files.source(), Ok(Some(multi)));
+        files.is_append_only = false;
+        assert_eq!(files.source(), Ok(Some(files.dump())));
+    }
+}

@@ -1,0 +1,388 @@
+//! Translates the directives of Redis into the settings of a node.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use quorate::address::{self, Address};
+use quorate_api::limits::DATABASES;
+use quorate_api::settings::{self, Definition, Target};
+use quorate_api::{EvictionPolicy, KeyEvents, size};
+
+use super::data_files::DataFiles;
+use super::directives::Directive;
+use crate::flags::foreign;
+use crate::settings::layers::{Layer, Layers, Source};
+use crate::settings::{REQUIREPASS, UNPROTECTED, choice, number};
+
+const REDIS_PORT: u16 = 6379;
+const QUORATE_PORT: u16 = 7400;
+const LOOPBACK: &str = "127.0.0.1";
+const LOG_LEVELS: &[(&str, &str)] = &[
+    ("debug", "debug"),
+    ("verbose", "info"),
+    ("notice", "info"),
+    ("warning", "warn"),
+    ("nothing", "error"),
+];
+/// If one of these settings is specified, the node may belong to a cluster with other nodes. After
+/// the loss of its disk, such a node must not bootstrap a second cluster.
+const OF_CLUSTERS: [&str; 7] = [
+    "bootstrap",
+    "bootstrap-expect",
+    "join",
+    "peers",
+    "learner",
+    "replace-lost",
+    "cluster-secret-file",
+];
+
+/// The meaning of all directives.
+pub(super) struct RedisConfig {
+    /// The settings that take the place of the flags of `quorate serve`.
+    pub(super) flags: Layer,
+    pub(super) files: DataFiles,
+    /// The names and values of the per-node `CONFIG` settings that have no flag.
+    pub(super) node_settings: Vec<(&'static str, String)>,
+    /// The value of `notify-keyspace-events`.
+    pub(super) key_events: Option<String>,
+    host: String,
+    port: u16,
+    socket: Option<PathBuf>,
+    is_protected: bool,
+    /// Protected mode has replaced a wildcard address with the loopback address.
+    is_confined: bool,
+    ignored: Vec<String>,
+}
+
+impl RedisConfig {
+    /// Translates `directives`. If a directive is repeated, its last value applies.
+    ///
+    /// # Errors
+    /// Lists every directive that is invalid or unsupported, with advice.
+    pub(super) fn of(directives: Vec<Directive>) -> Result<Self, String> {
+        let mut config = Self {
+            flags: Layer::new(Source::Flag),
+            files: DataFiles::default(),
+            node_settings: Vec::new(),
+            key_events: None,
+            host: "0.0.0.0".to_owned(),
+            port: REDIS_PORT,
+            socket: None,
+            is_protected: true,
+            is_confined: false,
+            ignored: Vec::new(),
+        };
+        let last: BTreeMap<String, Directive> =
+            directives.into_iter().map(|directive| (directive.name.clone(), directive)).collect();
+        let mut errors = Vec::new();
+        for directive in last.values() {
+            if let Err(why) = config.apply(directive) {
+                errors.push(directive.refused(&why));
+            }
+        }
+        if !errors.is_empty() {
+            return Err(errors.join("\nerror: "));
+        }
+        config.resolve_paths()?;
+        Ok(config)
+    }
+
+    fn apply(&mut self, directive: &Directive) -> Result<(), String> {
+        let value = || directive.value();
+        let is_yes = || choice(value()?, &[("yes", true), ("no", false)]);
+        match directive.name.as_str() {
+            "port" => self.port = port(value()?)?,
+            "bind" => self.host = host(&directive.values.join(" "))?,
+            "protected-mode" => self.is_protected = is_yes()?,
+            "requirepass" if value()?.is_empty() => {}
+            "requirepass" => self.flags.put(REQUIREPASS, value()?),
+            "unixsocket" if value()?.is_empty() => {}
+            "unixsocket" => self.socket = Some(value()?.into()),
+            "unixsocketperm" => self.flags.put("unix-socket-access", socket_access(value()?)?),
+            "dir" => self.files.dir = value()?.into(),
+            "dbfilename" => self.files.dump_name = file_name(value()?)?,
+            "appendonly" => self.files.is_append_only = is_yes()?,
+            "appenddirname" => self.files.append_dir_name = file_name(value()?)?,
+            "appendfilename" => self.files.append_file_name = file_name(value()?)?,
+            "loglevel" => self.flags.put("log-level", choice(value()?, LOG_LEVELS)?),
+            "maxmemory" => match size::parse(value()?)? {
+                0 => {}
+                bytes if bytes < 1 << 20 => return Err("it must be 0, or at least 1mb".to_owned()),
+                bytes => self.flags.put("max-memory", size::show(bytes)),
+            },
+            "maxmemory-policy" => {
+                choice(value()?, EvictionPolicy::NAMES)?;
+                self.flags.put("max-memory-policy", value()?);
+            }
+            "notify-keyspace-events" => {
+                let classes = KeyEvents::parse(value()?.as_bytes());
+                let classes = classes.ok_or("use only the classes in Ag$lshzxetdnocKE")?;
+                self.key_events = Some(classes.to_string());
+            }
+            "databases" => {
+                number(value()?, 1..=DATABASES.into()).map_err(|why| {
+                    format!("{why}; to renumber higher databases, use `quorate import --db`")
+                })?;
+            }
+            "daemonize" if is_yes()? => {
+                return Err("Quorate runs only in the foreground; pass --daemonize no".to_owned());
+            }
+            "daemonize" => {}
+            name => match settings::find_by_redis_name(name) {
+                Some(definition) if !matches!(definition.target, Target::Cluster) => {
+                    self.apply_number(definition, value()?)?;
+                }
+                _ => {
+                    foreign::check_ignorable(name, &directive.values.join(" "))
+                        .map_err(|advice| format!("this directive is not supported; {advice}"))?;
+                    self.ignored.push(name.to_owned());
+                }
+            },
+        }
+        Ok(())
+    }
+
+    /// Applies a numeric setting that has the same meaning in Redis and Quorate.
+    fn apply_number(&mut self, definition: &'static Definition, text: &str) -> Result<(), String> {
+        let may_be_negative = definition.name == settings::SLOWLOG_LOG_SLOWER_THAN.name;
+        if !(may_be_negative && text.parse::<i64>().is_ok()) {
+            definition.parse_config(text)?;
+        }
+        if crate::flags::SERVE.flag(definition.name).is_some() {
+            self.flags.put(definition.name, text);
+        } else {
+            self.node_settings.push((definition.name, text.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Makes the paths absolute. Redis resolves them against `dir`.
+    fn resolve_paths(&mut self) -> Result<(), String> {
+        let dir = &self.files.dir;
+        self.files.dir = dir.canonicalize().map_err(|error| {
+            format!("dir is {}: {error}; create the directory, or choose another", dir.display())
+        })?;
+        let text = |path: PathBuf| {
+            path.into_os_string().into_string().map_err(|_| "dir is not valid UTF-8".to_owned())
+        };
+        self.flags.put("data-dir", text(self.files.data_dir())?);
+        if let Some(socket) = &self.socket {
+            self.flags.put("unix-socket", text(self.files.dir.join(socket))?);
+        }
+        Ok(())
+    }
+
+    /// Adds the settings that depend on Quorate's own variables and configuration file, which
+    /// `given` contains.
+    ///
+    /// # Errors
+    /// Protected mode forbids the listen address.
+    pub(super) fn complete(&mut self, given: &Layers) -> Result<(), String> {
+        let is_given = |name: &str| given.get(name).is_some_and(|it| *it.source != Source::Default);
+        let has_guard = [REQUIREPASS, "password-file", "tls-client-ca"].into_iter().any(is_given);
+        let mut address = Address { host: self.host.clone(), port: self.port };
+        if !self.is_protected {
+            self.flags.put(UNPROTECTED, "");
+        } else if !has_guard && address.is_everywhere() {
+            // Redis would listen on all interfaces, but serve only local clients.
+            LOOPBACK.clone_into(&mut address.host);
+            self.is_confined = true;
+        } else if !has_guard && !address.is_loopback()? {
+            return Err(format!(
+                "bind is {}, but protected mode admits no clients from other hosts without a \
+                 password; set requirepass, or set protected-mode no",
+                address.host
+            ));
+        }
+        self.flags.put("resp-listen", address.to_string());
+        let has_own_listeners = is_given("http-listen") && is_given("peer-listen");
+        if !is_given("listen") && !has_own_listeners {
+            // Several servers on one host differ in their Redis ports, and so in these ports too.
+            let offset = QUORATE_PORT - REDIS_PORT;
+            let port = self.port.checked_add(offset).unwrap_or_else(|| self.port - offset);
+            self.flags.put("listen", format!("{LOOPBACK}:{port}"));
+        }
+        if !is_given("advertise") && address.is_everywhere() {
+            if OF_CLUSTERS.into_iter().any(|name| name != "bootstrap" && is_given(name)) {
+                return Err("set QUORATE_ADVERTISE to the host name under which the other nodes \
+                            reach this node"
+                    .to_owned());
+            }
+            self.flags.put("advertise", LOOPBACK);
+        }
+        if !OF_CLUSTERS.into_iter().any(is_given) {
+            self.flags.put("bootstrap", "true");
+        }
+        // The application knows only this address, even after the node has become a follower.
+        if !is_given("always-primary") {
+            self.flags.put("always-primary", "true");
+        }
+        Ok(())
+    }
+
+    /// Returns the differences from Redis that the node logs at startup.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !self.ignored.is_empty() {
+            warnings.push(format!("these directives are ignored: {}", self.ignored.join(", ")));
+        }
+        if self.is_confined {
+            warnings.push(
+                "protected mode: only local clients can connect; set requirepass, or set \
+                 protected-mode no"
+                    .to_owned(),
+            );
+        }
+        warnings.push(format!(
+            "every write is stored in {}. Only SAVE and BGSAVE update {}, and no append-only file \
+             is written",
+            self.files.data_dir().display(),
+            self.files.dump_name
+        ));
+        warnings
+    }
+}
+
+fn port(text: &str) -> Result<u16, String> {
+    match text.parse() {
+        Ok(0) => Err("TCP cannot be disabled; choose a port, and set bind 127.0.0.1".to_owned()),
+        Ok(port) => Ok(port),
+        Err(_) => Err("it must be a number from 1 to 65535".to_owned()),
+    }
+}
+
+/// Selects the one host that covers the addresses of `bind`. An address with a leading `-` is
+/// optional. A listener on 127.0.0.1 also accepts `::1`, and one on `::` also accepts IPv4.
+fn host(addresses: &str) -> Result<String, String> {
+    let all = Vec::from_iter(addresses.split_whitespace());
+    let mut hosts = Vec::from_iter(all.iter().copied().filter(|host| !host.starts_with('-')));
+    if hosts.is_empty() {
+        hosts.extend(all.first().map(|host| host.trim_start_matches('-')));
+    }
+    if hosts.contains(&LOOPBACK) {
+        hosts.retain(|host| *host != "::1");
+    }
+    let is_everywhere = |host: &&str| host.ends_with('*') || address::is_unspecified(host);
+    match hosts.as_slice() {
+        _ if hosts.iter().any(|host| is_everywhere(host) && host.contains(':')) => Ok("::".into()),
+        _ if hosts.iter().any(is_everywhere) => Ok("0.0.0.0".into()),
+        [host] => Ok((*host).to_owned()),
+        _ => Err("specify one address, or 0.0.0.0 for all interfaces".to_owned()),
+    }
+}
+
+/// Converts a file mode to `--unix-socket-access`. Connecting requires write permission.
+fn socket_access(text: &str) -> Result<&'static str, String> {
+    match u32::from_str_radix(text, 8) {
+        Ok(mode) if mode & 0o002 != 0 => Ok("all"),
+        Ok(mode) if mode & 0o020 != 0 => Ok("group"),
+        Ok(_) => Ok("owner"),
+        Err(_) => Err("it must be an octal file mode, such as 770".to_owned()),
+    }
+}
+
+fn file_name(text: &str) -> Result<String, String> {
+    if Path::new(text).file_name().is_some_and(|name| name == text) {
+        return Ok(text.to_owned());
+    }
+    Err("it must be a name without a directory; set the directory with dir".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::SERVE;
+    use crate::redis_server::directives;
+
+    /// Translates a configuration file whose lines are separated by semicolons.
+    fn translate(text: &str, variables: &[(&'static str, &str)]) -> Result<RedisConfig, String> {
+        let text = text.replace(';', "\n");
+        let mut config = RedisConfig::of(directives::of_text("f", text.as_bytes())?)?;
+        let mut env = Layer::new(Source::Env);
+        for (name, text) in variables {
+            env.put(name, *text);
+        }
+        let given = vec![config.flags.clone(), env, Layer::of_defaults(SERVE)];
+        config.complete(&Layers::new(SERVE, given))?;
+        Ok(config)
+    }
+
+    #[test]
+    fn directives_become_flags() {
+        for (text, flag, expected) in [
+            ("", "resp-listen", Some("127.0.0.1:6379")),
+            ("", "listen", Some("127.0.0.1:7400")),
+            ("port 1;port 6380", "listen", Some("127.0.0.1:7401")),
+            ("requirepass ''", "resp-listen", Some("127.0.0.1:6379")),
+            ("requirepass a;requirepass ''", REQUIREPASS, None),
+            ("requirepass a", "resp-listen", Some("0.0.0.0:6379")),
+            ("protected-mode no;bind * -::*", "resp-listen", Some("0.0.0.0:6379")),
+            ("protected-mode no;bind 0.0.0.0 ::", "resp-listen", Some("[::]:6379")),
+            ("protected-mode no;bind 127.0.0.1 ::1", "resp-listen", Some("127.0.0.1:6379")),
+            ("maxmemory 2m", "max-memory", Some("2000000")),
+            ("maxmemory 2MB", "max-memory", Some("2mb")),
+            ("maxmemory 0", "max-memory", None),
+            ("maxclients 5", "max-connections", Some("5")),
+            ("lua-time-limit 70", "busy-reply-threshold", Some("70")),
+            ("loglevel warning", "log-level", Some("warn")),
+            ("dir /;unixsocket s", "unix-socket", Some("/s")),
+            ("dir /", "data-dir", Some("/quorate")),
+            ("unixsocketperm 755", "unix-socket-access", Some("owner")),
+            ("unixsocketperm 770", "unix-socket-access", Some("group")),
+        ] {
+            assert_eq!(translate(text, &[]).unwrap().flags.get(flag), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn tuning_and_disabled_features_are_ignored() {
+        let text = "save 60 1;hz 10;cluster-enabled no;tls-port 0;hash-max-ziplist-value 1;\
+                    aof_rewrite_cpulist 1;daemonize yes;daemonize no;databases 16";
+        let warnings = translate(text, &[]).unwrap().warnings();
+        let names =
+            "aof_rewrite_cpulist, cluster-enabled, hash-max-ziplist-value, hz, save, tls-port";
+        assert_eq!(warnings[0], format!("these directives are ignored: {names}"));
+    }
+
+    #[test]
+    fn an_error_names_the_directive_and_gives_advice_without_quoting_secrets() {
+        for (text, advice) in [
+            ("replicaof h 1", "QUORATE_JOIN"),
+            ("cluster-enabled yes", "QUORATE_CLUSTER_MODE"),
+            ("user u on >secret", "--users"),
+            ("rename-command CONFIG secret", "ACL SETUSER"),
+            ("tls-port 6380", "QUORATE_TLS_CERT"),
+            ("requirepas secret", "spelling"),
+            ("requirepass=secret", "spelling"),
+            ("requirepass", "is missing"),
+            ("requirepass my secret", "one value"),
+            ("port 0", "bind 127.0.0.1"),
+            ("bind 127.0.0.1 10.0.0.1", "one address"),
+            ("databases 32", "--db"),
+            ("daemonize yes", "foreground"),
+            ("maxmemory 1m", "at least 1mb"),
+            ("maxmemory-policy lru", "allkeys-lru"),
+            ("timeout soon", "integer"),
+            ("notify-keyspace-events ?", "classes"),
+            ("dbfilename ../dump.rdb", "without a directory"),
+        ] {
+            let error = translate(text, &[]).err().unwrap();
+            let name = text.split([' ', '=']).next().unwrap();
+            assert!(error.starts_with(&format!("{name} (f, line 1): ")), "{error}");
+            assert!(error.contains(advice) && !error.contains("secret"), "{error}");
+        }
+        assert_eq!(translate("include a;loadmodule b", &[]).err().unwrap().lines().count(), 2);
+        assert!(translate("bind 10.0.0.1", &[]).err().unwrap().contains("set requirepass"));
+    }
+
+    #[test]
+    fn a_node_that_may_have_peers_does_not_bootstrap() {
+        assert!(translate("", &[]).unwrap().flags.get("bootstrap").is_some());
+        for name in ["join", "peers", "cluster-secret-file"] {
+            let error = translate("requirepass a", &[(name, "x")]).err().unwrap();
+            assert!(error.contains("QUORATE_ADVERTISE"), "{error}");
+            let config = translate("requirepass a", &[(name, "x"), ("advertise", "h")]).unwrap();
+            assert_eq!(["bootstrap", "advertise"].map(|it| config.flags.get(it)), [None, None]);
+        }
+    }
+}

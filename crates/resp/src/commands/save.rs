@@ -1,0 +1,176 @@
+//! Implements SAVE, BGSAVE and LASTSAVE for a node that has replaced a Redis server, whose backup
+//! scripts still copy an RDB file.
+//!
+//! Other nodes have no such file, so these commands are not in the command table. They use the ID
+//! of SYNC, which produces the same file. SYNC's ACL rules and statistics therefore cover them.
+
+use std::cell::Cell;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
+use quorate_api::backup::{Backing, Backup, Export};
+use quorate_api::command::{Family, Flags};
+use quorate_api::{Args, CommandId, Consistency, Reply, Spec};
+use tokio::sync::oneshot;
+
+use super::number;
+use crate::blocked::StallReason;
+use crate::options::ConfigParameter;
+use crate::replies::CommandKind;
+use crate::server::PerThreadServer;
+use crate::session::{DispatchResult, Session};
+use crate::words::is;
+
+/// Stores an RDB stream, which ends with an empty chunk if it is complete. The future must succeed
+/// only once the complete file is durable. An error says why the file was not stored.
+pub type StoreDump = Box<dyn Fn(Backup) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
+
+static COMMANDS: [Spec; 3] = [row("SAVE", 1), row("BGSAVE", -1), row("LASTSAVE", 1)];
+
+const fn row(name: &'static str, arity: i32) -> Spec {
+    Spec::new(CommandId::Sync, name, arity, Family::Server)
+        .flags(Flags::ADMIN)
+        .flags(Flags::NO_MULTI)
+}
+
+/// The state of the node's RDB file, as INFO reports it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SaveStatus {
+    pub(crate) is_running: bool,
+    /// The most recent save has failed.
+    pub(crate) has_failed: bool,
+    /// The Unix time of the most recent successful save.
+    pub(crate) saved_ms: u64,
+    /// The log index of the state in the file, or 0 before the first save of this process.
+    pub(crate) saved_index: u64,
+    /// The number of successful saves of this process.
+    pub(crate) count: u64,
+}
+
+/// Runs one save at a time.
+pub(crate) struct Saver {
+    store: StoreDump,
+    pub(crate) status: Cell<SaveStatus>,
+}
+
+impl Saver {
+    /// Stores the export, and returns the log index of its state.
+    async fn store(&self, export: Backing) -> Result<u64, String> {
+        let backup = export.await.map_err(|error| error.to_string())?;
+        let index = backup.index;
+        (self.store)(backup).await.map(|()| index)
+    }
+
+    fn finish(&self, result: &Result<u64, String>, now_ms: u64) {
+        let mut status = self.status.get();
+        status.is_running = false;
+        status.has_failed = result.is_err();
+        match result {
+            Ok(index) => {
+                status.saved_ms = now_ms;
+                status.saved_index = *index;
+                status.count += 1;
+            }
+            Err(why) => tracing::error!("the RDB file was not saved: {why}"),
+        }
+        self.status.set(status);
+    }
+}
+
+impl PerThreadServer {
+    /// Enables SAVE, BGSAVE and LASTSAVE. `saved_ms` is the modification time of the existing RDB
+    /// file, if any. `location` contains the CONFIG settings with which scripts find that file.
+    pub fn enable_saves(
+        &self,
+        store: StoreDump,
+        saved_ms: Option<u64>,
+        location: Vec<ConfigParameter>,
+    ) {
+        let saved_ms = saved_ms.unwrap_or(self.started_ms);
+        let status = Cell::new(SaveStatus { saved_ms, ..SaveStatus::default() });
+        self.saver.replace(Some(Rc::new(Saver { store, status })));
+        let mut settings = self.settings.borrow_mut();
+        settings.retain(|known| location.iter().all(|new| new.name != known.name));
+        settings.extend(location);
+    }
+
+    /// Returns the save command called `name`, if saves are enabled.
+    pub(crate) fn save_command(&self, name: &[u8]) -> Option<&'static Spec> {
+        self.saver.borrow().as_ref()?;
+        COMMANDS.iter().find(|spec| is(name, spec.name))
+    }
+}
+
+impl Session {
+    /// Executes one of the four commands that have the ID of SYNC.
+    pub(crate) fn sync_or_save(&mut self, spec: &Spec, args: Args<'_>) -> DispatchResult {
+        let saver = self.server.saver.borrow().clone();
+        let Some(saver) = saver.filter(|_| spec.name != "SYNC") else { return self.sync() };
+        // Order matters: the file must contain this connection's writes, and the reply to SAVE
+        // bypasses the reply queue.
+        if !self.replies.all_answered() {
+            return DispatchResult::Later;
+        }
+        let status = saver.status.get();
+        if spec.name == "LASTSAVE" {
+            self.reply(number(status.saved_ms / 1000));
+        } else if args.len() > 2 || args.get(1).is_some_and(|option| !is(option, "SCHEDULE")) {
+            self.reply(Reply::syntax());
+        } else if status.is_running {
+            self.reply(Reply::err("Background save already in progress"));
+        } else {
+            self.save(spec, saver);
+        }
+        DispatchResult::Done
+    }
+
+    fn save(&mut self, spec: &Spec, saver: Rc<Saver>) {
+        let record = || Record::new(Subject::Backup, "save").by(self.profile.actor());
+        let done = match self.server.audit.begin(record) {
+            Ok(record) => self.start_save(saver, record),
+            Err(error) => return self.answer(&Err(error)),
+        };
+        if spec.name == "SAVE" {
+            self.blocked = StallReason::Save { done, muted: self.muted };
+            self.profile.blocked.set(true);
+        } else {
+            self.reply(Reply::Simple("Background saving started".into()));
+        }
+    }
+
+    /// Replies to SAVE once the save has ended. Returns whether it has ended.
+    pub(crate) fn poll_save(&mut self, cx: &mut Context<'_>) -> bool {
+        let StallReason::Save { done, muted } = &mut self.blocked else { return false };
+        let Poll::Ready(reply) = Pin::new(done).poll(cx) else { return false };
+        if !*muted {
+            let reply = reply.unwrap_or_else(|_| Reply::err("the save was interrupted"));
+            self.send(None, Ok(reply), CommandKind::Write);
+        }
+        self.blocked = StallReason::No;
+        self.profile.blocked.set(false);
+        true
+    }
+
+    /// Saves in a separate task, which continues if the client disconnects. Returns a channel for
+    /// the reply to SAVE.
+    fn start_save(&self, saver: Rc<Saver>, record: OpenRecord) -> oneshot::Receiver<Reply> {
+        saver.status.set(SaveStatus { is_running: true, ..saver.status.get() });
+        let export = self.server.api().export(Export::default(), Consistency::Linearizable);
+        let (sender, done) = oneshot::channel();
+        let env = self.server.env.clone();
+        self.server.env.tasks.spawn(Box::pin(async move {
+            let result = saver.store(export).await;
+            saver.finish(&result, env.clock.wall_ms());
+            record.end(if result.is_ok() { Outcome::Ok } else { Outcome::Failed });
+            let reply = match result {
+                Ok(_) => Reply::Ok,
+                Err(why) => Reply::err(format!("the RDB file was not saved: {why}")),
+            };
+            // After BGSAVE or a disconnect, nobody waits for the reply.
+            drop(sender.send(reply));
+        }));
+        done
+    }
+}

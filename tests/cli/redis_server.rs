@@ -1,0 +1,236 @@
+//! Tests the binary under the name `redis-server`: directives, the first start, saves and growth.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::process::Signal;
+
+use crate::launcher::free_addr;
+use crate::process::{DEADLINE, Directory, Node, Process, ask, quorate, run, run_command, until};
+
+const INCREMENTS: &str = "appendonlydir/appendonly.aof.1.incr.aof";
+
+/// The data directory and the addresses of one server.
+struct Service {
+    root: Directory,
+    addr: String,
+    /// The address for HTTP clients and other nodes.
+    listen: String,
+}
+
+impl Service {
+    fn new() -> Self {
+        let service = Self { root: Directory::new(), addr: free_addr(), listen: free_addr() };
+        fs::create_dir(service.path("")).unwrap();
+        service
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join("data").join(name)
+    }
+
+    /// Writes an append-only file that increments `counter` this many times, and returns its
+    /// contents. The counter reveals both a partial and a repeated import.
+    fn write_increments(&self, count: usize) -> Vec<u8> {
+        fs::create_dir(self.path("appendonlydir")).unwrap();
+        let manifest = "file appendonly.aof.1.incr.aof seq 1 type i\n";
+        fs::write(self.path("appendonlydir/appendonly.aof.manifest"), manifest).unwrap();
+        let commands = "*2\r\n$4\r\nINCR\r\n$7\r\ncounter\r\n".repeat(count);
+        fs::write(self.path(INCREMENTS), &commands).unwrap();
+        commands.into_bytes()
+    }
+
+    fn command(&self, args: &str) -> Command {
+        let mut command = quorate();
+        command.arg0("/usr/local/bin/redis-server").current_dir(self.path(""));
+        command.env("QUORATE_LISTEN", &self.listen).args(args.split_whitespace());
+        command.args(["--bind", "127.0.0.1", "--port", self.addr.rsplit(':').next().unwrap()]);
+        command
+    }
+
+    fn spawn(&self, command: &mut Command) -> Node {
+        let process = Process::start(command, self.root.path().join("log"));
+        Node { process, addr: self.addr.clone() }
+    }
+
+    fn start_command(&self, command: &mut Command) -> Node {
+        let mut node = self.spawn(command);
+        node.process.says("Only SAVE and BGSAVE");
+        node
+    }
+
+    fn start(&self, args: &str) -> Node {
+        self.start_command(&mut self.command(args))
+    }
+
+    /// Sends `commands` on one connection, and returns the first `lines` lines of the replies.
+    fn converse(&self, commands: &[&str], lines: usize) -> Vec<String> {
+        let mut stream = TcpStream::connect(&self.addr).unwrap();
+        stream.set_read_timeout(Some(DEADLINE)).unwrap();
+        stream.write_all((commands.join("\r\n") + "\r\n").as_bytes()).unwrap();
+        BufReader::new(stream).lines().take(lines).map(Result::unwrap).collect()
+    }
+
+    fn setting(&self, name: &str) -> String {
+        self.converse(&[&format!("CONFIG GET {name}")], 5).pop().unwrap()
+    }
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+#[test]
+fn the_file_and_the_arguments_configure_the_node() {
+    let service = Service::new();
+    let file = "save 60 1\ntimeout 5\nmaxmemory 100m\nmaxmemory-policy allkeys-lru\n\
+                notify-keyspace-events Ex\n";
+    fs::write(service.path("redis.conf"), file).unwrap();
+    service.write_increments(3);
+    let node = service.start("redis.conf --timeout 600 --appendonly yes");
+
+    assert_eq!(node.ask("GET counter"), "3");
+    assert!(node.process.text().contains("these directives are ignored: save\n"));
+    assert_eq!(service.setting("timeout"), "600");
+    assert_eq!(service.setting("maxmemory"), "100000000");
+    assert_eq!(Path::new(&service.setting("dir")), service.path("").canonicalize().unwrap());
+    for (name, value) in [("maxmemory-policy", "allkeys-lru"), ("notify-keyspace-events", "xE")] {
+        until(name, || (service.setting(name) == value).then_some(()));
+    }
+}
+
+#[test]
+fn the_password_protects_the_data_and_the_saves_and_is_never_shown() {
+    let service = Service::new();
+    let node = service.start("--requirepass hunter2");
+    for command in ["GET k", "SAVE", "BGSAVE", "LASTSAVE"] {
+        assert!(node.ask(command).starts_with("-NOAUTH"), "{command}");
+    }
+    let add_user = ["AUTH hunter2", "ACL SETUSER app on >a ~* +@all -@admin"];
+    until("the user", || (service.converse(&add_user, 2) == ["+OK", "+OK"]).then_some(()));
+    assert!(service.converse(&["AUTH app a", "SAVE"], 2)[1].starts_with("-NOPERM"));
+    assert!(!service.path("dump.rdb").exists());
+
+    let password = service.root.path().join("password");
+    fs::write(&password, "hunter2").unwrap();
+    let listed = run(&["config", "--addr", &service.listen, "--password-file", text(&password)]);
+    assert!(listed.out.contains("resp-listen"), "{listed:?}");
+    assert!(!(listed.out + &node.process.text()).contains("hunter2"));
+}
+
+#[test]
+fn an_unsupported_directive_or_a_damaged_file_creates_nothing() {
+    let service = Service::new();
+    let ended = run_command(&mut service.command("--replicaof primary 6379"));
+    assert_eq!(ended.code, Some(2), "{ended:?}");
+    assert!(ended.err.contains("replicaof (the command line)"), "{ended:?}");
+    assert!(ended.err.contains("QUORATE_JOIN"), "{ended:?}");
+
+    fs::write(service.path("dump.rdb"), "REDIS0010 cut").unwrap();
+    let ended = run_command(&mut service.command(""));
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    assert!(ended.err.contains("Redis' files are unchanged"), "{ended:?}");
+    assert_eq!(fs::read(service.path("dump.rdb")).unwrap(), b"REDIS0010 cut");
+    assert_eq!(fs::read_dir(service.path("")).unwrap().count(), 1);
+}
+
+#[test]
+fn a_first_start_that_is_killed_damages_nothing_and_never_serves_partial_data() {
+    let service = Service::new();
+    let original = service.write_increments(20_000);
+    let temporary = service.path("quorate.importing");
+    for (signal, words) in
+        [(Signal::KILL, "importing "), (Signal::TERM, "leader"), (Signal::KILL, "leader")]
+    {
+        let mut node = service.spawn(&mut service.command("--appendonly yes"));
+        node.process.says(words);
+        node.process.signal(signal);
+        node.process.wait();
+        assert_eq!(fs::read(service.path(INCREMENTS)).unwrap(), original);
+    }
+
+    let mut node = service.spawn(&mut service.command("--appendonly yes"));
+    assert_eq!(node.ask("GET counter"), "20000", "the first reply must contain all data");
+    assert_eq!(node.ask("INCR counter"), ":20001");
+    node.process.signal(Signal::KILL);
+    node.process.wait();
+    assert_eq!(service.start("--appendonly yes").ask("GET counter"), "20001");
+    assert_eq!(fs::read(service.path(INCREMENTS)).unwrap(), original);
+    assert!(!temporary.exists());
+}
+
+#[test]
+fn saves_replace_the_rdb_file_and_keep_the_original() {
+    let (first, second) = (Service::new(), Service::new());
+    let node = first.start("");
+    assert_eq!(node.ask("SET k original"), "+OK");
+    assert_eq!(node.ask("SAVE"), "+OK");
+    let original = fs::read(first.path("dump.rdb")).unwrap();
+    fs::write(second.path("dump.rdb"), &original).unwrap();
+
+    let mut node = second.start("");
+    assert_eq!(node.ask("GET k"), "original");
+    let replies = second.converse(&["SET k changed", "BGSAVE SCHEDULE", "SAVE", "BGSAVE x"], 4);
+    let busy = "-ERR Background save already in progress";
+    assert_eq!(replies, ["+OK", "+Background saving started", busy, "-ERR syntax error"]);
+    let info = until("the save ends", || {
+        Some(node.ask("INFO persistence")).filter(|it| it.contains("rdb_bgsave_in_progress:0"))
+    });
+    assert!(info.contains("rdb_last_bgsave_status:ok\r\nrdb_saves:1\r\n"), "{info}");
+    assert!(info.contains(&format!("rdb_last_save_time{}\r\n", node.ask("LASTSAVE"))), "{info}");
+    assert_eq!(fs::read(second.path("dump.rdb.before-quorate")).unwrap(), original);
+    let saved = fs::read(second.path("dump.rdb")).unwrap();
+
+    fs::create_dir(second.path("dump.rdb.partial")).unwrap();
+    assert!(node.ask("SAVE").starts_with("-ERR the RDB file was not saved"));
+    assert!(node.ask("INFO persistence").contains("rdb_last_bgsave_status:err"));
+    assert_eq!(fs::read(second.path("dump.rdb")).unwrap(), saved);
+
+    assert_eq!(node.ask("SET k unsaved"), "+OK");
+    assert_eq!(node.process.terminate(), Some(0));
+    assert_eq!(second.start("").ask("GET k"), "unsaved");
+
+    // A restored backup must not be ignored.
+    fs::write(second.path("dump.rdb"), &original).unwrap();
+    let ended = run_command(&mut second.command(""));
+    assert!(ended.code == Some(1) && ended.err.contains("has changed"), "{ended:?}");
+    fs::write(second.path("dump.rdb"), &saved).unwrap();
+    fs::remove_dir_all(second.path("quorate")).unwrap();
+    assert_eq!(second.start("").ask("GET k"), "changed");
+}
+
+#[test]
+fn the_node_grows_into_three_without_an_export() {
+    let services = [Service::new(), Service::new(), Service::new()];
+    services[0].write_increments(3);
+    assert_eq!(services[0].start("--appendonly yes").process.terminate(), Some(0));
+
+    let secret = services[0].root.path().join("secret");
+    fs::write(&secret, "a secret of sufficient length").unwrap();
+    let members = services.each_ref().map(|service| service.listen.as_str()).join(",");
+    let mut nodes = Vec::new();
+    for (number, service) in services.iter().enumerate() {
+        let mut command = service.command("--appendonly yes");
+        command.env("QUORATE_CLUSTER_SECRET_FILE", &secret).env("QUORATE_JOIN", &members);
+        if number > 0 {
+            command.env("QUORATE_ID", format!("n{number}"));
+        }
+        nodes.push(service.start_command(&mut command));
+    }
+    until("three voters", || {
+        let list = run(&["member", "list", "--addr", &services[0].listen]).out;
+        let is_voter = |row: &&str| row.split_whitespace().nth(3) == Some("yes");
+        (list.lines().filter(is_voter).count() == 3).then_some(())
+    });
+    assert_eq!(nodes[0].ask("INCR counter"), ":4");
+
+    nodes[0].process.signal(Signal::KILL);
+    until("the others serve", || ask(&nodes[1].addr, "GET counter").filter(|it| it == "4"));
+    until("a save on each", || {
+        nodes[1..].iter().all(|node| node.ask("SAVE") == "+OK").then_some(())
+    });
+}
