@@ -20,6 +20,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate::address::{self, Address};
+use quorate::guard::rules::{
+    CACHE_BYTES_MIN, Conflict, INITIAL_MEMBERS, SEGMENT_BYTES, SNAPSHOT_LOG_BYTES, TICK,
+};
 use quorate::guard::{Guards, check_name};
 use quorate::tls::{MemberFiles, Tls};
 use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
@@ -65,21 +68,11 @@ pub(crate) const REQUIREPASS: &str = "requirepass";
 pub(crate) const UNPROTECTED: &str = "protected-mode no";
 
 const MB: u64 = 1 << 20;
-const SNAPSHOT_LOG_BYTES: std::ops::RangeInclusive<u64> = 1024..=u64::MAX;
-/// On every member, a segment must be large enough for the largest entry. Offsets must fit into 32
-/// bits.
-const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 64 * MB..=1024 * MB;
-const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64 * MB);
-/// With a shorter tick, a busy machine could cause elections. With a longer one, a crash would mean
-/// a long outage.
-const TICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(5)..=SECOND;
 const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
 const THREADS: std::ops::RangeInclusive<u64> = 0..=64;
 const TXN_OPS: std::ops::RangeInclusive<u64> = TXN_OPS_MAX as u64..=TXN_OPS_RAISED_MAX as u64;
 const SHARDS: std::ops::RangeInclusive<u64> = 0..=quorate_api::limits::MACHINE_SHARDS_MAX as u64;
 const SOCKET_MODES: &[(&str, u32)] = &[("owner", 0o600), ("group", 0o660), ("all", 0o666)];
-/// Every initial member is a voter.
-const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
 
 impl Settings {
     /// Checks the settings in `layers`.
@@ -96,11 +89,6 @@ impl Settings {
             None => layers.parse("password-file", secret::password)?,
         };
         server.node.unlock = layers.is_on("unlock")?;
-        if server.node.unlock && server.password.is_none() {
-            let advice = "--unlock needs --password-file, because the unlocked default user \
-                authenticates with the password in that file";
-            return Err(Failure::usage(advice));
-        }
         let cluster_secret = layers.parse("cluster-secret-file", secret::cluster_secret)?;
         let tls = tls::of_node(layers)?;
         let guards = Guards {
@@ -116,6 +104,9 @@ impl Settings {
         server.node.peer_addr = addresses.peer_addr;
         server.node.secret = secrets(layers, cluster_secret)?;
         joining(layers, &mut server)?;
+        if let Some(conflict) = Conflict::all_in(&server).first() {
+            return Err(Failure::usage(explain(*conflict)));
+        }
         for_clients(layers, &mut server)?;
         server.node.history_time = layers.require("history-time", period, "specify a duration")?;
         let cache_bytes = layers.parse("cache-size", cache_size)?.unwrap_or_default();
@@ -159,21 +150,25 @@ fn joining(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
     server.node.learner = layers.is_on("learner")?;
     server.node.zone = layers.parse("zone", id)?.unwrap_or_default();
     server.node.replace_lost = layers.is_on("replace-lost")?;
-    if server.node.replace_lost && matches!(server.node.entrance, JoinMode::Bootstrap) {
-        return Err(Failure::usage(
+    Ok(())
+}
+
+/// Explains a conflict between settings in terms of the flags.
+fn explain(conflict: Conflict) -> &'static str {
+    match conflict {
+        Conflict::UnlockWithoutPassword => {
+            "--unlock needs --password-file, because the unlocked default user authenticates with \
+             the password in that file"
+        }
+        Conflict::ReplaceLostWithBootstrap => {
             "--replace-lost cannot be combined with --bootstrap, because the node would bootstrap \
              a second cluster after losing its disk. Replace --bootstrap with --join and the \
-             addresses of the other members",
-        ));
+             addresses of the other members"
+        }
+        Conflict::ExpectWithoutPeers => {
+            "--bootstrap-expect needs --peers: specify the addresses of the other nodes"
+        }
     }
-    if server.node.seeds.is_empty()
-        && let JoinMode::Expect(2..) = server.node.entrance
-    {
-        return Err(Failure::usage(
-            "--bootstrap-expect needs --peers: specify the addresses of the other nodes",
-        ));
-    }
-    Ok(())
 }
 
 /// Takes the settings that say how clients are served.
@@ -240,7 +235,7 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
                  (--bootstrap-expect), or join one (--join); specify only one of these settings",
             ));
         }
-        let nodes = expect.parse(|text| number(text, EXPECTED))?;
+        let nodes = expect.parse(|text| number(text, INITIAL_MEMBERS))?;
         return Ok(match usize::try_from(nodes).unwrap_or(usize::MAX) {
             // There are no other nodes to wait for.
             1 => JoinMode::Bootstrap,
@@ -400,13 +395,13 @@ pub(crate) fn set(
     Ok(())
 }
 
-/// With a smaller cache, nearly every read would go to the disk. A cache is allocated as it fills,
-/// except for its tables. If these are larger than the memory, the process ends.
+/// Parses the size of the disk engine's cache. A cache is allocated as it fills, except for its
+/// tables. If these are larger than the memory, the process ends.
 fn cache_size(text: &str) -> Result<u64, String> {
     // The default must work on every machine.
     let (bytes, most) = (size::parse(text)?, memory::in_all().max(1024 * MB) / MB * MB);
-    if bytes < MB {
-        return Err(format!("it must be at least {}", size::show(MB)));
+    if bytes < CACHE_BYTES_MIN {
+        return Err(format!("it must be at least {}", size::show(CACHE_BYTES_MIN)));
     }
     if bytes > most {
         let most = size::show(most);

@@ -3,13 +3,12 @@
 
 use std::path::Path;
 
+use quorate::guard::rules::CLUSTER_SECRET_BYTES_MIN;
 use quorate_backup::Keys;
 use quorate_client::encoding;
 
 use crate::settings::path;
 
-/// With a shorter secret, an attacker could record a handshake and guess it.
-const CLUSTER_SECRET_BYTES_MIN: usize = 16;
 /// The first line of a file that `age --armor` has encrypted.
 const AGE_ARMOR: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
 
