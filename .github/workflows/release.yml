@@ -5,13 +5,13 @@ on:
   # A tag builds the downloads and attaches them to a draft release.
   push:
     tags: ['v*']
-  # Publishing the draft pushes the image, the chart and the crates.
+  # Publishing the draft pushes the images, the chart and the crates.
   release:
     types: [published]
   # These build everything and publish nothing.
   workflow_dispatch:
   pull_request:
-    paths: [.github/workflows/release.yml, 'packaging/release/**', 'packaging/pgo/**']
+    paths: [.github/workflows/release.yml, 'packaging/release/**', 'packaging/container/**', 'packaging/pgo/**']
 
 permissions:
   contents: read

@@ -12,9 +12,11 @@ COPY --from=quorate /usr/share/doc/quorate /usr/share/doc/quorate
 COPY --from=quorate /etc/ssl/certs /etc/ssl/certs
 COPY docker-entrypoint.sh /usr/local/bin/
 # 999 is the user of both images, and therefore owns existing volumes.
+# Debian's sh does not execute the command of `sh -c` in its own process, so the server would never receive SIGTERM. Bash does.
 RUN ln -s /usr/bin/quorate /usr/local/bin/redis-server \
  && ln -s /usr/bin/quorate /usr/local/bin/valkey-server \
  && ln -s /usr/bin/redis-cli /usr/local/bin/valkey-cli \
+ && ln -s /bin/bash /usr/local/bin/sh \
  && install -d -o 999 -g 999 /data
 # As in both images, other containers can connect without a password unless the configuration says otherwise.
 ENV QUORATE_REDIS_PROTECTED_MODE=no
