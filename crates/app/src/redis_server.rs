@@ -39,7 +39,7 @@ Usage: redis-server [FILE] [--DIRECTIVE VALUE...]...
 FILE is a redis.conf, and directives on the command line override it. The first start imports the
 existing append-only file or dump.rdb into the directory `quorate` below Redis' data directory.
 
-Quorate's own settings are read from environment variables; see `quorate serve --help`.";
+Quorate's own settings are read from environment variables; see the help of `quorate serve`.";
 
 /// The pause between attempts to store `notify-keyspace-events`, which requires a leader.
 const EVENTS_PAUSE: Duration = Duration::from_millis(100);

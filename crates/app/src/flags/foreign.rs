@@ -120,7 +120,7 @@ pub(crate) fn check_ignorable(name: &str, value: &str) -> Result<(), &'static st
         Some((.., advice)) => Err(advice),
         None if is_among(IGNORED, name) => Ok(()),
         None => Err("check the spelling, or remove the directive. Quorate's own settings are \
-                     environment variables here, which `quorate serve --help` describes"),
+                     environment variables here; see the help of `quorate serve`"),
     }
 }
 
