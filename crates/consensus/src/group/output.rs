@@ -36,7 +36,7 @@ pub enum EntryBody {
     },
 }
 
-/// The work that [`advance`](super::Group::advance) returns for its caller to perform. Reused across calls.
+/// The work that [`advance`](super::Group::advance) returns to its caller. Reused across calls.
 #[derive(Debug, Default)]
 pub struct GroupOutput {
     /// Messages to send.

@@ -110,7 +110,7 @@ pub(super) fn remove_leftover_learner(replica: &Replica) -> Option<Configuration
     replica.catalog().split().is_none_or(|it| !it.stage.is_open()).then(|| drop_learner(node))
 }
 
-/// True if the learner of the node `name` must let the plan's preferred leader join first. The first
+/// True if the learner of the node `name` must let the preferred leader join first. The first
 /// learner receives the lowest node ID, and so campaigns in the new shard's first election.
 fn awaits_first_leader(replica: &Replica, plan: &Split, name: &str) -> bool {
     let Some(preferred) = plan.machines.first().filter(|first| *first != name) else {
