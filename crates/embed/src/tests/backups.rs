@@ -156,6 +156,6 @@ fn a_backup_with_shards_is_refused_with_advice() {
         let node = sharded.start().await.unwrap();
         let backup = node.store().timeout(LONG).backup(Vec::new()).await.unwrap();
         let error = Builder::new("n2").restore(Cursor::new(backup)).await.unwrap_err();
-        assert!(error.to_string().contains("--unsharded"), "{error}");
+        assert!(error.to_string().contains("quorate backup restore --unsharded"), "{error}");
     });
 }
