@@ -99,7 +99,8 @@ impl Unsupported {
 
 impl fmt::Display for Unsupported {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = shown::plain(self.name.replace('|', " ").to_uppercase().as_bytes());
+        let words = self.name.split('|').map(|word| shown::plain(word.to_uppercase().as_bytes()));
+        let name = Vec::from_iter(words).join(" ");
         let unit = if self.calls == 1 { "call" } else { "calls" };
         write!(f, "{name} ({} {unit})", self.calls)?;
         self.advice.map_or(Ok(()), |advice| write!(f, ": {advice}"))

@@ -93,6 +93,8 @@ fn an_unsupported_data_command_fails_the_check_but_not_the_import() {
 fn a_check_names_what_the_source_does_not_show() {
     let Some(program) = servers::newest() else { return };
     let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
+    // Later, SAVE could fail because the process that wrote a replica's snapshot still exists.
+    let file = primary.save();
     let replica = replica_of(&primary, &program, &[]);
     primary.tell("ACL SETUSER mover on >secret +psync +replconf +info");
     let url = format!("redis://mover:secret@{}", primary.addr);
@@ -103,6 +105,6 @@ fn a_check_names_what_the_source_does_not_show() {
     primary.tell("ACL SETUSER mover -info");
     let said = Import::start(&cluster, &[&url, "--check"]).succeeds();
     assert_names(&said, &["(INFO commandstats)", "(INFO replication)"]);
-    let said = Import::start(&cluster, &[&primary.save(), "--check"]).succeeds();
+    let said = Import::start(&cluster, &[&file, "--check"]).succeeds();
     assert_names(&said, &["not checked: the commands that your application uses"]);
 }
