@@ -11,6 +11,7 @@ use quorate_api::{EvictionPolicy, KeyEvents, size};
 use super::data_files::DataFiles;
 use super::directives::Directive;
 use crate::flags::foreign;
+use crate::serve::defaults::MULTI_NODE_SETTINGS;
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{REQUIREPASS, UNPROTECTED, choice, number};
 
@@ -23,17 +24,6 @@ const LOG_LEVELS: &[(&str, &str)] = &[
     ("notice", "info"),
     ("warning", "warn"),
     ("nothing", "error"),
-];
-/// If one of these settings is specified, the node may belong to a cluster with other nodes. After
-/// the loss of its disk, such a node must not bootstrap a second cluster.
-const OF_CLUSTERS: [&str; 7] = [
-    "bootstrap",
-    "bootstrap-expect",
-    "join",
-    "peers",
-    "learner",
-    "replace-lost",
-    "cluster-secret-file",
 ];
 
 /// The meaning of all directives.
@@ -202,15 +192,17 @@ impl RedisConfig {
             let port = self.port.checked_add(offset).unwrap_or_else(|| self.port - offset);
             self.flags.put("listen", format!("{LOOPBACK}:{port}"));
         }
+        let may_have_peers = MULTI_NODE_SETTINGS.into_iter().any(is_given);
         if !is_given("advertise") && address.is_everywhere() {
-            if OF_CLUSTERS.into_iter().any(|name| name != "bootstrap" && is_given(name)) {
+            if may_have_peers {
                 return Err("set QUORATE_ADVERTISE to the host name under which the other nodes \
                             reach this node"
                     .to_owned());
             }
             self.flags.put("advertise", LOOPBACK);
         }
-        if !OF_CLUSTERS.into_iter().any(is_given) {
+        // A node with peers must not bootstrap a second cluster after the loss of its disk.
+        if !may_have_peers && !is_given("bootstrap") {
             self.flags.put("bootstrap", "true");
         }
         // The application knows only this address, even after the node has become a follower.

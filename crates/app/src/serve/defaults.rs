@@ -12,21 +12,14 @@ use crate::serve::memory;
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::path;
 
-/// If one of these is given, there may be other nodes, or the data directory was chosen on purpose.
-/// Bootstrapping a cluster could then be a mistake, so the user must ask for it.
-const NOT_ALONE: [&str; 11] = [
-    "data-dir",
-    "bootstrap",
-    "bootstrap-expect",
-    "join",
-    "peers",
-    "learner",
-    "replace-lost",
-    "cluster-secret-file",
-    "advertise",
-    "peer-advertise",
-    "peer-listen",
-];
+/// The settings that are only useful in a cluster with other nodes.
+pub(crate) const MULTI_NODE_SETTINGS: [&str; 6] =
+    ["bootstrap-expect", "join", "peers", "learner", "replace-lost", "cluster-secret-file"];
+/// If one of these settings or of [`MULTI_NODE_SETTINGS`] is given, there may be other nodes, or
+/// the data directory was chosen on purpose. Bootstrapping could then be a mistake, so the user
+/// must ask for it.
+const NOT_ALONE: [&str; 5] =
+    ["data-dir", "bootstrap", "advertise", "peer-advertise", "peer-listen"];
 const LISTENERS: [&str; 3] = ["listen", "resp-listen", "http-listen"];
 /// The name of a node on a machine without a name.
 const FALLBACK_ID: &str = "n1";
@@ -67,7 +60,8 @@ fn is_alone(given: &Layers) -> bool {
         let address = given.get(name).map(|given| Address::parse(given.text));
         address.is_none_or(|it| it.is_ok_and(|it| it.is_loopback() == Ok(true)))
     };
-    NOT_ALONE.iter().all(|name| given.get(name).is_none()) && LISTENERS.into_iter().all(is_local)
+    NOT_ALONE.iter().chain(&MULTI_NODE_SETTINGS).all(|name| given.get(name).is_none())
+        && LISTENERS.into_iter().all(is_local)
 }
 
 fn host_name() -> String {
