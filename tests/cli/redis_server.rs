@@ -78,6 +78,18 @@ impl Service {
     fn setting(&self, name: &str) -> String {
         self.converse(&[&format!("CONFIG GET {name}")], 5).pop().unwrap()
     }
+
+    /// Returns the eviction policy and the notification classes, from the same pipeline as the
+    /// first read that the node serves.
+    fn first_shared_settings(&self) -> [String; 2] {
+        let pipeline =
+            ["EXISTS k", "CONFIG GET maxmemory-policy", "CONFIG GET notify-keyspace-events"];
+        until("the first read", || {
+            TcpStream::connect(&self.addr).ok()?;
+            let lines = self.converse(&pipeline, 11);
+            lines[0].starts_with(':').then(|| [lines[5].clone(), lines[10].clone()])
+        })
+    }
 }
 
 fn text(path: &Path) -> &str {
@@ -98,8 +110,24 @@ fn the_file_and_the_arguments_configure_the_node() {
     assert_eq!(service.setting("timeout"), "600");
     assert_eq!(service.setting("maxmemory"), "100000000");
     assert_eq!(Path::new(&service.setting("dir")), service.path("").canonicalize().unwrap());
-    for (name, value) in [("maxmemory-policy", "allkeys-lru"), ("notify-keyspace-events", "xE")] {
-        until(name, || (service.setting(name) == value).then_some(()));
+    assert_eq!(service.first_shared_settings(), ["allkeys-lru", "xE"]);
+}
+
+#[test]
+fn the_configuration_decides_the_shared_settings_before_the_first_command_of_every_start() {
+    let service = Service::new();
+    let cache = "--maxmemory-policy allkeys-lru --notify-keyspace-events Ex --save";
+    for (args, expected) in [
+        (cache, ["allkeys-lru", "xE"]),
+        (cache, ["allkeys-lru", "xE"]),
+        ("--save", ["noeviction", ""]),
+        ("--save", ["noeviction", ""]),
+    ] {
+        let mut node = service.spawn(&mut service.command(args));
+        assert_eq!(service.first_shared_settings(), expected, "{args}");
+        assert_eq!(node.ask("CONFIG SET maxmemory-policy volatile-ttl"), "+OK");
+        assert_eq!(node.ask("CONFIG SET notify-keyspace-events Kg"), "+OK");
+        assert_eq!(node.process.terminate(), Some(0));
     }
 }
 
@@ -212,21 +240,29 @@ fn the_node_grows_into_three_without_an_export() {
     let secret = services[0].root.path().join("secret");
     fs::write(&secret, "a secret of sufficient length").unwrap();
     let members = services.each_ref().map(|service| service.listen.as_str()).join(",");
-    let mut nodes = Vec::new();
-    for (number, service) in services.iter().enumerate() {
+    let start = |number: usize| {
+        let service = &services[number];
         let mut command = service.command("--appendonly yes");
         command.env("QUORATE_CLUSTER_SECRET_FILE", &secret).env("QUORATE_JOIN", &members);
         if number > 0 {
             command.env("QUORATE_ID", format!("n{number}"));
         }
-        nodes.push(service.start_command(&mut command));
-    }
+        service.start_command(&mut command)
+    };
+    let mut nodes = [0, 1, 2].map(start);
     until("three voters", || {
         let list = run(&["member", "list", "--addr", &services[0].listen]).out;
         let is_voter = |row: &&str| row.split_whitespace().nth(3) == Some("yes");
         (list.lines().filter(is_voter).count() == 3).then_some(())
     });
     assert_eq!(nodes[0].ask("INCR counter"), ":4");
+
+    // The restart of one member must not undo what an application has set for the cluster.
+    assert_eq!(nodes[0].ask("CONFIG SET notify-keyspace-events Ex"), "+OK");
+    assert_eq!(nodes[2].process.terminate(), Some(0));
+    nodes[2] = start(2);
+    assert_eq!(nodes[2].ask("SET k v"), "+OK");
+    assert_eq!(services[2].setting("notify-keyspace-events"), "xE");
 
     nodes[0].process.signal(Signal::KILL);
     until("the others serve", || ask(&nodes[1].addr, "GET counter").filter(|it| it == "4"));

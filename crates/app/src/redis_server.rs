@@ -3,21 +3,21 @@
 //!
 //! `directives` reads Redis' arguments and configuration file, and `translation` converts them to
 //! settings. On the first start, `first_start` imports Redis' data files. The process then runs
-//! `quorate serve`, and `data_files` keeps the RDB file up to date for SAVE and BGSAVE.
+//! `quorate serve`. `shared_settings` stores the replicated settings before clients are served, and
+//! `data_files` keeps the RDB file up to date for SAVE and BGSAVE.
 
 mod data_files;
 mod directives;
 mod first_start;
+mod shared_settings;
 mod translation;
 
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::net::TcpListener;
 use std::path::Path;
-use std::time::Duration;
 
 use quorate::{Env, JoinMode, Server};
-use quorate_api::{CommandId, Consistency, Handle, OwnedArgs, OwnedCall, Reply, command};
 use quorate_env::mux::Protocol;
 use quorate_resp::ConfigParameter;
 use tokio::sync::oneshot;
@@ -40,10 +40,6 @@ FILE is a redis.conf, and directives on the command line override it. The first 
 existing append-only file or dump.rdb into the directory `quorate` below Redis' data directory.
 
 Quorate's own settings are read from environment variables; see the help of `quorate serve`.";
-
-/// The pause between attempts to store `notify-keyspace-events`, which requires a leader.
-const EVENTS_PAUSE: Duration = Duration::from_millis(100);
-const EVENTS_ATTEMPTS_MAX: usize = 3_000;
 
 /// Returns true if the program's name in `args` is the name of a Redis server.
 pub(crate) fn is_invoked(args: &[OsString]) -> bool {
@@ -113,7 +109,8 @@ fn check_ports(settings: &Settings) -> Result<(), Failure> {
 }
 
 impl Harness for RedisConfig {
-    fn configure(&self, server: &Server) -> Result<(), String> {
+    fn configure(&self, env: &Env, server: &Server) -> Result<(), String> {
+        self.shared.apply(env, server);
         let (resp, _) = server.front_ends();
         for (name, value) in &self.node_settings {
             resp.set(name, value).map_err(|why| format!("{name} is {value:?}: {why}"))?;
@@ -137,29 +134,9 @@ impl Harness for RedisConfig {
         Ok(())
     }
 
-    fn attach(&self, env: &Env, server: &Server) {
+    fn attach(&self, _: &Env, _: &Server) {
         for warning in self.warnings() {
             tracing::warn!("{warning}");
         }
-        if let Some(classes) = self.key_events.clone() {
-            env.tasks.spawn(Box::pin(store_key_events(env.clone(), server.handle(), classes)));
-        }
     }
-}
-
-/// Sets `notify-keyspace-events`, which the Raft log replicates, as soon as there is a leader.
-async fn store_key_events(env: Env, node: Handle, classes: String) {
-    let spec = command::spec(CommandId::KeyEvents);
-    let mut why = String::new();
-    for _ in 0..EVENTS_ATTEMPTS_MAX {
-        let args = OwnedArgs::new([spec.name, classes.as_str()]);
-        let consistency = Consistency::Linearizable;
-        match node.call(OwnedCall { spec, db: 0, args, consistency, idempotency: None }).await {
-            Ok(Reply::Error(error)) => why = format!("{error:?}"),
-            Ok(_) => return,
-            Err(error) => why = error.to_string(),
-        }
-        env.clock.sleep(EVENTS_PAUSE).await;
-    }
-    tracing::error!("notify-keyspace-events was not applied: {why}; set it with CONFIG SET");
 }

@@ -49,8 +49,9 @@ pub(crate) trait Harness {
     fn surround(&self, env: Env) -> Env {
         env
     }
-    /// Changes the initial values of `CONFIG` settings, which `quorate config set` overrides.
-    fn configure(&self, _: &Server) -> Result<(), String> {
+    /// Changes the initial values of `CONFIG` settings, which `quorate config set` overrides. No
+    /// client has been served yet.
+    fn configure(&self, _: &Env, _: &Server) -> Result<(), String> {
         Ok(())
     }
     /// The node has loaded its data, and is about to run.
@@ -224,7 +225,7 @@ async fn serve(
     );
     let scheduled = backups.follow(plan);
     scheduled.map_err(|error| told(&format!("can't start the thread for backups: {error}")))?;
-    let configured = harness.map_or(Ok(()), |harness| harness.configure(&server));
+    let configured = harness.map_or(Ok(()), |harness| harness.configure(&env, &server));
     configured.map_err(|why| ended(&dir, &why, Failure::Settings))?;
     let running = Running::new(&env, &server, refilter, backups);
     let keeper = Keeper::start(sources, running, dir.clone(), audit);

@@ -141,7 +141,9 @@ async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Protoc
 
 async fn serve_client(env: Env, client: Detected, fronts: ProtocolServers) {
     let Detected { protocol, is_http2, stream } = client;
-    node_within(&env, &fronts.member, START_TIME).await;
+    if fronts.member.node().is_none() || fronts.member.is_held() {
+        timeout(&env, START_TIME, fronts.member.admits_clients()).await;
+    }
     if fronts.is_for_probes {
         Box::pin(timeout(&env, GOODBYE_TIME, serve_probe(fronts, stream))).await;
         return;

@@ -19,18 +19,23 @@ use quorate_api::channels::NoChannels;
 use quorate_api::delivery::Recipient;
 use quorate_api::status::Role;
 use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT, Tracker, TrackingFigures};
+use quorate_api::versioned::first;
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
     AdminRequest, Answer, Api, Call, Channels, Consistency, Error, Figures, Session, Status,
     Transaction,
 };
 use quorate_env::Env;
+use quorate_env::tasks::Task;
 use quorate_node::shards::NodeShardingRole;
 use quorate_node::{Config, Node};
 use quorate_shards::{Clients, Machine, Router};
 use tokio::sync::watch;
 
 use crate::listen::ProtocolServers;
+
+/// How often a hold checks whether the node has loaded its data.
+const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
 /// The `Api` that the protocol servers use. It forwards requests to the node or the shard router,
 /// and rejects them while the node is loading its data.
@@ -53,6 +58,8 @@ struct ApiProxyState {
     /// shard router that starts later gets the same limit.
     tracked_keys_max: Cell<usize>,
     is_there: watch::Sender<bool>,
+    /// While true, the proxy reports that the node is loading, but still forwards requests.
+    is_held: watch::Sender<bool>,
     /// The status to report while the node is loading its data.
     early: Status,
     version: &'static str,
@@ -87,6 +94,7 @@ impl NodeApiProxy {
             routed: OnceCell::new(),
             tracked_keys_max: Cell::new(TRACKED_KEYS_DEFAULT),
             is_there,
+            is_held: watch::Sender::new(false),
             early,
             version: config.version,
             front_ends: OnceCell::new(),
@@ -190,6 +198,41 @@ impl NodeApiProxy {
         // The sender lives as long as `self`, so this can't fail.
         drop(self.0.is_there.subscribe().wait_for(|is_there| *is_there).await);
     }
+
+    /// Begins the hold of [`crate::Server::hold_clients`]. Returns the task that runs `setup` and
+    /// ends the hold.
+    pub(crate) fn hold_during(
+        &self,
+        limit: Duration,
+        setup: impl Future<Output = ()> + 'static,
+    ) -> Task {
+        self.0.is_held.send_replace(true);
+        let member = self.clone();
+        Box::pin(async move {
+            let expiry = async {
+                while member.api().is_none_or(Api::is_loading) {
+                    member.0.env.clock.sleep(LOADING_PAUSE).await;
+                }
+                member.0.env.clock.sleep(limit).await;
+                tracing::warn!("serving clients, although some settings are not stored yet");
+                member.0.is_held.send_replace(false);
+                std::future::pending().await
+            };
+            first(setup, expiry).await;
+            member.0.is_held.send_replace(false);
+        })
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        *self.0.is_held.borrow()
+    }
+
+    /// Waits until the node has loaded its data, and clients are not held.
+    pub(crate) async fn admits_clients(&self) {
+        self.started().await;
+        // The sender lives as long as `self`, so this can't fail.
+        drop(self.0.is_held.subscribe().wait_for(|is_held| !*is_held).await);
+    }
 }
 
 impl Api for NodeApiProxy {
@@ -209,11 +252,13 @@ impl Api for NodeApiProxy {
     }
 
     fn status(&self) -> Status {
-        self.api().map_or_else(|| self.0.early.clone(), Api::status)
+        let mut status = self.api().map_or_else(|| self.0.early.clone(), Api::status);
+        status.loading |= self.is_held();
+        status
     }
 
     fn is_loading(&self) -> bool {
-        self.api().is_none_or(Api::is_loading)
+        self.api().is_none_or(Api::is_loading) || self.is_held()
     }
 
     fn administer(&self, request: AdminRequest) -> Administering {

@@ -1,6 +1,8 @@
 //! Defines [`Server`], which opens a node's listeners, starts the node and its protocol servers,
 //! and shuts them down.
 
+mod clients;
+
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -9,7 +11,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
 use quorate_api::acl::Users;
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
@@ -167,18 +168,6 @@ impl std::fmt::Debug for Server {
         write!(f, "Server({})", self.addrs.join(", "))
     }
 }
-
-/// How long a shutdown waits for connections to finish their requests. The timer restarts whenever
-/// a Redis client sends or receives data.
-const DRAIN_TIME: Duration = Duration::from_secs(3);
-/// The longest time that a shutdown waits for connections, even if Redis clients keep sending or
-/// receiving data. Kubernetes kills a pod after 30 seconds, and the other steps of a shutdown can
-/// take 12 seconds.
-const DRAIN_TIME_MAX: Duration = Duration::from_secs(15);
-/// After disconnecting the remaining clients, how long a shutdown waits for popped but undelivered
-/// elements to be pushed back to their keys.
-const RECLAIM_TIME: Duration = Duration::from_secs(2);
-const DRAIN_PAUSE: Duration = Duration::from_millis(5);
 
 /// The maximum number of HTTP requests queued for an in-process connection to the Redis server.
 const PIPES_MAX: usize = quorate_api::limits::CONNECTIONS_MAX;
@@ -485,15 +474,6 @@ impl Server {
         .await
     }
 
-    /// Closes the listeners, and makes each connection close after its requests in progress.
-    fn dismiss_clients(&self) {
-        // Close the listeners first, because disconnected clients reconnect at once. Clients retry
-        // if the port is closed, but many applications exit if their login gets an error reply.
-        self.listening.send_replace(());
-        self.resp.drain();
-        self.http.shutdown.send_replace(true);
-    }
-
     /// Runs the node until it is forced to stop, and returns the reason.
     ///
     /// The node runs in a separate task. Running the node in the future passed to `block_on` would
@@ -513,52 +493,6 @@ impl Server {
         }));
         // The sender is dropped only if the task panics, and the panic has already been reported.
         reason.await.unwrap_or_else(|_| "the node has panicked".to_owned())
-    }
-
-    /// Counts the blocking pops whose elements may still have to be pushed back to their keys.
-    fn reclaiming(&self) -> usize {
-        let of_relays = self.member.machine().map_or(0, quorate_shards::Machine::reclaiming);
-        self.resp.reclaiming() + of_relays + Rc::strong_count(&self.library_pops) - 1
-    }
-
-    async fn wait_for_connections(&self) {
-        let of_redis = || self.resp.stats().connections + self.reclaiming();
-        self.wait_while_transferring(|| of_redis() + self.http.open.get()).await;
-        self.resp.disconnect_all();
-        self.wait_for_none(RECLAIM_TIME, of_redis).await;
-        if let clients @ 1.. = self.reclaiming() {
-            tracing::warn!(
-                clients,
-                "elements popped for disconnected clients may not have returned"
-            );
-        }
-    }
-
-    /// Waits until the connection count that `open` returns is 0, or until the shutdown's time
-    /// limit expires. Redis traffic extends the wait, because a bulk loader may need more than
-    /// [`DRAIN_TIME`] to finish its pipeline and read the replies.
-    async fn wait_while_transferring(&self, open: impl Fn() -> usize) {
-        let transferred = || {
-            let stats = self.resp.stats();
-            stats.bytes_in + stats.bytes_out
-        };
-        let clock = &self.env.clock;
-        let latest = clock.now() + DRAIN_TIME_MAX;
-        let (mut deadline, mut seen) = (clock.now() + DRAIN_TIME, transferred());
-        while open() > 0 && clock.now() < deadline {
-            clock.sleep(DRAIN_PAUSE).await;
-            let before = std::mem::replace(&mut seen, transferred());
-            if seen != before {
-                deadline = latest.min(clock.now() + DRAIN_TIME);
-            }
-        }
-    }
-
-    async fn wait_for_none(&self, timeout: Duration, open: impl Fn() -> usize) {
-        let deadline = self.env.clock.now() + timeout;
-        while open() > 0 && self.env.clock.now() < deadline {
-            self.env.clock.sleep(DRAIN_PAUSE).await;
-        }
     }
 }
 

@@ -10,6 +10,7 @@ use quorate_api::{EvictionPolicy, KeyEvents, size};
 
 use super::data_files::DataFiles;
 use super::directives::Directive;
+use super::shared_settings::SharedSettings;
 use crate::flags::foreign;
 use crate::serve::defaults::MULTI_NODE_SETTINGS;
 use crate::settings::layers::{Layer, Layers, Source};
@@ -33,8 +34,7 @@ pub(super) struct RedisConfig {
     pub(super) files: DataFiles,
     /// The names and values of the per-node `CONFIG` settings that have no flag.
     pub(super) node_settings: Vec<(&'static str, String)>,
-    /// The value of `notify-keyspace-events`.
-    pub(super) key_events: Option<String>,
+    pub(super) shared: SharedSettings,
     host: String,
     port: u16,
     socket: Option<PathBuf>,
@@ -54,7 +54,7 @@ impl RedisConfig {
             flags: Layer::new(Source::Flag),
             files: DataFiles::default(),
             node_settings: Vec::new(),
-            key_events: None,
+            shared: SharedSettings::default(),
             host: "0.0.0.0".to_owned(),
             port: REDIS_PORT,
             socket: None,
@@ -107,7 +107,7 @@ impl RedisConfig {
             "notify-keyspace-events" => {
                 let classes = KeyEvents::parse(value()?.as_bytes());
                 let classes = classes.ok_or("use only the classes in Ag$lshzxetdnocKE")?;
-                self.key_events = Some(classes.to_string());
+                self.shared.key_events = Some(classes);
             }
             "databases" => {
                 number(value()?, 1..=DATABASES.into()).map_err(|why| {
@@ -166,9 +166,13 @@ impl RedisConfig {
     /// `given` contains.
     ///
     /// # Errors
-    /// Protected mode forbids the listen address.
+    /// Protected mode forbids the listen address, or the eviction policy is invalid.
     pub(super) fn complete(&mut self, given: &Layers) -> Result<(), String> {
         let is_given = |name: &str| given.get(name).is_some_and(|it| *it.source != Source::Default);
+        if is_given("max-memory-policy") {
+            let policy = given.parse("max-memory-policy", |it| choice(it, EvictionPolicy::NAMES));
+            self.shared.policy = policy.map_err(|failure| failure.to_string())?;
+        }
         let has_guard = [REQUIREPASS, "password-file", "tls-client-ca"].into_iter().any(is_given);
         let mut address = Address { host: self.host.clone(), port: self.port };
         if !self.is_protected {

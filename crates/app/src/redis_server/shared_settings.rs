@@ -1,0 +1,86 @@
+//! Applies the directives whose values the Raft log replicates: `maxmemory-policy` and
+//! `notify-keyspace-events`.
+//!
+//! Redis forgets CONFIG SET at a restart, so a single node also restores the default of an omitted
+//! directive. A member of a larger cluster applies only the directives that it has. Its restart is
+//! not a restart of the service, and must not disable notifications that an application enabled.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate::{Env, Server};
+use quorate_api::status::Role;
+use quorate_api::{
+    Api, CommandId, Consistency, EvictionPolicy, EvictionSettings, Handle, KeyEvents, OwnedArgs,
+    OwnedCall, Reply, command,
+};
+
+/// How long clients wait for the settings. A node without a quorum or without disk space cannot
+/// store them, and must still become available for diagnosis and repair.
+const HOLD_TIME: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_TIME: Duration = Duration::from_secs(300);
+
+/// The values in the configuration. An omitted directive is `None`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct SharedSettings {
+    pub(super) policy: Option<EvictionPolicy>,
+    pub(super) key_events: Option<KeyEvents>,
+}
+
+impl SharedSettings {
+    /// Stores the settings in the background. Until then, `server` reports that it is loading.
+    pub(super) fn apply(self, env: &Env, server: &Server) {
+        let (env, api, node) = (env.clone(), server.api(), server.handle());
+        server.hold_clients(HOLD_TIME, async move {
+            let deadline = env.clock.now() + RETRY_TIME;
+            while let Err(why) = self.store(&api, &node).await {
+                if env.clock.now() >= deadline && !api.is_loading() {
+                    return tracing::error!(
+                        "maxmemory-policy and notify-keyspace-events were not applied: {why}; set \
+                         them with CONFIG SET"
+                    );
+                }
+                env.clock.sleep(RETRY_PAUSE).await;
+            }
+        });
+    }
+
+    async fn store(mut self, api: &Rc<dyn Api>, node: &Handle) -> Result<(), String> {
+        if self == Self::default() && api.status().members.len() > 1 {
+            return Ok(());
+        }
+        api.catch_up().await.map_err(|error| error.to_string())?;
+        let status = api.status();
+        if status.members.len() == 1 {
+            self.policy.get_or_insert_default();
+            self.key_events.get_or_insert_default();
+        }
+        if let Some(policy) = self.policy.filter(|it| it.evicts() || *it != status.eviction.policy)
+        {
+            let mut words = vec![EvictionSettings::POLICY, policy.name()];
+            if status.role == Role::Leader {
+                // A leader evicts nothing until it has recorded the policy of its configuration,
+                // which it would otherwise do at its next tick.
+                words.extend(["configured", policy.name()]);
+            }
+            write(node, CommandId::EvictionSet, &words).await?;
+        }
+        if let Some(events) = self.key_events.filter(|it| *it != api.channels().key_events()) {
+            write(node, CommandId::KeyEvents, &[&events.to_string()]).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Executes the internal command `id` with the arguments `words`.
+async fn write(node: &Handle, id: CommandId, words: &[&str]) -> Result<(), String> {
+    let spec = command::spec(id);
+    let args = OwnedArgs::new([spec.name].iter().chain(words));
+    let consistency = Consistency::Linearizable;
+    match node.call(OwnedCall { spec, db: 0, args, consistency, idempotency: None }).await {
+        Ok(Reply::Error(error)) => Err(format!("{error:?}")),
+        Ok(_) => Ok(()),
+        Err(error) => Err(error.to_string()),
+    }
+}
