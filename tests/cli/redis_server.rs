@@ -1,4 +1,5 @@
-//! Tests the binary under the name `redis-server`: directives, the first start, saves and growth.
+//! Tests the binary under the name `redis-server`: directives, the first start, saves, shutdowns
+//! and growth.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -135,12 +136,17 @@ fn the_configuration_decides_the_shared_settings_before_the_first_command_of_eve
 fn the_password_protects_the_data_and_the_saves_and_is_never_shown() {
     let service = Service::new();
     let node = service.start("--requirepass hunter2");
-    for command in ["GET k", "SAVE", "BGSAVE", "LASTSAVE"] {
+    for command in ["GET k", "SAVE", "BGSAVE", "LASTSAVE", "SHUTDOWN"] {
         assert!(node.ask(command).starts_with("-NOAUTH"), "{command}");
     }
-    let add_user = ["AUTH hunter2", "ACL SETUSER app on >a ~* +@all -@admin"];
-    until("the user", || (service.converse(&add_user, 2) == ["+OK", "+OK"]).then_some(()));
-    assert!(service.converse(&["AUTH app a", "SAVE"], 2)[1].starts_with("-NOPERM"));
+    for rules in ["-@admin", "-@dangerous", "-save -shutdown"] {
+        let add_user = ["AUTH hunter2", &format!("ACL SETUSER app on >a ~* &* +@all {rules}")];
+        until("the user", || (service.converse(&add_user, 2) == ["+OK", "+OK"]).then_some(()));
+        for command in ["SAVE", "SHUTDOWN"] {
+            let replies = service.converse(&["AUTH app a", command], 2);
+            assert!(replies[1].starts_with("-NOPERM"), "{rules}: {replies:?}");
+        }
+    }
     assert!(!service.path("dump.rdb").exists());
 
     let password = service.root.path().join("password");
@@ -229,6 +235,88 @@ fn saves_replace_the_rdb_file_and_keep_the_original() {
     fs::write(second.path("dump.rdb"), &saved).unwrap();
     fs::remove_dir_all(second.path("quorate")).unwrap();
     assert_eq!(second.start("").ask("GET k"), "changed");
+}
+
+/// Returns the value of `key` in the RDB file of `service`, or `None` if there is no file.
+fn saved_value(service: &Service, key: &str) -> Option<String> {
+    let (dump, reader) = (service.path("dump.rdb"), Service::new());
+    dump.exists().then(|| {
+        fs::copy(dump, reader.path("dump.rdb")).unwrap();
+        reader.start("").ask(&format!("GET {key}"))
+    })
+}
+
+#[test]
+fn a_stop_saves_when_redis_would_and_warns_if_redis_would_load_old_data() {
+    for (args, command, is_saved, warns) in [
+        ("", Some("SHUTDOWN"), true, false),
+        ("", Some("shutdown nosave now"), false, true),
+        ("--save", Some("SHUTDOWN"), false, true),
+        ("--save", Some("SHUTDOWN SAVE"), true, false),
+        ("--save", None, false, true),
+        ("--appendonly yes --save 60 1", None, true, true),
+    ] {
+        let (service, case) = (Service::new(), format!("{args}, {command:?}"));
+        let mut node = service.start(args);
+        assert_eq!(node.ask("SET k v"), "+OK");
+        if let Some(command) = command {
+            assert_eq!(service.converse(&["PING", command, "SET k late"], 2), ["+PONG"], "{case}");
+            assert!(TcpStream::connect(&service.addr).is_err(), "{case}");
+        } else {
+            node.process.signal(Signal::TERM);
+        }
+        assert_eq!(node.process.wait(), Some(0), "{case}");
+        assert_eq!(saved_value(&service, "k").as_deref(), is_saved.then_some("v"), "{case}");
+        assert_eq!(node.process.text().contains("Redis could lose writes"), warns, "{case}");
+    }
+}
+
+#[test]
+fn the_last_save_contains_every_write_that_was_acknowledged_during_the_shutdown() {
+    let service = Service::new();
+    let mut node = service.start("");
+    assert_eq!(node.ask("INCR counter"), ":1");
+    let mut worker = TcpStream::connect(&service.addr).unwrap();
+    worker.write_all(b"BLPOP jobs 0\r\n").unwrap();
+    let last = std::thread::scope(|scope| {
+        let increment = || ask(&service.addr, "INCR counter").filter(|it| it.starts_with(':'));
+        let writer = scope.spawn(move || std::iter::from_fn(increment).take(100_000).last());
+        until("the writer", || (node.ask("GET counter") != "1").then_some(()));
+        assert_eq!(service.converse(&["SHUTDOWN"], 1), [""; 0]);
+        writer.join().unwrap().unwrap()
+    });
+    assert_eq!(node.process.wait(), Some(0));
+    assert_eq!(saved_value(&service, "counter").as_deref(), last.strip_prefix(':'));
+}
+
+#[test]
+fn wrong_options_and_a_failed_save_refuse_a_shutdown_unless_it_is_forced() {
+    let service = Service::new();
+    let mut node = service.start("");
+    assert_eq!(node.ask("SET k v"), "+OK");
+    fs::create_dir(service.path("dump.rdb.partial")).unwrap();
+    for (options, error) in [
+        ("SAVE NOSAVE", "-ERR syntax error"),
+        ("ABORT NOW", "-ERR syntax error"),
+        ("SOON", "-ERR syntax error"),
+        ("ABORT", "-ERR No shutdown in progress."),
+        ("SAVE", "-ERR Errors trying to SHUTDOWN. Check logs."),
+        ("", "-ERR Errors trying to SHUTDOWN. Check logs."),
+    ] {
+        let replies = service.converse(&[&format!("SHUTDOWN {options}"), "SET k w"], 2);
+        assert_eq!(replies, [error, "+OK"], "{options}");
+    }
+    assert!(service.converse(&["MULTI", "SHUTDOWN NOSAVE"], 2)[1].contains("not allowed"));
+    assert_eq!(service.converse(&["SHUTDOWN SAVE FORCE"], 1), [""; 0]);
+    assert_eq!(node.process.wait(), Some(0));
+    assert_eq!(service.start("").ask("GET k"), "w");
+}
+
+#[test]
+fn a_node_that_was_started_with_serve_refuses_shutdown() {
+    let root = Directory::new();
+    let node = Node::start(&root.path().join("data"), &["--bootstrap"]);
+    assert!(node.ask("SHUTDOWN").contains("stop a node with SIGTERM"));
 }
 
 #[test]

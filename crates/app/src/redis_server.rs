@@ -4,7 +4,7 @@
 //! `directives` reads Redis' arguments and configuration file, and `translation` converts them to
 //! settings. On the first start, `first_start` imports Redis' data files. The process then runs
 //! `quorate serve`. `shared_settings` stores the replicated settings before clients are served, and
-//! `data_files` keeps the RDB file up to date for SAVE and BGSAVE.
+//! `data_files` replaces the RDB file for SAVE and BGSAVE, and at a shutdown.
 
 mod data_files;
 mod directives;
@@ -16,6 +16,7 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::net::TcpListener;
 use std::path::Path;
+use std::pin::Pin;
 
 use quorate::{Env, JoinMode, Server};
 use quorate_env::mux::Protocol;
@@ -130,7 +131,7 @@ impl Harness for RedisConfig {
                 stored.await.map_err(|error| error.to_string())?
             })
         });
-        resp.enable_saves(store, saved_ms, location);
+        resp.enable_saves(store, saved_ms, location, self.saves_at_exit);
         Ok(())
     }
 
@@ -138,5 +139,20 @@ impl Harness for RedisConfig {
         for warning in self.warnings() {
             tracing::warn!("{warning}");
         }
+    }
+
+    fn before_shutdown<'a>(&'a self, server: &'a Server) -> Pin<Box<dyn Future<Output = ()> + 'a>> {
+        Box::pin(async move {
+            let (resp, _) = server.front_ends();
+            let mut is_saved = false;
+            if resp.saves_at_exit() {
+                // Order matters: the file must contain every acknowledged write.
+                server.finish_requests().await;
+                is_saved = resp.save_at_exit().await;
+            }
+            if let Some(warning) = self.files.stale_warning(is_saved) {
+                tracing::warn!("{warning}");
+            }
+        })
     }
 }

@@ -16,6 +16,7 @@ pub(crate) mod variables;
 
 use std::io::Write;
 use std::path::Path;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -56,6 +57,10 @@ pub(crate) trait Harness {
     }
     /// The node has loaded its data, and is about to run.
     fn attach(&self, env: &Env, server: &Server);
+    /// Runs at the beginning of a graceful shutdown, while the node still serves requests.
+    fn before_shutdown<'a>(&'a self, _: &'a Server) -> Pin<Box<dyn Future<Output = ()> + 'a>> {
+        Box::pin(async {})
+    }
     /// True if all nodes of the cluster are stopping now.
     fn stops_all(&self) -> bool {
         false
@@ -259,8 +264,11 @@ async fn tell_when_loaded(env: Env, api: Rc<dyn Api>) {
 async fn run_until(server: &Server, mut stop: Stop, harness: Option<&dyn Harness>) -> End {
     let mut is_closed = false;
     let asked = async {
-        stop.asked().await;
+        first(stop.asked(), server.front_ends().0.shutdown_requested()).await;
         notify::tell(notify::State::Stopping);
+        if let Some(harness) = harness {
+            harness.before_shutdown(server).await;
+        }
         // Nobody is left to take over or to confirm a write, so a leader would wait in vain.
         if harness.is_some_and(Harness::stops_all) {
             server.node().close();

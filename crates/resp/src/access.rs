@@ -5,11 +5,12 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Denied, Known, Proof};
-use quorate_api::{Args, OwnedArgs, Spec, TopicKind, search};
+use quorate_api::{Args, CommandId, OwnedArgs, Spec, TopicKind, search};
 use quorate_env::clock::Sleep;
 
 use crate::session::Session;
 use crate::strangers::STRANGER_TIME;
+use crate::words::is;
 
 /// The user as which a client has logged in.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +33,14 @@ impl From<Caller> for AuthUser {
             Caller::Known(known, _) => Self::Known(known),
         }
     }
+}
+
+/// Returns true if the user has a rule such as `-shutdown`. The commands that borrow the ID of SYNC
+/// have no permission bit of their own, so the regular check ignores such a rule.
+fn forbids_by_name(known: &Known, spec: &Spec) -> bool {
+    let forbids = |rule: &[u8]| rule.strip_prefix(b"-").is_some_and(|name| is(name, spec.name));
+    spec.name != "SYNC"
+        && known.user.rules().any(|rules| rules.commands.split(|byte| *byte == b' ').any(forbids))
 }
 
 /// The login of a connection, and whether its commands must be checked.
@@ -150,6 +159,11 @@ impl AuthState {
     /// Returns the permission that the user is missing for this command, if any.
     pub(crate) fn denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<Denied> {
         match &self.who {
+            AuthUser::Known(known)
+                if spec.id == CommandId::Sync && forbids_by_name(known, spec) =>
+            {
+                Some(Denied::Command)
+            }
             AuthUser::Known(known) if self.free_at == 0 => known.user.check(spec, args).err(),
             AuthUser::Stranger | AuthUser::Implied | AuthUser::Unlocked | AuthUser::Known(_) => {
                 None

@@ -90,8 +90,8 @@ pub(crate) enum StallReason {
     Multi { administering: Administering, answer: Answer, splice: ExecReplyMerger, muted: bool },
     /// SYNC is sending an RDB file. This state lasts until SYNC fails or the connection closes.
     Sync(Box<RdbTransferProgress>),
-    /// SAVE is waiting until the RDB file is stored.
-    Save { done: oneshot::Receiver<Reply>, muted: bool },
+    /// SAVE or SHUTDOWN is waiting for its task. Without a reply, the connection closes.
+    Save { done: oneshot::Receiver<Option<Reply>>, muted: bool },
     /// CLIENT PAUSE has suspended the next command, at most until this timer fires.
     Pause(Sleep),
     /// DEBUG SLEEP delays the connection until its timer fires.

@@ -25,6 +25,7 @@ pub(crate) mod save;
 mod search;
 pub(crate) mod select;
 pub(crate) mod sentinel;
+mod shutdown;
 mod slowlog;
 pub(crate) mod subcommands;
 pub(crate) mod sync;

@@ -71,7 +71,7 @@ const DIFFERENCES: &str = "
 
 - `CONFIG SET` changes most settings only on this node, until it restarts. Use [`quorate config set`](../operate/configuration.md) instead. A change to an
   eviction setting is stored for the whole cluster, and is not allowed inside `MULTI`. For a setting that cannot change, `CONFIG SET` accepts only the current value.
-- `SAVE`, `BGSAVE` and `LASTSAVE` exist only on a node that [runs as `redis-server`](../use/redis-server.md#back-up-and-restore).
+- `SAVE`, `BGSAVE`, `LASTSAVE` and `SHUTDOWN` exist only on a node that [runs as `redis-server`](../use/redis-server.md#back-up-and-restore).
 - `CONFIG REWRITE`, `ACL LOAD` and `ACL SAVE` return an error. `CLIENT NO-EVICT` and `CLIENT NO-TOUCH` have no effect.
 - `INFO memory` shows the cluster's effective [memory limit](../operate/memory.md), whereas `CONFIG GET maxmemory` shows this node's setting.
 - `used_memory` is the size of the data as calculated by the storage engine. `used_memory_peak` is the peak resident memory of the process.

@@ -129,6 +129,7 @@ pub struct PerThreadServer {
     pub(crate) pause: Cell<Option<ClientPause>>,
     /// `None` unless [`PerThreadServer::enable_saves`] was called.
     pub(crate) saver: RefCell<Option<Rc<Saver>>>,
+    pub(crate) is_shutdown_requested: watch::Sender<bool>,
     pub(crate) draining: Cell<bool>,
     /// False once the node is known to have loaded its data.
     loading: Cell<bool>,
@@ -211,6 +212,7 @@ impl PerThreadServer {
             invalidation_bytes: Rc::default(),
             pause: Cell::new(None),
             saver: RefCell::default(),
+            is_shutdown_requested: watch::Sender::new(false),
             draining: Cell::new(false),
             loading: Cell::new(matches!(thread, ThreadRole::Main(_))),
             spare_buffers: RefCell::default(),

@@ -1,4 +1,4 @@
-//! Locates Redis' data files, and replaces the RDB file for SAVE and BGSAVE.
+//! Locates Redis' data files, and replaces the RDB file for SAVE and BGSAVE, and at a shutdown.
 //!
 //! Redis loads its files at every start, but a node imports them only once. The node therefore
 //! records fingerprints of the files that it has imported or written, and refuses to start beside
@@ -190,6 +190,25 @@ impl DataFiles {
     pub(super) fn saved_ms(&self) -> Option<u64> {
         let modified = fs::metadata(self.dump()).ok()?.modified().ok()?;
         u64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()
+    }
+
+    /// Returns the warning for a shutdown after which Redis would not load the current data.
+    pub(super) fn stale_warning(&self, is_saved: bool) -> Option<String> {
+        let mut steps = Vec::new();
+        if !is_saved {
+            steps.push("start Quorate and send SHUTDOWN SAVE");
+        }
+        if self.is_append_only {
+            steps.push("move the append-only files away, and start Redis with --appendonly no");
+        }
+        (!steps.is_empty()).then(|| {
+            format!(
+                "Redis could lose writes if it started with the files in {}. To return to \
+                 Redis, {}",
+                self.dir.display(),
+                steps.join(", then ")
+            )
+        })
     }
 
     /// Writes `export` to a temporary file, and then replaces the RDB file. Blocks the thread.

@@ -35,6 +35,8 @@ pub(super) struct RedisConfig {
     /// The names and values of the per-node `CONFIG` settings that have no flag.
     pub(super) node_settings: Vec<(&'static str, String)>,
     pub(super) shared: SharedSettings,
+    /// As in Redis, a shutdown saves the RDB file unless the directive `save` is empty.
+    pub(super) saves_at_exit: bool,
     host: String,
     port: u16,
     socket: Option<PathBuf>,
@@ -55,6 +57,7 @@ impl RedisConfig {
             files: DataFiles::default(),
             node_settings: Vec::new(),
             shared: SharedSettings::default(),
+            saves_at_exit: true,
             host: "0.0.0.0".to_owned(),
             port: REDIS_PORT,
             socket: None,
@@ -91,6 +94,7 @@ impl RedisConfig {
             "unixsocketperm" => self.flags.put("unix-socket-access", socket_access(value()?)?),
             "dir" => self.files.dir = value()?.into(),
             "dbfilename" => self.files.dump_name = file_name(value()?)?,
+            "save" if directive.values.iter().all(String::is_empty) => self.saves_at_exit = false,
             "appendonly" => self.files.is_append_only = is_yes()?,
             "appenddirname" => self.files.append_dir_name = file_name(value()?)?,
             "appendfilename" => self.files.append_file_name = file_name(value()?)?,
@@ -230,8 +234,8 @@ impl RedisConfig {
             );
         }
         warnings.push(format!(
-            "every write is stored in {}. Only SAVE and BGSAVE update {}, and no append-only file \
-             is written",
+            "every write is stored in {}. Only SAVE and BGSAVE update {} while the server runs, \
+             and no append-only file is written",
             self.files.data_dir().display(),
             self.files.dump_name
         ));

@@ -26,6 +26,15 @@ impl Server {
         self.env.tasks.spawn(self.member.hold_during(limit, setup));
     }
 
+    /// Closes the listeners, and waits for the requests in progress, except for blocked commands.
+    /// The node keeps running, so the caller can still read the final data before the shutdown.
+    #[doc(hidden)]
+    pub async fn finish_requests(&self) {
+        self.dismiss_clients();
+        let open = || self.resp.unblocked_connections() + self.reclaiming() + self.http.open.get();
+        self.wait_while_transferring(open).await;
+    }
+
     /// Closes the listeners, and makes each connection close after its requests in progress.
     pub(super) fn dismiss_clients(&self) {
         // Close the listeners first, because disconnected clients reconnect at once. Clients retry

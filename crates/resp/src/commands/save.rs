@@ -1,5 +1,5 @@
 //! Implements SAVE, BGSAVE and LASTSAVE for a node that has replaced a Redis server, whose backup
-//! scripts still copy an RDB file.
+//! scripts still copy an RDB file. Also registers SHUTDOWN, which `shutdown` implements.
 //!
 //! Other nodes have no such file, so these commands are not in the command table. They use the ID
 //! of SYNC, which produces the same file. SYNC's ACL rules and statistics therefore cover them.
@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
+use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::backup::{Backing, Backup, Export};
 use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId, Consistency, Reply, Spec};
@@ -27,7 +27,12 @@ use crate::words::is;
 /// only once the complete file is durable. An error says why the file was not stored.
 pub type StoreDump = Box<dyn Fn(Backup) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
 
-static COMMANDS: [Spec; 3] = [row("SAVE", 1), row("BGSAVE", -1), row("LASTSAVE", 1)];
+static COMMANDS: [Spec; 4] = [
+    row("SAVE", 1),
+    row("BGSAVE", -1),
+    row("LASTSAVE", 1),
+    row("SHUTDOWN", -1).flags(Flags::ANYTIME),
+];
 
 const fn row(name: &'static str, arity: i32) -> Spec {
     Spec::new(CommandId::Sync, name, arity, Family::Server)
@@ -53,6 +58,8 @@ pub(crate) struct SaveStatus {
 pub(crate) struct Saver {
     store: StoreDump,
     pub(crate) status: Cell<SaveStatus>,
+    /// Whether a graceful shutdown of a single node saves.
+    pub(super) saves_at_exit: Cell<bool>,
 }
 
 impl Saver {
@@ -80,17 +87,20 @@ impl Saver {
 }
 
 impl PerThreadServer {
-    /// Enables SAVE, BGSAVE and LASTSAVE. `saved_ms` is the modification time of the existing RDB
-    /// file, if any. `location` contains the CONFIG settings with which scripts find that file.
+    /// Enables SAVE, BGSAVE, LASTSAVE and SHUTDOWN. `saved_ms` is the modification time of the
+    /// existing RDB file, if any. `location` contains the CONFIG settings with which scripts find
+    /// that file. `saves_at_exit` applies unless SHUTDOWN specifies SAVE or NOSAVE.
     pub fn enable_saves(
         &self,
         store: StoreDump,
         saved_ms: Option<u64>,
         location: Vec<ConfigParameter>,
+        saves_at_exit: bool,
     ) {
         let saved_ms = saved_ms.unwrap_or(self.started_ms);
         let status = Cell::new(SaveStatus { saved_ms, ..SaveStatus::default() });
-        self.saver.replace(Some(Rc::new(Saver { store, status })));
+        let saves_at_exit = Cell::new(saves_at_exit);
+        self.saver.replace(Some(Rc::new(Saver { store, status, saves_at_exit })));
         let mut settings = self.settings.borrow_mut();
         settings.retain(|known| location.iter().all(|new| new.name != known.name));
         settings.extend(location);
@@ -101,10 +111,25 @@ impl PerThreadServer {
         self.saver.borrow().as_ref()?;
         COMMANDS.iter().find(|spec| is(name, spec.name))
     }
+
+    /// Starts a save, and returns the future that completes it. No other save may be running.
+    pub(super) fn begin_save(
+        &self,
+        saver: Rc<Saver>,
+    ) -> impl Future<Output = Result<u64, String>> + use<> {
+        saver.status.set(SaveStatus { is_running: true, ..saver.status.get() });
+        let export = self.api().export(Export::default(), Consistency::Linearizable);
+        let env = self.env.clone();
+        async move {
+            let result = saver.store(export).await;
+            saver.finish(&result, env.clock.wall_ms());
+            result
+        }
+    }
 }
 
 impl Session {
-    /// Executes one of the four commands that have the ID of SYNC.
+    /// Executes one of the commands that have the ID of SYNC.
     pub(crate) fn sync_or_save(&mut self, spec: &Spec, args: Args<'_>) -> DispatchResult {
         let saver = self.server.saver.borrow().clone();
         let Some(saver) = saver.filter(|_| spec.name != "SYNC") else { return self.sync() };
@@ -116,6 +141,8 @@ impl Session {
         let status = saver.status.get();
         if spec.name == "LASTSAVE" {
             self.reply(number(status.saved_ms / 1000));
+        } else if spec.name == "SHUTDOWN" {
+            self.shutdown(args, saver);
         } else if args.len() > 2 || args.get(1).is_some_and(|option| !is(option, "SCHEDULE")) {
             self.reply(Reply::syntax());
         } else if status.is_running {
@@ -128,49 +155,48 @@ impl Session {
 
     fn save(&mut self, spec: &Spec, saver: Rc<Saver>) {
         let record = || Record::new(Subject::Backup, "save").by(self.profile.actor());
-        let done = match self.server.audit.begin(record) {
-            Ok(record) => self.start_save(saver, record),
+        let record = match self.server.audit.begin(record) {
+            Ok(record) => record,
             Err(error) => return self.answer(&Err(error)),
         };
+        let saving = self.server.begin_save(saver);
+        let saved = async move {
+            let result = saving.await;
+            record.end(if result.is_ok() { Outcome::Ok } else { Outcome::Failed });
+            Some(match result {
+                Ok(_) => Reply::Ok,
+                Err(why) => Reply::err(format!("the RDB file was not saved: {why}")),
+            })
+        };
         if spec.name == "SAVE" {
-            self.blocked = StallReason::Save { done, muted: self.muted };
-            self.profile.blocked.set(true);
+            self.wait_for_task(saved);
         } else {
+            self.server.env.tasks.spawn(Box::pin(async move { drop(saved.await) }));
             self.reply(Reply::Simple("Background saving started".into()));
         }
     }
 
-    /// Replies to SAVE once the save has ended. Returns whether it has ended.
+    /// Blocks the connection until `task` returns the reply, or `None` to close the connection.
+    /// The task continues if the client disconnects.
+    pub(super) fn wait_for_task(&mut self, task: impl Future<Output = Option<Reply>> + 'static) {
+        let (sender, done) = oneshot::channel();
+        // After a disconnect, nobody waits for the reply.
+        self.server.env.tasks.spawn(Box::pin(async move { drop(sender.send(task.await)) }));
+        self.blocked = StallReason::Save { done, muted: self.muted };
+        self.profile.blocked.set(true);
+    }
+
+    /// Completes SAVE or SHUTDOWN once its task has ended. Returns whether the task has ended.
     pub(crate) fn poll_save(&mut self, cx: &mut Context<'_>) -> bool {
         let StallReason::Save { done, muted } = &mut self.blocked else { return false };
         let Poll::Ready(reply) = Pin::new(done).poll(cx) else { return false };
-        if !*muted {
-            let reply = reply.unwrap_or_else(|_| Reply::err("the save was interrupted"));
-            self.send(None, Ok(reply), CommandKind::Write);
+        match reply.unwrap_or_else(|_| Some(Reply::err("the save was interrupted"))) {
+            None => self.ending = true,
+            Some(_) if *muted => {}
+            Some(reply) => self.send(None, Ok(reply), CommandKind::Write),
         }
         self.blocked = StallReason::No;
         self.profile.blocked.set(false);
         true
-    }
-
-    /// Saves in a separate task, which continues if the client disconnects. Returns a channel for
-    /// the reply to SAVE.
-    fn start_save(&self, saver: Rc<Saver>, record: OpenRecord) -> oneshot::Receiver<Reply> {
-        saver.status.set(SaveStatus { is_running: true, ..saver.status.get() });
-        let export = self.server.api().export(Export::default(), Consistency::Linearizable);
-        let (sender, done) = oneshot::channel();
-        let env = self.server.env.clone();
-        self.server.env.tasks.spawn(Box::pin(async move {
-            let result = saver.store(export).await;
-            saver.finish(&result, env.clock.wall_ms());
-            record.end(if result.is_ok() { Outcome::Ok } else { Outcome::Failed });
-            let reply = match result {
-                Ok(_) => Reply::Ok,
-                Err(why) => Reply::err(format!("the RDB file was not saved: {why}")),
-            };
-            // After BGSAVE or a disconnect, nobody waits for the reply.
-            drop(sender.send(reply));
-        }));
-        done
     }
 }
