@@ -320,6 +320,24 @@ fn a_node_that_was_started_with_serve_refuses_shutdown() {
 }
 
 #[test]
+fn a_server_never_serves_the_data_of_another_server_with_the_same_dir() {
+    let service = Service::new();
+    service.write_increments(3);
+    let ended = run_command(&mut service.command("--appendonly yes --appendfilename b.aof"));
+    assert!(ended.code == Some(1) && ended.err.contains("b.aof.manifest"), "{ended:?}");
+
+    let mut node = service.start("--dbfilename a.rdb");
+    assert_eq!(node.ask("SET owner a"), "+OK");
+    assert_eq!(node.process.terminate(), Some(0));
+    let ended = run_command(&mut service.command("--dbfilename b.rdb"));
+    assert!(ended.code == Some(1) && ended.err.contains("its own dir"), "{ended:?}");
+
+    // The error's advice for a renamed file keeps the data.
+    fs::remove_file(service.path("quorate/redis-names.json")).unwrap();
+    assert_eq!(service.start("--dbfilename b.rdb").ask("GET owner"), "a");
+}
+
+#[test]
 fn the_node_grows_into_three_without_an_export() {
     let services = [Service::new(), Service::new(), Service::new()];
     services[0].write_increments(3);

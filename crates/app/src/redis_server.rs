@@ -82,6 +82,7 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     allocator::tune();
     // Order matters: if Redis still has the port, it may also still write to its files.
     check_ports(&settings)?;
+    config.files.check_owner().map_err(Failure::Other)?;
     let source = config.files.source().map_err(Failure::Other)?;
     if let Some(source) = source {
         let is_new = config.files.is_first_start().map_err(Failure::Other)?;
@@ -111,6 +112,7 @@ fn check_ports(settings: &Settings) -> Result<(), Failure> {
 
 impl Harness for RedisConfig {
     fn configure(&self, env: &Env, server: &Server) -> Result<(), String> {
+        self.files.claim()?;
         self.shared.apply(env, server);
         let (resp, _) = server.front_ends();
         for (name, value) in &self.node_settings {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use quorate_api::backup::Backup;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -19,6 +20,8 @@ use crate::settings::stored::write_json;
 
 /// The file in the node's data directory that contains the [`KnownFiles`].
 const RECORD: &str = "redis-files.json";
+/// The file in the node's data directory that identifies the server by the names of its data files.
+const OWNER: &str = "redis-names.json";
 /// A fingerprint covers this much of the end of a file, where an RDB file has its checksum.
 const TAIL_BYTES: u64 = 64 * 1024;
 /// The maximum number of RDB files of Redis that are kept under another name.
@@ -59,16 +62,20 @@ pub(super) struct KnownFiles {
 
 impl KnownFiles {
     fn read(data_dir: &Path) -> Result<Self, String> {
-        let path = data_dir.join(RECORD);
-        match fs::read(&path) {
-            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| at(&path)(error.into())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(at(&path)(error)),
-        }
+        read_record(&data_dir.join(RECORD))
     }
 
     pub(super) fn write(&self, data_dir: &Path) -> Result<(), String> {
         write_json(data_dir, RECORD, self).map_err(at(data_dir))
+    }
+}
+
+/// Reads the JSON file at `path`, or returns the default value if the file does not exist.
+fn read_record<T: Default + DeserializeOwned>(path: &Path) -> Result<T, String> {
+    match fs::read(path) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| at(path)(error.into())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        Err(error) => Err(at(path)(error)),
     }
 }
 
@@ -140,6 +147,48 @@ impl DataFiles {
 
     pub(super) fn is_first_start(&self) -> Result<bool, String> {
         Ok(entries(&self.data_dir())?.is_empty())
+    }
+
+    /// Returns the directives that distinguish the servers that share one `dir` in Redis.
+    fn names(&self) -> String {
+        format!(
+            "dbfilename {}, appenddirname {} and appendfilename {}",
+            self.dump_name, self.append_dir_name, self.append_file_name
+        )
+    }
+
+    /// Records that the node's data directory belongs to this server, unless it has an owner.
+    pub(super) fn claim(&self) -> Result<(), String> {
+        let data_dir = self.data_dir();
+        if fs::exists(data_dir.join(OWNER)).map_err(at(&data_dir))? {
+            return Ok(());
+        }
+        write_json(&data_dir, OWNER, &self.names()).map_err(at(&data_dir))
+    }
+
+    /// Checks that the node's data directory does not belong to another server with the same `dir`.
+    pub(super) fn check_owner(&self) -> Result<(), String> {
+        let (data_dir, names) = (self.data_dir(), self.names());
+        let path = data_dir.join(OWNER);
+        let owner: Option<String> = read_record(&path)?;
+        let Some(owner) = owner.filter(|owner| *owner != names) else { return Ok(()) };
+        Err(format!(
+            "{} contains the data of a server with {owner}, but this server has {names}. Give \
+             each server its own dir, and move its files there. If this is the same server with \
+             new file names, delete {}",
+            data_dir.display(),
+            path.display()
+        ))
+    }
+
+    /// Returns the file to import from `source`. An append-only directory can also contain the
+    /// manifests of other servers.
+    pub(super) fn import_path(&self, source: &Path) -> PathBuf {
+        if source.is_dir() {
+            source.join(format!("{}.manifest", self.append_file_name))
+        } else {
+            source.to_owned()
+        }
     }
 
     /// Returns the file or directory that holds Redis' data, unless there is no data.

@@ -72,7 +72,8 @@ fn create_data_dir(
     tracing::info!("importing {}; clients can connect afterwards", source.display());
     // Order matters: if Redis changes a file during the import, the next start must notice.
     let known = files.fingerprints()?;
-    let report = copy(source, temporary_node(config, &temporary), stop).inspect_err(|_| {
+    let path = files.import_path(source);
+    let report = copy(&path, temporary_node(config, &temporary), stop).inspect_err(|_| {
         // This only frees disk space. The next start deletes whatever remains.
         drop(fs::remove_dir_all(&temporary));
     })?;
