@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -335,6 +335,20 @@ fn a_server_never_serves_the_data_of_another_server_with_the_same_dir() {
     // The error's advice for a renamed file keeps the data.
     fs::remove_file(service.path("quorate/redis-names.json")).unwrap();
     assert_eq!(service.start("--dbfilename b.rdb").ask("GET owner"), "a");
+}
+
+#[test]
+fn the_default_bind_serves_ipv6_clients_and_shows_ipv4_clients_as_redis_does() {
+    let service = Service::new();
+    let mut command = service.command("--requirepass hunter2");
+    let _node = service.start_command(command.args(["--bind", "*", "-::*"]));
+    let client = service.converse(&["AUTH hunter2", "CLIENT INFO"], 3).pop().unwrap();
+    assert!(client.contains(" addr=127.0.0.1:"), "{client}");
+    assert!(client.contains(&format!(" laddr={} ", service.addr)), "{client}");
+    if TcpListener::bind("[::1]:0").is_ok() {
+        let port = service.addr.rsplit(':').next().unwrap();
+        assert_eq!(ask(&format!("[::1]:{port}"), "AUTH hunter2").as_deref(), Some("+OK"));
+    }
 }
 
 #[test]

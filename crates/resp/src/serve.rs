@@ -2,6 +2,7 @@
 //! refused.
 
 use std::future::poll_fn;
+use std::net::SocketAddrV6;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
@@ -34,12 +35,22 @@ impl Drop for ClientRegistryGuard<'_> {
     }
 }
 
+/// Returns an IPv4 address in the form that Redis shows. A listener on `::` reports such an address
+/// as `[::ffff:10.0.0.1]:6379`.
+fn unmapped(addr: String) -> String {
+    match addr.parse::<SocketAddrV6>().map(|it| (it.ip().to_ipv4_mapped(), it.port())) {
+        Ok((Some(ip), port)) => format!("{ip}:{port}"),
+        _ => addr,
+    }
+}
+
 fn open(
     server: &Rc<PerThreadServer>,
     stream: Box<dyn Stream>,
 ) -> (Connection, ClientRegistryGuard<'_>) {
     let now = server.env.clock.now();
-    let profile = server.shared.registry.enter(stream.peer_addr(), stream.local_addr(), now);
+    let (peer, local) = (unmapped(stream.peer_addr()), unmapped(stream.local_addr()));
+    let profile = server.shared.registry.enter(peer, local, now);
     let registration = ClientRegistryGuard { server, id: profile.id };
     (Connection::new(Rc::clone(server), profile, stream), registration)
 }

@@ -7,6 +7,7 @@ use quorate::address::{self, Address};
 use quorate_api::limits::DATABASES;
 use quorate_api::settings::{self, Definition, Target};
 use quorate_api::{EvictionPolicy, KeyEvents, size};
+use rustix::net::{AddressFamily, SocketType, sockopt};
 
 use super::data_files::DataFiles;
 use super::directives::Directive;
@@ -19,6 +20,7 @@ use crate::settings::{REQUIREPASS, UNPROTECTED, choice, number};
 const REDIS_PORT: u16 = 6379;
 const QUORATE_PORT: u16 = 7400;
 const LOOPBACK: &str = "127.0.0.1";
+const DEFAULT_BIND: &str = "* -::*";
 const LOG_LEVELS: &[(&str, &str)] = &[
     ("debug", "debug"),
     ("verbose", "info"),
@@ -58,7 +60,7 @@ impl RedisConfig {
             node_settings: Vec::new(),
             shared: SharedSettings::default(),
             saves_at_exit: true,
-            host: "0.0.0.0".to_owned(),
+            host: host(DEFAULT_BIND, has_dual_stack())?,
             port: REDIS_PORT,
             socket: None,
             is_protected: true,
@@ -85,7 +87,7 @@ impl RedisConfig {
         let is_yes = || choice(value()?, &[("yes", true), ("no", false)]);
         match directive.name.as_str() {
             "port" => self.port = port(value()?)?,
-            "bind" => self.host = host(&directive.values.join(" "))?,
+            "bind" => self.host = host(&directive.values.join(" "), has_dual_stack())?,
             "protected-mode" => self.is_protected = is_yes()?,
             "requirepass" if value()?.is_empty() => {}
             "requirepass" => self.flags.put(REQUIREPASS, value()?),
@@ -251,9 +253,15 @@ fn port(text: &str) -> Result<u16, String> {
     }
 }
 
+/// Returns true if this host supports IPv6, and a listener on `::` also accepts IPv4 clients.
+fn has_dual_stack() -> bool {
+    let socket = rustix::net::socket(AddressFamily::INET6, SocketType::STREAM, None);
+    socket.and_then(sockopt::ipv6_v6only) == Ok(false)
+}
+
 /// Selects the one host that covers the addresses of `bind`. An address with a leading `-` is
 /// optional. A listener on 127.0.0.1 also accepts `::1`, and one on `::` also accepts IPv4.
-fn host(addresses: &str) -> Result<String, String> {
+fn host(addresses: &str, is_dual_stack: bool) -> Result<String, String> {
     let all = Vec::from_iter(addresses.split_whitespace());
     let mut hosts = Vec::from_iter(all.iter().copied().filter(|host| !host.starts_with('-')));
     if hosts.is_empty() {
@@ -263,8 +271,11 @@ fn host(addresses: &str) -> Result<String, String> {
         hosts.retain(|host| *host != "::1");
     }
     let is_everywhere = |host: &&str| host.ends_with('*') || address::is_unspecified(host);
+    let is_all_ipv6 = |host: &&str| is_everywhere(host) && host.contains(':');
+    let adds_ipv6 = is_dual_stack && all.iter().any(|host| ["-::*", "-::"].contains(host));
     match hosts.as_slice() {
-        _ if hosts.iter().any(|host| is_everywhere(host) && host.contains(':')) => Ok("::".into()),
+        _ if hosts.iter().any(is_all_ipv6) => Ok("::".into()),
+        _ if adds_ipv6 && hosts.iter().any(is_everywhere) => Ok("::".into()),
         _ if hosts.iter().any(is_everywhere) => Ok("0.0.0.0".into()),
         [host] => Ok((*host).to_owned()),
         _ => Err("specify one address, or 0.0.0.0 for all interfaces".to_owned()),
@@ -309,14 +320,15 @@ mod tests {
 
     #[test]
     fn directives_become_flags() {
+        let everywhere = if has_dual_stack() { "[::]:6379" } else { "0.0.0.0:6379" };
         for (text, flag, expected) in [
             ("", "resp-listen", Some("127.0.0.1:6379")),
             ("", "listen", Some("127.0.0.1:7400")),
             ("port 1;port 6380", "listen", Some("127.0.0.1:7401")),
             ("requirepass ''", "resp-listen", Some("127.0.0.1:6379")),
             ("requirepass a;requirepass ''", REQUIREPASS, None),
-            ("requirepass a", "resp-listen", Some("0.0.0.0:6379")),
-            ("protected-mode no;bind * -::*", "resp-listen", Some("0.0.0.0:6379")),
+            ("requirepass a", "resp-listen", Some(everywhere)),
+            ("protected-mode no;bind * -::*", "resp-listen", Some(everywhere)),
             ("protected-mode no;bind 0.0.0.0 ::", "resp-listen", Some("[::]:6379")),
             ("protected-mode no;bind 127.0.0.1 ::1", "resp-listen", Some("127.0.0.1:6379")),
             ("maxmemory 2m", "max-memory", Some("2000000")),
@@ -331,6 +343,19 @@ mod tests {
             ("unixsocketperm 770", "unix-socket-access", Some("group")),
         ] {
             assert_eq!(translate(text, &[]).unwrap().flags.get(flag), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_optional_ipv6_wildcard_applies_only_if_it_keeps_the_ipv4_clients_the_same() {
+        for (bind, is_dual_stack, expected) in [
+            (DEFAULT_BIND, true, "::"),
+            (DEFAULT_BIND, false, "0.0.0.0"),
+            ("0.0.0.0 -::", true, "::"),
+            ("0.0.0.0", true, "0.0.0.0"),
+            ("127.0.0.1 -::*", true, LOOPBACK),
+        ] {
+            assert_eq!(host(bind, is_dual_stack).unwrap(), expected, "{bind}");
         }
     }
 
