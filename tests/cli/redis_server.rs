@@ -352,6 +352,16 @@ fn the_default_bind_serves_ipv6_clients_and_shows_ipv4_clients_as_redis_does() {
 }
 
 #[test]
+fn the_version_option_reports_the_redis_version_of_info_in_the_format_of_redis() {
+    let service = Service::new();
+    let info = service.start("").ask("INFO server");
+    let version = info.lines().find_map(|line| line.strip_prefix("redis_version:")).unwrap();
+    let ended = run_command(&mut service.command("--version"));
+    let expected = format!("Redis server v={version} quorate_version=");
+    assert!(ended.out.starts_with(&expected), "{ended:?}");
+}
+
+#[test]
 fn the_node_grows_into_three_without_an_export() {
     let services = [Service::new(), Service::new(), Service::new()];
     services[0].write_increments(3);

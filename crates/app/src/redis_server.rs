@@ -19,6 +19,7 @@ use std::path::Path;
 use std::pin::Pin;
 
 use quorate::{Env, JoinMode, Server};
+use quorate_api::status::REDIS_VERSION;
 use quorate_env::mux::Protocol;
 use quorate_resp::ConfigParameter;
 use tokio::sync::oneshot;
@@ -55,7 +56,11 @@ pub(crate) fn is_invoked(args: &[OsString]) -> bool {
 pub(crate) fn run(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     let args = args.get(1..).unwrap_or_default();
     let outcome = match args.first().and_then(|first| first.to_str()) {
-        Some("-v" | "--version") => Ok(writeln!(std::io::stdout(), "quorate {version}")?),
+        Some("-v" | "--version") => {
+            // Scripts take the first version, or the word after `v=`, for the version of Redis.
+            let line = format!("Redis server v={REDIS_VERSION} quorate_version={version}");
+            Ok(writeln!(std::io::stdout(), "{line}")?)
+        }
         Some("-h" | "--help") => Ok(writeln!(std::io::stdout(), "{HELP}")?),
         _ => start(args, version),
     };
