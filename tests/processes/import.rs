@@ -9,6 +9,7 @@ mod files;
 mod mapped;
 pub(crate) mod running;
 pub(crate) mod servers;
+mod unreplayable;
 mod users;
 mod verdicts;
 

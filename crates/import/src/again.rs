@@ -89,7 +89,6 @@ fn is_inexact(args: Args<'_>) -> bool {
         // rounded or overflows (`docs/design/documents.md`).
         b"JSON.NUMINCRBY" | b"JSON.NUMMULTBY" | b"JSON.NUMPOWBY" => true,
         b"JSON.MSET" => args.iter_from(2).step_by(3).any(may_match_many),
-        b"JSON.SET" if rewrite::float_type_at(args).is_some() => true,
         name if name.starts_with(b"JSON.") => may_match_many(args.at(2)),
         // A sum of three scores depends on their order.
         b"ZUNIONSTORE" | b"ZINTERSTORE" => number(args.at(2)) > Some(2),

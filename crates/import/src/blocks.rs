@@ -51,14 +51,23 @@ pub(crate) struct Block {
 impl Block {
     /// Names the command at `at` and its key.
     pub(crate) fn describe(&self, at: usize) -> String {
+        self.inspect(at, commands::describe).unwrap_or_else(|| "a command".to_owned())
+    }
+
+    /// Returns true if the command at `at` writes keys that it names.
+    pub(crate) fn writes_keys(&self, at: usize) -> bool {
+        self.inspect(at, |db, args| !commands::written(db, args).is_empty()) == Some(true)
+    }
+
+    /// Calls `look` with the command at `at` and its database.
+    fn inspect<T>(&self, at: usize, look: impl FnOnce(u64, Args<'_>) -> T) -> Option<T> {
         let (mut commands, mut db) = (Commands::new(self.bytes.as_slice(), 0), 0);
         for _ in 0..at {
             if let Ok(Some(command)) = commands.next() {
                 db = commands::selected(command.args).unwrap_or(db);
             }
         }
-        let command = commands.next().ok().flatten();
-        command.map_or_else(|| "a command".to_owned(), |it| commands::describe(db, it.args))
+        commands.next().ok().flatten().map(|command| look(db, command.args))
     }
 }
 
@@ -170,7 +179,8 @@ impl Blocks {
     fn is_replayed(&self, route: usize) -> bool {
         self.replayed.get(&route).is_some_and(|replayed| match self.position {
             Position::Commands { offset, .. } => offset < *replayed,
-            position => position != Position::Again,
+            Position::Changes { .. } | Position::Again => false,
+            _ => true,
         })
     }
 
@@ -330,6 +340,16 @@ mod tests {
         let found =
             blocks.iter().map(|block| (block.route, increments(block), block.follows.len()));
         assert_eq!(Vec::from_iter(found), [(1, 1, 0), (2, 3, 0), (0, 0, 2)]);
+    }
+
+    #[test]
+    fn a_route_that_is_ahead_gets_every_key_that_is_copied_after_the_replay_has_stopped() {
+        let blocks = made_for(Routes::of_info("0-16383", "").unwrap(), |blocks| {
+            blocks.replayed = [(1, 9)].into();
+            blocks.reach(Position::Changes { offset: 1, db: 0 });
+            blocks.command(0, OwnedArgs::new(["DEL", "a"]).as_args()).unwrap();
+        });
+        assert_eq!(blocks[0].describe(1), "\"DEL\" of key \"a\" of database 0");
     }
 
     #[test]

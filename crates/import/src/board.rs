@@ -14,6 +14,7 @@ use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::{self, Progress, Unit, say};
 use quorate_client::redis::connection::Endpoint;
 
+use super::record::Position;
 use super::report::Report;
 
 /// How long a server may be unreachable, or without a leader, before the import gives up.
@@ -79,6 +80,11 @@ pub(crate) struct Shard {
     pub(crate) applied: AtomicU64,
     /// Its keys are copied, and only changes are left.
     pub(crate) is_following: AtomicBool,
+    /// The position of the last block that the cluster has applied without an error.
+    pub(crate) confirmed: Mutex<Position>,
+    /// The blocks after `confirmed` contain only changes from a replication stream, so the import
+    /// can return to that position if the cluster rejects a replayed command.
+    pub(crate) can_rewind: AtomicBool,
     /// Values of `received`, and when what follows them arrived.
     arrivals: Mutex<VecDeque<(u64, Instant)>>,
 }

@@ -97,7 +97,8 @@ impl Chains {
     }
 
     /// Adds to the root's record what only the shards may know about the `source`: which snapshot
-    /// or process the first keys were of, and that the cut-over was copying keys again.
+    /// or process the first keys were of, that the replay has stopped, and that the cut-over was
+    /// copying keys again.
     pub(crate) fn complete_root(&mut self, routes: &Routes, source: &[Arc<Shard>]) {
         for (route, of) in routes.all().skip(1).flat_map(|it| source.iter().map(move |of| (it, of)))
         {
@@ -106,6 +107,10 @@ impl Chains {
             let of_root = &mut self.at(routes.root()).record.shards;
             if position == Position::Again || !of_root.contains_key(&of.name) {
                 of_root.insert(of.name.clone(), (id, position.beginning()));
+            } else if let (Position::Changes { .. }, Some((_, stored))) =
+                (position, of_root.get_mut(&of.name))
+            {
+                *stored = stored.without_replay();
             }
         }
     }
@@ -145,6 +150,7 @@ mod tests {
             (None, commands, snapshot(0)),
             (None, Position::Scan { db: 0, cursor: 7 }, Position::Start),
             (Some(snapshot(2)), commands, snapshot(2)),
+            (Some(commands), Position::Changes { offset: 20, db: 0 }, commands.without_replay()),
             (Some(commands), Position::Again, Position::Again),
         ] {
             let (mut chains, route) = (Chains(vec![Chain::default(); 2]), routes.of_key(1, b"k"));

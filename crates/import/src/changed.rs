@@ -5,6 +5,9 @@
 //! sharded cluster, it also requires all keys of a command to be in one slot. Here expiry
 //! continues: if a key expires in the cluster but the source extends its TTL, the key is copied
 //! again.
+//!
+//! An import that began by replaying switches to this method at the first write that can't be
+//! replayed. It never switches back, because a copy can include the effects of later commands.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Instant;
@@ -27,11 +30,13 @@ pub(crate) struct Changed<'a> {
     keys: Names,
     /// The offset from which on the keys are copied, without waiting for more commands.
     round_end: u64,
+    /// The position of the last round.
+    position: Position,
 }
 
 impl<'a> Changed<'a> {
-    pub(crate) fn new(dumps: Dumps<'a>, selection: &'a Selection) -> Self {
-        Self { dumps, selection, keys: Names::default(), round_end: 0 }
+    pub(crate) fn new(dumps: Dumps<'a>, selection: &'a Selection, position: Position) -> Self {
+        Self { dumps, selection, keys: Names::default(), round_end: 0, position }
     }
 
     /// Notes the keys of `command`. `db` is the selected database.
@@ -57,7 +62,8 @@ impl<'a> Changed<'a> {
             Some(Meaning::Same | Meaning::Instead(_)) => {
                 return Err(translation::unfollowable(
                     args,
-                    "the cluster is sharded, or contains other keys than the imported keys",
+                    "the import fetches changed keys with DUMP, because the cluster is sharded, \
+                     contains other keys, or could not replay an earlier command",
                 ));
             }
             Some(_) => {}
@@ -66,7 +72,12 @@ impl<'a> Changed<'a> {
                 return Err(translation::unfollowable(args, why));
             }
             None => {
-                for key in commands::written(*db, args) {
+                // A wrong guess would delete a key in a merge, and cause MOVED in a Redis Cluster.
+                let written = match origin == Origin::Whole && !selection.merges {
+                    true => commands::possibly_written(*db, args),
+                    false => commands::written(*db, args),
+                };
+                for key in written {
                     if !selection.leaves_out(key) && !self.keys.add(key) {
                         self.round_end = 0;
                     }
@@ -92,7 +103,11 @@ impl<'a> Changed<'a> {
         let (started, keys) = (Instant::now(), std::mem::take(&mut self.keys).into_keys());
         let has_keys = !keys.is_empty();
         self.dumps.fetch_all(keys, blocks, scan::delete)?;
-        blocks.reach(Position::Commands { offset, db });
+        self.position = match self.position {
+            Position::Changes { .. } => Position::Changes { offset, db },
+            _ => Position::Commands { offset, db },
+        };
+        blocks.reach(self.position);
         blocks.flush()?;
         if has_keys {
             scan::rest(started, || locked(&board.paused).as_ref().is_none_or(|it| !it.is_empty()));
@@ -101,8 +116,9 @@ impl<'a> Changed<'a> {
         Ok(())
     }
 
-    /// Copies the libraries. None is removed, because others may use it, too.
-    pub(crate) fn finish(mut self, blocks: &mut Blocks) -> Outcome<()> {
-        self.dumps.libraries(blocks).map(drop)
+    /// Copies the libraries. None is removed, because others may use it, too. Returns the position
+    /// of the last round.
+    pub(crate) fn finish(mut self, blocks: &mut Blocks) -> Outcome<Position> {
+        self.dumps.libraries(blocks).map(|_| self.position)
     }
 }

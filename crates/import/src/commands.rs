@@ -5,7 +5,7 @@ use std::io::{self, BufRead, Read as _};
 use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_api::command::Family;
-use quorate_api::limits::{ARGS_MAX, DATABASES, REFUSED_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_api::limits::{ARGS_MAX, DATABASES, KEY_BYTES_MAX, REFUSED_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, OwnedArgs, Span, command};
 use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_rdb::Quoted;
@@ -204,6 +204,16 @@ pub(crate) fn written(db: u64, args: Args<'_>) -> Vec<(u64, &[u8])> {
     uses(args).filter(|(_, is_read)| !is_read).map(|(key, _)| (to, key)).chain(moved).collect()
 }
 
+/// As [`written`], but any argument of an unknown command may be a key.
+pub(crate) fn possibly_written(db: u64, args: Args<'_>) -> Vec<(u64, &[u8])> {
+    match command::lookup(args.at(0)) {
+        Some(_) => written(db, args),
+        None => {
+            args.iter_from(1).filter(|it| it.len() <= KEY_BYTES_MAX).map(|it| (db, it)).collect()
+        }
+    }
+}
+
 /// The places at which a command may name a database.
 pub(crate) fn database_places(args: Args<'_>) -> std::ops::Range<usize> {
     let name = args.at(0);
@@ -357,6 +367,7 @@ pub(crate) fn flush(databases: &[u64], blocks: &mut Blocks) -> Outcome<()> {
 }
 
 /// Puts `command` into `blocks`, with the position after it. `db` is the selected database.
+/// After [`Halt::Unfit`], nothing was added.
 pub(crate) fn replay(
     command: &Command<'_>,
     db: &mut u64,
@@ -366,23 +377,20 @@ pub(crate) fn replay(
     let args = command.args;
     // A command that needs no database may come while one is selected that is not copied.
     let known_db = selection.mapping.database(*db).filter(|db| !is_beyond(*db)).unwrap_or(0);
-    match meaning(command, *db, origin, selection) {
-        Ok(Meaning::Nothing) => {}
-        Ok(Meaning::Select(selected)) => *db = selected,
-        Ok(Meaning::Multi) => blocks.begin_transaction()?,
-        Ok(Meaning::Exec) => blocks.is_in_transaction = false,
-        Ok(Meaning::Same) => blocks.command(known_db, args)?,
-        Ok(Meaning::Instead(other)) => blocks.command(known_db, other.as_args())?,
-        Ok(Meaning::Flush(databases)) => flush(&databases, blocks)?,
-        Ok(Meaning::Restore) => {
+    match meaning(command, *db, origin, selection)? {
+        Meaning::Nothing => {}
+        Meaning::Select(selected) => *db = selected,
+        Meaning::Multi => blocks.begin_transaction()?,
+        Meaning::Exec => blocks.is_in_transaction = false,
+        Meaning::Same => blocks.command(known_db, args)?,
+        Meaning::Instead(other) => blocks.command(known_db, other.as_args())?,
+        Meaning::Flush(databases) => flush(&databases, blocks)?,
+        Meaning::Restore => {
             restore(*db, args, selection, blocks).map_err(|halt| match halt {
                 Halt::Failed(why) => Halt::Spoiled(why),
                 other => other,
             })?;
         }
-        // It stays in the stream, whatever happens to its key later.
-        Err(Halt::Unfit(why)) => return Err(Halt::Spoiled(format!("{why}; {}", sink::WAY_OUT))),
-        Err(halt) => return Err(halt),
     }
     blocks.reach(Position::Commands { offset: command.end, db: *db });
     Ok(())

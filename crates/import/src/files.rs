@@ -33,6 +33,10 @@ const FINGERPRINT_BYTES: u64 = 64 * 1024;
 const CUT_BYTES_MAX: u64 = 64 * 1024;
 const MANIFEST_BYTES_MAX: u64 = 1024 * 1024;
 
+/// The remedy for a command of an append-only file that can't be replayed.
+pub(crate) const WITHOUT_COMMANDS: &str =
+    "import an RDB file instead, which you can create with BGSAVE";
+
 /// A file that stays open, so that every pass reads the same even if Redis replaces it.
 #[derive(Debug)]
 pub(crate) struct Part {
@@ -276,10 +280,11 @@ impl<'a> Files<'a> {
                     survey.command((db, command.args), &meaning, self.selection)?;
                     touched.get_or_insert_default().add(command.args, &self.selection.mapping);
                 }
-                Err(Halt::Unfit(why)) => survey.unfit(why)?,
+                Err(Halt::Unfit(why)) => survey.unfit(format!(
+                    "{why}; to copy only the command's result, {WITHOUT_COMMANDS}"
+                ))?,
                 Err(Halt::Spoiled(why)) => {
-                    let advice = "import an RDB file instead, which you can create with BGSAVE";
-                    return Err(Halt::Failed(format!("{why}; {advice}")));
+                    return Err(Halt::Failed(format!("{why}; {WITHOUT_COMMANDS}")));
                 }
                 Err(halt) => return Err(halt),
             }

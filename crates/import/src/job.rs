@@ -17,7 +17,7 @@ use super::chains::{Chain, Chains};
 use super::clock::Clock;
 use super::compare::Comparison;
 use super::differences;
-use super::files::Files;
+use super::files::{self, Files};
 use super::lag;
 use super::obstacles::{self, NO_REPLAY, RESTART};
 use super::options::{Options, Place};
@@ -396,6 +396,12 @@ fn way_on(options: &Options, halt: &Halt) -> String {
         return format!("The import can't be resumed; {restart}.");
     }
     let command = if options.restarts { " without --restart" } else { "" };
+    if matches!(halt, Halt::Unfit(_)) {
+        return format!(
+            "The import is unfinished. Run the same command{command} to resume; the import will \
+             then fetch changed keys with DUMP instead of replaying commands."
+        );
+    }
     let skip = match sink::advises_skip(halt) {
         true => " If you change --skip, you must also pass --restart.",
         false => "",
@@ -404,6 +410,16 @@ fn way_on(options: &Options, halt: &Halt) -> String {
         "The import is unfinished. Fix the cause, and then run the same command{command} to \
          resume.{skip}"
     )
+}
+
+/// Moves `record` back before a command that the cluster has rejected, and ends the replay.
+/// All `shards` move back, because the replies to their later blocks were never read.
+fn rewind(record: &mut Record, shards: &[Arc<Shard>]) {
+    for shard in shards.iter().filter(|shard| shard.can_rewind.load(SeqCst)) {
+        if let Some((_, position)) = record.shards.get_mut(&shard.name) {
+            *position = locked(&shard.confirmed).without_replay();
+        }
+    }
 }
 
 /// Leaves source and cluster in order after `halt`; returns the message.
@@ -419,13 +435,22 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
     if target.as_mut().ok().zip(routes).is_some_and(|(it, routes)| it.has_other_routes(&routes)) {
         lines.insert(0, SPLIT_MEANWHILE.to_owned());
     }
-    if let Halt::Spoiled(why) = halt {
-        spool::remove(board);
-        let why: String = why.chars().take(REASON_CHARS_MAX).collect();
-        let spoil = |target: &mut Target| {
-            Chain::take_over(target, &Route::default(), run, |it| it.spoiled = Some(why.clone()))
+    let followed = locked(&board.followed).0.clone();
+    let halt = &match halt {
+        Halt::Unfit(why) if followed.is_empty() => Halt::Spoiled(why.clone()),
+        other => other.clone(),
+    };
+    if let Halt::Spoiled(why) | Halt::Unfit(why) = halt {
+        let is_spoiled = matches!(halt, Halt::Spoiled(_));
+        if is_spoiled {
+            spool::remove(board);
+        }
+        let change = |record: &mut Record| match is_spoiled {
+            true => record.spoiled = Some(why.chars().take(REASON_CHARS_MAX).collect()),
+            false => rewind(record, &followed),
         };
-        if let Err(error) = target.as_mut().map_err(|halt| halt.clone()).and_then(spoil) {
+        let store = |target: &mut Target| Chain::take_over(target, &Route::default(), run, change);
+        if let Err(error) = target.as_mut().map_err(|halt| halt.clone()).and_then(store) {
             lines.push(format!(
                 "The failure could not be recorded in the cluster ({error}). Do not resume this \
                  import."
@@ -437,6 +462,9 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
     let status = target
         .and_then(|mut target| super::target::status(target.connection()?, &Route::default()));
     if status.map_or(options.follows, |status| status.holds_expiry) {
+        if matches!((&options.source, halt), (Place::Files(_), Halt::Spoiled(_))) {
+            lines.push(format!("If the cluster rejected a command, {}.", files::WITHOUT_COMMANDS));
+        }
         lines.push(
             "No key expires in the cluster until you finish the import, or abandon it with the \
              Redis command IMPORT END."

@@ -17,6 +17,9 @@ pub(crate) enum Position {
     Snapshot { base: u64, items: u64 },
     /// The commands before `offset`; `db` is selected there.
     Commands { offset: u64, db: u64 },
+    /// As `Commands`, after the import has stopped replaying. Keys may be newer than `offset`, so
+    /// later commands must only name the keys to copy again.
+    Changes { offset: u64, db: u64 },
     /// The cut-over was copying keys again, of which one may be half written. Nothing goes on from
     /// here.
     Again,
@@ -30,19 +33,26 @@ impl Position {
     /// How far the shard's changes are applied, once its keys are copied.
     pub(crate) fn reached(self) -> Option<u64> {
         match self {
-            Self::Commands { offset: reached, .. } | Self::Events { count: reached } => {
-                Some(reached)
-            }
+            Self::Commands { offset, .. } | Self::Changes { offset, .. } => Some(offset),
+            Self::Events { count } => Some(count),
             Self::Start | Self::Snapshot { .. } | Self::Again | Self::Scan { .. } => None,
+        }
+    }
+
+    /// Returns the same position for an import that no longer replays commands.
+    pub(crate) fn without_replay(self) -> Self {
+        match self {
+            Self::Commands { offset, db } => Self::Changes { offset, db },
+            other => other,
         }
     }
 
     /// Where a copy goes on of which only some parts have come so far.
     pub(crate) fn beginning(self) -> Self {
         match self {
-            Self::Snapshot { base, .. } | Self::Commands { offset: base, .. } => {
-                Self::Snapshot { base, items: 0 }
-            }
+            Self::Snapshot { base, .. }
+            | Self::Commands { offset: base, .. }
+            | Self::Changes { offset: base, .. } => Self::Snapshot { base, items: 0 },
             Self::Again => Self::Again,
             Self::Start | Self::Scan { .. } | Self::Events { .. } => Self::Start,
         }
@@ -53,6 +63,7 @@ impl Position {
             Self::Start => ("start", 0, 0),
             Self::Snapshot { base, items } => ("snapshot", base, items),
             Self::Commands { offset, db } => ("commands", offset, db),
+            Self::Changes { offset, db } => ("changes", offset, db),
             Self::Again => ("again", 0, 0),
             Self::Scan { db, cursor } => ("scan", db, cursor),
             Self::Events { count } => ("events", count, 0),
@@ -64,6 +75,7 @@ impl Position {
             "start" => Self::Start,
             "snapshot" => Self::Snapshot { base: first, items: second },
             "commands" => Self::Commands { offset: first, db: second },
+            "changes" => Self::Changes { offset: first, db: second },
             "again" => Self::Again,
             "scan" => Self::Scan { db: first, cursor: second },
             "events" => Self::Events { count: first },
@@ -150,6 +162,7 @@ mod tests {
             Position::Start,
             Position::Snapshot { base: 1, items: 2 },
             Position::Commands { offset: 3, db: 4 },
+            Position::Changes { offset: 8, db: 9 },
             Position::Again,
             Position::Scan { db: 5, cursor: u64::MAX },
             Position::Events { count: 7 },

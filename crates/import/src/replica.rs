@@ -3,8 +3,8 @@
 
 use std::io::BufReader;
 use std::path::Path;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 use quorate_client::halt::{Halt, Outcome};
@@ -15,7 +15,7 @@ use super::again::{self, Inexact};
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
 use super::changed::Changed;
-use super::commands::{self, Commands, Origin};
+use super::commands::{self, Command, Commands, Origin};
 use super::compare::Comparison;
 use super::dumps::Dumps;
 use super::files::{Part, failed};
@@ -23,6 +23,7 @@ use super::link::Link;
 use super::options::Options;
 use super::pause::{self, Pause};
 use super::record::{Position, Record};
+use super::rewrite;
 use super::routes::Routes;
 use super::servers::{Servers, primary_of_any};
 use super::sink::{self, Sink};
@@ -41,6 +42,8 @@ pub(crate) struct Replica<'a> {
     addr: String,
     /// Commands are not replayed, and only name the keys that are copied again.
     copies_again: bool,
+    /// Some shard began by replaying commands, and has switched to copying keys again.
+    has_stopped_replay: AtomicBool,
     servers: Servers,
     shards: Vec<Arc<Shard>>,
     spools: Vec<Arc<Spool>>,
@@ -74,6 +77,7 @@ impl<'a> Replica<'a> {
             board,
             addr: server.addr.clone(),
             copies_again,
+            has_stopped_replay: AtomicBool::new(false),
             spools: (0..shards.len()).map(spool).collect::<Outcome<_>>()?,
             servers,
             shards,
@@ -103,7 +107,7 @@ impl<'a> Replica<'a> {
         id.clone_into(&mut locked(&link.shard.id));
         let mut connection: Option<Connection> = None;
         let (offset, has_snapshot) = match position {
-            Position::Commands { offset, .. } => (offset, false),
+            Position::Commands { offset, .. } | Position::Changes { offset, .. } => (offset, false),
             Position::Snapshot { base, .. } => (base, true),
             Position::Again => {
                 let why = "the cut-over was interrupted while keys were being recopied";
@@ -136,13 +140,13 @@ impl<'a> Replica<'a> {
         self.board.begin(what, Unit::Bytes, self.snapshots.iter().filter_map(bytes).sum());
     }
 
-    /// Gives `sink` the snapshot of a shard. Returns its offset, and the database selected there.
-    fn snapshot(&self, at: usize, done: u64, sink: &mut dyn Sink) -> Outcome<(u64, u64)> {
+    /// Gives `sink` the snapshot of a shard. Returns the position of the commands after it.
+    fn snapshot(&self, at: usize, done: u64, sink: &mut dyn Sink) -> Outcome<Position> {
         let snapshot = locked(self.snapshots.get(at).ok_or(Halt::Elsewhere)?);
-        let Some((base, part)) = &*snapshot else { return Ok((0, 0)) };
+        let Some((base, part)) = &*snapshot else { return Ok(Position::Start) };
         let db =
             sink::snapshot(part.read(0, self.board), [*base, done], &self.options.selection, sink);
-        Ok((*base, db.map_err(|halt| halt.within(self.name(at)))?))
+        Ok(Position::Commands { offset: *base, db: db.map_err(|halt| halt.within(self.name(at)))? })
     }
 
     fn name(&self, at: usize) -> &str {
@@ -178,15 +182,53 @@ impl<'a> Replica<'a> {
         Ok(())
     }
 
-    /// Follows the commands of a shard until its spool is closed.
-    fn replay(&self, at: usize, (offset, mut db): (u64, u64), blocks: &mut Blocks) -> Outcome<()> {
+    /// Prepares to copy the keys that the commands of a shard change after `position`.
+    fn changed(&self, at: usize, position: Position) -> Outcome<Changed<'_>> {
+        self.has_stopped_replay.fetch_or(matches!(position, Position::Changes { .. }), SeqCst);
+        let server = self.servers.firsts().nth(at).ok_or(Halt::Elsewhere)?;
+        let selection = &self.options.selection;
+        Ok(Changed::new(Dumps::open(server, selection)?, selection, position))
+    }
+
+    /// Replays `command`, or returns why its keys must be copied instead.
+    fn try_replay(
+        &self,
+        command: &Command<'_>,
+        (db, origin): (&mut u64, Origin),
+        blocks: &mut Blocks,
+    ) -> Outcome<Option<String>> {
+        let (args, selection) = (command.args, &self.options.selection);
+        if rewrite::omits_rounding(args) && !selection.leaves_out((*db, args.at(1))) {
+            return Ok(Some(format!(
+                "{}: Quorate does not support FPHA",
+                commands::describe(*db, args)
+            )));
+        }
+        match commands::replay(command, db, (origin, selection), blocks) {
+            // The command stays in the stream, and does not reveal which keys to copy.
+            Err(Halt::Unfit(why))
+                if command.hides_keys() || commands::written(*db, args).is_empty() =>
+            {
+                Err(Halt::Spoiled(format!("{why}; {}", sink::WAY_OUT)))
+            }
+            Err(Halt::Unfit(why)) => Ok(Some(why)),
+            outcome => outcome.map(|()| None),
+        }
+    }
+
+    /// Follows the commands of a shard from `from` on, until its spool is closed.
+    fn follow(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
+        let (Position::Commands { offset, mut db } | Position::Changes { offset, mut db }) = from
+        else {
+            return Err(Halt::Failed(format!("can't follow commands from the position {from:?}")));
+        };
         let Link { spool, shard, .. } = self.link(at)?;
         let is_first = at == 0;
         let origin =
             if self.servers.is_cluster { Origin::Shard { is_first } } else { Origin::Whole };
         let input = BufReader::with_capacity(BUFFER_BYTES, spool.reader(offset));
         let mut commands = Commands::new(input, offset);
-        blocks.reach(Position::Commands { offset, db });
+        blocks.reach(from);
         blocks.flush()?;
         // Another process may need the snapshot until the cluster has all of it.
         pause::until(|| shard.has_reached(offset));
@@ -194,9 +236,9 @@ impl<'a> Replica<'a> {
             std::fs::remove_file(&part.path).map_err(|error| failed(&part.path, error))?;
         }
         let (mut inexact, selection) = (Inexact::default(), &self.options.selection);
-        let server = self.servers.firsts().nth(at).filter(|_| self.copies_again);
-        let dumps = server.map(|server| Dumps::open(server, selection)).transpose()?;
-        let mut changed = dumps.map(|dumps| Changed::new(dumps, selection));
+        let replays = !self.copies_again && matches!(from, Position::Commands { .. });
+        let mut changed = (!replays).then(|| self.changed(at, from)).transpose()?;
+        shard.can_rewind.store(replays, SeqCst);
         loop {
             let (input, offset) = (&commands.input, commands.offset);
             if let Some(changed) = &mut changed {
@@ -209,9 +251,10 @@ impl<'a> Replica<'a> {
             }
             match commands.next() {
                 _ if spool.is_closed() => {
-                    changed.map_or(Ok(()), |changed| changed.finish(blocks))?;
+                    shard.can_rewind.store(false, SeqCst);
+                    let end = changed.map(|changed| changed.finish(blocks)).transpose()?;
                     self.copy_again(at, inexact, blocks)?;
-                    blocks.reach(Position::Commands { offset, db });
+                    blocks.reach(end.unwrap_or(Position::Commands { offset, db }));
                     return Ok(());
                 }
                 Ok(Some(command)) => {
@@ -219,8 +262,14 @@ impl<'a> Replica<'a> {
                     self.unverified.note(&command, db, selection);
                     if let Some(changed) = &mut changed {
                         changed.note(&command, (&mut db, origin), blocks)?;
+                    } else if let Some(why) =
+                        self.try_replay(&command, (&mut db, origin), blocks)?
+                    {
+                        let position = Position::Changes { offset, db };
+                        stop_replay(&why, position, blocks)?;
+                        let changed = changed.insert(self.changed(at, position)?);
+                        changed.note(&command, (&mut db, origin), blocks)?;
                     } else {
-                        commands::replay(&command, &mut db, (origin, selection), blocks)?;
                         inexact.note(db, command.args);
                     }
                 }
@@ -233,6 +282,18 @@ impl<'a> Replica<'a> {
             }
         }
     }
+}
+
+/// Sends the commands that were replayed, so that every later block stores a position from which
+/// a resumed import does not replay.
+fn stop_replay(why: &str, position: Position, blocks: &mut Blocks) -> Outcome<()> {
+    say(&format!(
+        "can't replay {why}. From now on, the import fetches changed keys with DUMP instead"
+    ));
+    blocks.is_in_transaction = false;
+    blocks.flush()?;
+    blocks.reach(position);
+    Ok(())
 }
 
 impl Source for Replica<'_> {
@@ -271,16 +332,21 @@ impl Source for Replica<'_> {
         self.options.follows && !self.copies_again
     }
 
+    /// DUMP does not return an expired key, even if the source still counts it.
+    fn has_exact_counts(&self) -> bool {
+        self.holds_expiry() && !self.has_stopped_replay.load(SeqCst)
+    }
+
     fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
         let reached = match from {
-            Position::Commands { offset, db } => (offset, db),
+            Position::Commands { .. } | Position::Changes { .. } => from,
             Position::Snapshot { items, .. } => self.snapshot(at, items, blocks)?,
             _ => self.snapshot(at, 0, blocks)?,
         };
         if !self.follows() {
             return Ok(());
         }
-        self.replay(at, reached, blocks).map_err(|halt| halt.within(self.name(at)))
+        self.follow(at, reached, blocks).map_err(|halt| halt.within(self.name(at)))
     }
 
     fn cut_over(&self, target: &Target) -> Outcome<Vec<String>> {

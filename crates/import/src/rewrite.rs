@@ -41,9 +41,14 @@ fn instead(words: impl IntoIterator<Item: AsRef<[u8]>>) -> Meaning {
     Meaning::Instead(OwnedArgs::new(words))
 }
 
+/// Returns true if the rewritten command stores other numbers than the source has stored.
+pub(crate) fn omits_rounding(args: Args<'_>) -> bool {
+    is(args.at(0), "JSON.SET") && float_type_at(args).is_some()
+}
+
 /// Returns the position of the option FPHA in a JSON.SET. With that option, Redis 8.8 rounds arrays
 /// of numbers to a smaller type of float, whereas Quorate stores only doubles.
-pub(crate) fn float_type_at(args: Args<'_>) -> Option<usize> {
+fn float_type_at(args: Args<'_>) -> Option<usize> {
     (4..args.len().saturating_sub(1)).find(|at| is(args.at(*at), "FPHA"))
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
 use quorate_api::OwnedArgs;
-use quorate_api::limits::DATABASES;
+use quorate_api::limits::{DATABASES, KEY_BYTES_MAX};
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::Unit;
 use quorate_client::redis::connection::Endpoint;
@@ -58,7 +58,7 @@ impl<'a> Scan<'a> {
 
 /// Removes a key that the source no longer has.
 pub(crate) fn delete(blocks: &mut Blocks, db: u64, key: &[u8]) -> Outcome<()> {
-    match db < DATABASES.into() {
+    match db < DATABASES.into() && key.len() <= KEY_BYTES_MAX {
         true => blocks.command(db, OwnedArgs::new([b"DEL", key]).as_args()),
         false => Ok(()),
     }

@@ -31,6 +31,11 @@ pub(crate) trait Source: Sync {
     /// arrive.
     fn holds_expiry(&self) -> bool;
 
+    /// True if the cluster has even the expired keys that the source still counts.
+    fn has_exact_counts(&self) -> bool {
+        self.holds_expiry()
+    }
+
     /// Copies the shard at `at`. If it is followed, this returns only after [`Source::cut_over`].
     fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()>;
 

@@ -6,7 +6,6 @@
 
 use std::sync::Mutex;
 
-use quorate_api::command;
 use quorate_api::limits::KEY_BYTES_MAX;
 
 use super::board::locked;
@@ -60,12 +59,7 @@ impl Unverified {
         if command.hides_keys() || UNTRACKABLE.iter().any(|name| is(args.at(0), name)) {
             return self.add_all();
         }
-        let written = match command::lookup(args.at(0)) {
-            Some(_) => commands::written(db, args),
-            // Any argument of an unknown command may be a key.
-            None => args.iter_from(1).map(|word| (db, word)).collect(),
-        };
-        for (db, key) in written {
+        for (db, key) in commands::possibly_written(db, args) {
             let is_storable = key.len() <= KEY_BYTES_MAX
                 && selection.mapping.database(db).is_some_and(|db| !commands::is_beyond(db));
             if is_storable && !selection.leaves_out((db, key)) {

@@ -203,8 +203,7 @@ impl<'a> Verifier<'a> {
         for db in found.keys().filter_map(|db| mapping.source_database(*db)) {
             sizes.entry(db).or_default();
         }
-        // While expiry is held back, the cluster has even the expired keys that the source counts.
-        let is_exact = self.source.holds_expiry() && !selection.has_patterns();
+        let is_exact = self.source.has_exact_counts() && !selection.has_patterns();
         let lasting = match is_exact || selection.has_patterns() {
             true => None,
             false => self.lasting_keys()?,

@@ -7,6 +7,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::mpsc::Receiver;
 
 use quorate_client::halt::{Halt, Outcome};
@@ -16,7 +17,7 @@ use quorate_resp::Value;
 use super::blocks::Block;
 use super::board::{Retries, Shard, locked};
 use super::chains::Chain;
-use super::record::Record;
+use super::record::{Position, Record};
 use super::routes::{Route, Routes};
 use super::target::{self, Target};
 
@@ -106,7 +107,9 @@ impl<'a> Writer<'a> {
         }
         self.sent = self.flying.len().saturating_sub(1);
         if let Some((_, oldest)) = self.flying.front() {
-            await_block(connection, oldest)?;
+            let can_rewind = matches!(oldest.position, Position::Commands { .. })
+                && self.shards.get(oldest.shard).is_some_and(|it| it.can_rewind.load(SeqCst));
+            await_block(connection, oldest, can_rewind)?;
             self.applied();
         }
         Ok(())
@@ -122,6 +125,7 @@ impl<'a> Writer<'a> {
         } else if let Some((shard, reached)) =
             self.shards.get(block.shard).zip(block.position.reached())
         {
+            *locked(&shard.confirmed) = block.position;
             shard.apply(reached);
         }
     }
@@ -135,21 +139,34 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Reads the replies to MULTI, the step, the block's commands and EXEC.
-fn await_block(connection: &mut Connection, block: &Block) -> Outcome<()> {
+/// Reads the replies to MULTI, the step, the block's commands and EXEC. Fails with
+/// [`Halt::Unfit`] if copying keys again can replace a command that the cluster has rejected.
+fn await_block(connection: &mut Connection, block: &Block, can_rewind: bool) -> Outcome<()> {
     let refused = |at: usize, why: &str| match at.checked_sub(1) {
         Some(at) => format!("the cluster refuses {}: {why}", block.describe(at)),
         None => format!("the cluster refuses a transaction: {why}"),
     };
+    // WRONGTYPE means that another client has written the key, and a copy would overwrite it.
+    let is_replaceable = |at: usize, why: &str| {
+        can_rewind
+            && !why.starts_with("WRONGTYPE")
+            && at.checked_sub(1).is_some_and(|at| block.writes_keys(at))
+    };
     for at in 0..block.commands + 2 {
         if let Value::Error(why) = connection.answer()? {
-            return Err(Halt::Failed(refused(at.saturating_sub(1), &why)));
+            let at = at.saturating_sub(1);
+            // Other errors, such as OOM and NOPERM, are not caused by the command's form.
+            return Err(match why.starts_with("ERR") && is_replaceable(at, &why) {
+                true => Halt::Unfit(refused(at, &why)),
+                false => Halt::Failed(refused(at, &why)),
+            });
         }
     }
     match connection.answer()? {
         // The block's other commands have taken effect, and the position is beyond it.
         Value::Array(replies) => {
             replies.iter().enumerate().try_for_each(|(at, reply)| match reply {
+                Value::Error(why) if is_replaceable(at, why) => Err(Halt::Unfit(refused(at, why))),
                 Value::Error(why) => Err(Halt::Spoiled(refused(at, why))),
                 _ => Ok(()),
             })
