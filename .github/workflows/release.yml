@@ -11,7 +11,7 @@ on:
   # These build everything and publish nothing.
   workflow_dispatch:
   pull_request:
-    paths: [.github/workflows/release.yml, 'packaging/release/**', 'packaging/container/**', 'packaging/pgo/**']
+    paths: [.github/workflows/release.yml, 'packaging/release/**', 'packaging/container/**', 'packaging/pgo/**', 'bench/counts/**']
 
 permissions:
   contents: read
@@ -49,16 +49,19 @@ jobs:
         # The compiler runs in a container, so the runner's glibc does not affect the binary.
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
-      - run: sudo apt-get update && sudo apt-get install -y dpkg-dev podman
+      - run: sudo apt-get update && sudo apt-get install -y dpkg-dev podman valgrind
       - run: cargo install mdbook --locked --version 0.5.2
       - run: packaging/release/build
         env:
           # GitHub uses this label to link the image to the repository.
           BUILD_FLAGS: --label org.opencontainers.image.source=${{ env.REPOSITORY }}
+      # The downloads are uploaded only if no family of commands needs more instructions than without the profile.
+      - run: packaging/release/compile --baseline
+      - run: packaging/pgo/compare target/builder/pgo/quorate target/builder/dist/quorate
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}

@@ -15,6 +15,14 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
   return result;
 }
 
+/* Valgrind executes a command of vgdb only while a thread runs. Waiting in slices lets that happen without a tick, whose instructions would be counted. */
+enum { SLICE_MS = 50 };
+
 int epoll_wait(int poll, void *events, int count, int ms) {
-  return syscall(SYS_epoll_pwait, poll, events, count, ms > 0 ? (ms < 1000 ? ms : 1000) * FACTOR : ms, 0, 8);
+  int left = ms > 0 ? (ms < 1000 ? ms : 1000) * FACTOR : ms;
+  for (; left > SLICE_MS; left -= SLICE_MS) {
+    int ready = syscall(SYS_epoll_pwait, poll, events, count, SLICE_MS, 0, 8);
+    if (ready != 0) return ready;
+  }
+  return syscall(SYS_epoll_pwait, poll, events, count, left, 0, 8);
 }

@@ -32,6 +32,10 @@ def string(field: int, value: bytes) -> bytes:
     return varint(field << 3 | 2) + varint(len(value)) + value
 
 
+def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    return len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, stream) + payload
+
+
 class Connection:
     """A minimal HTTP/2 client. It decodes no headers, because a failed call is recognizable by its missing response message."""
 
@@ -48,7 +52,7 @@ class Connection:
         self.send(WINDOW_UPDATE, 0, 0, struct.pack(">I", WINDOW_BYTES_MAX - WINDOW_BYTES_DEFAULT))
 
     def send(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
-        self.socket.sendall(len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, stream) + payload)
+        self.socket.sendall(frame(kind, flags, stream, payload))
 
     def receive(self) -> None:
         header = self.input.read(9)
@@ -94,6 +98,13 @@ class Connection:
             if not response or expected not in response:
                 raise RuntimeError(f"{method} has failed, with the response {bytes(response[:200])!r}")
 
+    def watch(self, key_range: bytes) -> int:
+        """Creates a watch, and returns its stream."""
+        stream = self.start("Watch/Watch", string(1, key_range), flags=0)
+        while not self.responses[stream] and stream not in self.ended:
+            self.receive()
+        return stream
+
     def await_text(self, stream: int, text: bytes) -> None:
         while text not in self.responses[stream][-1024:]:
             if stream in self.ended:
@@ -110,9 +121,7 @@ def update(key: bytes, value: bytes) -> bytes:
 def train(port: int, rounds: int) -> None:
     connection = Connection(port)
     prefix = string(1, b"/registry/") + string(2, b"/registry0")
-    watch = connection.start("Watch/Watch", string(1, prefix), flags=0)
-    while not connection.responses[watch] and watch not in connection.ended:
-        connection.receive()
+    watch = connection.watch(prefix)
     for number in range(rounds):
         keys = [b"/registry/pods/%d" % ((number * 8 + offset) % PODS) for offset in range(8)]
         value = b"pod " * (10, 100, 1000)[number % 3]
