@@ -88,11 +88,16 @@ impl Part {
         if bytes > CUT_BYTES_MAX || has_commands {
             return Err(Halt::Failed(format!(
                 "the command or transaction at byte {at} does not end within the remaining \
-                 {bytes} bytes, so the file may be damaged. If a crash truncated the file, remove \
-                 the incomplete write with redis-check-aof --fix"
+                 {bytes} bytes, so the file may be damaged. If a crash truncated the file, keep \
+                 a copy, and remove the incomplete write with: truncate -s {at} FILE"
             )));
         }
         Ok(())
+    }
+
+    /// Returns true if the last byte is zero. A complete command ends with a newline.
+    fn ends_with_zero(&self) -> Outcome<bool> {
+        Ok(self.bytes(self.end.saturating_sub(1), 1)? == [0])
     }
 
     /// True if it begins with a snapshot, and false if with a command.
@@ -260,6 +265,16 @@ impl<'a> Files<'a> {
                 Ok(None) | Err(Unreadable::Cut) => {
                     let end = multi_at.unwrap_or(commands.offset);
                     return part.check_cut(end, commands.offset).map(|()| end);
+                }
+                Err(error @ Unreadable::Damaged(_)) if part.ends_with_zero()? => {
+                    let end = multi_at.unwrap_or(offset);
+                    return Err(Halt::Failed(format!(
+                        "{}. The file ends with zero bytes, which a power failure can leave. To \
+                         discard the last {} bytes and any writes in them, keep a copy, and run: \
+                         truncate -s {end} FILE",
+                        error.at(offset),
+                        part.end - end
+                    )));
                 }
                 Err(error) => return Err(error.at(offset)),
             };

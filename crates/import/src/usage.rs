@@ -14,6 +14,8 @@ use quorate_resp::Value;
 const NOT_SUPPORTED: &str = "Not supported: ";
 /// The commands with which Redis Cluster moves keys. They write, but not for an application.
 const RESHARDING: [&str; 2] = ["migrate", "restore-asking"];
+/// The commands that only a node that runs as `redis-server` supports.
+const REDIS_SERVER_ONLY: [&str; 4] = ["bgsave", "lastsave", "save", "shutdown"];
 /// The last version whose commands both Redis and Valkey have.
 const COMMON_VERSION: [u64; 2] = [7, 2];
 
@@ -103,7 +105,11 @@ impl fmt::Display for Unsupported {
         let name = Vec::from_iter(words).join(" ");
         let unit = if self.calls == 1 { "call" } else { "calls" };
         write!(f, "{name} ({} {unit})", self.calls)?;
-        self.advice.map_or(Ok(()), |advice| write!(f, ": {advice}"))
+        self.advice.map_or(Ok(()), |advice| write!(f, ": {advice}"))?;
+        if REDIS_SERVER_ONLY.contains(&self.name.as_str()) {
+            f.write_str("; a node that runs as `redis-server` supports this command")?;
+        }
+        Ok(())
     }
 }
 
@@ -171,6 +177,7 @@ mod tests {
         assert_eq!(lines.len(), starts.len(), "{lines:?}");
         for (line, start) in lines.iter().zip(starts) {
             assert!(line.starts_with(start), "{line}");
+            assert_eq!(line.contains("`redis-server`"), start.starts_with("BGSAVE"), "{line}");
         }
     }
 
