@@ -286,6 +286,7 @@ fn save_status(facts: &InfoData<'_>) -> SaveStatus {
     }
     let backup = status.backup.as_ref().and_then(|backup| backup.history.last.as_ref());
     SaveStatus {
+        has_refused_rewrite: false,
         is_running: false,
         has_failed: status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::BackupFailed),
         // Without a backup, report the node's start time, as Redis does before its first save.
@@ -308,7 +309,7 @@ fn persistence(facts: &InfoData<'_>, lines: &mut InfoLines) {
     lines.put("aof_enabled", 1);
     lines.put("aof_rewrite_in_progress", 0);
     lines.put("aof_rewrite_scheduled", 0);
-    lines.put("aof_last_bgrewrite_status", "ok");
+    lines.put("aof_last_bgrewrite_status", if saves.has_refused_rewrite { "err" } else { "ok" });
     let mut groups = status.shard_members().chain([status]);
     let writable = groups.all(|it| it.read_only.is_none() && it.stopped.is_none());
     lines.put("aof_last_write_status", if writable { "ok" } else { "err" });

@@ -1,5 +1,6 @@
 //! Implements SAVE, BGSAVE and LASTSAVE for a node that has replaced a Redis server, whose backup
-//! scripts still copy an RDB file. Also registers SHUTDOWN, which `shutdown` implements.
+//! scripts still copy an RDB file. Also refuses BGREWRITEAOF, and registers SHUTDOWN, which
+//! `shutdown` implements.
 //!
 //! Other nodes have no such file, so these commands are not in the command table. They use the ID
 //! of SYNC, which produces the same file. SYNC's ACL rules and statistics therefore cover them.
@@ -27,10 +28,16 @@ use crate::words::is;
 /// only once the complete file is durable. An error says why the file was not stored.
 pub type StoreDump = Box<dyn Fn(Backup) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
 
-static COMMANDS: [Spec; 4] = [
+/// The error for BGREWRITEAOF. After a success, a backup script would copy outdated files.
+const NO_REWRITE: &str = "BGREWRITEAOF is not supported: Quorate stores writes in its own log and \
+                          compacts that log automatically. It never updates the append-only \
+                          files, so do not back them up; send BGSAVE and copy the RDB file";
+
+static COMMANDS: [Spec; 5] = [
     row("SAVE", 1),
     row("BGSAVE", -1),
     row("LASTSAVE", 1),
+    row("BGREWRITEAOF", 1),
     row("SHUTDOWN", -1).flags(Flags::ANYTIME),
 ];
 
@@ -46,6 +53,8 @@ pub(crate) struct SaveStatus {
     pub(crate) is_running: bool,
     /// The most recent save has failed.
     pub(crate) has_failed: bool,
+    /// A client has sent BGREWRITEAOF, and no save has succeeded since then.
+    pub(crate) has_refused_rewrite: bool,
     /// The Unix time of the most recent successful save.
     pub(crate) saved_ms: u64,
     /// The log index of the state in the file, or 0 before the first save of this process.
@@ -79,6 +88,7 @@ impl Saver {
                 status.saved_ms = now_ms;
                 status.saved_index = *index;
                 status.count += 1;
+                status.has_refused_rewrite = false;
             }
             Err(why) => tracing::error!("the RDB file was not saved: {why}"),
         }
@@ -143,6 +153,13 @@ impl Session {
             self.reply(number(status.saved_ms / 1000));
         } else if spec.name == "SHUTDOWN" {
             self.shutdown(args, saver);
+        } else if spec.name == "BGREWRITEAOF" {
+            // Many scripts discard the reply, so INFO and the log report the failure too.
+            if !status.has_refused_rewrite {
+                tracing::error!(addr = %self.profile.addr, "{NO_REWRITE}");
+            }
+            saver.status.set(SaveStatus { has_refused_rewrite: true, ..status });
+            self.reply(Reply::err(NO_REWRITE));
         } else if args.len() > 2 || args.get(1).is_some_and(|option| !is(option, "SCHEDULE")) {
             self.reply(Reply::syntax());
         } else if status.is_running {
