@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -225,7 +226,7 @@ fn saves_replace_the_rdb_file_and_keep_the_original() {
     assert_eq!(fs::read(second.path("dump.rdb")).unwrap(), saved);
 
     assert_eq!(node.ask("SET k unsaved"), "+OK");
-    assert_eq!(node.process.terminate(), Some(0));
+    assert_eq!(node.process.terminate(), Some(1), "the last save has failed");
     assert_eq!(second.start("").ask("GET k"), "unsaved");
 
     // A restored backup must not be ignored.
@@ -338,6 +339,54 @@ fn a_server_never_serves_the_data_of_another_server_with_the_same_dir() {
 }
 
 #[test]
+fn the_advice_for_a_shared_dir_lets_both_servers_start_with_their_own_data() {
+    let (first, second) = (Service::new(), Service::new());
+    first.write_increments(3);
+    let files = [
+        ("appendonlydir/b.aof.manifest", "file b.aof.1.incr.aof seq 1 type i\n"),
+        ("appendonlydir/b.aof.1.incr.aof", "*2\r\n$4\r\nINCR\r\n$7\r\ncounter\r\n"),
+    ];
+    for (name, contents) in files {
+        fs::write(first.path(name), contents).unwrap();
+    }
+    let mut node = first.start("--appendonly yes");
+    let args = "--appendonly yes --appendfilename b.aof";
+    let ended = run_command(second.command(args).current_dir(first.path("")));
+    assert!(ended.code == Some(1) && ended.err.contains("another server is running"), "{ended:?}");
+    assert!(ended.err.contains("appendonlydir/b.aof*"), "{ended:?}");
+
+    fs::create_dir(second.path("appendonlydir")).unwrap();
+    for (name, _) in files {
+        fs::rename(first.path(name), second.path(name)).unwrap();
+    }
+    assert_eq!(second.start(args).ask("GET counter"), "1");
+    assert_eq!(node.process.terminate(), Some(0));
+    assert_eq!(first.start("--appendonly yes").ask("GET counter"), "3");
+}
+
+#[test]
+fn a_rewrite_of_the_append_only_file_fails_in_the_reply_and_in_info_until_the_next_save() {
+    let service = Service::new();
+    let node = service.start("--appendonly yes");
+    let reply = node.ask("BGREWRITEAOF");
+    assert!(reply.starts_with("-ERR") && reply.contains("send BGSAVE"), "{reply}");
+    assert!(node.ask("INFO persistence").contains("aof_last_bgrewrite_status:err"));
+    assert_eq!(node.ask("SAVE"), "+OK");
+    assert!(node.ask("INFO persistence").contains("aof_last_bgrewrite_status:ok"));
+}
+
+#[test]
+fn a_new_rdb_file_follows_the_umask_even_after_an_import_and_the_data_stays_private() {
+    let service = Service::new();
+    service.write_increments(3);
+    let mode = |name| fs::metadata(service.path(name)).unwrap().permissions().mode();
+    assert_eq!(service.start("--appendonly yes").ask("SAVE"), "+OK");
+    // The server has inherited the umask with which this test wrote the append-only file.
+    assert_eq!(mode("dump.rdb"), mode(INCREMENTS));
+    assert_eq!(mode("quorate/redis-files.json") & 0o077, 0);
+}
+
+#[test]
 fn the_default_bind_serves_ipv6_clients_and_shows_ipv4_clients_as_redis_does() {
     let service = Service::new();
     let mut command = service.command("--requirepass hunter2");
@@ -359,6 +408,21 @@ fn the_version_option_reports_the_redis_version_of_info_in_the_format_of_redis()
     let ended = run_command(&mut service.command("--version"));
     let expected = format!("Redis server v={version} quorate_version=");
     assert!(ended.out.starts_with(&expected), "{ended:?}");
+}
+
+#[test]
+fn the_error_for_a_large_incomplete_write_or_zero_padding_names_the_length_that_repairs_the_file() {
+    let service = Service::new();
+    let complete = service.write_increments(3);
+    let cut = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$200000\r\n{}", "x".repeat(100_000));
+    for tail in [cut.as_str(), "\0\0\0", "*1\r\n$5\r\nMULTI\r\n\0\0\0"] {
+        fs::write(service.path(INCREMENTS), [&complete, tail.as_bytes()].concat()).unwrap();
+        let ended = run_command(&mut service.command("--appendonly yes"));
+        let advice = format!("truncate -s {} FILE", complete.len());
+        assert!(ended.code == Some(1) && ended.err.contains(&advice), "{ended:?}");
+    }
+    fs::write(service.path(INCREMENTS), complete).unwrap();
+    assert_eq!(service.start("--appendonly yes").ask("GET counter"), "3");
 }
 
 #[test]

@@ -20,9 +20,9 @@ const SECRETS: [&str; 4] =
 const KEYS: [&str; 2] = ["tls-key", "peer-key"];
 
 /// From now on, only this user can read the files that this process makes. That includes those of
-/// the disk engine's library, which takes no mode.
-pub(crate) fn make_new_files_private() {
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+/// the disk engine's library, which takes no mode. Returns the previous umask.
+pub(crate) fn make_new_files_private() -> Mode {
+    rustix::process::umask(Mode::RWXG | Mode::RWXO)
 }
 
 fn has(path: &Path, bits: u32) -> bool {

@@ -52,7 +52,7 @@ pub(crate) fn is_invoked(args: &[OsString]) -> bool {
 /// Runs the server. `args` begins with the program's name.
 ///
 /// # Errors
-/// A directive is unsupported, Redis' data cannot be imported, or the node fails.
+/// A directive is unsupported, Redis' data cannot be imported, or the node or its last save fails.
 pub(crate) fn run(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     let args = args.get(1..).unwrap_or_default();
     let outcome = match args.first().and_then(|first| first.to_str()) {
@@ -72,7 +72,6 @@ pub(crate) fn run(args: &[OsString], version: &'static str) -> Result<(), Failur
 }
 
 fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
-    private::make_new_files_private();
     let mut directives = Vec::from_iter(directives::of_variable(
         "protected-mode",
         PROTECTED_MODE_VARIABLE,
@@ -85,8 +84,11 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     let mut settings = Settings::check(&layers(config.flags.clone())?)?;
     // Order matters: this may execute the binary again, which must not interrupt an import.
     allocator::tune();
+    // Order matters: a process that `tune` executes must inherit the operator's umask.
+    config.files.umask = private::make_new_files_private();
     // Order matters: if Redis still has the port, it may also still write to its files.
     check_ports(&settings)?;
+    let _lock = config.files.lock().map_err(Failure::Other)?;
     config.files.check_owner().map_err(Failure::Other)?;
     let source = config.files.source().map_err(Failure::Other)?;
     if let Some(source) = source {
@@ -98,7 +100,16 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
         }
         config.files.check_imported(&source).map_err(Failure::Other)?;
     }
-    serve::run_in(Some(&config), config.flags.clone(), version, &mut std::io::stdout())
+    serve::run_in(Some(&config), config.flags.clone(), version, &mut std::io::stdout())?;
+    if config.has_last_save_failed.get() {
+        return Err(Failure::other(format!(
+            "the save at the shutdown failed, so {} is not current; the log shows the cause. \
+             Every write is still stored in {}",
+            config.files.dump_name,
+            config.files.data_dir().display()
+        )));
+    }
+    Ok(())
 }
 
 /// Checks that the listen addresses are free, so that the error can name the right setting.
@@ -117,7 +128,7 @@ fn check_ports(settings: &Settings) -> Result<(), Failure> {
 
 impl Harness for RedisConfig {
     fn configure(&self, env: &Env, server: &Server) -> Result<(), String> {
-        self.files.claim()?;
+        self.files.claim(&self.files.data_dir())?;
         self.shared.apply(env, server);
         let (resp, _) = server.front_ends();
         for (name, value) in &self.node_settings {
@@ -156,6 +167,7 @@ impl Harness for RedisConfig {
                 // Order matters: the file must contain every acknowledged write.
                 server.finish_requests().await;
                 is_saved = resp.save_at_exit().await;
+                self.has_last_save_failed.set(!is_saved);
             }
             if let Some(warning) = self.files.stale_warning(is_saved) {
                 tracing::warn!("{warning}");

@@ -44,7 +44,7 @@ const NAMES: &[(&[&str], &str, &str)] = &[
 pub(crate) const PROTECTED_MODE_VARIABLE: &str = "QUORATE_REDIS_PROTECTED_MODE";
 
 /// Patterns for the directives that change neither replies nor access in Quorate: persistence,
-/// tuning, logging, and options of features whose main directive is rejected.
+/// tuning, logging, and options of features that are absent or whose main directive is rejected.
 const IGNORED: &str = "\
     save appendfsync aof[-_]* auto-aof-* no-appendfsync-on-rewrite rdb* sanitize-dump-payload \
     stop-writes-on-bgsave-error \
@@ -55,7 +55,10 @@ const IGNORED: &str = "\
     maxmemory-clients maxmemory-eviction-tenacity maxmemory-samples lfu-* shutdown-* \
     logfile log-* syslog-* crash-* pidfile supervised always-show-logo set-proc-title \
     proc-title-template locale-collate ignore-warnings hide-user-data-from-log latency-tracking* \
-    commandlog-* enable-* \
+    commandlog-* slowlog-entry-* key-memory-histograms watchdog-period debug-context enable-* \
+    availability-zone extended-redis-compatibility hash-seed mptcp rdma-* vset-* stream-idmp-* \
+    events-per-io-thread min-*-avoid-copy-reply* loading-process-events-interval-bytes \
+    dual-channel-replication-enabled propagation-error-behavior slot-migration-* \
     repl-* replica-* slave-* masterauth masteruser primaryauth primaryuser min-*-max-lag cluster-*";
 
 /// Patterns for unsupported directives, each with the value that disables the feature, if there is
@@ -103,6 +106,41 @@ const REJECTED: &[(&str, Option<&str>, &str)] = &[
         "set QUORATE_TLS_CERT and QUORATE_TLS_KEY instead, which enable TLS on the regular port",
     ),
     ("include", None, "copy the included directives into the main file"),
+    (
+        "unixsocketgroup",
+        Some(""),
+        "the socket gets the primary group of the process. Remove the directive, and start the \
+         server with that group, for example with Group= in its systemd unit",
+    ),
+    (
+        "bind-source-addr",
+        Some(""),
+        "the routing table selects the source address of outgoing connections. Remove the \
+         directive, and add a route if the other nodes require a certain address",
+    ),
+    (
+        "socket-mark-id",
+        Some("0"),
+        "Quorate does not mark its sockets. Remove the directive, and match the port or the user \
+         in your firewall rules",
+    ),
+    ("rdma-port", Some("0"), "clients must use TCP or a Unix socket. Remove the directive"),
+    (
+        "import-mode",
+        Some("no"),
+        "expiration cannot be suspended with a directive. Remove the directive, and copy the data \
+         with `quorate import`",
+    ),
+    (
+        "lua-enable-insecure-api lua-enable-deprecated-api",
+        Some("no"),
+        "the functions that scripts can call are fixed. Remove the directive",
+    ),
+    (
+        "search-* ts-* bf-* cf-*",
+        None,
+        "Quorate loads no modules, and its built-in search has no directives. Remove the directive",
+    ),
 ];
 
 /// Returns true if `name` matches one of the space-separated `patterns`.

@@ -5,13 +5,14 @@
 //! any other file. Otherwise, it would silently ignore a restored backup, or the writes that Redis
 //! accepted during a temporary return to Redis.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use quorate_api::backup::Backup;
+use rustix::fs::Mode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -26,8 +27,10 @@ const OWNER: &str = "redis-names.json";
 const TAIL_BYTES: u64 = 64 * 1024;
 /// The maximum number of RDB files of Redis that are kept under another name.
 const ORIGINALS_MAX: usize = 1_000;
+/// The mode of a new RDB file, before the umask applies.
+const NEW_FILE_MODE: u32 = 0o666;
 
-/// The names of Redis' data files.
+/// The names and permissions of Redis' data files.
 #[derive(Clone, Debug)]
 pub(super) struct DataFiles {
     pub(super) dir: PathBuf,
@@ -35,6 +38,8 @@ pub(super) struct DataFiles {
     pub(super) is_append_only: bool,
     pub(super) append_dir_name: String,
     pub(super) append_file_name: String,
+    /// The umask with which the process was started. As in Redis, it applies to a new RDB file.
+    pub(super) umask: Mode,
 }
 
 impl Default for DataFiles {
@@ -45,6 +50,7 @@ impl Default for DataFiles {
             is_append_only: false,
             append_dir_name: "appendonlydir".to_owned(),
             append_file_name: "appendonly.aof".to_owned(),
+            umask: Mode::RWXG | Mode::RWXO,
         }
     }
 }
@@ -84,6 +90,14 @@ pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> String {
     move |error| format!("{}: {error}", path.display())
 }
 
+/// Returns the bits of `mode`, whose width depends on the platform.
+fn mode_bits(mode: Mode) -> u32 {
+    fn widen(bits: impl Into<u32>) -> u32 {
+        bits.into()
+    }
+    widen(mode.bits())
+}
+
 /// Makes the changes to the entries of `dir` durable.
 pub(super) fn sync_dir(dir: &Path) -> Result<(), String> {
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(at(dir))
@@ -98,35 +112,6 @@ fn entries(dir: &Path) -> Result<Vec<PathBuf>, String> {
     let mut entries = entries.collect::<io::Result<Vec<_>>>().map_err(at(dir))?;
     entries.sort_unstable();
     Ok(entries)
-}
-
-/// Identifies the contents of a file, or of the files in a directory. Returns `None` if there is no
-/// data. The result does not depend on timestamps, which change when a volume is copied.
-fn fingerprint(path: &Path) -> Result<Option<String>, String> {
-    if !fs::exists(path).map_err(at(path))? {
-        return Ok(None);
-    }
-    let mut files = vec![path.to_owned()];
-    if path.is_dir() {
-        files = entries(path)?;
-        files.retain(|file| file.extension().is_some_and(|it| it == "aof" || it == "rdb"));
-        if files.is_empty() {
-            // The directory is damaged rather than empty. The import reports what is missing.
-            return Ok(Some("no files".to_owned()));
-        }
-    }
-    let mut parts = Vec::new();
-    for path in &files {
-        let file = File::open(path).map_err(at(path))?;
-        let length = file.metadata().map_err(at(path))?.len();
-        let start = length.saturating_sub(TAIL_BYTES);
-        let mut tail = vec![0; usize::try_from(length - start).unwrap_or_default()];
-        file.read_exact_at(&mut tail, start).map_err(at(path))?;
-        if length > 0 {
-            parts.push(format!("{length}:{:016x}", xxh3_64(&tail)));
-        }
-    }
-    Ok((!parts.is_empty()).then(|| parts.join(" ")))
 }
 
 impl DataFiles {
@@ -145,6 +130,50 @@ impl DataFiles {
         Ok(if entries(&dir)?.is_empty() { self.dir.join(&self.append_file_name) } else { dir })
     }
 
+    /// Returns the data files in the append-only directory `dir`, except those that are named after
+    /// the manifest of another server. That server may change its files, or move them away.
+    fn append_only_parts(&self, dir: &Path) -> Result<Vec<PathBuf>, String> {
+        let mut files = entries(dir)?;
+        let name = |file: &PathBuf| file.file_name().unwrap_or_default().display().to_string();
+        let names = Vec::from_iter(files.iter().map(name));
+        let servers = names.iter().filter_map(|name| name.strip_suffix(".manifest"));
+        files.retain(|file| {
+            let name = name(file);
+            let owners = servers.clone().filter(|server| name.starts_with(server));
+            owners.max_by_key(|server| server.len()).is_none_or(|it| it == self.append_file_name)
+                && file.extension().is_some_and(|it| it == "aof" || it == "rdb")
+        });
+        Ok(files)
+    }
+
+    /// Identifies the contents of a file, or of the files in a directory. Returns `None` if there
+    /// is no data. The result does not depend on timestamps, which change when a volume is copied.
+    fn fingerprint(&self, path: &Path) -> Result<Option<String>, String> {
+        if !fs::exists(path).map_err(at(path))? {
+            return Ok(None);
+        }
+        let mut files = vec![path.to_owned()];
+        if path.is_dir() {
+            files = self.append_only_parts(path)?;
+            if files.is_empty() {
+                // The directory is damaged rather than empty. The import reports what is missing.
+                return Ok(Some("no files".to_owned()));
+            }
+        }
+        let mut parts = Vec::new();
+        for path in &files {
+            let file = File::open(path).map_err(at(path))?;
+            let length = file.metadata().map_err(at(path))?.len();
+            let start = length.saturating_sub(TAIL_BYTES);
+            let mut tail = vec![0; usize::try_from(length - start).unwrap_or_default()];
+            file.read_exact_at(&mut tail, start).map_err(at(path))?;
+            if length > 0 {
+                parts.push(format!("{length}:{:016x}", xxh3_64(&tail)));
+            }
+        }
+        Ok((!parts.is_empty()).then(|| parts.join(" ")))
+    }
+
     pub(super) fn is_first_start(&self) -> Result<bool, String> {
         Ok(entries(&self.data_dir())?.is_empty())
     }
@@ -157,13 +186,38 @@ impl DataFiles {
         )
     }
 
-    /// Records that the node's data directory belongs to this server, unless it has an owner.
-    pub(super) fn claim(&self) -> Result<(), String> {
-        let data_dir = self.data_dir();
-        if fs::exists(data_dir.join(OWNER)).map_err(at(&data_dir))? {
+    /// Returns the steps that move this server out of a `dir` that another server uses.
+    fn separation_advice(&self) -> String {
+        let Self { dump_name, append_dir_name, append_file_name, .. } = self;
+        format!(
+            "Each server needs its own dir: set the directive dir of this server to a new \
+             directory, and move its files {dump_name}, {append_file_name} and \
+             {append_dir_name}/{append_file_name}* there, if they exist, with the same relative \
+             paths"
+        )
+    }
+
+    /// Keeps other servers out of `dir` until the returned file is closed.
+    pub(super) fn lock(&self) -> Result<File, String> {
+        let lock = File::open(&self.dir).map_err(at(&self.dir))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(lock),
+            Err(TryLockError::WouldBlock) => Err(format!(
+                "another server is running in {}. If it is an earlier start of this server, stop \
+                 it. {}",
+                self.dir.display(),
+                self.separation_advice()
+            )),
+            Err(TryLockError::Error(error)) => Err(at(&self.dir)(error)),
+        }
+    }
+
+    /// Records that `data_dir` belongs to this server, unless it has an owner.
+    pub(super) fn claim(&self, data_dir: &Path) -> Result<(), String> {
+        if fs::exists(data_dir.join(OWNER)).map_err(at(data_dir))? {
             return Ok(());
         }
-        write_json(&data_dir, OWNER, &self.names()).map_err(at(&data_dir))
+        write_json(data_dir, OWNER, &self.names()).map_err(at(data_dir))
     }
 
     /// Checks that the node's data directory does not belong to another server with the same `dir`.
@@ -173,10 +227,10 @@ impl DataFiles {
         let owner: Option<String> = read_record(&path)?;
         let Some(owner) = owner.filter(|owner| *owner != names) else { return Ok(()) };
         Err(format!(
-            "{} contains the data of a server with {owner}, but this server has {names}. Give \
-             each server its own dir, and move its files there. If this is the same server with \
-             new file names, delete {}",
+            "{} contains the data of a server with {owner}, but this server has {names}. {}. If \
+             this is the same server with new file names, delete {} instead",
             data_dir.display(),
+            self.separation_advice(),
             path.display()
         ))
     }
@@ -200,21 +254,21 @@ impl DataFiles {
                 source = append_only;
             }
         }
-        Ok(fingerprint(&source)?.map(|_| source))
+        Ok(self.fingerprint(&source)?.map(|_| source))
     }
 
     /// Returns the fingerprints of the files as they are now.
     pub(super) fn fingerprints(&self) -> Result<KnownFiles, String> {
         Ok(KnownFiles {
-            append_only: fingerprint(&self.append_only()?)?,
-            original: fingerprint(&self.dump())?,
+            append_only: self.fingerprint(&self.append_only()?)?,
+            original: self.fingerprint(&self.dump())?,
             saved: Vec::new(),
         })
     }
 
     /// Checks that the node's data supersedes the data in `source`.
     pub(super) fn check_imported(&self, source: &Path) -> Result<(), String> {
-        let (data_dir, found) = (self.data_dir(), fingerprint(source)?);
+        let (data_dir, found) = (self.data_dir(), self.fingerprint(source)?);
         let KnownFiles { append_only, original, saved } = KnownFiles::read(&data_dir)?;
         let mut known = append_only.into_iter().chain(original).chain(saved);
         if found.is_none_or(|found| known.any(|it| it == found)) {
@@ -274,14 +328,16 @@ impl DataFiles {
     fn publish(&self, partial: &Path) -> Result<(), String> {
         let (dump, data_dir) = (self.dump(), self.data_dir());
         let mut known = KnownFiles::read(&data_dir)?;
-        let (old, new) = (fingerprint(&dump)?, fingerprint(partial)?);
+        let (old, new) = (self.fingerprint(&dump)?, self.fingerprint(partial)?);
         known.saved.retain(|saved| Some(saved) == old.as_ref());
         let is_foreign = old.is_some() && known.saved.is_empty();
-        if old.is_some() {
-            // A backup script may run as another user.
-            let permissions = fs::metadata(&dump).map_err(at(&dump))?.permissions();
-            fs::set_permissions(partial, permissions).map_err(at(partial))?;
-        }
+        // A backup script may run as another user.
+        let permissions = if old.is_some() {
+            fs::metadata(&dump).map_err(at(&dump))?.permissions()
+        } else {
+            Permissions::from_mode(NEW_FILE_MODE & !mode_bits(self.umask))
+        };
+        fs::set_permissions(partial, permissions).map_err(at(partial))?;
         // Order matters: after a crash at any point, the next start must know the RDB file.
         known.saved.extend(new.clone());
         known.write(&data_dir)?;

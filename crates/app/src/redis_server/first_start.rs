@@ -4,7 +4,7 @@
 //! cannot reach. Renaming the directory publishes the complete data atomically. After a crash, the
 //! next start deletes the temporary directory and begins again.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -25,6 +25,7 @@ use crate::stop::{self, Stop};
 
 /// Imports `source` for the node that `config` describes, and then executes the binary again. The
 /// new process finds the data directory, and inherits no threads, memory or locks from the import.
+/// The caller must hold [`DataFiles::lock`].
 ///
 /// # Errors
 /// The data was not imported completely, so there is still no data directory.
@@ -46,6 +47,8 @@ pub(super) fn import(
     if stop.is_asked() {
         return Ok(());
     }
+    // The new process must inherit the operator's umask.
+    rustix::process::umask(files.umask);
     let mut args = std::env::args_os();
     let error = match std::env::current_exe() {
         Ok(binary) => Command::new(binary).arg0(args.next().unwrap_or_default()).args(args).exec(),
@@ -60,11 +63,6 @@ fn create_data_dir(
     config: ServerConfig,
     stop: &Stop,
 ) -> Result<(), String> {
-    let lock = File::open(&files.dir).map_err(at(&files.dir))?;
-    lock.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => "another process is importing it; stop that process".to_owned(),
-        TryLockError::Error(error) => at(&files.dir)(error),
-    })?;
     let (temporary, data_dir) = (files.dir.join("quorate.importing"), files.data_dir());
     if fs::exists(&temporary).map_err(at(&temporary))? {
         fs::remove_dir_all(&temporary).map_err(at(&temporary))?;
@@ -78,6 +76,7 @@ fn create_data_dir(
         drop(fs::remove_dir_all(&temporary));
     })?;
     known.write(&temporary)?;
+    files.claim(&temporary)?;
     // This cannot replace a directory that has contents.
     fs::rename(&temporary, &data_dir).map_err(at(&data_dir))?;
     sync_dir(&files.dir)?;

@@ -1,5 +1,6 @@
 //! Translates the directives of Redis into the settings of a node.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -39,6 +40,8 @@ pub(super) struct RedisConfig {
     pub(super) shared: SharedSettings,
     /// As in Redis, a shutdown saves the RDB file unless the directive `save` is empty.
     pub(super) saves_at_exit: bool,
+    /// The save at the shutdown has failed, so the process must exit with a failure status.
+    pub(super) has_last_save_failed: Cell<bool>,
     host: String,
     port: u16,
     socket: Option<PathBuf>,
@@ -60,6 +63,7 @@ impl RedisConfig {
             node_settings: Vec::new(),
             shared: SharedSettings::default(),
             saves_at_exit: true,
+            has_last_save_failed: Cell::new(false),
             host: host(DEFAULT_BIND, has_dual_stack())?,
             port: REDIS_PORT,
             socket: None,
@@ -110,11 +114,7 @@ impl RedisConfig {
                 choice(value()?, EvictionPolicy::NAMES)?;
                 self.flags.put("max-memory-policy", value()?);
             }
-            "notify-keyspace-events" => {
-                let classes = KeyEvents::parse(value()?.as_bytes());
-                let classes = classes.ok_or("use only the classes in Ag$lshzxetdnocKE")?;
-                self.shared.key_events = Some(classes);
-            }
+            "notify-keyspace-events" => self.shared.key_events = Some(key_events(value()?)?),
             "databases" => {
                 number(value()?, 1..=DATABASES.into()).map_err(|why| {
                     format!("{why}; to renumber higher databases, use `quorate import --db`")
@@ -253,6 +253,16 @@ fn port(text: &str) -> Result<u16, String> {
     }
 }
 
+fn key_events(text: &str) -> Result<KeyEvents, &'static str> {
+    KeyEvents::parse(text.as_bytes()).ok_or(if text.contains('m') {
+        "Quorate does not publish keymiss events; remove the class m"
+    } else if text.contains(['S', 'T', 'I', 'V']) {
+        "Quorate has no notification channels for hash fields; remove S, T, I and V"
+    } else {
+        "use only the classes in Ag$lshzxetdnocKE"
+    })
+}
+
 /// Returns true if this host supports IPv6, and a listener on `::` also accepts IPv4 clients.
 fn has_dual_stack() -> bool {
     let socket = rustix::net::socket(AddressFamily::INET6, SocketType::STREAM, None);
@@ -389,6 +399,9 @@ mod tests {
             ("maxmemory-policy lru", "allkeys-lru"),
             ("timeout soon", "integer"),
             ("notify-keyspace-events ?", "classes"),
+            ("notify-keyspace-events KEAm", "keymiss"),
+            ("unixsocketgroup www-data", "primary group"),
+            ("import-mode yes", "quorate import"),
             ("dbfilename ../dump.rdb", "without a directory"),
         ] {
             let error = translate(text, &[]).err().unwrap();
