@@ -426,6 +426,22 @@ fn the_error_for_a_large_incomplete_write_or_zero_padding_names_the_length_that_
 }
 
 #[test]
+fn the_old_append_only_file_does_not_replace_the_data_of_a_save() {
+    let service = Service::new();
+    service.write_increments(3);
+    let mut node = service.start("--appendonly yes");
+    assert_eq!(node.ask("INCR counter"), ":4");
+    assert_eq!(node.ask("SAVE"), "+OK");
+    assert_eq!(node.process.terminate(), Some(0));
+
+    fs::remove_dir_all(service.path("quorate")).unwrap();
+    let ended = run_command(&mut service.command("--appendonly yes"));
+    assert!(ended.code == Some(1) && ended.err.contains("older data"), "{ended:?}");
+    fs::remove_dir_all(service.path("appendonlydir")).unwrap();
+    assert_eq!(service.start("--appendonly yes").ask("GET counter"), "4");
+}
+
+#[test]
 fn the_node_grows_into_three_without_an_export() {
     let services = [Service::new(), Service::new(), Service::new()];
     services[0].write_increments(3);

@@ -94,6 +94,7 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     if let Some(source) = source {
         let is_new = config.files.is_first_start().map_err(Failure::Other)?;
         if is_new && settings.server.node.entrance == JoinMode::Bootstrap {
+            config.files.check_unambiguous(&source).map_err(Failure::Other)?;
             drop(logging::start(settings.logging));
             settings.server.node.version = version;
             return first_start::import(&config.files, &source, settings.server);

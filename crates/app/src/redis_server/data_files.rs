@@ -6,12 +6,13 @@
 //! accepted during a temporary return to Redis.
 
 use std::fs::{self, File, Permissions, TryLockError};
-use std::io::{self, Write as _};
+use std::io::{self, BufReader, Write as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use quorate_api::backup::Backup;
+use quorate_rdb::{Item, Reader};
 use rustix::fs::Mode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -58,7 +59,7 @@ impl Default for DataFiles {
 /// The fingerprints of the files whose contents the node's data supersedes.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct KnownFiles {
-    /// The append-only file at the first start.
+    /// The append-only file, if the first start has imported it.
     append_only: Option<String>,
     /// The RDB file at the first start, until a save has replaced it.
     original: Option<String>,
@@ -112,6 +113,17 @@ fn entries(dir: &Path) -> Result<Vec<PathBuf>, String> {
     let mut entries = entries.collect::<io::Result<Vec<_>>>().map_err(at(dir))?;
     entries.sort_unstable();
     Ok(entries)
+}
+
+/// Returns true if Quorate has written the RDB file at `path`. An export begins with its creation
+/// time, whereas Redis and Valkey first write their version.
+fn is_export(path: &Path) -> Result<bool, String> {
+    if !fs::exists(path).map_err(at(path))? {
+        return Ok(false);
+    }
+    let file = BufReader::new(File::open(path).map_err(at(path))?);
+    let first = Reader::new(file).and_then(|mut reader| reader.next_item());
+    Ok(matches!(first, Ok(Some(Item::Aux { name, .. })) if name == b"ctime"))
 }
 
 impl DataFiles {
@@ -257,13 +269,26 @@ impl DataFiles {
         Ok(self.fingerprint(&source)?.map(|_| source))
     }
 
-    /// Returns the fingerprints of the files as they are now.
+    /// Checks that importing `source` would not ignore an RDB file that Quorate has saved. Quorate
+    /// never updates an append-only file, so that file is usually much older.
+    pub(super) fn check_unambiguous(&self, source: &Path) -> Result<(), String> {
+        let dump = self.dump();
+        if source == dump || !is_export(&dump)? {
+            return Ok(());
+        }
+        let (source, dump) = (source.display(), dump.display());
+        Err(format!(
+            "Quorate has written {dump}, but never updates {source}, which may therefore contain \
+             older data. Move one of the two away, so that the other is imported"
+        ))
+    }
+
+    /// Returns the current fingerprints of the files that an import supersedes. A disabled
+    /// append-only file is not among them, because it may be newer than the imported RDB file.
     pub(super) fn fingerprints(&self) -> Result<KnownFiles, String> {
-        Ok(KnownFiles {
-            append_only: self.fingerprint(&self.append_only()?)?,
-            original: self.fingerprint(&self.dump())?,
-            saved: Vec::new(),
-        })
+        let append_only =
+            if self.is_append_only { self.fingerprint(&self.append_only()?)? } else { None };
+        Ok(KnownFiles { append_only, original: self.fingerprint(&self.dump())?, saved: Vec::new() })
     }
 
     /// Checks that the node's data supersedes the data in `source`.
@@ -283,9 +308,9 @@ impl DataFiles {
             ));
         }
         Err(format!(
-            "{source} has changed since Quorate last imported or wrote it, so it may contain \
-             other data than {data_dir}. To import it, move {data_dir} away. To keep Quorate's \
-             data, move {source} away"
+            "{source} was never imported, or has changed since Quorate last imported or wrote \
+             it, so it may contain other data than {data_dir}. To import it, move {data_dir} \
+             away. To keep Quorate's data, move {source} away"
         ))
     }
 
@@ -431,6 +456,26 @@ mod tests {
         }
         files.save(export(&["third", ""])).unwrap();
         assert_eq!(fs::read(files.dir.join("dump.rdb.before-quorate-2")).unwrap(), b"first");
+    }
+
+    #[test]
+    fn an_append_only_file_that_was_disabled_at_the_first_start_is_not_ignored_later() {
+        let (_dir, mut files) = imported();
+        let append_only = files.dir.join("appendonly.aof");
+        fs::write(&append_only, "newer").unwrap();
+        files.fingerprints().unwrap().write(&files.data_dir()).unwrap();
+        files.is_append_only = true;
+        assert!(files.check_imported(&append_only).unwrap_err().contains("never imported"));
+    }
+
+    #[test]
+    fn an_rdb_file_of_redis_does_not_prevent_the_import_of_the_append_only_file() {
+        let (_dir, files) = imported();
+        let append_only = files.dir.join("appendonly.aof");
+        for text in [&b"damaged"[..], b"REDIS0010\xfa\x09redis-ver\x017\xfa\x05ctime\x011"] {
+            fs::write(files.dump(), text).unwrap();
+            assert_eq!(files.check_unambiguous(&append_only), Ok(()));
+        }
     }
 
     #[test]
