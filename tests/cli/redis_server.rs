@@ -442,6 +442,25 @@ fn the_old_append_only_file_does_not_replace_the_data_of_a_save() {
 }
 
 #[test]
+fn writes_to_shards_count_as_changes_since_the_last_save() {
+    let service = Service::new();
+    let node = service.start_command(service.command("").env("QUORATE_SHARDS", "2"));
+    until("the first save", || (node.ask("SAVE") == "+OK").then_some(()));
+    for count in 1..=100 {
+        assert_eq!(node.ask("INCR counter"), format!(":{count}"));
+    }
+    let changes = || {
+        let info = node.ask("INFO persistence");
+        let count = info.lines().find_map(|it| it.strip_prefix("rdb_changes_since_last_save:"));
+        count.unwrap().parse::<u64>().unwrap()
+    };
+    until("the writes are counted", || (changes() >= 100).then_some(()));
+    until("a save resets the count", || {
+        (node.ask("SAVE") == "+OK" && changes() < 100).then_some(())
+    });
+}
+
+#[test]
 fn the_node_grows_into_three_without_an_export() {
     let services = [Service::new(), Service::new(), Service::new()];
     services[0].write_increments(3);

@@ -20,7 +20,7 @@ use quorate_env::Usage;
 
 use crate::commands::hello::REDIS_VERSION;
 use crate::commands::role::{host_and_port, leading};
-use crate::commands::save::SaveStatus;
+use crate::commands::save::{SaveStatus, shard_entries};
 use crate::commands::sentinel::summary;
 use crate::commands::text;
 use crate::denials::DenialReason;
@@ -292,6 +292,7 @@ fn save_status(facts: &InfoData<'_>) -> SaveStatus {
         // Without a backup, report the node's start time, as Redis does before its first save.
         saved_ms: backup.map_or(server.started_ms, |backup| backup.at_ms),
         saved_index: status.snapshot_index,
+        saved_shard_entries: shard_entries(status),
         count: status.snapshots_made,
     }
 }
@@ -301,7 +302,7 @@ fn persistence(facts: &InfoData<'_>, lines: &mut InfoLines) {
     lines.put("loading", u8::from(status.loading));
     lines.put("async_loading", 0);
     let saves = save_status(facts);
-    lines.put("rdb_changes_since_last_save", status.applied.saturating_sub(saves.saved_index));
+    lines.put("rdb_changes_since_last_save", saves.changes(status));
     lines.put("rdb_bgsave_in_progress", u8::from(saves.is_running));
     lines.put("rdb_last_save_time", saves.saved_ms / 1000);
     lines.put("rdb_last_bgsave_status", if saves.has_failed { "err" } else { "ok" });

@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::backup::{Backing, Backup, Export};
 use quorate_api::command::{Family, Flags};
-use quorate_api::{Args, CommandId, Consistency, Reply, Spec};
+use quorate_api::{Args, CommandId, Consistency, Reply, Spec, Status};
 use tokio::sync::oneshot;
 
 use super::number;
@@ -59,8 +59,23 @@ pub(crate) struct SaveStatus {
     pub(crate) saved_ms: u64,
     /// The log index of the state in the file, or 0 before the first save of this process.
     pub(crate) saved_index: u64,
+    /// The result of [`shard_entries`] when that save began.
+    pub(crate) saved_shard_entries: u64,
     /// The number of successful saves of this process.
     pub(crate) count: u64,
+}
+
+impl SaveStatus {
+    /// Counts the log entries that were applied since the last successful save.
+    pub(crate) fn changes(&self, status: &Status) -> u64 {
+        let in_shards = shard_entries(status).saturating_sub(self.saved_shard_entries);
+        status.applied.saturating_sub(self.saved_index).saturating_add(in_shards)
+    }
+}
+
+/// Sums the applied log indexes of all shards, whose writes do not advance the root group's index.
+pub(crate) fn shard_entries(status: &Status) -> u64 {
+    status.shards.iter().fold(0, |sum, shard| shard.nearest().applied.saturating_add(sum))
 }
 
 /// Runs one save at a time.
@@ -79,7 +94,7 @@ impl Saver {
         (self.store)(backup).await.map(|()| index)
     }
 
-    fn finish(&self, result: &Result<u64, String>, now_ms: u64) {
+    fn finish(&self, result: &Result<u64, String>, shard_entries: u64, now_ms: u64) {
         let mut status = self.status.get();
         status.is_running = false;
         status.has_failed = result.is_err();
@@ -87,6 +102,7 @@ impl Saver {
             Ok(index) => {
                 status.saved_ms = now_ms;
                 status.saved_index = *index;
+                status.saved_shard_entries = shard_entries;
                 status.count += 1;
                 status.has_refused_rewrite = false;
             }
@@ -128,11 +144,12 @@ impl PerThreadServer {
         saver: Rc<Saver>,
     ) -> impl Future<Output = Result<u64, String>> + use<> {
         saver.status.set(SaveStatus { is_running: true, ..saver.status.get() });
+        let entries = shard_entries(&self.api().status());
         let export = self.api().export(Export::default(), Consistency::Linearizable);
         let env = self.env.clone();
         async move {
             let result = saver.store(export).await;
-            saver.finish(&result, env.clock.wall_ms());
+            saver.finish(&result, entries, env.clock.wall_ms());
             result
         }
     }
