@@ -216,7 +216,7 @@ impl NodeApiProxy {
                 member.0.env.clock.sleep(limit).await;
                 tracing::warn!("serving clients, although some settings are not stored yet");
                 member.0.is_held.send_replace(false);
-                std::future::pending().await
+                std::future::pending::<()>().await;
             };
             first(setup, expiry).await;
             member.0.is_held.send_replace(false);
