@@ -334,7 +334,7 @@ fn a_server_never_serves_the_data_of_another_server_with_the_same_dir() {
     assert!(ended.code == Some(1) && ended.err.contains("its own dir"), "{ended:?}");
 
     // The error's advice for a renamed file keeps the data.
-    fs::remove_file(service.path("quorate/redis-names.json")).unwrap();
+    fs::remove_file(service.path("quorate/redis-files.json")).unwrap();
     assert_eq!(service.start("--dbfilename b.rdb").ask("GET owner"), "a");
 }
 

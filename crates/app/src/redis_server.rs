@@ -2,16 +2,20 @@
 //! `valkey-server` (`docs/use/redis-server.md`).
 //!
 //! `directives` reads Redis' arguments and configuration file, and `translation` converts them to
-//! settings. On the first start, `first_start` imports Redis' data files. The process then runs
-//! `quorate serve`. `shared_settings` stores the replicated settings before clients are served, and
-//! `data_files` replaces the RDB file for SAVE and BGSAVE, and at a shutdown.
+//! settings. `data_files` locates Redis' data files, `known_files` decides whether they must be
+//! imported, and `first_start` imports them. The process then runs `quorate serve`.
+//! `shared_settings` stores the replicated settings before clients are served, and `saves` replaces
+//! the RDB file for SAVE and BGSAVE, and at a shutdown.
 
 mod data_files;
 mod directives;
 mod first_start;
+mod known_files;
+mod saves;
 mod shared_settings;
 mod translation;
 
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -24,6 +28,7 @@ use quorate_env::mux::Protocol;
 use quorate_resp::ConfigParameter;
 use tokio::sync::oneshot;
 
+use self::known_files::{KnownFiles, StartPlan};
 use self::translation::RedisConfig;
 use crate::failure::Failure;
 use crate::flags::foreign::PROTECTED_MODE_VARIABLE;
@@ -89,20 +94,17 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     // Order matters: if Redis still has the port, it may also still write to its files.
     check_ports(&settings)?;
     let _lock = config.files.lock().map_err(Failure::Other)?;
-    config.files.check_owner().map_err(Failure::Other)?;
-    let source = config.files.source().map_err(Failure::Other)?;
-    if let Some(source) = source {
-        let is_new = config.files.is_first_start().map_err(Failure::Other)?;
-        if is_new && settings.server.node.entrance == JoinMode::Bootstrap {
-            config.files.check_unambiguous(&source).map_err(Failure::Other)?;
-            drop(logging::start(settings.logging));
-            settings.server.node.version = version;
-            return first_start::import(&config.files, &source, settings.server);
-        }
-        config.files.check_imported(&source).map_err(Failure::Other)?;
+    let may_import = settings.server.node.entrance == JoinMode::Bootstrap;
+    let StartPlan { import, known } =
+        StartPlan::of(&config.files, may_import).map_err(Failure::Other)?;
+    if let Some(source) = import {
+        drop(logging::start(settings.logging));
+        settings.server.node.version = version;
+        return first_start::import(&config.files, &source, &known, settings.server);
     }
-    serve::run_in(Some(&config), config.flags.clone(), version, &mut std::io::stdout())?;
-    if config.has_last_save_failed.get() {
+    let node = RedisNode { config: &config, known, has_last_save_failed: Cell::new(false) };
+    serve::run_in(Some(&node), config.flags.clone(), version, &mut std::io::stdout())?;
+    if node.has_last_save_failed.get() {
         return Err(Failure::other(format!(
             "the save at the shutdown failed, so {} is not current; the log shows the cause. \
              Every write is still stored in {}",
@@ -127,15 +129,24 @@ fn check_ports(settings: &Settings) -> Result<(), Failure> {
     Ok(())
 }
 
-impl Harness for RedisConfig {
+/// Adds the behaviour of a Redis server to a node.
+struct RedisNode<'a> {
+    config: &'a RedisConfig,
+    /// The record for the data directory, which exists only once the node has started.
+    known: KnownFiles,
+    /// The save at the shutdown has failed, so the process must exit with a failure status.
+    has_last_save_failed: Cell<bool>,
+}
+
+impl Harness for RedisNode<'_> {
     fn configure(&self, env: &Env, server: &Server) -> Result<(), String> {
-        self.files.claim(&self.files.data_dir())?;
-        self.shared.apply(env, server);
+        self.known.write(&self.config.files.data_dir())?;
+        self.config.shared.apply(env, server);
         let (resp, _) = server.front_ends();
-        for (name, value) in &self.node_settings {
+        for (name, value) in &self.config.node_settings {
             resp.set(name, value).map_err(|why| format!("{name} is {value:?}: {why}"))?;
         }
-        let files = self.files.clone();
+        let files = self.config.files.clone();
         let location = vec![
             ConfigParameter::fixed("dir", files.dir.display().to_string()),
             ConfigParameter::fixed("dbfilename", files.dump_name.clone()),
@@ -150,12 +161,12 @@ impl Harness for RedisConfig {
                 stored.await.map_err(|error| error.to_string())?
             })
         });
-        resp.enable_saves(store, saved_ms, location, self.saves_at_exit);
+        resp.enable_saves(store, saved_ms, location, self.config.saves_at_exit);
         Ok(())
     }
 
     fn attach(&self, _: &Env, _: &Server) {
-        for warning in self.warnings() {
+        for warning in self.config.warnings() {
             tracing::warn!("{warning}");
         }
     }
@@ -170,7 +181,7 @@ impl Harness for RedisConfig {
                 is_saved = resp.save_at_exit().await;
                 self.has_last_save_failed.set(!is_saved);
             }
-            if let Some(warning) = self.files.stale_warning(is_saved) {
+            if let Some(warning) = self.config.files.stale_warning(is_saved) {
                 tracing::warn!("{warning}");
             }
         })

@@ -19,24 +19,27 @@ use quorate_import::{Mapping, Options, Place, Selection};
 use tokio::sync::oneshot;
 
 use super::data_files::{DataFiles, at, sync_dir};
+use super::known_files::KnownFiles;
 use crate::failure::Failure;
 use crate::serve::memory;
 use crate::stop::{self, Stop};
 
 /// Imports `source` for the node that `config` describes, and then executes the binary again. The
 /// new process finds the data directory, and inherits no threads, memory or locks from the import.
-/// The caller must hold [`DataFiles::lock`].
+/// The caller must hold [`DataFiles::lock`]. `known` describes Redis' files before the import, so
+/// the next start notices if Redis changes a file during the import.
 ///
 /// # Errors
 /// The data was not imported completely, so there is still no data directory.
 pub(super) fn import(
     files: &DataFiles,
     source: &Path,
+    known: &KnownFiles,
     config: ServerConfig,
 ) -> Result<(), Failure> {
     let stop = stop::on_signals(false, None)
         .map_err(|error| Failure::other(format!("can't install signal handlers: {error}")))?;
-    create_data_dir(files, source, config, &stop).map_err(|why| {
+    create_data_dir(files, source, known, config, &stop).map_err(|why| {
         Failure::other(format!(
             "can't import {}: {why}\nRedis' files are unchanged, so Redis can still start with \
              them. The next start of Quorate repeats the import. To select or skip keys, move the \
@@ -60,6 +63,7 @@ pub(super) fn import(
 fn create_data_dir(
     files: &DataFiles,
     source: &Path,
+    known: &KnownFiles,
     config: ServerConfig,
     stop: &Stop,
 ) -> Result<(), String> {
@@ -68,15 +72,12 @@ fn create_data_dir(
         fs::remove_dir_all(&temporary).map_err(at(&temporary))?;
     }
     tracing::info!("importing {}; clients can connect afterwards", source.display());
-    // Order matters: if Redis changes a file during the import, the next start must notice.
-    let known = files.fingerprints()?;
     let path = files.import_path(source);
     let report = copy(&path, temporary_node(config, &temporary), stop).inspect_err(|_| {
         // This only frees disk space. The next start deletes whatever remains.
         drop(fs::remove_dir_all(&temporary));
     })?;
     known.write(&temporary)?;
-    files.claim(&temporary)?;
     // This cannot replace a directory that has contents.
     fs::rename(&temporary, &data_dir).map_err(at(&data_dir))?;
     sync_dir(&files.dir)?;

@@ -1,6 +1,5 @@
 //! Translates the directives of Redis into the settings of a node.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -40,8 +39,6 @@ pub(super) struct RedisConfig {
     pub(super) shared: SharedSettings,
     /// As in Redis, a shutdown saves the RDB file unless the directive `save` is empty.
     pub(super) saves_at_exit: bool,
-    /// The save at the shutdown has failed, so the process must exit with a failure status.
-    pub(super) has_last_save_failed: Cell<bool>,
     host: String,
     port: u16,
     socket: Option<PathBuf>,
@@ -63,7 +60,6 @@ impl RedisConfig {
             node_settings: Vec::new(),
             shared: SharedSettings::default(),
             saves_at_exit: true,
-            has_last_save_failed: Cell::new(false),
             host: host(DEFAULT_BIND, has_dual_stack())?,
             port: REDIS_PORT,
             socket: None,

@@ -1,0 +1,175 @@
+//! Decides whether a start imports Redis' files, serves the node's data, or fails.
+//!
+//! Redis loads its files at every start, but a node imports them only once. The first start
+//! therefore records the server's file names and the fingerprints of its files, and each save
+//! updates that record. A later start fails unless the record matches. Otherwise, the node would
+//! silently ignore a restored backup or the writes that Redis accepted in the meantime, or would
+//! serve the data of another server.
+
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, File};
+use std::io::{self, BufReader};
+use std::path::{Path, PathBuf};
+
+use quorate_rdb::{Item, Reader};
+use serde::{Deserialize, Serialize};
+
+use super::data_files::{DataFiles, at};
+use crate::settings::stored::write_json;
+
+/// The file in the node's data directory that contains the [`KnownFiles`].
+const RECORD: &str = "redis-files.json";
+
+/// The files whose contents the node's data supersedes.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KnownFiles {
+    /// The file names of the server that owns the data directory.
+    names: String,
+    /// The fingerprint of the append-only file, if that file was enabled at the first start.
+    append_only: Option<String>,
+    /// The fingerprint of the RDB file at the first start, until a save has replaced that file.
+    original: Option<String>,
+    /// The fingerprint of the last saved RDB file. During a save, both versions are listed.
+    pub(super) saved: Vec<String>,
+}
+
+/// What a start must do before it serves clients.
+#[derive(Debug)]
+pub(super) struct StartPlan {
+    /// The file or directory to import.
+    pub(super) import: Option<PathBuf>,
+    /// The record to write to the data directory.
+    pub(super) known: KnownFiles,
+}
+
+impl StartPlan {
+    /// Plans a start without changing any file. `may_import` is false if the node joins a cluster.
+    ///
+    /// # Errors
+    /// A start could ignore data in Redis' files, or serve the data of another server.
+    pub(super) fn of(files: &DataFiles, may_import: bool) -> Result<Self, String> {
+        if files.is_first_start()? {
+            return Self::of_first_start(files, may_import);
+        }
+        let mut known = KnownFiles::read(files)?;
+        known.check_names(files)?;
+        let dump = files.fingerprint(&files.dump())?;
+        known.keep_only(dump.as_ref());
+        if dump.is_some() && known.original.is_none() && known.saved.is_empty() {
+            return Err(unknown_file(files, &files.dump()));
+        }
+        if let Some(append_only) = files.append_only()? {
+            let found = files.fingerprint(&append_only)?;
+            if found.is_some() && found != known.append_only {
+                return Err(unknown_file(files, &append_only));
+            }
+        }
+        Ok(Self { import: None, known })
+    }
+
+    fn of_first_start(files: &DataFiles, may_import: bool) -> Result<Self, String> {
+        let dump = files.dump();
+        let mut known = KnownFiles::empty(files);
+        known.original = files.fingerprint(&dump)?;
+        // Like Redis, prefer the append-only file, even if it is empty.
+        let import = match files.append_only()? {
+            Some(append_only) if is_export(&dump)? => {
+                return Err(format!(
+                    "Quorate has written {}, but never updates {}, which may therefore contain \
+                     older data. Move one of the two away, so that the other is imported",
+                    dump.display(),
+                    append_only.display()
+                ));
+            }
+            Some(append_only) => {
+                known.append_only = files.fingerprint(&append_only)?;
+                known.append_only.is_some().then_some(append_only)
+            }
+            None => known.original.is_some().then_some(dump),
+        };
+        if let Some(source) = import.as_ref().filter(|_| !may_import) {
+            let source = source.display();
+            return Err(format!(
+                "{source} contains data, but a node that joins a cluster cannot import data. To \
+                 join, move {source} away. To import it into a new cluster, start once without \
+                 the variables for joining"
+            ));
+        }
+        Ok(Self { import, known })
+    }
+}
+
+impl KnownFiles {
+    fn empty(files: &DataFiles) -> Self {
+        Self { names: files.names(), append_only: None, original: None, saved: Vec::new() }
+    }
+
+    /// Reads the record. A data directory without a record supersedes no file.
+    pub(super) fn read(files: &DataFiles) -> Result<Self, String> {
+        Ok(Self::stored(&files.data_dir())?.unwrap_or_else(|| Self::empty(files)))
+    }
+
+    fn stored(data_dir: &Path) -> Result<Option<Self>, String> {
+        let path = data_dir.join(RECORD);
+        match fs::read(&path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| at(&path)(error.into())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(at(&path)(error)),
+        }
+    }
+
+    /// Writes the record unless it is unchanged, so that a node can restart on a full disk.
+    pub(super) fn write(&self, data_dir: &Path) -> Result<(), String> {
+        if Self::stored(data_dir)?.as_ref() == Some(self) {
+            return Ok(());
+        }
+        write_json(data_dir, RECORD, self).map_err(at(data_dir))
+    }
+
+    /// Forgets every RDB file except the one with the fingerprint `dump`, so that a start notices
+    /// if an earlier file is restored.
+    pub(super) fn keep_only(&mut self, dump: Option<&String>) {
+        self.original.take_if(|original| Some(&*original) != dump);
+        self.saved.retain(|saved| Some(saved) == dump);
+    }
+
+    /// Checks that the data directory does not belong to another server with the same `dir`.
+    fn check_names(&self, files: &DataFiles) -> Result<(), String> {
+        let (data_dir, names) = (files.data_dir(), files.names());
+        if self.names == names {
+            return Ok(());
+        }
+        Err(format!(
+            "{} contains the data of a server with {}, but this server has {names}. {}. If this \
+             is the same server with new file names, move those files away and delete {} instead",
+            data_dir.display(),
+            self.names,
+            files.separation_advice(),
+            data_dir.join(RECORD).display()
+        ))
+    }
+}
+
+/// Returns the error for a data file at `path` that the record does not list.
+fn unknown_file(files: &DataFiles, path: &Path) -> String {
+    let (path, data_dir) = (path.display(), files.data_dir());
+    let data_dir = data_dir.display();
+    format!(
+        "{path} was never imported, or has changed since Quorate last imported or wrote it, so it \
+         may contain other data than {data_dir}. To import it, move {data_dir} and Redis' other \
+         data files away. To keep Quorate's data, move {path} away"
+    )
+}
+
+/// Returns true if Quorate has written the RDB file at `path`. An export begins with its creation
+/// time, whereas Redis and Valkey first write their version.
+fn is_export(path: &Path) -> Result<bool, String> {
+    if !fs::exists(path).map_err(at(path))? {
+        return Ok(false);
+    }
+    let file = BufReader::new(File::open(path).map_err(at(path))?);
+    let first = Reader::new(file).and_then(|mut reader| reader.next_item());
+    Ok(matches!(first, Ok(Some(Item::Aux { name, .. })) if name == b"ctime"))
+}
