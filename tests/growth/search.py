@@ -111,6 +111,13 @@ def an_index_follows_its_prefix_to_a_new_shard(machines: Cluster, link: Any) -> 
     expect(link, "DEL book:2", 1)
 
 
+def a_transaction_searches_within_its_namespace(link: Any) -> None:
+    queue(link, "HGET book:1 g", SEARCH)
+    expect(link, "EXEC", [b"x", FOUND])
+    queue(link, "HGET film:1 g", SEARCH)
+    refused(link, "EXEC", "different shards")
+
+
 def an_index_has_one_namespace_and_a_unique_name(link: Any) -> None:
     refused(link, "FT.CREATE other PREFIX 2 book: film: SCHEMA g TAG", "must be on one shard")
     refused(link, "FT.CREATE other SCHEMA g TAG", "must be on one shard")
@@ -140,6 +147,7 @@ def run(machines: Cluster) -> None:
     a_user_needs_permission_for_all_keys_of_an_index(node)
     http_checks_the_same_permissions(node, is_atomic=False)
     resp3_replies_are_maps_and_sets(node)
+    a_transaction_searches_within_its_namespace(link)
     a_split_cannot_divide_an_index(machines, "shard grow 2 --prefix book:", "shard split --prefix book:1")
     an_index_has_one_namespace_and_a_unique_name(link)
 

@@ -22,7 +22,7 @@ pub use self::commands::{is_scoped_by_first_key, matched_start, named_keys, sear
 pub use self::compound::Denial;
 pub use self::decision::{ClientRequest, Decision, Recipients, decide};
 pub use self::derived_keys::{DERIVED_KEYS_FORMAT, check_derived_key};
-pub use self::errors::{is_cross_slot, several_slots};
+pub use self::errors::{is_cross_slot, search_in_several_shards, several_slots};
 pub use self::full::FullScope;
 pub use self::refused::{CrossSlot, may_refuse, refuses, refuses_together};
 pub use self::resubmission::{Request, Resubmission};

@@ -73,6 +73,7 @@ mod scan;
 mod scatter_gather;
 mod script_cache;
 mod search;
+mod search_transaction;
 mod session;
 mod shard_access;
 mod shared;

@@ -43,6 +43,17 @@ impl<'a, C: Calls<'a>> Queued<'_, C> {
     pub(super) fn is_of_import(&self) -> bool {
         self.calls.clone().any(|(_, spec, _)| is_of_import(spec.id))
     }
+
+    /// Returns whether the transaction names a search index, and is harmless on any shard: it only
+    /// reads, and has no script that could access further keys.
+    pub(super) fn is_search(&self) -> bool {
+        let is_plain_read = |(_, spec, args): (u8, &'static Spec, Args<'a>)| {
+            spec.asked_for(args).is_read() && spec.family != Family::Scripting
+        };
+        self.watches.is_empty()
+            && self.calls.clone().any(|(_, spec, _)| spec.routing == Routing::Index)
+            && self.calls.clone().all(is_plain_read)
+    }
 }
 
 impl Namespaces {
@@ -86,6 +97,29 @@ impl Namespaces {
         watches: &[Watch],
     ) -> Result<FullScope, Reply> {
         self.common_scope(calls, watches, Self::scope_of_part)
+    }
+
+    /// Returns the common scope of the commands of a transaction that do not name a search index,
+    /// or `None` if those commands access no data.
+    ///
+    /// # Errors
+    /// Returns the error reply if there is no common scope.
+    pub fn scope_beside_searches(
+        &self,
+        transaction: &Transaction,
+    ) -> Result<Option<FullScope>, Reply> {
+        self.scope_without_searches(&queued(transaction))
+    }
+
+    pub(super) fn scope_without_searches<'a>(
+        &self,
+        queued: &Queued<'_, impl Calls<'a>>,
+    ) -> Result<Option<FullScope>, Reply> {
+        let others = queued.calls.clone().filter(|(_, spec, _)| spec.routing != Routing::Index);
+        if others.clone().all(|(db, spec, args)| self.scope_of_part(db, spec, args) == Ok(None)) {
+            return Ok(None);
+        }
+        self.scope_of_all(others, &[]).map(Some)
     }
 
     /// Like [`Namespaces::scope_of_all`], but leaves the keys that SORT derives to the shard.
@@ -232,6 +266,11 @@ impl Namespaces {
             Need::SeveralSlots => Err(self.several_scopes(db, spec, args)),
             // The router caches the script's body, and sends the body to other shards on demand.
             Need::AllShards if spec.id == Id::ScriptLoad => Ok(None),
+            Need::AllShards if spec.family == Family::Search => Err(cross_slot(&format!(
+                "With shards, a transaction can search or read an index, but only without writes, \
+                 scripts, watched keys and FT._LIST: send {} outside the transaction",
+                spec.name
+            ))),
             Need::AllShards => Err(cross_slot(&format!(
                 "{} works on all shards, so it can't be part of a transaction or a script",
                 spec.name.replace('.', " ")

@@ -43,8 +43,8 @@ pub enum Decision {
     DividedTransaction,
     /// Each of the recipients executes the whole command.
     Broadcast(Recipients, Merge),
-    /// The shard that has the search index executes the command. The namespaces do not reveal which
-    /// shard that is.
+    /// The shard that has the search index executes the command or the read-only transaction. The
+    /// namespaces do not reveal which shard that is.
     Index,
     /// The request fails with this error, and has no effect.
     Refused(Reply),
@@ -154,6 +154,10 @@ pub(super) fn decide_transaction<'a, C: Borrow<PrefixSet>>(
         Ok(scope) => return Decision::One(scope),
         Err(refusal) => refusal,
     };
+    if queued.is_search() {
+        let others = namespaces.scope_without_searches(queued);
+        return others.map_or_else(Decision::Refused, |_| Decision::Index);
+    }
     if namespaces.divides_queued(caches().borrow(), queued) {
         return Decision::DividedTransaction;
     }

@@ -22,6 +22,14 @@ pub fn several_slots() -> Reply {
     cross_slot("Keys in request don't hash to the same slot")
 }
 
+/// Returns the error for a transaction whose search indexes and keys are not all in one shard.
+pub fn search_in_several_shards() -> Reply {
+    cross_slot(
+        "The search indexes and the keys of this transaction are in different shards: send a \
+         separate request for each search",
+    )
+}
+
 pub(super) fn two_databases() -> Reply {
     cross_slot("With shards, no request can use both database 0 and another database")
 }

@@ -109,9 +109,9 @@ impl ScatterGather {
         Box::new(Self { parts, merger })
     }
 
-    /// Creates the parts for a command that names a search index.
-    pub(super) fn by_index(call: &Call<'_>, routes: &Routes) -> Box<Self> {
-        let (lookup, parts) = IndexLookup::begin(call, routes);
+    /// Creates the parts for a request that names a search index.
+    pub(super) fn by_index(work: &Work, routes: &Routes) -> Box<Self> {
+        let (lookup, parts) = IndexLookup::begin(work, routes);
         Box::new(Self { parts, merger: Merger::Index(lookup) })
     }
 

@@ -3,42 +3,64 @@
 //! Only the shards know where an index is. The router therefore asks all shards once, and then
 //! [remembers](super::index_locations) the shard that has the index. `FT.DROPINDEX` always goes to
 //! all shards, so that it also removes a second index of the same name.
+//!
+//! A [read-only transaction](super::search_transaction) is routed like its first search.
 
 use quorate_api::search::{no_such_index, unknown_index};
-use quorate_api::{Answer, Call, Error, Reply};
+use quorate_api::{Answer, Error, Reply};
 
 use super::index_locations::{CONFIRMATION_INTERVAL, Certainty, IndexName, Location};
 use super::part::Part;
 use super::routes::Routes;
+use super::saved_request::Work;
+use super::search_transaction::SearchTransaction;
 use super::submission::Kind;
 
-/// The search for the shard that has the index of one command.
+/// The search for the shard that has the index of one request.
 pub(super) struct IndexLookup {
     name: IndexName,
     /// False while the command has gone only to the remembered shard.
     asks_all_shards: bool,
     is_read: bool,
+    transaction: Option<SearchTransaction>,
 }
 
 impl IndexLookup {
-    /// Returns the lookup for `call`, and the parts with which the lookup begins.
-    pub(super) fn begin(call: &Call<'_>, routes: &Routes) -> (Self, Vec<Part>) {
+    /// Returns the lookup for `work`, and the parts with which the lookup begins.
+    pub(super) fn begin(work: &Work, routes: &Routes) -> (Self, Vec<Part>) {
+        let (call, transaction) = match work {
+            Work::Command(command) => (command.as_call(), None),
+            Work::Transaction(transaction) => {
+                let (searches, first) = SearchTransaction::new(transaction);
+                (first, Some(searches))
+            }
+        };
         let name = (call.db, call.args.at(1).to_vec());
         let mut locations = routes.node_wide.indexes.lock();
         let is_read = !call.spec.is_write();
         if !is_read {
             locations.forget(&name);
         }
-        match locations.shard_for(&name, &routes.layout, routes.env.clock.now()) {
-            Some(shard) => {
-                let parts = vec![Part::for_shard(&routes.layout, shard)];
-                (Self { name, asks_all_shards: false, is_read }, parts)
-            }
-            None => (
-                Self { name, asks_all_shards: true, is_read },
-                Part::for_all_shards(&routes.layout),
-            ),
-        }
+        let remembered = locations.shard_for(&name, &routes.layout, routes.env.clock.now());
+        let parts = match remembered {
+            Some(shard) => vec![Part::for_shard(&routes.layout, shard)],
+            None => Part::for_all_shards(&routes.layout),
+        };
+        (Self { name, asks_all_shards: remembered.is_none(), is_read, transaction }, parts)
+    }
+
+    /// Returns the reply to the command that names the index, unless the shard has failed.
+    fn reply_in<'a>(&self, answer: &'a Answer) -> Option<&'a Reply> {
+        let reply = answer.as_ref().ok()?;
+        Some(self.transaction.as_ref().map_or(reply, |it| it.first_search_in(reply)))
+    }
+
+    fn has_found(&self, answer: &Answer) -> bool {
+        self.reply_in(answer).is_some_and(|reply| !reply.is_error())
+    }
+
+    fn has_missed(&self, answer: &Answer) -> bool {
+        self.reply_in(answer).is_some_and(is_missing_index)
     }
 
     /// Remembers the first shard that has the index while other shards have yet to respond. The
@@ -47,17 +69,22 @@ impl IndexLookup {
         if !self.is_read || parts.iter().all(|part| part.answer().is_some()) {
             return;
         }
-        let mut owners = parts.iter().filter(|part| part.answer().is_some_and(is_success));
+        let mut owners =
+            parts.iter().filter(|part| part.answer().is_some_and(|it| self.has_found(it)));
         if let (Some(owner), None) = (owners.next(), owners.next()) {
             let location = location_of(owner, unconfirmed(routes));
             routes.node_wide.indexes.lock().remember(self.name.clone(), location);
         }
     }
 
-    /// Replaces `parts` with held parts for all shards if the remembered shard has reported the
+    /// Replaces `parts` with held parts for all shards if the remembered shard has reported an
     /// index as missing. Returns whether the parts were replaced.
     pub(super) fn widen(&mut self, parts: &mut Vec<Part>, routes: &Routes) -> bool {
-        if self.asks_all_shards || !parts.iter().all(|part| part.answer().is_some_and(is_missing)) {
+        let lacks_index = |answer: &Answer| match &self.transaction {
+            Some(transaction) => transaction.lacks_index(answer),
+            None => is_missing(answer),
+        };
+        if self.asks_all_shards || !parts.iter().all(|it| it.answer().is_some_and(lacks_index)) {
             return false;
         }
         routes.node_wide.indexes.lock().forget(&self.name);
@@ -81,22 +108,25 @@ impl IndexLookup {
         } else if self.asks_all_shards && kind == Kind::Read {
             self.record_location(parts, &answers, routes);
         }
-        merge(kind, answers)
+        match &self.transaction {
+            Some(transaction) => transaction.merge(parts, answers),
+            None => merge(kind, answers),
+        }
     }
 
-    fn record_location(self, parts: &[Part], answers: &[Answer], routes: &Routes) {
+    fn record_location(&self, parts: &[Part], answers: &[Answer], routes: &Routes) {
         let mut locations = routes.node_wide.indexes.lock();
-        let mut owners = parts.iter().zip(answers).filter(|(_, answer)| is_success(answer));
+        let mut owners = parts.iter().zip(answers).filter(|(_, answer)| self.has_found(answer));
         let Some((owner, _)) = owners.next() else { return };
         if owners.next().is_some() {
             return locations.forget(&self.name);
         }
-        let certainty = if answers.iter().all(|answer| is_success(answer) || is_missing(answer)) {
+        let certainty = if answers.iter().all(|it| self.has_found(it) || self.has_missed(it)) {
             Certainty::Confirmed
         } else {
             unconfirmed(routes)
         };
-        locations.remember(self.name, location_of(owner, certainty));
+        locations.remember(self.name.clone(), location_of(owner, certainty));
     }
 }
 
@@ -114,18 +144,26 @@ fn is_success(answer: &Answer) -> bool {
 }
 
 fn is_missing(answer: &Answer) -> bool {
-    let Ok(reply @ Reply::Error(_)) = answer else { return false };
-    [unknown_index(), no_such_index()].contains(reply)
+    answer.as_ref().is_ok_and(is_missing_index)
+}
+
+pub(super) fn is_missing_index(reply: &Reply) -> bool {
+    reply.is_error() && [unknown_index(), no_such_index()].contains(reply)
+}
+
+/// Returns the error for an index name that several shards use.
+pub(super) fn ambiguous_index() -> Reply {
+    Reply::err(
+        "concurrent FT.CREATE commands have used this index name on several shards; drop the \
+         index, and create each index with its own name",
+    )
 }
 
 /// Returns the response of the shard that has the index, even if other shards have failed. The
 /// index is reported as missing only if every shard says so.
 fn merge(kind: Kind, answers: Vec<Answer>) -> Answer {
     if kind == Kind::Read && answers.iter().filter(|answer| is_success(answer)).count() > 1 {
-        return Ok(Reply::err(
-            "concurrent FT.CREATE commands have used this index name on several shards; drop the \
-             index, and create each index with its own name",
-        ));
+        return Ok(ambiguous_index());
     }
     let rank = |answer: &Answer| match answer {
         _ if is_success(answer) => 0,

@@ -101,9 +101,7 @@ impl Parts {
                 let merger = Merger::new(merge, &call, &*routes.env.rng);
                 ScatterGather::by_shards(layout, &call, recipients, merger)
             }
-            (Decision::Index, Work::Command(command)) => {
-                ScatterGather::by_index(&command.as_call(), routes)
-            }
+            (Decision::Index, _) => ScatterGather::by_index(work, routes),
             (decision, _) => unreachable!("{decision:?} applies to another kind of request"),
         };
         Ok(Self::Many(scatter))

@@ -237,7 +237,10 @@ impl Cluster {
         let shard = session.borrow().shard;
         let call = owned.as_call();
         let owns = |db, key: &[u8]| self.map.borrow().shard_of_key(db, key) == shard;
-        assert!(call.spec.key_positions(call.args).all(|at| owns(call.db, call.args.at(at))));
+        // A transaction that searches also reads its keys on the shards that do not own them.
+        let may_read_any_key = call.spec.is_read() && !self.indexes.borrow().is_empty();
+        let mut keys = call.spec.key_positions(call.args).map(|at| call.args.at(at));
+        assert!(may_read_any_key || keys.all(|key| owns(call.db, key)));
         self.log.borrow_mut().push((shard, owned.clone()));
         if call.spec.id == Id::Getset {
             assert!(self.written.borrow_mut().insert(call.args.at(2).to_vec()), "executed twice");

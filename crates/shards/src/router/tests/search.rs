@@ -2,9 +2,10 @@
 
 use std::task::Poll;
 
+use quorate_api::scope::search_in_several_shards;
 use quorate_api::search::{index_exists, unknown_index};
 use quorate_api::shards::ShardId;
-use quorate_api::{Answer, Error, Reply};
+use quorate_api::{Answer, Error, OwnedCall, Reply, Session as _, Transaction};
 
 use super::changes::{executed, send};
 use super::world::{Client, Location, World};
@@ -32,6 +33,38 @@ fn set_indexes(world: &World, prefixes: &[&str]) {
 fn ask(world: &mut World, client: &mut Client, line: &str) -> (Answer, usize) {
     send(client, &[line]);
     (world.answers(client).remove(0), executed(world).len())
+}
+
+fn transact(world: &mut World, client: &mut Client, lines: &[&str]) -> Answer {
+    let calls = lines.iter().map(|line| OwnedCall::new(line.split(' ')).unwrap()).collect();
+    client.session.transact(Transaction { calls, ..Transaction::default() });
+    world.answers(client).remove(0)
+}
+
+#[test]
+fn a_transaction_searches_if_one_shard_has_its_indexes_and_keys() {
+    let world = &mut eight_shards(1);
+    let client = &mut world.open();
+    set_indexes(world, &["{a}"]);
+    world.cluster.indexes.borrow_mut().insert((b"films".to_vec(), b"{b}".to_vec()));
+    let found = Reply::bulk(b"{a}");
+    // The first round asks all shards, and the second round the remembered shard.
+    for _ in 0..2 {
+        for (lines, expected) in [
+            ([SEARCH, "FT.INFO books"], Reply::Array(vec![found.clone(), found.clone()])),
+            (["EXISTS {a}1", SEARCH], Reply::Array(vec![Reply::Int(0), found.clone()])),
+            ([SEARCH, "FT.INFO absent"], Reply::Array(vec![found.clone(), unknown_index()])),
+            (["FT.INFO absent", "EXISTS {b}1"], Reply::Array(vec![unknown_index(), Reply::Int(0)])),
+            ([SEARCH, "EXISTS {b}1"], search_in_several_shards()),
+            ([SEARCH, "FT.INFO films"], search_in_several_shards()),
+        ] {
+            assert_eq!(transact(world, client, &lines), Ok(expected), "{lines:?}");
+        }
+    }
+    assert!(transact(world, client, &[SEARCH, "SET {a}1 x"]).unwrap().is_error());
+
+    world.machine.put(ShardId(4), Location::Unavailable);
+    assert_eq!(transact(world, client, &[SEARCH]), Ok(Reply::Array(vec![found])));
 }
 
 #[test]
