@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use libfuzzer_sys::fuzz_target;
 use quorate_search::{
-    Collector, Definition, Document, Error, Field, Plan, Search, Term, Terms, Value, Values, Work,
-    terms,
+    Collector, Definition, Document, Error, Field, Plan, Search, Term, TermFormat, Terms, Value,
+    Values, WORDS_POSITION, Work, terms, word_terms,
 };
 
 /// The work per document. A small budget keeps each run short.
@@ -43,22 +43,29 @@ fn run(input: &[u8]) -> Result<(), Error> {
     let mut lines = input.split(|byte| *byte == b'\n').map(split);
     let definition = Definition::parse(&lines.next().unwrap_or_default())?;
     let search = Search::parse(&definition, &lines.next().unwrap_or_default())?;
-    let plan = search.plan();
-    let mut collector = Collector::new(&search);
+    let plan = search.plan(TermFormat::Six);
+    let hashes = Vec::from_iter(lines.map(Hash));
+    let mut statistics = search.statistics().unwrap_or_default();
+    for hash in &hashes {
+        statistics.add(&definition, hash, &mut Work::new(RECORDS_MAX))?;
+    }
+    let mut collector = Collector::new(&search, &statistics);
     let mut matches = 0;
-    for (number, values) in lines.enumerate() {
-        let hash = Hash(values);
+    for (number, hash) in hashes.iter().enumerate() {
         let mut work = Work::new(RECORDS_MAX);
-        let posted = terms(&definition, &hash, &mut work)?;
-        if collector.offer(&number.to_be_bytes(), &hash, &mut work)? {
+        let posted = terms(&definition, hash, TermFormat::Six, &mut work)?;
+        let words = word_terms(&definition, hash, &mut work)?.terms;
+        if collector.offer(&number.to_be_bytes(), hash, &mut work)? {
             matches += 1;
-            if let Terms::Listed(listed) = posted {
+            if let Terms::Listed(mut listed) = posted {
+                listed.extend(words.into_iter().map(|bytes| Term { field: WORDS_POSITION, bytes }));
                 assert!(is_candidate(&plan, &listed), "{plan:?} misses {listed:?}");
             }
         }
     }
     let results = collector.finish();
     assert!(results.rows.len() <= results.total && results.total <= matches);
+    assert!(results.rows.iter().all(|row| row.score.is_none_or(f64::is_finite)));
     Ok(())
 }
 

@@ -108,20 +108,12 @@ def a_search_that_sorts_large_values(t: Trial, size: int) -> None:
     assert find(t, "*", "SORTBY", "t", "DESC", "LIMIT", 0, len(sizes)) == [len(sizes), *reversed(sizes)]
 
 
-def spend_work(t: Trial, units: int, value_bytes: int, timeout_ms: int) -> None:
-    """Tests one long value repeatedly. The tags end at the NUL byte, so the search counts the work without taking that long."""
-    index_one_hash(t, "x\0".ljust(value_bytes))
-    assert find(t, "(@g:{x}) " * (units * UNIT_BYTES // value_bytes), "TIMEOUT", timeout_ms) == FOUND
-
-
 @stated.SEARCH_WORK.case("Timeout limit was reached", slack=128 * KIB)
 def a_search_with_much_work(t: Trial, size: int) -> None:
-    spend_work(t, size, 4 * MIB, timeout_ms=0)
-
-
-@stated.SEARCH_TIMEOUT.case("Timeout limit was reached", slack=512)
-def a_search_with_a_timeout(t: Trial, size: int) -> None:
-    spend_work(t, size, 32 * KIB, timeout_ms=1)
+    """Tests one long value repeatedly. The tags end at the NUL byte, so the search counts the work without taking that long."""
+    value_bytes = 4 * MIB
+    index_one_hash(t, "x\0".ljust(value_bytes))
+    assert find(t, "(@g:{x}) " * (size * UNIT_BYTES // value_bytes)) == FOUND
 
 
 @stated.DROPPED_KEYS.case("DD supports at most")

@@ -92,7 +92,6 @@ QUERY_DEPTH = limit("query-depth", "128", COMMANDS, "", row("search query"))
 SEARCH_ROWS = limit("search-rows", "1,000,000", COMMANDS, "", row("search results"))
 SEARCH_SORTED = limit("search-sorted", "64 MiB", ONLY_RESP, "", row("search results"))
 SEARCH_WORK = limit("search-work", "33,554,432", ONLY_RESP, "SEARCH_RECORDS_MAX", row("work of one search", "256"))
-SEARCH_TIMEOUT = limit("search-timeout", "8,192", COMMANDS, "", row("work of one search"))
 DROPPED_KEYS = limit("dropped-keys", "1,000,000", ONLY_RESP, "DROPPED_KEYS_MAX", row("keys under the prefixes of `FT.DROPINDEX` with `DD`", "256"))
 
 # Versioned keys

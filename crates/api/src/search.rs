@@ -18,6 +18,14 @@ pub fn no_such_index() -> Reply {
     Reply::err("no such index; FT._LIST lists the indexes, and FT.CREATE creates an index")
 }
 
+/// Returns the error of a search that exceeds its TIMEOUT or the limit on its work.
+pub fn timed_out() -> Reply {
+    Reply::Error(ReplyError::own(
+        "Timeout limit was reached: the search did not finish in time; narrow the query with a \
+         rare word, a tag or a range, or raise its TIMEOUT if it has one",
+    ))
+}
+
 /// Returns the error of FT.CREATE for a name that is in use. Clients compare the entire text.
 pub fn index_exists() -> Reply {
     Reply::Error(ReplyError::own("Index already exists"))

@@ -17,7 +17,7 @@ mod listeners;
 mod memory;
 mod planted;
 mod reads;
-mod search_indexes;
+pub(crate) mod search_indexes;
 mod system;
 mod versioned;
 

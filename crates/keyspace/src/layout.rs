@@ -12,6 +12,7 @@ pub mod reply_codec;
 pub mod reply_size;
 pub(crate) mod revision;
 pub(crate) mod search_index;
+pub(crate) mod search_state;
 pub(crate) mod slot;
 pub(crate) mod space;
 pub(crate) mod system_space;

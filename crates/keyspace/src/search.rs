@@ -3,10 +3,10 @@
 //!
 //! A search tests each candidate against its current value. The candidates are the keys in the
 //! query's postings, plus the queued keys whose postings are outdated. Background indexing
-//! therefore affects the speed of a search, but never its result.
+//! therefore affects the speed of a search, but never which documents match.
 //!
-//! The memory estimate of a write omits its queue records, which is why only a few indexes may
-//! cover one key. Only the replica knows an index's prefixes, so the replica checks the permissions
+//! The memory estimate of a write omits its queue records and postings, which is why only a few
+//! indexes may cover one key. Only the replica knows an index's prefixes, so the replica checks the permissions
 //! for the index's keys.
 
 mod candidates;
@@ -18,8 +18,10 @@ mod info;
 mod listing;
 mod manage;
 mod query;
+mod statistics;
 #[cfg(test)]
 mod tests;
+mod traversal;
 
 use quorate_api::reply::ReplyCause;
 use quorate_api::search::Request;
@@ -27,11 +29,12 @@ use quorate_api::{Args, CommandId as Id, Reply};
 
 pub use self::drop_step::DropStep;
 pub use self::indexing::Indexing;
-pub(crate) use self::indexing::update;
+pub(crate) use self::indexing::{has_work, update};
+pub use self::query::search_timeout;
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::layout::search_index::{INDEXED_DB, Index, Indexes, Schema};
+use crate::layout::search_index::{Index, Indexes, Schema};
 
 /// Parsing a byte of a query costs as much as this many steps of pattern matching.
 const PARSE_STEPS: usize = 4;
@@ -65,8 +68,8 @@ fn find<'a>(
     request: &Request<'_>,
 ) -> Result<Option<&'a Index>, Reply> {
     let name = request.arguments.first().copied();
-    let index = indexes.own().find(|index| Some(index.schema.name.as_slice()) == name);
-    let Some(index) = index.filter(|_| db == INDEXED_DB) else { return Ok(None) };
+    let is_named = |schema: &Schema| schema.db == db && Some(schema.name.as_slice()) == name;
+    let Some(index) = indexes.own().find(|index| is_named(&index.schema)) else { return Ok(None) };
     authorize(request, &index.schema)?;
     Ok(Some(index))
 }

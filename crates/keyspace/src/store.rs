@@ -31,7 +31,6 @@ use quorate_engine::{Engine, EngineError, Grouping, Reader, Replaced};
 use self::system_records::SystemRecords;
 use crate::layout::copies::COPY_BYTES_MAX;
 use crate::layout::record::{Brief, Head, Record};
-use crate::layout::search_index::INDEXED_DB;
 use crate::layout::slot;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::layout::system_space::{self, State};
@@ -564,7 +563,7 @@ impl Store {
     /// flush is meant for all shards, so they must not come back with their slots.
     pub(crate) fn flush(&mut self, db: u8, revision: u64) -> Result<(), EngineError> {
         self.changes.any_key(Change::Flush { revision, db });
-        self.drop_indexes(&|_| db == INDEXED_DB)?;
+        self.drop_indexes(&|index| index.schema.db == db)?;
         self.discard(db, revision)
     }
 

@@ -23,8 +23,7 @@ use quorate_api::acl::{AclVersion, DEFAULT_USER};
 use quorate_api::load::Load;
 
 use self::sizing::WindowSizer;
-use self::turns::AdmissionQueue;
-pub(crate) use self::turns::UserConnectionKey;
+pub(crate) use self::turns::{AdmissionQueue, UserConnectionKey};
 use self::window::AdmissionWindow;
 use crate::local::ReplicaContext;
 use crate::replica::Replica;
@@ -50,7 +49,7 @@ pub(crate) struct UserCostCounter {
 pub(crate) struct AdmissionControl {
     pub(crate) window: Rc<AdmissionWindow>,
     sizing: WindowSizer,
-    turns: AdmissionQueue,
+    turns: AdmissionQueue<SharedSessionState>,
     users: BTreeMap<Bytes, Rc<UserCostCounter>>,
 }
 
@@ -167,7 +166,7 @@ impl Replica {
             return;
         }
         let Some(flow) = pipeline.leave_queue() else { return };
-        self.admission.turns.withdraw(&flow, pipeline, self.local.now());
+        self.admission.turns.withdraw(&flow, |other| other.is_same(pipeline), self.local.now());
         self.admission.window.set_contended(!self.admission.turns.is_empty());
         pipeline.forget_held(&Error::not_applied(
             "the client stopped sending while this command was waiting for its turn on a busy \

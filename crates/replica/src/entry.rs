@@ -192,7 +192,8 @@ pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: ExpiryCleanupLimits) {
     put_varint(out, limits.clear_max as u64);
     if limits.indexing.records_max > 0 {
         put_varint(out, limits.indexing.records_max as u64);
-        put_varint(out, limits.indexing.is_full.into());
+        let Indexing { is_full, pauses_upgrades, .. } = limits.indexing;
+        put_varint(out, u64::from(is_full) | u64::from(pauses_upgrades) << 1);
     }
 }
 
@@ -265,6 +266,11 @@ impl Part {
     /// Returns whether the part contains a command that runs a script.
     pub(crate) fn has_scripts(&self) -> bool {
         self.asks_for(Command::is_script)
+    }
+
+    /// Returns whether the request contains a search, or another command on a search index.
+    pub(crate) fn has_searches(&self) -> bool {
+        self.asks_for(|command| command.spec.family == quorate_api::command::Family::Search)
     }
 
     /// Returns whether the part must be rejected when memory or disk space is exhausted.
@@ -463,6 +469,12 @@ impl<'a> PartDecoder<'a> {
         Ok(Part::Transaction { watches, commands: self.commands(TRANSACTION_COMMANDS_MAX)? })
     }
 
+    fn indexing(&mut self) -> Result<Indexing, EntryDecodeError> {
+        let records_max = self.count(usize::MAX)?;
+        let flags = self.count(3)?;
+        Ok(Indexing { records_max, is_full: flags & 1 != 0, pauses_upgrades: flags & 2 != 0 })
+    }
+
     fn commands(&mut self, max: usize) -> Result<Vec<Command>, EntryDecodeError> {
         let count = self.count(max)?;
         let mut commands = Vec::with_capacity(count.min(EXPECTED_MAX));
@@ -507,10 +519,7 @@ impl<'a> PartDecoder<'a> {
                 clear_max: self.count(usize::MAX)?,
                 indexing: match tag {
                     HOUSEKEEP => Indexing::default(),
-                    _ => Indexing {
-                        records_max: self.count(usize::MAX)?,
-                        is_full: self.count(1)? == 1,
-                    },
+                    _ => self.indexing()?,
                 },
             }),
             TRIED => {

@@ -17,6 +17,8 @@ pub struct WorkerThreads {
     /// The number of read jobs so far, for round-robin scheduling.
     reader_jobs: Cell<usize>,
     pub(crate) long_reads: Box<dyn Lane>,
+    pub(crate) searches: Box<dyn Lane>,
+    pub(crate) long_searches: Box<dyn Lane>,
     garbage: Box<dyn Lane>,
     pub(crate) snapshot_make: Box<dyn Lane>,
     pub(crate) snapshot_receive: Box<dyn Lane>,
@@ -75,6 +77,8 @@ impl WorkerThreads {
             readers,
             reader_jobs: Cell::new(0),
             long_reads: tasks.gathering_lane("long-reads"),
+            searches: tasks.lane("searches"),
+            long_searches: tasks.gathering_lane("long-searches"),
             garbage: tasks.lane("garbage"),
             snapshot_make: tasks.lane("snapshot-make"),
             snapshot_receive: tasks.lane("snapshot-recv"),

@@ -61,7 +61,7 @@ use crate::tickets::waiting::BlockedCommandIndex;
 use crate::write::batch::PendingWrites;
 use crate::write::batch::lifecycle::BatchTimeoutState;
 use crate::write::batch::{BatchKeptForRetry, LostBatchWaiters, NextEntryBatches, ProposedEntry};
-use crate::write::cleaning::indexing_step;
+use crate::write::cleaning::{indexing_step, indexing_with_writes};
 use crate::write::writes::{FULL, answer_lost, refuse};
 
 /// The result of the eviction check that precedes each entry.
@@ -430,11 +430,14 @@ impl Replica {
         let Self { local: on, writes, cleanup, .. } = self;
         let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
         let since = on.now();
+        let for_writes = indexing_with_writes(on, bytes.len(), cleanup.have_left_some());
         if cleanup.go_with(bytes.len())
+            || for_writes.is_some()
             || matches!(source, EntryBuildMethod::Arguments { housekeeping: true })
         {
             let mut round = cleanup.begin(next, since, on.keyspace().records_put());
-            round.indexing = indexing_step(on, round.clear_max).unwrap_or_default();
+            let steps = indexing_step(on, round.clear_max).into_iter().chain(for_writes);
+            round.indexing = steps.max_by_key(|step| step.records_max).unwrap_or_default();
             entry::put_housekeep(&mut bytes, round);
         }
         let answers = waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();

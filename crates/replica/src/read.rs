@@ -13,6 +13,7 @@ mod freshness;
 pub(crate) mod outcome;
 pub(crate) mod overtaking;
 pub(crate) mod reads;
+mod searches;
 mod window;
 
 use std::collections::BTreeSet;
@@ -152,12 +153,12 @@ impl ReadQueues {
                         && read.waiter.lacks_space_for(&reply) =>
                 {
                     on.free(Box::new(reply));
-                    self.deferred.defer(on, read, Deferral::OverBudget, None);
+                    self.deferred.defer(on, read, &part, Deferral::OverBudget, None);
                 }
                 Ok(outcome) => self.finish(on, read, outcome),
                 Err(EngineError::Deferred(cause)) => {
                     let scripts = has_scripts.then(|| scripts.prepare_read(on, parts.conditions()));
-                    self.deferred.defer(on, read, cause, scripts);
+                    self.deferred.defer(on, read, &part, cause, scripts);
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -180,15 +180,18 @@ const SEARCH: &str = "
 
 The `FT.*` commands [search hashes and JSON documents](../use/documents.md#search-documents), and follow RediSearch 2.10. They differ from RediSearch in these cases:
 
-- There are no scores. Without `SORTBY`, results are in key order. Vector searches are exact, even on an `HNSW` field.
-- Scoring, highlighting, fuzzy and wildcard matching, geo fields, and vector types other than `FLOAT32` and `FLOAT64` are refused by name.
+- The default scorer is `BM25STD`, as in Redis 8. [Scores](../use/documents.md#ranking) are comparable to those of Redis, but not equal. `BM25` is a synonym of `BM25STD`,
+  and `TFIDF` of `TFIDF.DOCNORM`. `BM25STD.NORM` and `BM25STD.TANH` are also supported.
+- Vector searches are exact, even on an `HNSW` field.
+- Matching ignores case in every script, and line breaks and typographic punctuation separate words. A phrase ignores its stop words.
+- Other scorers, highlighting, optional clauses, fuzzy and wildcard matching, geo fields, and vector types other than `FLOAT32` and `FLOAT64` are refused by name.
 - Most queries whose meaning depends on the dialect require `DIALECT 2`. A query on an unknown field is an error. Escapes in a phrase are removed.
-- `TIMEOUT` limits the [work of a search](limits.md) rather than its duration. A timeout causes an error, never a partial result.
+- There is no default `TIMEOUT`. A timeout includes the wait for other searches, and causes an error, never a partial result.
 - Numbers are returned with all their digits, and hash fields are returned as stored.
-- Indexes are visible only in database 0. `SWAPDB` with database 0 is refused while an index exists.
+- Each database has its own indexes. `SWAPDB` is refused for a database that has an index.
 - Scripts cannot call these commands. A transaction cannot contain `FT.CREATE`, and cannot read an index if it also writes or watches keys.
 - `FT.INFO` reports the definition, `num_docs`, `hash_indexing_failures`, `indexing` and a lower bound for `percent_indexed`.
-  Other statistics are 0, empty or omitted.
+  Other statistics are 0, empty or omitted. `upgrading` is present while an index of 0.5.0 [gains its new postings](../use/documents.md#indexes-from-050).
 ";
 
 /// The text before the commands on versioned keys.

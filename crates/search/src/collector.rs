@@ -4,11 +4,15 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use crate::error::{Error, check_limit};
+use crate::folding::fold;
 use crate::limits::COLLECTED_BYTES_MAX;
-use crate::postings::encode_number;
+use crate::ranking::Ranking;
 use crate::search::{Direction, SortBy};
+use crate::sketch::Probe;
+use crate::terms::encode_number;
+use crate::words::Texts;
 use crate::work::VISIT_STEPS;
-use crate::{Document, Field, FieldKind, Search, Sortable, Work, matching};
+use crate::{Document, Field, FieldKind, Search, Sortable, Statistics, Work, matching};
 
 /// One document in the reply to a search.
 #[derive(Clone, Debug, PartialEq)]
@@ -17,6 +21,8 @@ pub struct Row {
     pub key: Vec<u8>,
     /// The distance that KNN or a matching VECTOR_RANGE clause yielded.
     pub distance: Option<f64>,
+    /// The relevance of the document, if the search has WITHSCORES.
+    pub score: Option<f64>,
 }
 
 /// The outcome of a search.
@@ -24,7 +30,7 @@ pub struct Row {
 pub struct Results {
     /// The number of matches before LIMIT. With KNN, this is at most the number of neighbors.
     pub total: usize,
-    /// The rows that LIMIT selects, in the order of SORTBY and then of their keys.
+    /// The rows that LIMIT selects, in the order of the reply. Keys break ties.
     pub rows: Vec<Row>,
 }
 
@@ -37,17 +43,76 @@ pub struct Collector<'a> {
     capacity: usize,
     bytes: usize,
     matches: usize,
+    /// `None` if the reply does not depend on scores.
+    ranking: Option<Ranking<'a>>,
+    best_score: f64,
+    /// The vector of [`Search::vector_field`], and the largest distance that can match.
+    probe: Option<(Probe, f64)>,
 }
 
 impl<'a> Collector<'a> {
-    /// Creates an empty collector.
-    pub fn new(search: &'a Search<'a>) -> Self {
+    /// Creates an empty collector, from the completed [`Search::statistics`] if there are any.
+    pub fn new(search: &'a Search<'a>, statistics: &Statistics) -> Self {
         let capacity = match &search.query.knn {
             _ if search.count == 0 => 0,
             Some(knn) => knn.count,
             None => search.offset + search.count,
         };
-        Self { search, heap: BinaryHeap::new(), capacity, bytes: 0, matches: 0 }
+        let required = search.query.required_vector();
+        Self {
+            search,
+            heap: BinaryHeap::new(),
+            capacity,
+            bytes: 0,
+            matches: 0,
+            ranking: search.needs_scores().then(|| Ranking::new(search, statistics)),
+            best_score: 0.0,
+            probe: required.and_then(|(_, vector, radius)| Some((Probe::new(vector)?, radius))),
+        }
+    }
+
+    /// Returns the entry that the next better match replaces, once the collector is full.
+    fn worst(&self) -> Option<&Entry> {
+        self.heap.peek().filter(|_| self.heap.len() == self.capacity)
+    }
+
+    /// Once KNN has enough neighbors, a more distant document affects neither rows nor total.
+    fn knn_distance_max(&self) -> f64 {
+        let worst = self.worst().filter(|_| self.search.query.knn.is_some());
+        worst.and_then(|entry| entry.row.distance).unwrap_or(f64::INFINITY)
+    }
+
+    /// Returns a lower bound of the distance, from a sketch of [`Search::vector_field`].
+    pub fn distance_min(&self, sketch: &[u8]) -> f64 {
+        self.probe.as_ref().map_or(f64::NEG_INFINITY, |(probe, _)| probe.distance_min(sketch))
+    }
+
+    /// Returns whether a document with this [`Collector::distance_min`] cannot affect the results,
+    /// so that the document need not be offered.
+    pub fn excludes(&self, distance_min: f64) -> bool {
+        let radius = self.probe.as_ref().map_or(f64::INFINITY, |(_, radius)| *radius);
+        distance_min > radius.min(self.knn_distance_max())
+    }
+
+    /// Returns whether the rows are final when a [`Walk`](crate::Walk) reaches `key`. In a walk of
+    /// numbers, `term` is the term of the posting.
+    pub fn is_final_at(&self, term: Option<&[u8]>, key: &[u8]) -> bool {
+        let Some(worst) = self.worst() else { return self.capacity == 0 };
+        let order = (worst.sort_value.as_deref(), worst.row.key.as_slice()).cmp(&(term, key));
+        worst.sort_value.is_some() == term.is_some()
+            && if worst.direction == Direction::Ascending { order.is_le() } else { order.is_ge() }
+    }
+
+    /// Forgets all documents that have been offered.
+    pub fn clear(&mut self) {
+        self.heap.clear();
+        self.bytes = 0;
+        self.matches = 0;
+    }
+
+    /// Returns the number of matches so far.
+    pub fn matches(&self) -> usize {
+        self.matches
     }
 
     /// Tests a document, and returns whether it matches. Each key must be offered only once.
@@ -60,15 +125,15 @@ impl<'a> Collector<'a> {
         document: &dyn Document,
         work: &mut Work,
     ) -> Result<bool, Error> {
-        // Once KNN has enough neighbors, a more distant document affects neither rows nor total.
-        let worst = self.heap.peek().filter(|_| self.heap.len() == self.capacity);
-        let distance_max = worst.and_then(|entry| entry.row.distance).unwrap_or(f64::INFINITY);
-        let Some(found) = matching::evaluate(self.search, document, distance_max, work)? else {
-            return Ok(false);
-        };
+        let texts = &mut Texts::new(self.search.definition, document);
+        let distance_max = self.knn_distance_max();
+        let found = matching::evaluate(self.search, document, texts, distance_max, work)?;
+        let Some(found) = found else { return Ok(false) };
+        let score = self.ranking.as_ref().map(|ranking| ranking.score(texts, work)).transpose()?;
         let distance = found.distance.map(encode_number);
         let sort_value = match self.search.sort_by {
             SortBy::Key => None,
+            SortBy::Score => score.map(|score| encode_number(-score).to_vec()),
             SortBy::Distance => distance.map(Vec::from),
             SortBy::Field(field) => sort_value(document, field, work)?,
         };
@@ -79,9 +144,10 @@ impl<'a> Collector<'a> {
             knn_distance: if self.search.query.knn.is_some() { distance } else { None },
             sort_value,
             direction: self.search.direction,
-            row: Row { key: key.to_vec(), distance: found.distance },
+            row: Row { key: key.to_vec(), distance: found.distance, score },
         })?;
         self.matches += 1;
+        self.best_score = self.best_score.max(score.unwrap_or_default());
         Ok(true)
     }
 
@@ -111,9 +177,19 @@ impl<'a> Collector<'a> {
             None => self.matches,
         };
         let mut entries = self.heap.into_vec();
+        let best_score = match self.search.query.knn {
+            // Which other documents were scored depends on the order in which they were offered.
+            Some(_) => entries.iter().filter_map(|entry| entry.row.score).fold(0.0, f64::max),
+            None => self.best_score,
+        };
         entries.sort_unstable_by(Entry::reply_order);
         let page = entries.into_iter().skip(self.search.offset).take(self.search.count);
-        Results { total, rows: page.map(|entry| entry.row).collect() }
+        let mut rows = Vec::from_iter(page.map(|entry| entry.row));
+        for row in &mut rows {
+            let score = row.score.filter(|_| self.search.with_scores);
+            row.score = score.map(|score| self.search.scorer.report(score, best_score));
+        }
+        Results { total, rows }
     }
 }
 
@@ -129,7 +205,7 @@ fn sort_value(
     }
     let Some(string) = value.string(work)? else { return Ok(None) };
     if field.sortable == Sortable::Normalized {
-        return Ok(Some(String::from_utf8_lossy(string).to_lowercase().into_bytes()));
+        return Ok(Some(fold(string)));
     }
     Ok(Some(string.to_vec()))
 }

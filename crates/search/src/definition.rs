@@ -76,7 +76,7 @@ impl Definition {
                 let feature = format!("LANGUAGE {}", quote(arguments.value("LANGUAGE")?));
                 return Err(Error::unsupported(&feature, "use english"));
             }
-            // redis-py always sends a default score. No query can read it.
+            // redis-py always sends a default score. A common factor changes no order.
             b"SCORE" => {
                 arguments.number("SCORE")?;
             }
@@ -116,6 +116,12 @@ impl Definition {
     /// Returns the fields in schema order.
     pub fn fields(&self) -> &[Field] {
         &self.fields
+    }
+
+    /// Returns the TEXT fields that can be queried.
+    pub fn text_fields(&self) -> impl Iterator<Item = &Field> {
+        let is_text = |field: &&Field| matches!(field.kind, FieldKind::Text { .. });
+        self.fields.iter().filter(is_text).filter(|field| !field.no_index)
     }
 
     /// Finds a field by the case-sensitive name that queries use.

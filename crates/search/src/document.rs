@@ -44,14 +44,18 @@ pub enum Value<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// Returns the value as a string, and charges for one pass over the string.
-    pub(crate) fn string(self, work: &mut Work) -> Result<Option<&'a [u8]>, Error> {
-        let string: Option<&[u8]> = match self {
+    pub(crate) fn as_string(self) -> Option<&'a [u8]> {
+        match self {
             Self::Bytes(string) | Self::String(string) => Some(string),
             Self::Boolean(true) => Some(b"true"),
             Self::Boolean(false) => Some(b"false"),
             Self::Number(_) | Self::Null | Self::Container => None,
-        };
+        }
+    }
+
+    /// Returns the value as a string, and charges for one pass over the string.
+    pub(crate) fn string(self, work: &mut Work) -> Result<Option<&'a [u8]>, Error> {
+        let string = self.as_string();
         work.charge(VISIT_STEPS + string.unwrap_or_default().len())?;
         Ok(string)
     }
@@ -95,7 +99,16 @@ pub fn is_indexable(
     document: &dyn Document,
     work: &mut Work,
 ) -> Result<bool, Error> {
-    for field in definition.fields() {
+    are_valid(&mut definition.fields().iter(), document, work)
+}
+
+/// Returns whether every value of `fields` fits the type of its field.
+pub(crate) fn are_valid(
+    fields: &mut dyn Iterator<Item = &Field>,
+    document: &dyn Document,
+    work: &mut Work,
+) -> Result<bool, Error> {
+    for field in fields {
         work.charge(VISIT_STEPS)?;
         if let FieldKind::Vector(options) = field.kind
             && vector(document, field, options, work)?.is_some()

@@ -3,33 +3,43 @@
 //! The crate stores nothing and reads no clock. To answer a search, the caller:
 //!
 //! 1. parses a [`Search`] against the index's [`Definition`];
-//! 2. enumerates the keys under the index's prefixes, or only the candidates of [`Search::plan`];
-//! 3. offers each [`Document`] to a [`Collector`], which counts its [`Work`];
-//! 4. loads the requested [`Content`] for the rows of the [`Results`].
+//! 2. fills in the [`Statistics`] from which the scores are computed;
+//! 3. enumerates the keys under the index's prefixes, or only the candidates of [`Search::plan`];
+//! 4. offers each [`Document`] to a [`Collector`], which counts its [`Work`];
+//! 5. loads the requested [`Content`] for the rows of the [`Results`].
 
 mod arguments;
 mod collector;
 mod definition;
 mod document;
 mod error;
+mod folding;
 pub mod limits;
 mod matching;
-mod postings;
+mod pattern;
+mod plan;
 mod query;
+mod ranking;
 mod search;
+mod sketch;
 mod tag;
+mod terms;
 #[cfg(test)]
 mod tests;
 mod text;
 mod vector;
+mod words;
 mod work;
 
 pub use collector::{Collector, Results, Row};
 pub use definition::{Definition, Field, FieldKind, Sortable, Storage};
 pub use document::{Document, Value, Values, is_indexable};
 pub use error::{Error, ErrorKind};
-pub use postings::{Plan, Term, Terms, terms};
-pub use search::{Content, ReturnField, Search};
+pub use plan::Plan;
+pub use ranking::Statistics;
+pub use search::{Content, ReturnField, Search, Walk, timeout_of};
+pub use sketch::sketches;
 pub use tag::TagOptions;
+pub use terms::{Term, TermFormat, Terms, WORDS_POSITION, WordTerms, terms, word_terms};
 pub use vector::{Algorithm, Element, Metric, VectorOptions};
-pub use work::Work;
+pub use work::{Interrupt, Work};

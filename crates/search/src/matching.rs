@@ -1,18 +1,13 @@
 //! Tests one document against a query, and counts the work.
 
-use std::collections::VecDeque;
 use std::ops::RangeBounds;
 
-use crate::query::{Affix, Clause, TagSet, TextPattern};
-use crate::text::{self, STEMMED_BYTES_MIN};
+use crate::pattern::{has_affix, occurrences};
+use crate::query::{Clause, TagSet, TextPattern};
 use crate::vector::QueryVector;
-use crate::work::{STEM_STEPS, VISIT_STEPS};
-use crate::{Document, Error, Field, FieldKind, Search, Work, document};
-
-/// A shorter prefix, suffix or infix matches nothing, as with the default MINPREFIX of Redis.
-const AFFIX_BYTES_MIN: usize = 2;
-/// Comparisons process this many bytes in one step of work.
-const STEP_BYTES: usize = 16;
+use crate::words::Texts;
+use crate::work::VISIT_STEPS;
+use crate::{Document, Error, Field, Search, Work, document, folding};
 
 /// A document that matches the query.
 pub(crate) struct Match {
@@ -24,10 +19,11 @@ pub(crate) struct Match {
 pub(crate) fn evaluate(
     search: &Search<'_>,
     document: &dyn Document,
+    texts: &mut Texts<'_>,
     distance_max: f64,
     work: &mut Work,
 ) -> Result<Option<Match>, Error> {
-    let mut matcher = Matcher { search, document, work, distance: None };
+    let mut matcher = Matcher { search, document, texts, work, distance: None };
     if !matcher.clause(&search.query.filter)? {
         return Ok(None);
     }
@@ -37,20 +33,23 @@ pub(crate) fn evaluate(
             return Ok(None);
         }
     }
-    // Validation reads every field, so it comes last.
-    let is_valid = document::is_indexable(search.definition, document, matcher.work)?;
+    // Validation reads every field, so it comes last. The vector of KNN is known to be valid.
+    let known = search.query.knn.as_ref().map(|knn| knn.field.position);
+    let mut others = search.definition.fields().iter().filter(|it| Some(it.position) != known);
+    let is_valid = document::are_valid(&mut others, document, matcher.work)?;
     Ok(is_valid.then_some(Match { distance: matcher.distance }))
 }
 
-struct Matcher<'a> {
+struct Matcher<'a, 't> {
     search: &'a Search<'a>,
     document: &'a dyn Document,
+    texts: &'a mut Texts<'t>,
     work: &'a mut Work,
     /// The distance that the matching clauses have yielded so far.
     distance: Option<f64>,
 }
 
-impl Matcher<'_> {
+impl Matcher<'_, '_> {
     fn clause(&mut self, clause: &Clause<'_>) -> Result<bool, Error> {
         self.work.charge(VISIT_STEPS)?;
         let previous_distance = self.distance;
@@ -114,15 +113,17 @@ impl Matcher<'_> {
             let Some(string) = value.string(self.work)? else { continue };
             for tag in set.options.split(string) {
                 self.work.charge(VISIT_STEPS)?;
-                tag.clone_into(&mut folded);
-                if !set.options.case_sensitive {
-                    folded.make_ascii_lowercase();
+                folded.clear();
+                if set.options.case_sensitive {
+                    folded.extend_from_slice(tag);
+                } else {
+                    folding::fold_into(tag, &mut folded);
                 }
                 if set.exact.contains(&folded) {
                     return Ok(true);
                 }
                 for (affix, part) in &set.affixes {
-                    if self.has_affix(&folded, *affix, part)? {
+                    if has_affix(&folded, *affix, part, self.work)? {
                         return Ok(true);
                     }
                 }
@@ -133,109 +134,12 @@ impl Matcher<'_> {
 
     fn text(&mut self, fields: &[&Field], pattern: &TextPattern) -> Result<bool, Error> {
         for field in fields {
-            self.work.charge(VISIT_STEPS)?;
-            for value in self.document.values(field)? {
-                if let Some(string) = value.string(self.work)?
-                    && self.text_value(field, string, pattern)?
-                {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
-    }
-
-    fn text_value(
-        &mut self,
-        field: &Field,
-        string: &[u8],
-        pattern: &TextPattern,
-    ) -> Result<bool, Error> {
-        if string.is_empty() {
-            return Ok(field.index_empty && matches!(pattern, TextPattern::Empty));
-        }
-        let mut word = Vec::new();
-        let mut recent_words = VecDeque::new();
-        for token in text::split(string) {
-            self.work.charge(VISIT_STEPS)?;
-            text::normalize(token, &mut word);
-            if word.is_empty() || self.search.definition.stop_words.contains(&word) {
-                continue;
-            }
-            let matches = match pattern {
-                TextPattern::Empty => return Ok(false),
-                TextPattern::Word { word: wanted, stem: None } => word == *wanted,
-                TextPattern::Word { word: wanted, stem: Some(stem) } => {
-                    word == *wanted || word == *stem || self.has_stem(field, &word, stem)?
-                }
-                TextPattern::Affix(affix, part) => {
-                    self.word_has_affix(field, &word, *affix, part)?
-                }
-                TextPattern::Phrase(words) => {
-                    self.work.charge(words.len() * (1 + word.len() / STEP_BYTES))?;
-                    if recent_words.len() >= words.len() {
-                        recent_words.pop_front();
-                    }
-                    recent_words.push_back(word.clone());
-                    recent_words == *words
-                }
-            };
-            if matches {
+            let words = self.texts.words(field, self.work)?;
+            if occurrences(pattern, field, &words, self.work)?.any() {
                 return Ok(true);
             }
         }
         Ok(false)
-    }
-
-    /// Returns the stem under which Redis indexes a document's word, if any.
-    fn stem(&mut self, field: &Field, word: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        let no_stem = matches!(field.kind, FieldKind::Text { no_stem: true, .. });
-        if no_stem || word.len() < STEMMED_BYTES_MIN {
-            return Ok(None);
-        }
-        self.work.charge(STEM_STEPS)?;
-        Ok(Some(text::stem(word)))
-    }
-
-    fn has_stem(&mut self, field: &Field, word: &[u8], stem: &[u8]) -> Result<bool, Error> {
-        // Stemming preserves the first byte unless it is an apostrophe, which rules out most words.
-        if word.first() != stem.first() && !word.starts_with(b"'") {
-            return Ok(false);
-        }
-        Ok(self.stem(field, word)?.as_deref() == Some(stem))
-    }
-
-    /// Tests a word for an affix. In Redis, suffixes and infixes also match the word's stem.
-    fn word_has_affix(
-        &mut self,
-        field: &Field,
-        word: &[u8],
-        affix: Affix,
-        part: &[u8],
-    ) -> Result<bool, Error> {
-        if self.has_affix(word, affix, part)? {
-            return Ok(true);
-        }
-        if affix != Affix::Prefix
-            && let Some(stem) = self.stem(field, word)?
-        {
-            return self.has_affix(&stem, affix, part);
-        }
-        Ok(false)
-    }
-
-    fn has_affix(&mut self, string: &[u8], affix: Affix, part: &[u8]) -> Result<bool, Error> {
-        self.work.charge(1)?;
-        if part.len() < AFFIX_BYTES_MIN || part.len() > string.len() {
-            return Ok(false);
-        }
-        let comparisons = if affix == Affix::Infix { string.len() - part.len() + 1 } else { 1 };
-        self.work.charge(comparisons.saturating_mul(part.len().div_ceil(STEP_BYTES)))?;
-        Ok(match affix {
-            Affix::Prefix => string.starts_with(part),
-            Affix::Suffix => string.ends_with(part),
-            Affix::Infix => string.windows(part.len()).any(|window| window == part),
-        })
     }
 
     fn distance_to(&mut self, field: &Field, query: &QueryVector) -> Result<Option<f64>, Error> {

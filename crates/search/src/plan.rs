@@ -1,44 +1,14 @@
-//! Computes the terms under which a document is posted, and the term ranges that a query reads.
-//!
-//! Postings only propose candidates, which the collector tests. Terms may therefore lose detail,
-//! but every matching document must be a candidate. Terms are meant to be replicated, so they do
-//! not depend on Unicode tables, which change with the compiler.
-//!
-//! ```text
-//! tag     ASCII in lowercase, 0x80 for each other character, truncated, then 0x00
-//! number  the 8 big-endian bytes of the double; the sign bit inverted, or all bits if negative
-//! ```
+//! Computes the ranges of terms whose postings contain every match of a query.
 
-use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 
-use crate::limits::{TERM_CHARACTERS_MAX, TERMS_MAX};
-use crate::query::{Affix, Clause, TagSet};
-use crate::work::VISIT_STEPS;
-use crate::{Definition, Document, Error, Field, FieldKind, Work};
+use crate::pattern::AFFIX_BYTES_MIN;
+use crate::query::{Affix, Clause, TagSet, TextPattern};
+use crate::terms::{ABOVE_ALL, END, encode, encode_tag, rank, word_term};
+use crate::{Field, TermFormat, WORDS_POSITION};
 
-/// Terminates a tag's term. A document's tag never contains this byte.
-const TAG_END: u8 = 0;
-const NON_ASCII: u8 = 0x80;
-
-/// An encoded value of a TAG or NUMERIC field.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Term {
-    /// The field's position in the schema.
-    pub field: usize,
-    /// The encoded value, which is never a proper prefix of another term of the field.
-    pub bytes: Vec<u8>,
-}
-
-/// The terms of a document.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Terms {
-    /// All of the document's terms.
-    Listed(BTreeSet<Term>),
-    /// There are more than [`TERMS_MAX`] terms. The caller must make the document a candidate of
-    /// every search, because an index must neither reject a write nor miss a match.
-    TooMany,
-}
+/// The plan of a phrase uses at most this many pairs of words, which are selective enough.
+const PHRASE_PAIRS_MAX: usize = 8;
 
 /// Describes which postings contain the candidates of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +17,7 @@ pub enum Plan {
     Scan,
     /// The documents that have a term in a range. A document can have several such terms.
     Terms {
-        /// The field's position in the schema.
+        /// The field's position in the schema, or [`WORDS_POSITION`].
         field: usize,
         /// A non-empty range, which also applies to terms that have a key appended.
         range: Range<Vec<u8>>,
@@ -58,108 +28,103 @@ pub enum Plan {
     Union(Vec<Self>),
 }
 
-/// Returns the terms of a document's TAG and NUMERIC fields. Fails only if `work` is exhausted or
-/// a lookup in `document` fails.
-///
-/// Values of the wrong type are skipped, and do not affect other fields. The terms therefore remain
-/// sufficient if a malformed hash field expires.
-pub fn terms(
-    definition: &Definition,
-    document: &dyn Document,
-    work: &mut Work,
-) -> Result<Terms, Error> {
-    let mut terms = BTreeSet::new();
-    for field in definition.fields() {
-        work.charge(VISIT_STEPS)?;
-        if field.no_index || !matches!(field.kind, FieldKind::Tag(_) | FieldKind::Numeric) {
-            continue;
-        }
-        for value in document.values(field)? {
-            if let FieldKind::Tag(options) = field.kind {
-                let Some(string) = value.string(work)? else { continue };
-                for tag in options.split(string) {
-                    work.charge(VISIT_STEPS)?;
-                    if field.index_empty || !tag.is_empty() {
-                        terms.insert(Term { field: field.position, bytes: fold(tag, TAG_END) });
-                    }
-                    if terms.len() > TERMS_MAX {
-                        break;
-                    }
-                }
-            } else if let Some(number) = value.number(work)? {
-                terms.insert(Term { field: field.position, bytes: encode_number(number).to_vec() });
-            }
-            if terms.len() > TERMS_MAX {
-                return Ok(Terms::TooMany);
-            }
-        }
-    }
-    Ok(Terms::Listed(terms))
-}
-
-/// Folds and truncates a tag, and appends `last`. Each byte is folded independently, so prefixes
-/// remain prefixes even in invalid UTF-8.
-fn fold(tag: &[u8], last: u8) -> Vec<u8> {
-    let characters = tag.iter().filter_map(|byte| match byte {
-        0x00..=0x7f => Some(byte.to_ascii_lowercase()),
-        0x80..=0xbf => None,
-        0xc0..=0xff => Some(NON_ASCII),
-    });
-    characters.take(TERM_CHARACTERS_MAX).chain([last]).collect()
-}
-
-/// Encodes a number so that byte order is numeric order. Both zeros are equal, and NaN is last.
-pub(crate) fn encode_number(number: f64) -> [u8; 8] {
-    rank(number).to_be_bytes()
-}
-
-fn rank(number: f64) -> u64 {
-    if number.is_nan() {
-        u64::MAX
-    } else if number < 0.0 {
-        !number.to_bits()
-    } else {
-        number.to_bits() | (1 << 63)
-    }
-}
-
-pub(crate) fn plan(clause: &Clause<'_>) -> Plan {
+/// Plans the search in an index whose documents all have terms of the format `oldest` or later.
+pub(crate) fn plan(clause: &Clause<'_>, oldest: TermFormat) -> Plan {
     match clause {
-        Clause::And(operands) => {
-            let mut plans: Vec<Plan> = operands.iter().map(plan).collect();
-            plans.retain(|plan| *plan != Plan::Scan);
-            if plans.len() > 1 {
-                return Plan::Intersection(plans);
-            }
-            plans.pop().unwrap_or(Plan::Scan)
-        }
-        Clause::Or(operands) => union(operands.iter().map(plan).collect()),
-        Clause::Tags(field, set) => plan_tags(field, set),
+        Clause::And(operands) => intersection(operands.iter().map(|it| plan(it, oldest)).collect()),
+        Clause::Or(operands) => union(operands.iter().map(|it| plan(it, oldest)).collect()),
+        Clause::Tags(field, set) => plan_tags(field, set, oldest),
         Clause::Range(field, bounds) => plan_range(field, *bounds),
+        Clause::Text(_, pattern) if oldest == TermFormat::Six => {
+            union(vec![plan_text(pattern), oversized_texts()])
+        }
         Clause::Not(_) | Clause::Missing(_) | Clause::Text(..) | Clause::VectorRange { .. } => {
             Plan::Scan
         }
     }
 }
 
-fn union(mut plans: Vec<Plan>) -> Plan {
-    if plans.contains(&Plan::Scan) {
-        return Plan::Scan;
+fn intersection(mut plans: Vec<Plan>) -> Plan {
+    plans.retain(|plan| *plan != Plan::Scan);
+    if plans.len() > 1 {
+        return Plan::Intersection(plans);
     }
+    plans.pop().unwrap_or(Plan::Scan)
+}
+
+/// Returns a flat union, which reads the oversized texts only once for all of its words.
+fn union(operands: Vec<Plan>) -> Plan {
+    let mut plans = Vec::new();
+    for operand in operands {
+        match operand {
+            Plan::Scan => return Plan::Scan,
+            Plan::Union(mut nested) => plans.append(&mut nested),
+            other => plans.push(other),
+        }
+    }
+    let oversized = oversized_texts();
+    let mut is_repeated = false;
+    plans.retain(|plan| *plan != oversized || !std::mem::replace(&mut is_repeated, true));
     if plans.len() == 1 { plans.remove(0) } else { Plan::Union(plans) }
 }
 
-fn plan_tags(field: &Field, set: &TagSet) -> Plan {
-    let field = field.position;
+fn oversized_texts() -> Plan {
+    equal_to(WORDS_POSITION, b"")
+}
+
+/// Returns the plan for the tag or word with the encoding `text`.
+fn equal_to(field: usize, text: &[u8]) -> Plan {
+    Plan::Terms { field, range: [text, &[END]].concat()..[text, &[END + 1]].concat() }
+}
+
+/// Returns the plan for the tags or words whose encoding starts with `prefix`.
+fn starting_with(field: usize, prefix: &[u8]) -> Plan {
+    Plan::Terms { field, range: prefix.to_vec()..[prefix, &[ABOVE_ALL]].concat() }
+}
+
+fn plan_text(pattern: &TextPattern) -> Plan {
+    let of_word = |word: &Vec<u8>| equal_to(WORDS_POSITION, &encode(word));
+    match pattern {
+        TextPattern::Word { word, stem } => {
+            let stem = stem.iter().filter(|stem| *stem != word);
+            union(stem.chain([word]).map(of_word).collect())
+        }
+        TextPattern::Affix(_, part) if part.len() < AFFIX_BYTES_MIN => Plan::Union(Vec::new()),
+        TextPattern::Affix(Affix::Prefix, part) => starting_with(WORDS_POSITION, &encode(part)),
+        TextPattern::Phrase(words) if words.len() < 2 => union(words.iter().map(of_word).collect()),
+        TextPattern::Phrase(words) => {
+            let pairs = words.iter().zip(words.iter().skip(1)).take(PHRASE_PAIRS_MAX);
+            intersection(pairs.map(|(word, next)| plan_pair(word, next)).collect())
+        }
+        TextPattern::Empty | TextPattern::Affix(..) => Plan::Scan,
+    }
+}
+
+fn plan_pair(word: &[u8], next: &[u8]) -> Plan {
+    let term = word_term(word, next);
+    // The successor of the term. The byte after the word is zero, so the increment cannot overflow.
+    let mut end = term.clone();
+    while end.pop_if(|last| *last == u8::MAX).is_some() {}
+    *end.last_mut().expect("a term has a zero byte") += 1;
+    Plan::Terms { field: WORDS_POSITION, range: term..end }
+}
+
+fn plan_tags(field: &Field, set: &TagSet, oldest: TermFormat) -> Plan {
+    // While an index is upgraded, each document has the terms of one of the two formats.
+    let encodings = |tag: &[u8]| {
+        let mut encodings = vec![encode_tag(tag, oldest), encode_tag(tag, TermFormat::Six)];
+        encodings.dedup();
+        encodings
+    };
     let mut plans = Vec::new();
     for tag in &set.exact {
-        plans.push(Plan::Terms { field, range: fold(tag, TAG_END)..fold(tag, TAG_END + 1) });
+        plans.extend(encodings(tag).iter().map(|tag| equal_to(field.position, tag)));
     }
     for (affix, part) in &set.affixes {
         if *affix != Affix::Prefix {
             return Plan::Scan;
         }
-        plans.push(Plan::Terms { field, range: fold(part, TAG_END)..fold(part, NON_ASCII + 1) });
+        plans.extend(encodings(part).iter().map(|part| starting_with(field.position, part)));
     }
     union(plans)
 }

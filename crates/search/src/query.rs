@@ -1,6 +1,7 @@
 //! The syntax tree of a query, with its fields and parameters resolved.
 
 mod fields;
+mod numbers;
 mod parser;
 mod scanner;
 mod vectors;
@@ -17,11 +18,23 @@ use crate::{Field, TagOptions};
 /// The values of PARAMS by name.
 pub(crate) type Parameters<'a> = BTreeMap<&'a [u8], &'a [u8]>;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Dialect {
     /// The default of Redis. The parser refuses the constructs that dialect 2 changed.
+    #[default]
     One,
     Two,
+}
+
+/// The options of FT.SEARCH on which the meaning of the query depends.
+#[derive(Debug, Default)]
+pub(crate) struct QueryOptions<'a> {
+    pub(crate) dialect: Dialect,
+    pub(crate) parameters: Parameters<'a>,
+    /// VERBATIM: the words of the query are not stemmed.
+    pub(crate) is_verbatim: bool,
+    /// The field name, the minimum and the maximum of each FILTER.
+    pub(crate) filters: Vec<[&'a [u8]; 3]>,
 }
 
 #[derive(Debug)]
@@ -30,6 +43,26 @@ pub(crate) struct Query<'a> {
     pub(crate) knn: Option<Knn<'a>>,
     /// The name under which KNN or one VECTOR_RANGE clause yields its distance.
     pub(crate) distance_name: Option<Vec<u8>>,
+}
+
+impl<'a> Query<'a> {
+    /// Returns a vector clause that every match satisfies: its field, vector and radius.
+    pub(crate) fn required_vector(&self) -> Option<(&'a Field, &QueryVector, f64)> {
+        match &self.knn {
+            Some(knn) => Some((knn.field, &knn.vector, f64::INFINITY)),
+            None => self.filter.required_vector(),
+        }
+    }
+}
+
+impl<'a> Clause<'a> {
+    fn required_vector(&self) -> Option<(&'a Field, &QueryVector, f64)> {
+        match self {
+            Self::VectorRange { field, vector, radius, .. } => Some((field, vector, *radius)),
+            Self::And(operands) => operands.iter().find_map(Self::required_vector),
+            _ => None,
+        }
+    }
 }
 
 /// Selects the `count` nearest of the documents that match the filter.
@@ -60,7 +93,7 @@ pub(crate) enum Clause<'a> {
     },
 }
 
-/// The alternatives of a tag clause, in lowercase unless the field is case-sensitive.
+/// The alternatives of a tag clause, folded unless the field is case-sensitive.
 #[derive(Debug)]
 pub(crate) struct TagSet {
     pub(crate) options: TagOptions,

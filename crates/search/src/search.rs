@@ -5,8 +5,9 @@ use std::time::Duration;
 use crate::arguments::{Arguments, unsupported_option};
 use crate::error::{Error, check_limit, quote};
 use crate::limits::{LIST_ITEMS_MAX, ROWS_MAX};
-use crate::query::{self, Dialect, Parameters, Query};
-use crate::{Definition, Field, FieldKind, Plan, postings};
+use crate::query::{self, Clause, Dialect, Query, QueryOptions};
+use crate::ranking::{Scorer, scored_clauses};
+use crate::{Definition, Field, FieldKind, Plan, Statistics, TermFormat, plan, terms};
 
 /// The number of rows that a search without LIMIT returns.
 const DEFAULT_ROWS: usize = 10;
@@ -31,9 +32,25 @@ pub struct ReturnField {
     pub name: Vec<u8>,
 }
 
+/// An order in which to offer documents to a search for `*`, so that the search can stop once its
+/// [rows are final](crate::Collector::is_final_at). The caller then supplies the total.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Walk {
+    /// The order of the keys.
+    Keys,
+    /// The order of a NUMERIC field's postings. Documents without a number are not among them.
+    Numbers {
+        /// The field's position in the schema.
+        field: usize,
+        /// The walk starts at the largest number.
+        is_descending: bool,
+    },
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SortBy<'a> {
     Key,
+    Score,
     Distance,
     Field(&'a Field),
 }
@@ -53,24 +70,28 @@ pub struct Search<'a> {
     pub(crate) direction: Direction,
     pub(crate) offset: usize,
     pub(crate) count: usize,
+    pub(crate) scorer: Scorer,
+    pub(crate) with_scores: bool,
     content: Content,
-    timeout: Option<Duration>,
+}
+
+/// Returns the TIMEOUT among the arguments of FT.SEARCH that follow the index name. The caller
+/// enforces the timeout. The result is `None` for `TIMEOUT 0`, and if the options are malformed.
+pub fn timeout_of(arguments: &[&[u8]]) -> Option<Duration> {
+    let (_, options) = Options::parse_all(arguments).ok()?;
+    options.timeout.filter(|timeout| !timeout.is_zero())
 }
 
 impl<'a> Search<'a> {
     /// Parses the arguments of FT.SEARCH that follow the index name, starting with the query.
     pub fn parse(definition: &'a Definition, arguments: &[&[u8]]) -> Result<Self, Error> {
-        let mut arguments = Arguments::new(arguments)?;
-        let text = arguments.value("FT.SEARCH")?;
-        let mut options = Options::default();
-        while let Some(option) = arguments.next() {
-            options.parse(option, &mut arguments)?;
-        }
-        let dialect = options.dialect.unwrap_or(Dialect::One);
-        let query = query::parse(definition, text, &options.parameters, dialect)?;
+        let (text, options) = Options::parse_all(arguments)?;
+        let query = query::parse(definition, text, &options.query)?;
         let (sort_by, direction) = match options.sort {
             Some((name, direction)) => (resolve_sort(definition, &query, name)?, direction),
-            None => (SortBy::Key, Direction::Ascending),
+            None if query.knn.is_some() => (SortBy::Distance, Direction::Ascending),
+            None if scored_clauses(&query.filter).is_empty() => (SortBy::Key, Direction::Ascending),
+            None => (SortBy::Score, Direction::Ascending),
         };
         let content = match options.returned {
             _ if options.no_content => Content::None,
@@ -79,8 +100,18 @@ impl<'a> Search<'a> {
             None => Content::All,
         };
         let (offset, count) = options.limit.unwrap_or((0, DEFAULT_ROWS));
-        let timeout = options.timeout;
-        Ok(Self { definition, query, sort_by, direction, offset, count, content, timeout })
+        let Options { scorer, with_scores, .. } = options;
+        Ok(Self {
+            definition,
+            query,
+            sort_by,
+            direction,
+            offset,
+            count,
+            scorer,
+            with_scores,
+            content,
+        })
     }
 
     /// Returns what the reply must contain for each row.
@@ -88,9 +119,14 @@ impl<'a> Search<'a> {
         &self.content
     }
 
-    /// Returns the value of TIMEOUT, which the caller enforces. Zero disables the timeout.
-    pub fn timeout(&self) -> Option<Duration> {
-        self.timeout
+    pub(crate) fn needs_scores(&self) -> bool {
+        self.count > 0 && (self.with_scores || matches!(self.sort_by, SortBy::Score))
+    }
+
+    /// Returns empty statistics for the caller to complete, if the reply depends on any.
+    pub fn statistics(&self) -> Option<Statistics> {
+        let has_words = self.needs_scores() && !scored_clauses(&self.query.filter).is_empty();
+        has_words.then(|| Statistics::of(&self.query.filter))
     }
 
     /// Returns the name of [`Row::distance`](crate::Row::distance), if the query yields a distance.
@@ -102,13 +138,37 @@ impl<'a> Search<'a> {
     pub fn sort_field(&self) -> Option<&'a Field> {
         match self.sort_by {
             SortBy::Field(field) => Some(field),
-            SortBy::Key | SortBy::Distance => None,
+            SortBy::Key | SortBy::Score | SortBy::Distance => None,
         }
     }
 
-    /// Returns the postings that contain every matching document, and possibly others.
-    pub fn plan(&self) -> Plan {
-        postings::plan(&self.query.filter)
+    /// Returns the postings that contain every matching document, and possibly others. Every
+    /// document of the index must have terms of the format `oldest` or later.
+    pub fn plan(&self, oldest: TermFormat) -> Plan {
+        plan::plan(&self.query.filter, oldest)
+    }
+
+    /// Returns the position of a field in which every match has a vector, whose sketch can
+    /// [exclude](crate::Collector::excludes) the document.
+    pub fn vector_field(&self) -> Option<usize> {
+        self.query.required_vector().map(|(field, ..)| field.position)
+    }
+
+    /// Returns how to find the rows without reading all documents, if every document matches.
+    pub fn walk(&self, oldest: TermFormat) -> Option<Walk> {
+        let matches_all =
+            matches!(&self.query.filter, Clause::And(operands) if operands.is_empty());
+        match self.sort_by {
+            _ if !matches_all || self.query.knn.is_some() => None,
+            _ if self.count == 0 => Some(Walk::Keys),
+            SortBy::Key => Some(Walk::Keys),
+            SortBy::Field(field) if field.kind == FieldKind::Numeric => {
+                let is_descending = self.direction == Direction::Descending;
+                let walk = Walk::Numbers { field: field.position, is_descending };
+                terms::has_terms(field, oldest).then_some(walk)
+            }
+            SortBy::Field(_) | SortBy::Score | SortBy::Distance => None,
+        }
     }
 }
 
@@ -133,8 +193,9 @@ fn resolve_sort<'a>(
 /// The options of FT.SEARCH. They are parsed first, because the query depends on some of them.
 #[derive(Default)]
 struct Options<'a> {
-    dialect: Option<Dialect>,
-    parameters: Parameters<'a>,
+    query: QueryOptions<'a>,
+    scorer: Scorer,
+    with_scores: bool,
     no_content: bool,
     returned: Option<Vec<ReturnField>>,
     sort: Option<(&'a [u8], Direction)>,
@@ -144,11 +205,29 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
+    /// Returns the text of the query, and the options that follow it.
+    fn parse_all(arguments: &'a [&'a [u8]]) -> Result<(&'a [u8], Self), Error> {
+        let mut arguments = Arguments::new(arguments)?;
+        let text = arguments.value("FT.SEARCH")?;
+        let mut options = Self::default();
+        while let Some(option) = arguments.next() {
+            options.parse(option, &mut arguments)?;
+        }
+        Ok((text, options))
+    }
+
     fn parse(&mut self, option: &[u8], arguments: &mut Arguments<'a>) -> Result<(), Error> {
         match option.to_ascii_uppercase().as_slice() {
             b"NOCONTENT" => self.no_content = true,
+            b"WITHSCORES" => self.with_scores = true,
+            b"SCORER" => self.scorer = Scorer::parse(arguments.value("SCORER")?)?,
+            b"VERBATIM" => self.query.is_verbatim = true,
+            b"FILTER" => {
+                let mut value = || arguments.value("FILTER");
+                self.query.filters.push([value()?, value()?, value()?]);
+            }
             b"RETURN" => self.parse_return(arguments)?,
-            b"PARAMS" if self.parameters.is_empty() => self.parse_parameters(arguments)?,
+            b"PARAMS" if self.query.parameters.is_empty() => self.parse_parameters(arguments)?,
             b"SORTBY" if self.sort.is_none() => {
                 let name = arguments.value("SORTBY")?;
                 if arguments.accept("DESC") {
@@ -172,8 +251,8 @@ impl<'a> Options<'a> {
                 self.timeout = Some(Duration::from_millis(arguments.integer("TIMEOUT")? as u64));
             }
             b"DIALECT" => match arguments.integer("DIALECT")? {
-                1 => self.dialect = Some(Dialect::One),
-                2 => self.dialect = Some(Dialect::Two),
+                1 => self.query.dialect = Dialect::One,
+                2 => self.query.dialect = Dialect::Two,
                 other => {
                     return Err(Error::unsupported(&format!("DIALECT {other}"), "use DIALECT 2"));
                 }
@@ -196,7 +275,7 @@ impl<'a> Options<'a> {
     fn parse_parameters(&mut self, arguments: &mut Arguments<'a>) -> Result<(), Error> {
         let mut list = Arguments::new(arguments.list("PARAMS")?)?;
         while let Some(name) = list.next() {
-            if self.parameters.insert(name, list.value("PARAMS")?).is_some() {
+            if self.query.parameters.insert(name, list.value("PARAMS")?).is_some() {
                 let message = format!("Duplicate parameter {}; define it once", quote(name));
                 return Err(Error::invalid(message));
             }

@@ -1,5 +1,6 @@
 //! Splits the value of a TAG field into tags.
 
+use crate::folding::fold;
 use crate::limits::TAG_BYTES_MAX;
 use crate::text::{before_nul, is_space};
 
@@ -8,7 +9,7 @@ use crate::text::{before_nul, is_space};
 pub struct TagOptions {
     /// SEPARATOR. The default is a comma for hashes. JSON strings are not split by default.
     pub separator: Option<u8>,
-    /// CASESENSITIVE. Without this option, the case of ASCII letters is ignored.
+    /// CASESENSITIVE. Without this option, the case of letters is ignored.
     pub case_sensitive: bool,
 }
 
@@ -18,6 +19,11 @@ impl TagOptions {
     pub(crate) fn split(self, value: &[u8]) -> impl Iterator<Item = &[u8]> {
         let tags = before_nul(value).split(move |byte| Some(*byte) == self.separator);
         tags.map(move |tag| if self.separator.is_some() { trim(tag) } else { tag })
+    }
+
+    /// Returns `tag` in the form in which tags are compared.
+    pub(crate) fn normalize(self, tag: &[u8]) -> Vec<u8> {
+        if self.case_sensitive { tag.to_vec() } else { fold(tag) }
     }
 }
 

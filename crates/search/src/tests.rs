@@ -5,8 +5,12 @@ mod golden;
 mod limits;
 mod parsing;
 mod postings;
+mod ranking;
+mod text;
 
-use crate::{Collector, Definition, Document, Error, Field, Results, Search, Value, Values, Work};
+use crate::{
+    Collector, Definition, Document, Error, Field, Results, Search, Statistics, Value, Values, Work,
+};
 
 const SCHEMA: &str = "SCHEMA t TEXT u TEXT g TAG INDEXEMPTY c TAG CASESENSITIVE n NUMERIC \
     v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
@@ -69,6 +73,10 @@ fn parse<'a>(definition: &'a Definition, query: &str, options: &str) -> Result<S
     Search::parse(definition, &arguments.iter().map(Vec::as_slice).collect::<Vec<_>>())
 }
 
+fn collector<'a>(search: &'a Search<'a>) -> Collector<'a> {
+    Collector::new(search, &Statistics::default())
+}
+
 fn unlimited() -> Work {
     Work::new(u64::MAX)
 }
@@ -76,7 +84,11 @@ fn unlimited() -> Work {
 /// Searches documents whose one-byte keys are their positions. Offers them in reverse order, so
 /// that the collector has to replace rows.
 fn run(search: &Search<'_>, documents: &[Pairs<'_>]) -> Results {
-    let mut collector = Collector::new(search);
+    let mut statistics = search.statistics().unwrap_or_default();
+    for document in documents {
+        statistics.add(search.definition, document, &mut unlimited()).unwrap();
+    }
+    let mut collector = Collector::new(search, &statistics);
     for (position, document) in documents.iter().enumerate().rev() {
         collector.offer(&[u8::try_from(position).unwrap()], document, &mut unlimited()).unwrap();
     }

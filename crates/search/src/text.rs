@@ -1,12 +1,13 @@
 //! Splits text into words, filters stop words and stems English words.
 //!
-//! The rules must equal those of Redis. LangGraph stores each user's namespace in a TEXT field as
+//! ASCII punctuation must split words as in Redis. LangGraph stores each user's namespace in a TEXT field as
 //! one escaped word, such as `users\.u\-1`, so a different split could match another user's data.
 
 use std::collections::BTreeSet;
 
 use rust_stemmers::{Algorithm, Stemmer};
 
+use crate::folding::fold_word;
 use crate::limits::WORD_BYTES_MAX;
 
 /// Redis does not stem shorter words of a document. It stems query words of any length.
@@ -15,25 +16,30 @@ pub(crate) const STEMMED_BYTES_MIN: usize = 4;
 const ENGLISH_STOP_WORDS: &str = "a an and are as at be but by for if in into is it no not of on \
     or such that the their then there these they this to was will with";
 
-/// The lowercase words that are omitted from documents and queries.
+/// The folded words that are omitted from documents and queries.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct StopWords(BTreeSet<Vec<u8>>);
+pub(crate) struct StopWords {
+    words: BTreeSet<Vec<u8>>,
+    /// The length of the longest stop word, which rules out most other words without a lookup.
+    bytes_max: usize,
+}
 
 impl StopWords {
     pub(crate) fn new(words: &[&[u8]]) -> Self {
-        Self(words.iter().map(|word| word.to_ascii_lowercase()).collect())
+        let words = BTreeSet::from_iter(words.iter().map(|word| fold_word(word)));
+        Self { bytes_max: words.iter().map(Vec::len).max().unwrap_or(0), words }
     }
 
     pub(crate) fn english() -> Self {
-        Self(ENGLISH_STOP_WORDS.split(' ').map(Vec::from).collect())
+        Self::new(&Vec::from_iter(ENGLISH_STOP_WORDS.split(' ').map(str::as_bytes)))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        self.0.iter().map(Vec::as_slice)
+        self.words.iter().map(Vec::as_slice)
     }
 
     pub(crate) fn contains(&self, word: &[u8]) -> bool {
-        self.0.contains(word)
+        word.len() <= self.bytes_max && self.words.contains(word)
     }
 }
 
@@ -47,8 +53,29 @@ pub(crate) fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }
 
-/// Splits text at unescaped spaces, tabs and punctuation. Line breaks do not separate words.
+/// Splits a text into its words, which still have their escapes.
 pub(crate) fn split(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    split_at_ascii(text).flat_map(split_at_typography)
+}
+
+/// Splits at the spaces, quotation marks, dashes and sentence marks beyond ASCII, which keyboards
+/// and editors insert on their own. The list is part of the cluster format. Redis has no such list.
+pub(crate) fn split_at_typography(token: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let is_separator = |character| {
+        matches!(character,
+            '\u{a0}' | '¡' | '«' | '»' | '¿' | '\u{2000}'..='\u{200a}' | '\u{2010}'..='\u{2029}'
+            | '\u{202f}' | '‹' | '›' | '\u{3000}'..='。' | '〈'..='】' | '！' | '（' | '）' | '，'
+            | '：' | '；' | '？' | '،' | '؟' | '।')
+    };
+    let text = if token.is_ascii() { None } else { str::from_utf8(token).ok() };
+    let mut parts = text.map(|text| text.split(is_separator).map(str::as_bytes));
+    let mut whole = Some(token);
+    std::iter::from_fn(move || parts.as_mut().map_or_else(|| whole.take(), Iterator::next))
+        .filter(|part| !part.is_empty())
+}
+
+/// Splits at unescaped whitespace and punctuation. Redis would join the words at a line break.
+pub(crate) fn split_at_ascii(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut escaped = false;
     let is_separator = move |byte: &u8| match byte {
         _ if escaped => {
@@ -60,13 +87,12 @@ pub(crate) fn split(text: &[u8]) -> impl Iterator<Item = &[u8]> {
             false
         }
         b'_' => false,
-        b' ' | b'\t' => true,
-        _ => byte.is_ascii_punctuation(),
+        _ => is_space(*byte) || byte.is_ascii_punctuation(),
     };
     before_nul(text).split(is_separator).filter(|token| !token.is_empty())
 }
 
-/// Replaces `word` with a document's `token` in lowercase, without escapes and control characters.
+/// Replaces `word` with a document's folded `token`, without escapes and control characters.
 pub(crate) fn normalize(token: &[u8], word: &mut Vec<u8>) {
     word.clear();
     let mut escaped = false;
@@ -76,6 +102,24 @@ pub(crate) fn normalize(token: &[u8], word: &mut Vec<u8>) {
             word.push(byte.to_ascii_lowercase());
         }
     }
+    if !word.is_ascii() {
+        *word = fold_word(word);
+    }
+}
+
+/// Returns false for most words that do not have `stem`, at a fraction of the cost of stemming.
+/// Stemming removes a leading apostrophe, and otherwise changes at most the stem's last two bytes.
+pub(crate) fn may_have_stem(word: &[u8], stem: &[u8]) -> bool {
+    let unchanged = stem.len().saturating_sub(2).max(1);
+    word.first() == Some(&b'\'')
+        || (word.first() == stem.first() && word.starts_with(stem.get(..unchanged).unwrap_or(stem)))
+}
+
+/// Returns the bytes that a word must contain if its stem contains `part`. The last two bytes of a
+/// stem may come from the stemmer, which adds only certain letters.
+pub(crate) fn unstemmed_start(part: &[u8]) -> &[u8] {
+    let added = part.iter().rev().take(2).take_while(|byte| b"eily".contains(byte)).count();
+    part.split_at(part.len() - added).0
 }
 
 /// Returns the English stem of a lowercase word. Invalid UTF-8 and oversized words are unchanged.

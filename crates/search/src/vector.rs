@@ -7,7 +7,7 @@ use crate::{Error, Work};
 /// Vectorized arithmetic processes this many bytes in one step of work.
 const STEP_BYTES: usize = 16;
 /// Within this range of squared norms, overflow and underflow cannot distort a cosine.
-const SAFE_SQUARED_NORMS: Range<f64> = 1e-30..1e30;
+pub(crate) const SAFE_SQUARED_NORMS: Range<f64> = 1e-30..1e30;
 /// The number of independent partial sums. The compiler cannot reorder floating-point additions,
 /// so a single sum would not vectorize. The fixed order also gives every processor the same result.
 /// With 16 sums, the loop is unrolled but not vectorized at optimization level 2.
@@ -86,14 +86,18 @@ impl Element {
         }
     }
 
-    /// Returns a FLOAT64 vector with the same direction, whose largest element has magnitude 1.
-    fn rescale(self, vector: &[u8]) -> Vec<u8> {
-        let numbers: Vec<f64> = match self {
+    pub(crate) fn decode(self, vector: &[u8]) -> Vec<f64> {
+        match self {
             Self::Float32 => {
                 vector.as_chunks().0.iter().map(|bytes| f32::from_le_bytes(*bytes).into()).collect()
             }
             Self::Float64 => vector.as_chunks().0.iter().copied().map(f64::from_le_bytes).collect(),
-        };
+        }
+    }
+
+    /// Returns a FLOAT64 vector with the same direction, whose largest element has magnitude 1.
+    fn rescale(self, vector: &[u8]) -> Vec<u8> {
+        let numbers = self.decode(vector);
         let largest = numbers.iter().map(|number| number.abs()).fold(0.0, f64::max);
         numbers.iter().flat_map(|number| (number / largest).to_le_bytes()).collect()
     }
@@ -125,7 +129,7 @@ impl Element {
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "rounding to FLOAT32 is intended")]
-fn narrow(number: f64) -> f32 {
+pub(crate) fn narrow(number: f64) -> f32 {
     number as f32
 }
 
@@ -133,7 +137,7 @@ fn narrow(number: f64) -> f32 {
 #[derive(Debug)]
 pub(crate) struct QueryVector {
     pub(crate) options: VectorOptions,
-    bytes: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
     squared_norm: f64,
 }
 

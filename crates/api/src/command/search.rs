@@ -3,7 +3,7 @@
 use super::{CommandId as Id, Cost, Family, Flags, Format, Merge, Routing, Spec};
 
 /// Scripts cannot call these commands, because the front-end supplies the user's key permissions,
-/// and because a stored reply would make stemming part of the format.
+/// and because a stored reply would make the evaluation of queries part of the format.
 const fn row(id: Id, name: &'static str, arity: i32, cost: Cost) -> Spec {
     Spec::data(id, name, arity, Family::Search, Format(5), cost).flags(Flags::NO_SCRIPT)
 }
@@ -42,9 +42,10 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc("8.0.0", "O(N) for N indexes", "Returns the names of the indexes.", ""),
     row(Id::FtSearch, "FT.SEARCH", -3, Cost::ByElements).read().routing(Routing::Index).doc(
         "8.0.0",
-        "O(N) for N documents that match the most selective tag or range",
+        "O(N) for N documents that match the most selective word, tag or range",
         "Returns the documents of an index that match a query.",
-        "index query [NOCONTENT] [RETURN count field [field ...]] [SORTBY field [ASC | DESC]] \
+        "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [SCORER scorer] [FILTER field min max] \
+         [RETURN count field [field ...]] [SORTBY field [ASC | DESC]] \
          [LIMIT offset count] [TIMEOUT milliseconds] [PARAMS count name value [name value ...]] \
          [DIALECT dialect]",
     ),

@@ -11,7 +11,8 @@ use crate::slot::{SLOTS, slot, tagged_slot};
 use crate::{Args, CommandId as Id, Reply, Spec};
 
 const SPREAD_INDEX: &str = "the keys of an index must be on one shard: use prefixes of one \
-    namespace that is not spread (see `quorate shard list`), or prefixes with the same hash tag";
+    namespace that is not spread (see `quorate shard list`), use prefixes with the same hash tag, \
+    or select a database other than 0 for the application";
 
 impl Namespaces {
     /// Returns the scope of `key` in the database `db`.
@@ -60,9 +61,10 @@ impl Namespaces {
         Some(scope?.within(namespace))
     }
 
-    /// Returns the common scope of all keys that a search index with these `prefixes` can cover.
-    pub fn scope_of_index(&self, prefixes: &[impl AsRef<[u8]>]) -> Option<FullScope> {
-        match common(prefixes.iter().map(|prefix| self.scope_under(0, prefix.as_ref()))) {
+    /// Returns the common scope of all keys of `db` that a search index with these `prefixes` can
+    /// cover.
+    pub fn scope_of_index(&self, db: u8, prefixes: &[impl AsRef<[u8]>]) -> Option<FullScope> {
+        match common(prefixes.iter().map(|prefix| self.scope_under(db, prefix.as_ref()))) {
             Need::One(scope) => scope,
             _ => None,
         }
@@ -121,7 +123,7 @@ impl Namespaces {
                 self.need_of_keys(db, spec, args)
             }
             Routing::NewIndex => {
-                let scope = self.scope_of_index(&declared_prefixes(args));
+                let scope = self.scope_of_index(db, &declared_prefixes(args));
                 Need::One(scope.ok_or_else(|| Reply::err(SPREAD_INDEX))?)
             }
             Routing::TwoDatabases => Need::One(self.scope_of_swap(args)?),

@@ -6,13 +6,17 @@ fn name(text: &'static str) -> Reply {
     Reply::Simple(text.into())
 }
 
-/// Converts the reply of FT.SEARCH: the total, and then each key with an optional map of fields.
+/// Converts the reply of FT.SEARCH: the total, and then each key with an optional score and an
+/// optional map of fields.
 pub(crate) fn results(items: Vec<Reply>) -> Reply {
     let mut items = items.into_iter().peekable();
     let total = items.next().unwrap_or(Reply::Int(0));
     let mut rows = Vec::new();
     while let Some(key) = items.next() {
         let mut row = vec![(name("id"), key)];
+        if let Some(score) = items.next_if(|item| matches!(item, Reply::Double(_))) {
+            row.push((name("score"), score));
+        }
         if let Some(fields) = items.next_if(|item| matches!(item, Reply::Map(_))) {
             row.push((name("extra_attributes"), fields));
         }

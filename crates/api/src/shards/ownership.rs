@@ -37,11 +37,14 @@ impl KeySet {
         self.slots.is_all() || self.slots.contains(slot(key))
     }
 
-    /// Returns true if the set has every key of database 0 that starts with `prefix`.
-    pub fn contains_prefix(&self, prefix: &[u8]) -> bool {
-        let has_slots = self.slots.is_all()
-            || tagged_slot(prefix).is_some_and(|slot| self.slots.contains(slot));
-        has_slots && self.namespaces.under(0, prefix).into_iter().eq([self.namespace])
+    /// Returns true if the set has every key of the database `db` that starts with `prefix`.
+    pub fn contains_prefix(&self, db: u8, prefix: &[u8]) -> bool {
+        let has_keys = if self.namespace == NamespaceId::DEFAULT && db != 0 {
+            self.has_databases
+        } else {
+            self.slots.is_all() || tagged_slot(prefix).is_some_and(|slot| self.slots.contains(slot))
+        };
+        has_keys && self.namespaces.under(db, prefix).into_iter().eq([self.namespace])
     }
 
     /// Returns true if both sets have the same keys, even if their tables differ in the prefixes of

@@ -19,6 +19,7 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{ErrorCode, Reply};
 use quorate_engine::engine::{Step, Visitor};
 use quorate_engine::{Deferral, EngineError, Found, Reader};
+use quorate_search::Interrupt;
 
 use crate::layout::copies::{Copies, ELEMENT_BYTES};
 use crate::store::meter::{Meter, records_in};
@@ -56,6 +57,7 @@ pub struct Budget {
     /// All members must give the same reply, so those parts stay uncounted there.
     counts_all: bool,
     cancelled: Option<Arc<AtomicBool>>,
+    interrupt: Option<Interrupt>,
 }
 
 impl Budget {
@@ -66,6 +68,7 @@ impl Budget {
             reply_bytes: REPLY_BYTES_MAX,
             counts_all: true,
             cancelled: None,
+            interrupt: None,
         }
     }
 
@@ -123,6 +126,13 @@ impl Budget {
     #[must_use]
     pub fn cancelled_by(self, cancelled: Arc<AtomicBool>) -> Self {
         Self { cancelled: Some(cancelled), ..self }
+    }
+
+    /// Makes searches fail with a timeout soon after `is_due` becomes true, even in the middle of a
+    /// large document.
+    #[must_use]
+    pub fn interrupted_by(self, is_due: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { interrupt: Some(Interrupt::new(is_due)), ..self }
     }
 
     /// Returns whether reads fail with [`Deferral::Cancelled`].
@@ -220,6 +230,19 @@ impl<'a> Budgeted<'a> {
         let records = usize::try_from(records).unwrap_or(usize::MAX);
         self.left.update(|left| left.min(records));
         self.left.get() == records
+    }
+
+    /// Returns the condition that stops a search, if there is one.
+    pub(crate) fn interrupt(&self) -> Option<Interrupt> {
+        self.budget.interrupt.clone()
+    }
+
+    /// Fails as if the budget were exhausted if a search must stop.
+    pub(crate) fn check_interrupt(&self) -> Result<(), EngineError> {
+        if self.budget.interrupt.as_ref().is_some_and(Interrupt::is_due) {
+            return Err(Deferral::OverBudget.into());
+        }
+        Ok(())
     }
 
     /// How many more records this read may spend.

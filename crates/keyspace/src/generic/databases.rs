@@ -7,7 +7,6 @@ use crate::context::applying::Applying;
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::search_index::INDEXED_DB;
 use crate::store::changes::{Change, Flush};
 
 /// DBSIZE: as in Redis, expired keys count until they are removed.
@@ -49,10 +48,11 @@ pub(crate) fn swap(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         if let Some(db) = [first, second].into_iter().find(|db| !databases.can_swap(*db)) {
             return Ok(Reply::err(format!("database {db} can't be swapped during a split")));
         }
-        if [first, second].contains(&INDEXED_DB) && !databases.indexes.all().is_empty() {
-            return Ok(Reply::err(
-                "database 0 can't be swapped while it has search indexes; drop the indexes first",
-            ));
+        let mut indexed = databases.indexes.all().iter().map(|index| index.schema.db);
+        if let Some(db) = indexed.find(|db| [first, second].contains(db)) {
+            return Ok(Reply::err(format!(
+                "database {db} can't be swapped while it has search indexes; drop the indexes first"
+            )));
         }
         note(on, CommandId::Swapdb, [first, second]);
         on.store.system.databases.change().swap(first, second, on.revision);

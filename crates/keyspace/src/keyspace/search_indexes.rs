@@ -9,6 +9,15 @@ use crate::layout::space::damaged;
 use crate::layout::system_space;
 use crate::search::{self, Indexing};
 
+/// The command that created a search index.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IndexDefinition {
+    /// The database of the index.
+    pub db: u8,
+    /// The arguments of FT.CREATE, starting with the index's name.
+    pub arguments: Vec<Vec<u8>>,
+}
+
 impl Keyspace {
     /// Updates the postings of modified documents within `limits`.
     ///
@@ -22,9 +31,17 @@ impl Keyspace {
         search::update(&mut self.store, limits, seed)
     }
 
-    /// Returns true if [`Keyspace::update_indexes`] has work to do, given [`Indexing::is_full`].
-    pub fn has_index_work(&self, is_full: bool) -> bool {
-        self.store.indexes().all().iter().any(|index| index.state.has_work(is_full))
+    /// Returns true if [`Keyspace::update_indexes`] has work that `limits` permit, whatever their
+    /// [`Indexing::records_max`].
+    pub fn has_index_work(&self, limits: Indexing) -> bool {
+        let mut indexes = self.store.indexes().all().iter();
+        indexes.any(|index| search::has_work(&self.store, &index.state, limits))
+    }
+
+    /// Returns true if a write can add the postings of words.
+    pub fn indexes_words(&self) -> bool {
+        let mut current = self.store.indexes().own().filter(|index| index.state.words.is_some());
+        current.any(|index| index.schema.definition.text_fields().next().is_some())
     }
 
     /// Returns true if deleted documents may still have postings, which the next steps free.
@@ -32,18 +49,19 @@ impl Keyspace {
         self.store.indexes().own().any(|index| index.state.has_queue)
     }
 
-    /// Returns the arguments of FT.CREATE for each index, starting with the index's name.
+    /// Returns the definition of each index.
     ///
     /// # Errors
     /// The engine failed.
-    pub fn index_definitions(&self) -> Result<Vec<Vec<Vec<u8>>>, EngineError> {
+    pub fn index_definitions(&self) -> Result<Vec<IndexDefinition>, EngineError> {
         let mut definitions = Vec::new();
         for index in self.store.indexes().own() {
-            let name = &index.schema.name;
-            let record = self.engine().get(system_space::index_schema_key(name).as_slice())?;
+            let key = system_space::index_schema_key(&index.schema.record_name);
+            let record = self.engine().get(key.as_slice())?;
             let record = record.ok_or_else(|| damaged("schema of a search index"))?.into_bytes();
             let arguments = decode_slices(&record)?.into_iter().map(Vec::from);
-            definitions.push([name.clone()].into_iter().chain(arguments).collect());
+            let arguments = [index.schema.name.clone()].into_iter().chain(arguments).collect();
+            definitions.push(IndexDefinition { db: index.schema.db, arguments });
         }
         Ok(definitions)
     }
@@ -52,8 +70,8 @@ impl Keyspace {
     /// a search index.
     pub fn index_conflict(&self, namespaces: &Namespaces) -> Option<String> {
         let mut indexes = self.store.indexes().own();
-        let divided =
-            indexes.find(|it| namespaces.scope_of_index(&it.schema.prefixes).is_none())?;
+        let divided = indexes
+            .find(|it| namespaces.scope_of_index(it.schema.db, &it.schema.prefixes).is_none())?;
         Some(format!(
             "the search index `{}` would span several shards: first move its prefixes into one \
              namespace with `quorate shard split --prefix`, or drop the index with FT.DROPINDEX",

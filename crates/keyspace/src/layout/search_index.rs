@@ -1,20 +1,9 @@
-//! Defines the records of a search index (`docs/design/documents.md`).
-//!
-//! Two system records hold the arguments of FT.CREATE and the index's [`State`]. All other records
-//! are stored like the elements of a collection, so housekeeping clears a dropped index:
-//!
-//! ```text
-//! queue     03 | object u64 | 00 | generation u64 | key    -> empty
-//! listing   03 | object u64 | 01 | key                     -> status u8 | { length u32 | term }
-//! posting   03 | object u64 | 02 | term | key              -> length of the term u8
-//! ```
-//!
-//! A term starts with its field's position as a `u16`.
+//! Defines a search index (`docs/design/documents.md`), and loads the indexes from their system
+//! records: the arguments of FT.CREATE, and the index's [`State`].
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorate_api::Kind;
 use quorate_api::search::has_prefix_of;
 use quorate_api::shards::KeySet;
@@ -22,23 +11,21 @@ use quorate_engine::{EngineError, Reader};
 use quorate_json::Path;
 use quorate_search::{Definition, FieldKind, Storage};
 
-use crate::layout::codec::{Decoder, put_slice};
-use crate::layout::space::{self, KeyBuf, damaged};
+use crate::layout::codec::Decoder;
+use crate::layout::search_state::State;
+use crate::layout::space::damaged;
 use crate::layout::system_space;
 
-/// As in Redis, indexes cover only this database.
-pub(crate) const INDEXED_DB: u8 = 0;
-/// The only term of a document that is too large to index. Every search tests such a document.
-pub(crate) const OVERSIZED_TERM: &[u8] = &[0xff, 0xff];
-
-const QUEUE: u8 = 0;
-const LISTING: u8 = 1;
-const POSTING: u8 = 2;
+/// Outside database 0, the name in an index's record keys starts with this byte and the database.
+const OTHER_DATABASE: u8 = 0xff;
 
 /// The parsed arguments of FT.CREATE.
 #[derive(Debug)]
 pub(crate) struct Schema {
+    pub(crate) db: u8,
     pub(crate) name: Vec<u8>,
+    /// The name in the keys of the index's system records, which is unique among all databases.
+    pub(crate) record_name: Vec<u8>,
     pub(crate) definition: Definition,
     /// The key prefixes, sorted and without overlaps.
     pub(crate) prefixes: Vec<Vec<u8>>,
@@ -48,7 +35,7 @@ pub(crate) struct Schema {
 
 impl PartialEq for Schema {
     fn eq(&self, other: &Self) -> bool {
-        self.name == other.name && self.definition == other.definition
+        self.record_name == other.record_name && self.definition == other.definition
     }
 }
 
@@ -56,7 +43,7 @@ impl Eq for Schema {}
 
 impl Schema {
     /// Parses the `arguments` that follow the name, or returns an error message for the client.
-    pub(crate) fn parse(name: &[u8], arguments: &[&[u8]]) -> Result<Self, String> {
+    pub(crate) fn parse(db: u8, name: &[u8], arguments: &[&[u8]]) -> Result<Self, String> {
         let definition = Definition::parse(arguments).map_err(|error| error.to_string())?;
         let mut paths = Vec::new();
         if definition.storage() == Storage::Json {
@@ -74,7 +61,8 @@ impl Schema {
             }
         }
         let prefixes = definition.scan_prefixes().into_iter().map(Vec::from).collect();
-        Ok(Self { name: name.to_vec(), definition, prefixes, paths })
+        let record_name = [database_marker(db).as_slice(), name].concat();
+        Ok(Self { db, name: name.to_vec(), record_name, definition, prefixes, paths })
     }
 
     /// Returns the type of the keys that the index covers.
@@ -85,96 +73,18 @@ impl Schema {
         }
     }
 
-    pub(crate) fn covers(&self, key: &[u8]) -> bool {
-        has_prefix_of(&self.prefixes, key)
+    pub(crate) fn covers(&self, db: u8, key: &[u8]) -> bool {
+        db == self.db && has_prefix_of(&self.prefixes, key)
     }
 
     /// Returns whether `keys` contains every key that the index can cover.
     pub(crate) fn is_within(&self, keys: &KeySet) -> bool {
-        self.prefixes.iter().all(|prefix| keys.contains_prefix(prefix))
+        self.prefixes.iter().all(|prefix| keys.contains_prefix(self.db, prefix))
     }
 }
 
-/// The progress of an index's postings.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct State {
-    /// The object ID of the index's records.
-    pub(crate) object: u64,
-    /// The listings of valid documents.
-    pub(crate) documents: u64,
-    /// The listings of documents with a value that does not fit its field's type.
-    pub(crate) failures: u64,
-    /// Housekeeping drains this generation of the queue, while writes fill the next generation.
-    /// The queue's start thus only advances, and never reaches a disk engine's deleted records.
-    pub(crate) generation: u64,
-    /// The key at which the queue starts in `generation`.
-    pub(crate) queue_cursor: Bytes,
-    /// False if the queue is empty.
-    pub(crate) has_queue: bool,
-    /// The key at which the initial scan continues, until that scan is complete.
-    pub(crate) scan_cursor: Option<Bytes>,
-    /// A split has assigned the index to another group, but can still be reverted.
-    pub(crate) is_foreign: bool,
-}
-
-impl State {
-    /// Returns whether an indexing step has work. The initial scan pauses if the store `is_full`.
-    pub(crate) fn has_work(&self, is_full: bool) -> bool {
-        !self.is_foreign && (self.has_queue || (self.scan_cursor.is_some() && !is_full))
-    }
-
-    pub(crate) fn queue_key(&self, generation: u64, key: &[u8]) -> KeyBuf {
-        let mut record = space::sub(self.object, &[QUEUE]);
-        record.push(&generation.to_be_bytes()).push(key);
-        record
-    }
-
-    pub(crate) fn listing_key(&self, key: &[u8]) -> KeyBuf {
-        let mut record = space::sub(self.object, &[LISTING]);
-        record.push(key);
-        record
-    }
-
-    pub(crate) fn posting_key(&self, term: &[u8], key: &[u8]) -> KeyBuf {
-        let mut record = space::sub(self.object, &[POSTING]);
-        record.push(term).push(key);
-        record
-    }
-
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let numbers = [self.object, self.documents, self.failures, self.generation];
-        let mut out = numbers.map(u64::to_be_bytes).concat();
-        put_slice(&mut out, &self.queue_cursor);
-        out.extend([u8::from(self.has_queue), u8::from(self.is_foreign)]);
-        if let Some(cursor) = &self.scan_cursor {
-            put_slice(&mut out, cursor);
-        }
-        out
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut decoder = Decoder::new(bytes);
-        let mut state = Self {
-            object: decoder.u64()?,
-            documents: decoder.u64()?,
-            failures: decoder.u64()?,
-            generation: decoder.u64()?,
-            queue_cursor: Bytes::copy_from_slice(decoder.slice()?),
-            has_queue: decoder.u8()? != 0,
-            is_foreign: decoder.u8()? != 0,
-            scan_cursor: None,
-        };
-        if !decoder.is_empty() {
-            state.scan_cursor = Some(Bytes::copy_from_slice(decoder.slice()?));
-        }
-        decoder.is_empty().then_some(state)
-    }
-}
-
-/// Returns the term of an encoded `value` of the field at `position`.
-pub(crate) fn term(position: usize, value: &[u8]) -> Vec<u8> {
-    let position = u16::try_from(position).expect("a schema has a limited number of fields");
-    [&position.to_be_bytes(), value].concat()
+fn database_marker(db: u8) -> Vec<u8> {
+    if db == 0 { Vec::new() } else { vec![OTHER_DATABASE, db] }
 }
 
 /// Decodes a sequence of slices that [`put_slice`] has written.
@@ -207,12 +117,14 @@ impl Indexes {
             ControlFlow::Continue(())
         })?;
         let mut indexes = Self::default();
-        for (name, arguments) in records {
-            let schema = Schema::parse(&name, &decode_slices(&arguments)?)
-                .map_err(|why| damaged(&format!("schema of a search index: {why}")))?;
-            let state = reader.get(system_space::index_state_key(&name).as_slice())?;
+        for (record_name, arguments) in records {
+            let state = reader.get(system_space::index_state_key(&record_name).as_slice())?;
             let state = state.and_then(|bytes| State::decode(&bytes));
-            let state = state.ok_or_else(|| damaged("state of a search index"))?;
+            let (state, db) = state.ok_or_else(|| damaged("state of a search index"))?;
+            let name = record_name.strip_prefix(database_marker(db).as_slice());
+            let name = name.ok_or_else(|| damaged("name of a search index"))?;
+            let schema = Schema::parse(db, name, &decode_slices(&arguments)?)
+                .map_err(|why| damaged(&format!("schema of a search index: {why}")))?;
             indexes.put(Index { schema: Arc::new(schema), state });
         }
         Ok(indexes)
@@ -231,15 +143,17 @@ impl Indexes {
     /// Adds `index`, or replaces the index of the same name.
     pub(crate) fn put(&mut self, index: Index) {
         let all = Arc::make_mut(self.0.get_or_insert_default());
-        let position = all.partition_point(|other| other.schema.name < index.schema.name);
+        let name = &index.schema.record_name;
+        let position = all.partition_point(|other| other.schema.record_name < *name);
         match all.get_mut(position) {
-            Some(old) if old.schema.name == index.schema.name => *old = index,
+            Some(old) if old.schema.record_name == *name => *old = index,
             _ => all.insert(position, index),
         }
     }
 
-    pub(crate) fn remove(&mut self, name: &[u8]) {
-        Arc::make_mut(self.0.get_or_insert_default()).retain(|index| index.schema.name != name);
+    pub(crate) fn remove(&mut self, record_name: &[u8]) {
+        let all = Arc::make_mut(self.0.get_or_insert_default());
+        all.retain(|index| index.schema.record_name != record_name);
         self.0.take_if(|all| all.is_empty());
     }
 }

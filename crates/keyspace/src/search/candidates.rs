@@ -3,10 +3,12 @@
 use std::ops::ControlFlow;
 
 use quorate_engine::{EngineError, Reader};
-use quorate_search::Plan;
+use quorate_search::{Plan, WORDS_POSITION, WordTerms};
 
+use crate::context::reading::Reading;
 use crate::layout::record::Record;
-use crate::layout::search_index::{OVERSIZED_TERM, Schema, State, term};
+use crate::layout::search_index::{Index, Schema};
+use crate::layout::search_state::{OVERSIZED_TERM, State, term};
 use crate::layout::space::{self, KeyBuf};
 
 /// The memory for one list of candidates. A search with more candidates scans instead.
@@ -14,7 +16,9 @@ const BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The memory for the first attempt to read the postings of a query.
 const BYTES_MIN: usize = 2 * 1024;
 /// The memory of a candidate in addition to its key.
-const OVERHEAD_BYTES: usize = 48;
+pub(super) const OVERHEAD_BYTES: usize = 48;
+/// A count of all documents scans instead if more expired keys await their removal.
+const EXPIRED_KEYS_MAX: usize = 16 * 1024;
 /// A batch of a scan ends at this many records or bytes.
 const BATCH_RECORDS: usize = 64;
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -62,42 +66,111 @@ pub(super) fn continue_if(condition: bool) -> ControlFlow<()> {
     if condition { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
 }
 
-/// Returns distinct keys that include all matches of `plan`, or `None` if the search must scan.
+/// Returns sorted, distinct keys that include all settled matches of `plan`, or `None` if the
+/// postings cannot narrow the search enough.
 pub(super) fn of_plan(
-    reader: &dyn Reader,
+    on: &Reading<'_>,
     state: &State,
     plan: &Plan,
 ) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
-    if *plan == Plan::Scan || state.scan_cursor.is_some() {
+    if *plan == Plan::Scan {
         return Ok(None);
     }
     // No statistics tell which operand of an intersection is the most selective. With a growing
     // limit, the work for each operand is proportional to the size of the smallest operand.
-    let mut list = List { reader, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MIN };
+    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MIN };
     while !list.add_plan(plan)? {
         if list.bytes_max >= BYTES_MAX {
             return Ok(None);
         }
         list = List { keys: Vec::new(), bytes: 0, bytes_max: 4 * list.bytes_max, ..list };
     }
-    list.bytes_max = BYTES_MAX;
+    Ok(Some(list.into_distinct()))
+}
+
+/// Returns the *unsettled* keys, whose postings are outdated or incomplete: the queued keys and the
+/// oversized documents. The keys are sorted and distinct. The result is `None` for too many keys.
+pub(super) fn unsettled(
+    on: &Reading<'_>,
+    state: &State,
+) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
+    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MAX };
     let oversized = state.posting_key(OVERSIZED_TERM, b"");
     let fits = list.add_postings(&oversized, &oversized.end())? && list.add_queue()?;
     Ok(fits.then(|| list.into_distinct()))
 }
 
-/// Returns the distinct keys whose postings are outdated, or `None` if there are too many.
-pub(super) fn queued(
-    reader: &dyn Reader,
-    state: &State,
+/// Like [`unsettled`], but adds the keys that have expired or have an expired field. Their listings
+/// remain until housekeeping removes them.
+pub(super) fn unsettled_or_expired(
+    on: &Reading<'_>,
+    Index { schema, state }: &Index,
 ) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
-    let mut list = List { reader, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MAX };
+    let Some(mut keys) = unsettled(on, state)? else { return Ok(None) };
+    let mut expired = Vec::new();
+    let mut bytes = 0;
+    for space in [space::EXPIRY, space::FIELDS] {
+        let times = [0, on.expiry_clock().saturating_add(1)];
+        let [start, end] = times.map(|ms| space::expiry_from(space, ms));
+        on.reader.visit(start.as_slice(), end.as_slice(), &mut |record, _| {
+            expired.push(record.to_vec());
+            bytes += record.len();
+            continue_if(expired.len() <= EXPIRED_KEYS_MAX && bytes <= BYTES_MAX)
+        })?;
+    }
+    if expired.len() > EXPIRED_KEYS_MAX || bytes > BYTES_MAX {
+        return Ok(None);
+    }
+    for record in &expired {
+        let (_, physical, key) = space::parts_of_expiry(record)?;
+        if physical == on.row().physical && schema.covers(on.db, key) {
+            keys.push(key.to_vec());
+        }
+    }
+    keys.sort_unstable();
+    keys.dedup();
+    Ok(Some(keys))
+}
+
+/// Returns the keys at the start of the queue: `count` keys, or fewer if the keys are long.
+pub(super) fn first_queued(
+    on: &Reading<'_>,
+    state: &State,
+    count: usize,
+) -> Result<Vec<Vec<u8>>, EngineError> {
+    let bytes_max = count * 4 * OVERHEAD_BYTES;
+    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max };
+    list.add_queue()?;
+    list.keys.truncate(count);
+    Ok(list.keys)
+}
+
+/// Returns up to `count` keys whose words are not indexed because the document is too large.
+pub(super) fn first_oversized(
+    on: &Reading<'_>,
+    state: &State,
+    count: usize,
+) -> Result<Vec<Vec<u8>>, EngineError> {
+    let bytes_max = count * 4 * OVERHEAD_BYTES;
+    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max };
+    let texts = WordTerms::oversized().terms.into_iter().map(|it| term(WORDS_POSITION, &it));
+    for term in texts.chain([OVERSIZED_TERM.to_vec()]) {
+        let start = state.posting_key(&term, b"");
+        list.add_postings(&start, &start.end())?;
+    }
+    list.keys.truncate(count);
+    Ok(list.keys)
+}
+
+/// Returns the distinct keys whose postings are outdated, or `None` if there are too many.
+pub(super) fn queued(on: &Reading<'_>, state: &State) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
+    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MAX };
     Ok(list.add_queue()?.then(|| list.into_distinct()))
 }
 
 /// A list of candidates. Each method that adds keys returns false if the keys exceed `bytes_max`.
 struct List<'a> {
-    reader: &'a dyn Reader,
+    on: &'a Reading<'a>,
     state: &'a State,
     keys: Vec<Vec<u8>>,
     bytes: usize,
@@ -152,7 +225,8 @@ impl List<'_> {
         end: &[u8],
         header_bytes: usize,
     ) -> Result<bool, EngineError> {
-        self.reader.visit(start.as_slice(), end, &mut |record, value| {
+        self.on.budgeted.check_interrupt()?;
+        self.on.reader.visit(start.as_slice(), end, &mut |record, value| {
             let term_bytes = value.first().copied().map_or(0, usize::from);
             let (_, key) = record.split_at(header_bytes + term_bytes);
             self.keys.push(key.to_vec());

@@ -5,7 +5,7 @@ use std::cell::{Cell, OnceCell};
 use quorate_api::Kind;
 use quorate_engine::{EngineError, Found, Reader};
 use quorate_json::{self as json, Content, Path};
-use quorate_search::{Document, Error, ErrorKind, Field, Value, Values, Work};
+use quorate_search::{Document, Error, ErrorKind, Field, Interrupt, Value, Values, Work};
 
 use crate::layout::record::Record;
 use crate::layout::search_index::Schema;
@@ -62,9 +62,10 @@ impl<'a> Stored<'a> {
     /// Runs `evaluate` on the document, and returns its result and its work in records.
     pub(super) fn run<T>(
         self,
+        interrupt: Option<Interrupt>,
         evaluate: impl FnOnce(&dyn Document, &mut Work) -> Result<T, Error>,
     ) -> Result<(Result<T, Error>, u64), EngineError> {
-        let mut work = Work::new(self.records_max);
+        let mut work = Work::new(self.records_max).with_interrupt(interrupt);
         let result = evaluate(&self, &mut work);
         match self.failure.take() {
             Some(error) => Err(error),

@@ -5,11 +5,13 @@ use quorate_api::search::{Request, unknown_index};
 use quorate_engine::EngineError;
 use quorate_search::{Algorithm, Element, Field, FieldKind, Metric, Sortable, Storage};
 
-use super::listing::Listing;
+use super::listing::{Indexed, Listing};
 use super::{candidates, find};
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, wrong_arity};
-use crate::layout::search_index::{INDEXED_DB, Index, State};
+use crate::layout::search_index::Index;
+use crate::layout::search_state::{State, WORDS_FORMAT};
+use crate::layout::system_space::cluster_format;
 
 type Properties = Vec<(&'static str, Reply)>;
 
@@ -28,7 +30,7 @@ pub(super) fn list(on: &Reading<'_>, request: &Request<'_>) -> Outcome {
     let mut names = Vec::new();
     for Index { schema, .. } in on.databases.indexes.own() {
         on.budgeted.spend_bytes(schema.prefixes.len() as u64, schema.name.len())?;
-        if on.db == INDEXED_DB && request.permits(&schema.prefixes) {
+        if on.db == schema.db && request.permits(&schema.prefixes) {
             names.push(Reply::bulk(&schema.name));
         }
     }
@@ -44,6 +46,7 @@ pub(super) fn info(on: &Reading<'_>, request: &Request<'_>) -> Outcome {
     let definition = &index.schema.definition;
     on.budgeted.spend_bytes(definition.fields().len() as u64, 0)?;
     let current = current_counts(on, index)?;
+    // An upgrade does not count, because it can pause, and programs wait for `indexing` to be 0.
     let is_indexing = current.is_none() || index.state.scan_cursor.is_some();
     let State { documents, failures, .. } = *current.as_ref().unwrap_or(&index.state);
     // The number of keys under the prefixes is unknown, so the progress is a lower bound.
@@ -73,20 +76,25 @@ pub(super) fn info(on: &Reading<'_>, request: &Request<'_>) -> Outcome {
     if let Some(words) = definition.custom_stop_words() {
         properties.push(("stopwords_list", Reply::Array(words.map(Reply::bulk).collect())));
     }
+    if index.state.format_5_from().is_some() && cluster_format(on.reader)? >= WORDS_FORMAT {
+        properties.push(("upgrading", Reply::Int(1)));
+    }
     Ok(map(properties))
 }
 
 /// Returns the state with counts that include the queued keys, or `None` if the queue is too long.
 fn current_counts(on: &Reading<'_>, index: &Index) -> Result<Option<State>, EngineError> {
-    let mut state = index.state.clone();
-    let Some(keys) = candidates::queued(on.reader, &state)? else { return Ok(None) };
+    // The counts do not depend on the words, which would cost the most work.
+    let mut state = State { words: None, ..index.state.clone() };
+    let Some(keys) = candidates::queued(on, &state)? else { return Ok(None) };
     for key in keys {
         let old = Listing::load(on.reader, &state, &key)?;
         let mut new = None;
         if let Some(record) = on.peek(&key)?.filter(|record| record.kind() == index.schema.kind()) {
-            let (listing, records) = Listing::compute(on.reader, &index.schema, &key, &record)?;
-            on.budgeted.spend_bytes(records, 0)?;
-            new = Some(listing);
+            let format = index.state.format_of(&key);
+            let indexed = Indexed::without_words(on.reader, &index.schema, format, &key, &record)?;
+            on.budgeted.spend_bytes(indexed.records, 0)?;
+            new = Some(indexed.listing);
         }
         Listing::recount(&mut state, old.as_ref(), new.as_ref());
     }

@@ -19,7 +19,8 @@ use crate::context::applying::Applying;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::codec::put_slice;
 use crate::layout::record::Record;
-use crate::layout::search_index::{INDEXED_DB, Index, Schema, State};
+use crate::layout::search_index::{Index, Schema};
+use crate::layout::search_state::{State, WORDS_FORMAT, WordTotals};
 use crate::layout::system_space;
 
 /// A key counts once more towards [`DROPPED_KEYS_MAX`] for each multiple of this length.
@@ -35,7 +36,8 @@ const STEP_RECORDS: u64 = 32 * 1024;
 pub(super) fn create(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let request = Request::parse(args);
     let (name, arguments) = request.arguments.split_first().ok_or_else(Reply::syntax)?;
-    if on.db != INDEXED_DB {
+    let is_current = on.store.format() >= WORDS_FORMAT;
+    if on.db != 0 && !is_current {
         return Ok(Reply::err("Cannot create index on db != 0; store the documents in database 0"));
     }
     let bytes: usize = request.arguments.iter().map(|argument| argument.len().max(1)).sum();
@@ -45,7 +47,7 @@ pub(super) fn create(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
              or shorter fields and prefixes"
         )));
     }
-    let schema = Schema::parse(name, arguments).map_err(Reply::err)?;
+    let schema = Schema::parse(on.db, name, arguments).map_err(Reply::err)?;
     debug_assert_eq!(schema.definition.prefixes(), declared_prefixes(args), "routing agrees");
     authorize(&request, &schema)?;
     check_conflicts(on, &schema)?;
@@ -53,15 +55,20 @@ pub(super) fn create(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     for argument in arguments {
         put_slice(&mut record, argument);
     }
-    on.store.put(system_space::index_schema_key(name).as_slice(), record.into())?;
-    let state = State { object: on.revision, scan_cursor: Some(Bytes::new()), ..State::default() };
+    on.store.put(system_space::index_schema_key(&schema.record_name).as_slice(), record.into())?;
+    let state = State {
+        object: on.revision,
+        scan_cursor: Some(Bytes::new()),
+        words: is_current.then(WordTotals::default),
+        ..State::default()
+    };
     on.store.put_index(Index { schema: Arc::new(schema), state })?;
     Ok(Reply::Ok)
 }
 
 fn check_conflicts(on: &Applying<'_>, schema: &Schema) -> Result<(), Reply> {
     let indexes = on.store.indexes().all();
-    let same_name = indexes.iter().find(|index| index.schema.name == schema.name);
+    let same_name = indexes.iter().find(|index| index.schema.record_name == schema.record_name);
     if same_name.is_some_and(|index| !index.state.is_foreign) {
         return Err(index_exists());
     }
@@ -88,7 +95,8 @@ fn check_conflicts(on: &Applying<'_>, schema: &Schema) -> Result<(), Reply> {
 
 /// Returns whether some key would be covered by too many indexes, including the `new` index.
 fn overlaps_too_often(indexes: &[Index], new: &Schema) -> bool {
-    let existing = indexes.iter().flat_map(|index| &index.schema.prefixes);
+    let same_database = indexes.iter().filter(|index| index.schema.db == new.db);
+    let existing = same_database.flat_map(|index| &index.schema.prefixes);
     let mut prefixes = Vec::from_iter(existing.chain(&new.prefixes));
     prefixes.sort();
     let mut nested: Vec<&[u8]> = Vec::new();
@@ -122,7 +130,7 @@ pub(super) fn drop_index(on: &mut Applying<'_>, request: &Request<'_>) -> Outcom
         _ => return Ok(Reply::err("syntax error; the only option of FT.DROPINDEX is DD")),
     };
     if next.is_none() {
-        on.store.drop_indexes(&|index| index.schema.name == schema.name)?;
+        on.store.drop_indexes(&|index| index.schema.record_name == schema.record_name)?;
     }
     for key in keys {
         let place = on.place(&key);
@@ -148,7 +156,7 @@ fn documents(
     schema: &Schema,
     step_start: Option<&[u8]>,
 ) -> Result<Documents, Stop> {
-    let physical = on.store.system.databases.get().row(INDEXED_DB).physical;
+    let physical = on.store.system.databases.get().row(schema.db).physical;
     let engine = on.store.engine();
     let mut keys = Vec::new();
     let mut start = step_start.unwrap_or_default().to_vec();
@@ -190,7 +198,7 @@ fn is_valid(
     let records_max = meter.records_left().min(*records_left);
     let stored = Stored::open(on.store.engine(), schema, record, None, records_max)?;
     let (result, records) =
-        stored.run(|document, work| is_indexable(&schema.definition, document, work))?;
+        stored.run(None, |document, work| is_indexable(&schema.definition, document, work))?;
     meter.spend(records)?;
     match result {
         Ok(is_valid) => {

@@ -1,5 +1,7 @@
 //! Tests the postings against a scan, and the lifecycle and permissions of indexes.
 
+mod format_6;
+
 use quorate_api::search::{no_such_index, restrict};
 use quorate_api::shards::KeySet;
 use quorate_api::{OwnedArgs, Reply};
@@ -21,8 +23,8 @@ fn with(lines: &[&str]) -> Play {
 }
 
 fn index_while(play: &mut Play, is_full: bool) {
-    let limits = Indexing { records_max: 500, is_full };
-    while play.keyspace.has_index_work(is_full) {
+    let limits = Indexing { records_max: 500, is_full, pauses_upgrades: false };
+    while play.keyspace.has_index_work(limits) {
         play.entry(|keyspace| keyspace.update_indexes(limits).unwrap());
     }
 }
@@ -72,7 +74,7 @@ fn postings_find_the_same_documents_as_a_scan_however_far_indexing_lags() {
         play.run(&random_write(&mut dice));
         play.now_ms += 1;
         let records_max = dice.pick(&[0, 0, 1, 10, 100]);
-        let limits = Indexing { records_max, is_full: dice.below(10) == 0 };
+        let limits = Indexing { records_max, is_full: dice.below(10) == 0, ..Indexing::default() };
         play.entry(|keyspace| keyspace.update_indexes(limits).unwrap());
         let index = dice.pick(&["h", "j"]);
         let query = dice.pick(&["@g:{x}", "@n:[2 9]", "@g:{y} @n:[-5 1]", "@g:{xy*}|@n:[1 1]"]);

@@ -125,10 +125,11 @@ impl Merge {
         self.omitted.has_import |= import::last_step(system.engine())? != 0;
 
         let mut indexes = Vec::new();
-        for (index, definition) in system.store.indexes().own().zip(system.index_definitions()?) {
+        let definitions = system.index_definitions()?;
+        for (index, definition) in system.store.indexes().own().zip(definitions) {
             let merged = target.keyspace.store.indexes().all();
-            if merged.iter().any(|other| other.schema.name == index.schema.name) {
-                self.omitted.indexes.push(definition);
+            if merged.iter().any(|other| other.schema.record_name == index.schema.record_name) {
+                self.omitted.indexes.push(definition.arguments);
                 continue;
             }
             let mut index = index.clone();
@@ -179,7 +180,7 @@ impl Merge {
         // Order matters: an index that existed earlier would have queued all of its keys again.
         let target = &mut self.target;
         for index in indexes {
-            let key = system_space::index_schema_key(&index.schema.name);
+            let key = system_space::index_schema_key(&index.schema.record_name);
             let schema = system.engine().get(key.as_slice())?;
             let schema = schema.ok_or_else(|| damaged("schema of a search index"))?;
             target.keyspace.store.put(key.as_slice(), schema.into_bytes())?;

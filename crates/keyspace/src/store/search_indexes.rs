@@ -4,7 +4,8 @@ use quorate_api::shards::KeySet;
 use quorate_engine::EngineError;
 
 use super::{Place, Store};
-use crate::layout::search_index::{INDEXED_DB, Index, Indexes, State};
+use crate::layout::search_index::{Index, Indexes};
+use crate::layout::search_state::State;
 use crate::layout::system_space;
 
 impl Store {
@@ -21,8 +22,8 @@ impl Store {
 
     /// Stores the state of a new or existing index.
     pub(crate) fn put_index(&mut self, index: Index) -> Result<(), EngineError> {
-        let key = system_space::index_state_key(&index.schema.name);
-        self.put_copy(key.as_slice(), &index.state.encode())?;
+        let key = system_space::index_state_key(&index.schema.record_name);
+        self.put_copy(key.as_slice(), &index.state.encode(index.schema.db))?;
         self.system.databases.change().indexes.put(index);
         self.observe_indexes();
         Ok(())
@@ -35,10 +36,10 @@ impl Store {
     ) -> Result<(), EngineError> {
         let indexes = self.indexes().clone();
         for Index { schema, state } in indexes.all().iter().filter(|index| is_dropped(index)) {
-            self.delete(system_space::index_schema_key(&schema.name).as_slice())?;
-            self.delete(system_space::index_state_key(&schema.name).as_slice())?;
+            self.delete(system_space::index_schema_key(&schema.record_name).as_slice())?;
+            self.delete(system_space::index_state_key(&schema.record_name).as_slice())?;
             self.abandon(state.object)?;
-            self.system.databases.change().indexes.remove(&schema.name);
+            self.system.databases.change().indexes.remove(&schema.record_name);
         }
         Ok(())
     }
@@ -57,11 +58,8 @@ impl Store {
     /// reads no record, so the cost of a write does not depend on the size of the document.
     #[inline(never)]
     pub(super) fn queue_for_indexing(&mut self, place: &Place<'_>) -> Result<(), EngineError> {
-        if place.db != INDEXED_DB {
-            return Ok(());
-        }
         let indexes = self.indexes().clone();
-        for index in indexes.all().iter().filter(|index| index.schema.covers(place.key)) {
+        for index in indexes.all().iter().filter(|index| index.schema.covers(place.db, place.key)) {
             let record = index.state.queue_key(index.state.generation + 1, place.key);
             self.put_copy(record.as_slice(), b"")?;
             if !index.state.has_queue {

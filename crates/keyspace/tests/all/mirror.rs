@@ -195,7 +195,7 @@ fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
     if index.is_multiple_of(5) {
         keyspace.housekeep(64, 256).unwrap();
         keyspace
-            .update_indexes(quorate_keyspace::Indexing { records_max: 64, is_full: false })
+            .update_indexes(quorate_keyspace::Indexing { records_max: 64, ..Default::default() })
             .unwrap();
     }
     keyspace.finish().unwrap();

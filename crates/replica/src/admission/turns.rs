@@ -1,5 +1,5 @@
-//! Decides which waiting session is admitted next: first fairly among users, then among that user's
-//! connections, and then in rotation among the concurrent requests of that connection.
+//! Decides which waiting writer or search is admitted next: first fairly among users, then among
+//! that user's connections, and then in rotation among the concurrent requests of that connection.
 //!
 //! While a user's clients time out and leave, the user's newest request is usually admitted first.
 //! In arrival order, every request would start just before its client gives up.
@@ -11,7 +11,6 @@ use bytes::Bytes;
 use quorate_env::Mono;
 
 use super::fair_queue::FairQueue;
-use crate::session::SharedSessionState;
 
 /// How long a user's newest requests have priority after one of its waiting clients has left.
 const NEWEST_FIRST_TIME: Duration = Duration::from_secs(1);
@@ -27,18 +26,29 @@ pub(crate) struct UserConnectionKey {
     pub(crate) connection: u64,
 }
 
-#[derive(Default)]
-struct UserQueue {
-    /// The sessions of each connection, each with the cost of its next write.
-    connections: FairQueue<u64, VecDeque<(u64, SharedSessionState)>>,
+struct UserQueue<T> {
+    /// The waiters of each connection, each with the cost of its next request.
+    connections: FairQueue<u64, VecDeque<(u64, T)>>,
     newest_first_until: Mono,
     turns: u32,
 }
 
-#[derive(Default)]
-pub(super) struct AdmissionQueue(FairQueue<Bytes, UserQueue>);
+impl<T> Default for UserQueue<T> {
+    fn default() -> Self {
+        Self { connections: FairQueue::default(), newest_first_until: Mono::default(), turns: 0 }
+    }
+}
 
-impl AdmissionQueue {
+/// A fair queue of waiters of the type `T`, such as sessions with writes.
+pub(crate) struct AdmissionQueue<T>(FairQueue<Bytes, UserQueue<T>>);
+
+impl<T> Default for AdmissionQueue<T> {
+    fn default() -> Self {
+        Self(FairQueue::default())
+    }
+}
+
+impl<T> AdmissionQueue<T> {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -53,20 +63,14 @@ impl AdmissionQueue {
         self.0.contains(user)
     }
 
-    /// Queues a session whose next write has `cost`.
-    pub(super) fn push(
-        &mut self,
-        flow: UserConnectionKey,
-        cost: u64,
-        pipeline: SharedSessionState,
-    ) {
+    /// Queues a waiter whose next request has `cost`.
+    pub(crate) fn push(&mut self, flow: UserConnectionKey, cost: u64, waiter: T) {
         let user = self.0.get_or_insert(flow.user, cost);
-        user.connections.get_or_insert(flow.connection, cost).push_back((cost, pipeline));
+        user.connections.get_or_insert(flow.connection, cost).push_back((cost, waiter));
     }
 
-    /// Removes the waiting session whose writes are admitted next. [`AdmissionQueue::end`] must
-    /// follow.
-    pub(super) fn begin(&mut self, now: Mono) -> Option<(UserConnectionKey, SharedSessionState)> {
+    /// Removes the waiter that is admitted next. [`AdmissionQueue::end`] must precede the next call.
+    pub(crate) fn begin(&mut self, now: Mono) -> Option<(UserConnectionKey, T)> {
         let name = self.0.first()?;
         let user = self.0.get_mut(&name)?;
         user.turns = user.turns.wrapping_add(1);
@@ -76,19 +80,13 @@ impl AdmissionQueue {
         let connection = newest.or_else(|| user.connections.first())?;
         let sessions = user.connections.get_mut(&connection)?;
         let next = if prefers_newest { sessions.pop_back() } else { sessions.pop_front() };
-        let (_, pipeline) = next.expect("a connection without sessions leaves the queue");
-        Some((UserConnectionKey { user: name, connection }, pipeline))
+        let (_, waiter) = next.expect("a connection without sessions leaves the queue");
+        Some((UserConnectionKey { user: name, connection }, waiter))
     }
 
-    /// Charges the user and connection `flow` for admitted writes that cost `served`. If the
-    /// session has more waiting writes, `again` is the cost of its next write and the session to
-    /// requeue.
-    pub(super) fn end(
-        &mut self,
-        flow: &UserConnectionKey,
-        served: u64,
-        again: Option<(u64, SharedSessionState)>,
-    ) {
+    /// Charges the user and connection `flow` for admitted requests that cost `served`. If the
+    /// waiter has more requests, `again` is the cost of its next request and the waiter to requeue.
+    pub(crate) fn end(&mut self, flow: &UserConnectionKey, served: u64, again: Option<(u64, T)>) {
         let Some(user) = self.0.get_mut(&flow.user) else { return };
         let Some(sessions) = user.connections.get_mut(&flow.connection) else { return };
         sessions.extend(again);
@@ -98,17 +96,17 @@ impl AdmissionQueue {
         self.remove_if_empty(flow);
     }
 
-    /// Removes a session whose client has left.
-    pub(super) fn withdraw(
+    /// Removes a waiter whose client has left.
+    pub(crate) fn withdraw(
         &mut self,
         flow: &UserConnectionKey,
-        pipeline: &SharedSessionState,
+        is_waiter: impl Fn(&T) -> bool,
         now: Mono,
     ) {
         let Some(user) = self.0.get_mut(&flow.user) else { return };
         user.newest_first_until = now + NEWEST_FIRST_TIME;
         if let Some(sessions) = user.connections.get_mut(&flow.connection)
-            && let Some(at) = sessions.iter().position(|(_, other)| other.is_same(pipeline))
+            && let Some(at) = sessions.iter().position(|(_, other)| is_waiter(other))
         {
             sessions.remove(at);
         }
@@ -125,7 +123,7 @@ impl AdmissionQueue {
         }
     }
 
-    pub(super) fn take_all(&mut self) -> impl Iterator<Item = SharedSessionState> + use<> {
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = T> + use<T> {
         let users = std::mem::take(&mut self.0).into_values();
         users.flat_map(|user| user.connections.into_values()).flatten().map(|(_, it)| it)
     }
@@ -134,13 +132,18 @@ impl AdmissionQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::session::SharedSessionState;
 
     fn flow(user: &'static str, connection: u64) -> UserConnectionKey {
         UserConnectionKey { user: user.into(), connection }
     }
 
     /// Returns the connections that get the next `count` turns.
-    fn serve(turns: &mut AdmissionQueue, count: usize, is_endless: bool) -> Vec<u64> {
+    fn serve(
+        turns: &mut AdmissionQueue<SharedSessionState>,
+        count: usize,
+        is_endless: bool,
+    ) -> Vec<u64> {
         let turn = |_| {
             let (flow, pipeline) = turns.begin(Mono::default()).unwrap();
             turns.end(&flow, 1000, is_endless.then_some((1000, pipeline)));
@@ -169,7 +172,7 @@ mod tests {
         (1..=8)
             .for_each(|number| turns.push(flow("u", number), 1000, SharedSessionState::default()));
         assert!(!turns.has_single_session());
-        turns.withdraw(&flow("u", 0), &impatient, Mono::default());
+        turns.withdraw(&flow("u", 0), |other| other.is_same(&impatient), Mono::default());
         assert_eq!(serve(&mut turns, 8, false), [8, 7, 6, 1, 5, 4, 3, 2]);
         assert!(turns.is_empty());
     }

@@ -478,7 +478,7 @@ impl StateMachine {
             self.more_to_clean = self.keyspace.housekeep(expire_max, clear_max)?.more;
             self.keyspace.update_indexes(indexing)?;
             self.more_to_clean |=
-                indexing.records_max > 0 && self.keyspace.has_index_work(indexing.is_full);
+                indexing.records_max > 0 && self.keyspace.has_index_work(indexing);
         }
         self.keyspace.finish()?;
         self.last_records = self.keyspace.spent().records - open.records_before;

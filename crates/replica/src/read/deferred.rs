@@ -3,6 +3,7 @@
 //!
 //! ```text
 //!   a read with scripts  ─► `script-reads`, where it delays only other scripts
+//!   a search             ─► `searches`, under a larger budget ─► beyond that, `long-searches`
 //!   any other read       ─► `reads`, under a larger budget ─► beyond that, `long-reads`
 //! ```
 //!
@@ -10,6 +11,9 @@
 //! reads of the same session. Long reads produce large replies, so they run one at a time, and a
 //! client must consume one reply before its next reply is built. Any other read without scripts
 //! joins their queue if its reply does not fit into the buffer pool.
+//!
+//! Searches follow the same rules on their own threads, where they wait in a
+//! [fair queue](super::searches). A search therefore delays no other kind of read.
 //!
 //! A job is cancelled within one tick after it times out or all its sessions have closed.
 
@@ -20,6 +24,7 @@ use std::time::Duration;
 
 use quorate_api::buffers::{Account, Charge};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::search::timed_out;
 use quorate_api::{Args, Error};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::{Deferral, EngineError};
@@ -27,11 +32,12 @@ use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
 
 use super::ExecutableRead;
-use crate::entry::PartDecoder;
+use crate::entry::{self, Part, PartDecoder};
 use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::read::outcome::outcome_of;
 use crate::read::reads::{ReadBatch, ReadQueues};
+use crate::read::searches::{SearchQueue, deadline_of};
 use crate::scripts::reads::{ReadScriptRunner, ScriptReadView};
 use crate::session::{ReplyHandle, Stopwatch, WEIGHED_BYTES_MIN, bytes_of};
 use crate::write::placed::InterleavedReadView;
@@ -50,6 +56,16 @@ enum ReadWorkerKind {
     Short(Deferral),
     Long,
     Scripts(Box<ReadScriptRunner>),
+    /// A search on its first attempt, with the end of its TIMEOUT.
+    Search(Option<Mono>),
+    LongSearch(Option<Mono>),
+}
+
+impl ReadWorkerKind {
+    /// Returns whether a read that this job cannot complete runs again with a larger budget.
+    fn is_first_attempt(&self) -> bool {
+        matches!(self, Self::Short(_) | Self::Search(_))
+    }
 }
 
 /// The result of one read on a worker thread.
@@ -81,6 +97,9 @@ struct RunningReadJob {
     batch: ReadBatch,
     now_ms: u64,
     is_from_disk: bool,
+    is_search: bool,
+    /// The end of a search's TIMEOUT.
+    deadline: Option<Mono>,
     /// Setting this flag stops the job's scripts. `None` if the job has no scripts.
     killed: Option<Arc<AtomicBool>>,
     /// Setting this flag stops the job's reads at their next record.
@@ -99,11 +118,20 @@ impl RunningReadJob {
     }
 }
 
-/// A long read that is queued for the `long-reads` thread.
-struct QueuedLongRead {
-    batch: ReadBatch,
+/// A long read or a search that waits for its thread.
+pub(super) struct QueuedRead {
+    pub(super) batch: ReadBatch,
     now_ms: u64,
     view: SharedKeyspaceView,
+    /// The end of a search's TIMEOUT.
+    deadline: Option<Mono>,
+}
+
+impl QueuedRead {
+    /// Returns whether the client has consumed its earlier replies, so that a large one may follow.
+    fn has_space(&self) -> bool {
+        !self.batch.waiters.iter().any(ReplyHandle::is_behind)
+    }
 }
 
 #[derive(Default)]
@@ -113,7 +141,9 @@ pub(crate) struct WorkerThreadReads {
     /// The jobs that have been submitted to worker threads, by job number.
     running: BTreeMap<u64, RunningReadJob>,
     last_number: u64,
-    queued: VecDeque<QueuedLongRead>,
+    queued: VecDeque<QueuedRead>,
+    searches: SearchQueue,
+    long_searches: SearchQueue,
     /// The number of the job that is running on the `long-reads` thread.
     long: Option<u64>,
     /// How many reads have had to wait for the disk.
@@ -131,6 +161,7 @@ impl WorkerThreadReads {
         &mut self,
         on: &ReplicaContext,
         ExecutableRead { waiter, part, now_ms }: ExecutableRead<'_>,
+        decoded: &Part,
         cause: Deferral,
         scripts: Option<ReadScriptRunner>,
     ) {
@@ -143,6 +174,10 @@ impl WorkerThreadReads {
             self.with_scripts += 1;
             let batch = ReadBatch::of(waiter, part, since);
             return self.start(on, ReadWorkerKind::Scripts(Box::new(scripts)), batch, now_ms, None);
+        }
+        if decoded.has_searches() {
+            let batch = ReadBatch::of(waiter, part, since);
+            return self.queue_search(on, batch, now_ms, on.keyspace().freeze());
         }
         let (of_batch, batch) = self.gathered.get_or_insert_with(|| (cause, ReadBatch::default()));
         // One read that waits for a stalled disk delays the whole job, so mark the job as
@@ -172,8 +207,36 @@ impl WorkerThreadReads {
         // entry with a later timestamp.
         let now_ms = view.timestamp_ms();
         let batch = ReadBatch { parts: part, waiters: vec![waiter], since: on.now() };
+        if entry::requests(&batch.parts).any(|(_, part)| part.has_searches()) {
+            return self.queue_search(on, batch, now_ms, view);
+        }
         let view = Some(Arc::new(Mutex::new(view)));
         self.start(on, ReadWorkerKind::Short(Deferral::OverBudget), batch, now_ms, view);
+    }
+
+    #[inline(never)]
+    fn queue_search(&mut self, on: &ReplicaContext, batch: ReadBatch, now_ms: u64, view: Frozen) {
+        let deadline = deadline_of(&batch.parts, on.now());
+        let view = Arc::new(Mutex::new(view));
+        self.searches.push(QueuedRead { batch, now_ms, view, deadline });
+        self.start_searches(on);
+    }
+
+    /// Starts the next search on each search thread that is idle.
+    fn start_searches(&mut self, on: &ReplicaContext) {
+        let now = on.now();
+        if let Some(search) = self.searches.begin(self.last_number + 1, now, |_| true) {
+            self.start_queued(on, ReadWorkerKind::Search(search.deadline), search);
+        }
+        let number = self.last_number + 1;
+        if let Some(search) = self.long_searches.begin(number, now, QueuedRead::has_space) {
+            self.start_queued(on, ReadWorkerKind::LongSearch(search.deadline), search);
+        }
+    }
+
+    fn start_queued(&mut self, on: &ReplicaContext, route: ReadWorkerKind, read: QueuedRead) {
+        let QueuedRead { batch, now_ms, view, .. } = read;
+        self.start(on, route, ReadBatch { since: on.now(), ..batch }, now_ms, Some(view));
     }
 
     #[inline]
@@ -183,26 +246,22 @@ impl WorkerThreadReads {
         }
     }
 
-    /// Starts the next long read whose client has consumed its earlier replies, if none is running.
+    /// Starts the next long read whose client has consumed its earlier replies, if none is running,
+    /// and likewise the next searches.
     pub(crate) fn start_long(&mut self, on: &ReplicaContext) {
-        let is_ready =
-            |read: &QueuedLongRead| !read.batch.waiters.iter().any(ReplyHandle::is_behind);
         while self.long.is_none()
-            && let Some(at) = self.queued.iter().position(is_ready)
-            && let Some(QueuedLongRead { batch, now_ms, view }) = self.queued.remove(at)
+            && let Some(at) = self.queued.iter().position(QueuedRead::has_space)
+            && let Some(read) = self.queued.remove(at)
         {
-            if batch.is_abandoned() {
-                on.free(Box::new(view));
+            if read.batch.is_abandoned() {
+                on.free(Box::new(read.view));
                 continue;
             }
-            self.start(
-                on,
-                ReadWorkerKind::Long,
-                ReadBatch { since: on.now(), ..batch },
-                now_ms,
-                Some(view),
-            );
+            self.start_queued(on, ReadWorkerKind::Long, read);
             self.long = Some(self.last_number);
+        }
+        if !self.searches.is_empty() || !self.long_searches.is_empty() {
+            self.start_searches(on);
         }
     }
 
@@ -220,6 +279,10 @@ impl WorkerThreadReads {
         let (lane, budget) = match &mut route {
             ReadWorkerKind::Short(_) => (on.lanes.reader(), Budget::of_a_lane()),
             ReadWorkerKind::Long => (&*on.lanes.long_reads, Budget::of_memory(on.spare_bytes())),
+            ReadWorkerKind::Search(_) => (&*on.lanes.searches, Budget::of_a_lane()),
+            ReadWorkerKind::LongSearch(_) => {
+                (&*on.lanes.long_searches, Budget::of_memory(on.spare_bytes()))
+            }
             ReadWorkerKind::Scripts(scripts) => {
                 killed = Some(Arc::clone(scripts.killed.get_or_insert_default()));
                 let bytes = on.spare_bytes().min(OUTPUT_BYTES_MAX as u64);
@@ -231,8 +294,21 @@ impl WorkerThreadReads {
         let (number, bytes) = (self.last_number, batch.parts.clone());
         let accounts = Vec::from_iter(batch.waiters.iter().map(ReplyHandle::account));
         let cancelled = Arc::new(AtomicBool::new(batch.is_abandoned()));
-        let budget = budget.cancelled_by(Arc::clone(&cancelled));
-        let job = RunningReadJob { batch, now_ms, is_from_disk, killed, cancelled };
+        let mut budget = budget.cancelled_by(Arc::clone(&cancelled));
+        let (is_search, deadline) = match route {
+            ReadWorkerKind::Search(end) | ReadWorkerKind::LongSearch(end) => (true, end),
+            // A transaction can contain both scripts and searches.
+            ReadWorkerKind::Scripts(_) => (false, deadline_of(&batch.parts, on.now())),
+            ReadWorkerKind::Short(_) | ReadWorkerKind::Long => (false, None),
+        };
+        if is_search || deadline.is_some() {
+            let (cancelled, clock) = (Arc::clone(&cancelled), Arc::clone(&on.env.clock));
+            budget = budget.interrupted_by(move || {
+                cancelled.load(Ordering::Relaxed) || deadline.is_some_and(|it| it < clock.now())
+            });
+        }
+        let job =
+            RunningReadJob { batch, now_ms, is_from_disk, is_search, deadline, killed, cancelled };
         self.running.insert(number, job);
         let clock = Arc::clone(&on.env.clock);
         on.jobs.run(lane, move || {
@@ -269,7 +345,32 @@ impl WorkerThreadReads {
             on.free(Box::new(read.view));
             on.answer_all(read.batch.waiters, &Error::Overloaded { reason: reason.into() });
         }
+        self.fail_overdue_searches(on);
         self.start_long(on);
+    }
+
+    /// Removes the queued searches whose clients have left, or that have waited too long.
+    fn fail_overdue_searches(&mut self, on: &mut ReplicaContext) {
+        let (now, wait_max) = (on.now(), on.wait_max());
+        let has_timed_out = |search: &QueuedRead| search.deadline.is_some_and(|it| it < now);
+        let is_overdue = |search: &QueuedRead| {
+            has_timed_out(search)
+                || now.since(search.batch.since) > wait_max
+                || search.batch.is_abandoned()
+        };
+        for queue in [&mut self.searches, &mut self.long_searches] {
+            for search in queue.extract(now, is_overdue) {
+                let reason = "this search timed out in the queue for searches; retry later";
+                let answer = match has_timed_out(&search) {
+                    true => Ok(timed_out()),
+                    false => Err(Error::Overloaded { reason: reason.into() }),
+                };
+                on.free(Box::new(search.view));
+                for waiter in search.batch.waiters {
+                    on.answer(waiter, answer.clone());
+                }
+            }
+        }
     }
 
     /// Stops the scripts of all running jobs. Returns false if there are none.
@@ -283,6 +384,9 @@ impl WorkerThreadReads {
         self.running.values().for_each(RunningReadJob::cancel);
         let running = std::mem::take(&mut self.running).into_values().map(|job| job.batch);
         let gathered = self.gathered.take().map(|(_, batch)| batch);
+        for queue in [&mut self.searches, &mut self.long_searches] {
+            self.queued.extend(queue.extract(Mono::default(), |_| true));
+        }
         running.chain(gathered).chain(self.queued.drain(..).map(|read| read.batch))
     }
 }
@@ -298,12 +402,14 @@ impl ReadQueues {
         let ReadJobResult { reads, view, fetched } = answered;
         on.machine.keyspace_mut().admit(fetched);
         self.deferred.long.take_if(|long| *long == number);
+        self.deferred.searches.end(number, on);
+        self.deferred.long_searches.end(number, on);
         // If the job has timed out, its clients have already received an error.
         let Some(job) = self.deferred.running.remove(&number) else {
             on.free(Box::new((reads, view)));
             return self.deferred.start_long(on);
         };
-        let RunningReadJob { batch, now_ms, is_from_disk, .. } = job;
+        let RunningReadJob { batch, now_ms, is_from_disk, is_search, deadline, .. } = job;
         if is_from_disk {
             self.deferred.disk_progress_at = on.now();
         }
@@ -335,11 +441,12 @@ impl ReadQueues {
                 (Some(outcome), _) => self.finish(on, read, outcome),
                 (None, Some(view)) => {
                     let batch = ReadBatch::of(read.waiter, part, on.now());
-                    self.deferred.queued.push_back(QueuedLongRead {
-                        batch,
-                        now_ms,
-                        view: Arc::clone(view),
-                    });
+                    let read = QueuedRead { batch, now_ms, view: Arc::clone(view), deadline };
+                    if is_search {
+                        self.deferred.long_searches.push(read);
+                    } else {
+                        self.deferred.queued.push_back(read);
+                    }
                 }
                 (None, None) => on.answer(read.waiter, Err(takes_too_long())),
             }
@@ -390,9 +497,7 @@ fn answer(
         };
         let mut charge = None;
         match accounts.next().flatten().filter(|_| weight >= WEIGHED_BYTES_MIN) {
-            Some(account)
-                if matches!(route, ReadWorkerKind::Short(_)) && !account.has_space_for(weight) =>
-            {
+            Some(account) if route.is_first_attempt() && !account.has_space_for(weight) => {
                 outcome = None;
             }
             Some(account) => charge = Some(account.charge(weight)),
@@ -410,8 +515,7 @@ fn answer(
         });
     }
     drop(frozen);
-    if matches!(route, ReadWorkerKind::Short(_)) && reads.iter().any(|read| read.outcome.is_none())
-    {
+    if route.is_first_attempt() && reads.iter().any(|read| read.outcome.is_none()) {
         return Ok(ReadJobResult { reads, view: Some(view), fetched: FetchedRecords::default() });
     }
     let last = Arc::into_inner(view).and_then(|view| view.into_inner().ok());

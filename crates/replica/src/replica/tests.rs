@@ -6,6 +6,7 @@ mod index_drop;
 mod lost_frames;
 mod ownership;
 mod scripts;
+mod searches;
 mod stale_reads;
 mod world;
 

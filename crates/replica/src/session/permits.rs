@@ -149,10 +149,16 @@ impl SharedSessionState {
             return None;
         }
         let cost = self.next_write_cost(views)?;
+        let flow = self.flow();
+        Some((self.0.borrow_mut().permits.queued_in.insert(flow).clone(), cost))
+    }
+
+    /// Returns the user and the connection whose turns the session's requests use.
+    pub(super) fn flow(&self) -> UserConnectionKey {
         let connection = self.current_sender().map_or(0, |it| xxh3_64(it.actor.addr.as_bytes()));
-        let permits = &mut self.0.borrow_mut().permits;
+        let permits = &self.0.borrow().permits;
         let user = permits.user.as_ref().map(|user| user.name.clone()).unwrap_or_default();
-        Some((permits.queued_in.insert(UserConnectionKey { user, connection }).clone(), cost))
+        UserConnectionKey { user, connection }
     }
 
     /// Marks the session as no longer waiting for admission, and returns the key under which it was

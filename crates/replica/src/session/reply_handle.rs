@@ -11,6 +11,7 @@ use super::{
     CommandAwaitingPredecessors, CommandKind, ReplyHandle, SharedSessionState, WEIGHED_BYTES_MIN,
     bytes_of,
 };
+use crate::admission::UserConnectionKey;
 use crate::admission::demand::WriteCostAndPriority;
 use crate::admission::window::WritePermit;
 
@@ -52,6 +53,11 @@ impl ReplyHandle {
     /// The client that sent this command, if the session has named one.
     pub(crate) fn sender(&self) -> Option<Rc<Sender>> {
         self.pipeline.0.borrow().senders.of(self.number)
+    }
+
+    /// Returns the user and the connection whose turns this command uses in a fair queue.
+    pub(crate) fn flow(&self) -> UserConnectionKey {
+        self.pipeline.flow()
     }
 
     pub(crate) fn signature(&self) -> Option<u64> {

@@ -68,6 +68,17 @@ const TIMES_WRITTEN_MAX: usize = ENTRY_BYTES_TARGET / WRITTEN_BYTES / EXPIRE_MAX
 /// round. The engine limits how many keys it prefetches.
 const TIMES_WRITTEN_MAX_ON_DISK: usize = 16;
 
+/// The first cluster format in which indexes have words, and older indexes are upgraded.
+const INDEX_UPGRADE_FORMAT: u64 = 6;
+/// The upgrade of an index leaves 1/`UPGRADE_RESERVE` of a memory limit or quota to the clients.
+const UPGRADE_RESERVE: u64 = 5;
+/// An entry of this size indexes its own words.
+const INDEXED_ENTRY_BYTES: usize = 4096;
+/// The most indexing work in a round attached to client writes, in records. A round of this size
+/// must take longer than the admission window's target, so that entries which need more get smaller.
+const INDEXED_MAX: usize = 96 * 1024;
+const INDEXED_MAX_ON_DISK: usize = 32 * 1024;
+
 /// Limits background work to a share of the event loop's time.
 #[derive(Debug)]
 pub(crate) struct BackgroundWorkBudget {
@@ -105,12 +116,40 @@ impl BackgroundWorkBudget {
 
 /// Returns the limits of an indexing step, if a search index needs one.
 pub(crate) fn indexing_step(on: &ReplicaContext, records_max: usize) -> Option<Indexing> {
-    if !on.keyspace().has_index_work(false) {
+    if !on.keyspace().has_index_work(Indexing::default()) {
         return None;
     }
+    Some(indexing_limits(on, records_max)).filter(|limits| on.keyspace().has_index_work(*limits))
+}
+
+fn indexing_limits(on: &ReplicaContext, records_max: usize) -> Indexing {
     let is_over_limit = on.is_over_memory() || on.is_over_quota();
     let is_full = on.is_disk_full() || (is_over_limit && !on.can_free_memory());
-    on.keyspace().has_index_work(is_full).then_some(Indexing { records_max, is_full })
+    let mut levels = std::iter::once(on.level()).chain(on.quota_level());
+    // Members that run an older version could not decode the flag.
+    let pauses_upgrades = on.keyspace().format() >= INDEX_UPGRADE_FORMAT
+        && levels.any(|level| level.used > level.limit - level.limit / UPGRADE_RESERVE);
+    Indexing { records_max, is_full, pauses_upgrades }
+}
+
+/// Returns the step with which an entry of `bytes` indexes the words that the entry itself writes.
+///
+/// Words need several times the time and memory of their text. With this step, the admission window
+/// measures that time, so a bulk load slows down instead of building a backlog, and the memory limit
+/// sees the postings. A small entry leaves its words to the background unless indexing `is_behind`.
+#[inline]
+pub(crate) fn indexing_with_writes(
+    on: &ReplicaContext,
+    bytes: usize,
+    is_behind: bool,
+) -> Option<Indexing> {
+    let keyspace = on.keyspace();
+    let is_needed = bytes >= INDEXED_ENTRY_BYTES || (is_behind && keyspace.has_outdated_postings());
+    if !is_needed || !keyspace.indexes_words() {
+        return None;
+    }
+    let records_max = if keyspace.may_be_cold() { INDEXED_MAX_ON_DISK } else { INDEXED_MAX };
+    Some(indexing_limits(on, bytes.min(records_max)))
 }
 
 /// Schedules the leader's housekeeping rounds. Only one round is in progress at a time, except for

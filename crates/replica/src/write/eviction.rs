@@ -22,7 +22,7 @@ use crate::frames::Frame;
 use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::write::batch::PendingWrites;
-use crate::write::cleaning::ExpiryCleanupScheduler;
+use crate::write::cleaning::{ExpiryCleanupScheduler, indexing_step};
 use crate::write::own::{own_rights, put_own};
 
 /// A round evicts an extra 1/`SLACK_SHARE` of the limit, so that not every write needs a round.
@@ -203,7 +203,7 @@ impl EvictionCoordinator {
         // before that would evict too much. A shard split or the initial scan of an index takes too
         // long to wait for.
         let keyspace = on.keyspace();
-        let has_long_work = keyspace.has_split_work() || keyspace.has_index_work(false);
+        let has_long_work = keyspace.has_split_work() || indexing_step(on, 0).is_some();
         let is_freeing = cleanup.have_left_some() && !has_long_work;
         if keyspace.has_garbage() || keyspace.has_outdated_postings() || is_freeing {
             self.freed_until = applied.next();

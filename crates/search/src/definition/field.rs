@@ -40,7 +40,7 @@ pub enum FieldKind {
     Text {
         /// NOSTEM: the words of documents are not stemmed.
         no_stem: bool,
-        /// WEIGHT, retained for FT.INFO. Results are not scored.
+        /// WEIGHT, by which a score multiplies the occurrences in this field.
         weight: f64,
     },
     /// One vector per document.
@@ -52,7 +52,7 @@ pub enum FieldKind {
 pub enum Sortable {
     /// The field is not declared SORTABLE. Strings sort by their bytes.
     No,
-    /// Strings sort by their lowercase form.
+    /// Strings sort by their folded form.
     Normalized,
     /// Strings sort by their bytes. JSON, NUMERIC and CASESENSITIVE imply this UNF option.
     Unnormalized,

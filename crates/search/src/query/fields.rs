@@ -1,14 +1,13 @@
-//! Parses the clauses that name a field: field modifiers, tag lists, ranges and `ismissing`.
+//! Parses the clauses that name a field: field modifiers, tag lists and `ismissing`.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
 use super::parser::{Parsed, Parser};
-use super::scanner::{number_bytes, unescape};
+use super::scanner::unescape;
 use super::words::empty_not_indexed;
 use super::{Affix, Clause, TagSet};
-use crate::arguments::{bad_value, number};
 use crate::error::{Error, quote};
+use crate::folding::fold;
 use crate::{Field, FieldKind, TagOptions};
 
 impl<'a> Parser<'a, '_> {
@@ -19,8 +18,8 @@ impl<'a> Parser<'a, '_> {
         while self.scanner.accept("|") {
             fields.push(self.field()?);
         }
-        if matches!(self.scanner.peek(), Some(b'<' | b'>' | b'=' | b'!')) {
-            return Err(Error::unsupported("a comparison operator", "use @field:[min max]"));
+        if fields.len() == 1 && matches!(self.scanner.peek(), Some(b'<' | b'>' | b'=' | b'!')) {
+            return self.comparison(field);
         }
         self.scanner.expect(":")?;
         if fields.len() == 1 && self.scanner.accept("{") {
@@ -45,11 +44,15 @@ impl<'a> Parser<'a, '_> {
     pub(super) fn field(&mut self) -> Result<&'a Field, Error> {
         self.count_item()?;
         let name = unescape(self.scanner.term()?);
-        match self.definition.field(&name) {
+        self.field_named(&name)
+    }
+
+    pub(super) fn field_named(&self, name: &[u8]) -> Result<&'a Field, Error> {
+        match self.definition.field(name) {
             Some(field) if !field.no_index => Ok(field),
             _ => Err(Error::invalid(format!(
                 "Unknown field {}; use a field that the schema declares without NOINDEX",
-                quote(&name)
+                quote(name)
             ))),
         }
     }
@@ -76,10 +79,8 @@ impl<'a> Parser<'a, '_> {
         let mut set = TagSet { options, exact: BTreeSet::new(), affixes: Vec::new() };
         loop {
             self.count_item()?;
-            let (affix, mut tag) = self.tag(options)?;
-            if !options.case_sensitive {
-                tag.make_ascii_lowercase();
-            }
+            let (affix, tag) = self.tag(options)?;
+            let tag = options.normalize(&tag);
             match affix {
                 Some(affix) => set.affixes.push((affix, tag)),
                 None if tag.is_empty() && !field.index_empty => return Err(empty_not_indexed()),
@@ -113,7 +114,7 @@ impl<'a> Parser<'a, '_> {
         if words.len() > 1 {
             for word in &words {
                 let lowercase = word.to_ascii_lowercase();
-                if self.definition.stop_words.contains(&lowercase) {
+                if self.definition.stop_words.contains(&fold(word)) {
                     self.require_dialect_2("a stop word in a tag with unescaped spaces")?;
                 }
                 // Redis would search for another tag: it lowercases such words regardless of
@@ -125,43 +126,6 @@ impl<'a> Parser<'a, '_> {
             }
         }
         Ok((None, words.join(&b' ')))
-    }
-
-    fn range(&mut self, field: &'a Field) -> Parsed<'a> {
-        let min = self.bound()?;
-        self.scanner.skip_to_operand();
-        let max = if self.scanner.rest.starts_with(b"]") && matches!(min, Bound::Included(_)) {
-            self.require_dialect_2("a range with one value")?;
-            min
-        } else {
-            self.bound()?
-        };
-        self.scanner.expect("]")?;
-        Ok(Some(Clause::Range(field, (min, max))))
-    }
-
-    fn bound(&mut self) -> Result<Bound<f64>, Error> {
-        self.scanner.skip_to_operand();
-        if self.scanner.accept_adjacent("(") {
-            return self.number("a range").map(Bound::Excluded);
-        }
-        self.number("a range").map(Bound::Included)
-    }
-
-    /// Reads a number, an infinity or a numeric parameter, with an optional sign.
-    pub(super) fn number(&mut self, context: &str) -> Result<f64, Error> {
-        self.scanner.skip_to_operand();
-        let is_negative = !self.scanner.accept_adjacent("+") && self.scanner.accept_adjacent("-");
-        let is_parameter = self.scanner.rest.starts_with(b"$");
-        let text = self.term_or_parameter()?;
-        if text.starts_with(b"-") && !is_parameter {
-            return Err(bad_value(text, context, "a single sign"));
-        }
-        let value = number(text, context)?;
-        if number_bytes(text) == 0 && text != b"inf" {
-            self.require_dialect_2("a spelling of infinity other than `inf`")?;
-        }
-        Ok(if is_negative { -value } else { value })
     }
 }
 

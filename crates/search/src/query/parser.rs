@@ -4,7 +4,7 @@
 //! query        = ("*" | union) | ("*" | operand) "=>" "[" KNN ... "]"
 //! union        = intersection ("|" intersection)*
 //! intersection = operand+
-//! operand      = "-" operand | "(" union ")" | "@" field ":" ... | ismissing | phrase | word
+//! operand      = "-" operand | "(" union ")" | "@" field ... | ismissing | phrase | word
 //! ```
 //!
 //! In dialect 1, a negation or a text field modifier extends over the operands that follow it. The
@@ -14,10 +14,10 @@
 use std::sync::Arc;
 
 use super::scanner::{Scanner, number_bytes};
-use super::{Clause, Dialect, Parameters, Query, TextPattern};
+use super::{Clause, Dialect, Parameters, Query, QueryOptions, TextPattern};
 use crate::error::{Error, check_limit, quote};
 use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX, QUERY_ITEMS_MAX};
-use crate::{Definition, Field, FieldKind, text};
+use crate::{Definition, Field, text};
 
 /// A parsed clause, or `None` if it contains only stop words. Operators ignore such a clause.
 pub(super) type Parsed<'a> = Result<Option<Clause<'a>>, Error>;
@@ -41,18 +41,16 @@ pub(super) struct Parser<'a, 'q> {
 pub(crate) fn parse<'a>(
     definition: &'a Definition,
     query: &[u8],
-    parameters: &Parameters<'_>,
-    dialect: Dialect,
+    options: &QueryOptions<'_>,
 ) -> Result<Query<'a>, Error> {
-    let is_text = |field: &&Field| matches!(field.kind, FieldKind::Text { .. }) && !field.no_index;
     let mut parser = Parser {
         definition,
-        scanner: Scanner::new(query),
-        dialect,
+        scanner: Scanner::new(query, options.dialect),
+        dialect: options.dialect,
         scope: None,
-        text_fields: definition.fields().iter().filter(is_text).collect(),
+        text_fields: definition.text_fields().collect(),
         distance_name: None,
-        parameters,
+        parameters: &options.parameters,
         depth: 0,
         items: 0,
         bytes: 0,
@@ -63,15 +61,24 @@ pub(crate) fn parse<'a>(
     if parser.scanner.peek().is_some() {
         return Err(parser.scanner.expected("the end of the query"));
     }
-    let filter = match filter {
+    let mut filter = match filter {
         // Redis does not stem the filter of KNN, and ignores a filter that has only stop words.
         _ if knn.is_some() => filter.unwrap_or(Clause::And(Vec::new())),
+        Some(filter) if options.is_verbatim => filter,
         Some(mut filter) => {
             add_stems(&mut filter);
             filter
         }
         None => Clause::Or(Vec::new()),
     };
+    if !options.filters.is_empty() {
+        let mut operands = Vec::new();
+        for arguments in &options.filters {
+            operands.push(parser.filter_option(*arguments)?);
+        }
+        operands.push(filter);
+        filter = Clause::And(operands);
+    }
     Ok(Query { filter, knn, distance_name: parser.distance_name })
 }
 
@@ -97,6 +104,9 @@ impl<'a, 'q> Parser<'a, 'q> {
         if self.scanner.peek().is_none() {
             return Ok(None);
         }
+        if self.scanner.at_group_end() && self.scanner.peek().is_some() {
+            return Err(self.scanner.expected("a clause"));
+        }
         let start = self.scanner;
         let mut parentheses = 0;
         while self.scanner.accept("(") {
@@ -120,9 +130,12 @@ impl<'a, 'q> Parser<'a, 'q> {
         let mut bar_count = 0;
         let mut has_modifier = false;
         loop {
-            has_modifier |= self.scanner.peek() == Some(b'@');
-            operands.extend(self.operand()?);
-            operand_count += 1;
+            // Programs join the words of a sentence with bars, and some words are only punctuation.
+            if !self.scanner.at_group_end() && self.scanner.peek() != Some(b'|') {
+                has_modifier |= self.scanner.peek() == Some(b'@');
+                operands.extend(self.operand()?);
+                operand_count += 1;
+            }
             let is_last = self.scanner.at_group_end();
             if !is_last && !self.scanner.accept("|") {
                 continue;
@@ -138,6 +151,9 @@ impl<'a, 'q> Parser<'a, 'q> {
         if bar_count > 0 && (has_modifier || operand_count > bar_count + 1) {
             self.require_dialect_2("a union without parentheses around each alternative")?;
         }
+        if operand_count == 0 {
+            return Ok(Some(Clause::Or(Vec::new())));
+        }
         if operand_count > 1 {
             self.refuse_knn()?;
         }
@@ -148,6 +164,7 @@ impl<'a, 'q> Parser<'a, 'q> {
         self.count_item()?;
         self.depth += 1;
         check_limit(self.depth, "the nesting depth of the query", QUERY_DEPTH_MAX)?;
+        self.scanner.skip_punctuation();
         let clause = match self.scanner.peek() {
             Some(b'(') => self.group(),
             Some(b'-') if number_bytes(self.scanner.rest) == 0 => self.negation(),
@@ -155,7 +172,7 @@ impl<'a, 'q> Parser<'a, 'q> {
                 self.scanner.skips_apostrophes = false;
                 self.field_clause()
             }
-            Some(b'"') => self.phrase(),
+            Some(b'"' | b'\'') => self.phrase(),
             Some(b'%') => Err(Error::unsupported("fuzzy matching (%)", "use a word or a prefix")),
             Some(b'~') => Err(Error::unsupported("an optional clause (~)", "remove the clause")),
             _ if self.scanner.accept_keyword("ismissing") => self.missing(),

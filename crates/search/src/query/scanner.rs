@@ -1,7 +1,11 @@
 //! Reads the symbols, terms and quoted strings of a query.
 
+use super::Dialect;
 use crate::error::{Error, quote};
 use crate::text::is_space;
+
+/// The closing quote of a phrase in single quotes must follow within this many bytes.
+const SINGLE_QUOTED_BYTES_MAX: usize = 1024;
 
 #[derive(Clone, Copy)]
 pub(super) struct Scanner<'a> {
@@ -9,12 +13,15 @@ pub(super) struct Scanner<'a> {
     pub(super) rest: &'a [u8],
     /// Dialect 1 ignores apostrophes in text, which redis-om puts around its words.
     pub(super) skips_apostrophes: bool,
+    /// Dialect 2 accepts a phrase in single quotes.
+    has_single_quotes: bool,
     query_bytes: usize,
 }
 
 impl<'a> Scanner<'a> {
-    pub(super) fn new(query: &'a [u8]) -> Self {
-        Self { rest: query, skips_apostrophes: false, query_bytes: query.len() }
+    pub(super) fn new(query: &'a [u8], dialect: Dialect) -> Self {
+        let has_single_quotes = dialect == Dialect::Two;
+        Self { rest: query, skips_apostrophes: false, has_single_quotes, query_bytes: query.len() }
     }
 
     /// Skips whitespace and the punctuation that Redis ignores, and returns the next byte.
@@ -35,7 +42,43 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// Also skips the punctuation of prose that has a meaning only inside of a clause.
+    pub(super) fn skip_punctuation(&mut self) {
+        while matches!(self.peek(), Some(b'!' | b'\'' | b';' | b'+')) {
+            let mut ahead = *self;
+            if ahead.single_quoted().is_some() {
+                break;
+            }
+            self.take(1);
+        }
+    }
+
+    /// Reads a phrase in single quotes. An apostrophe starts one only if a word follows, and if
+    /// another apostrophe ends a word before the next operator.
+    pub(super) fn single_quoted(&mut self) -> Option<&'a [u8]> {
+        let inner = self.rest.strip_prefix(b"'").filter(|_| self.has_single_quotes)?;
+        let starts_word = |text: &[u8]| {
+            text.first().is_some_and(|byte| byte.is_ascii_alphanumeric() || !byte.is_ascii())
+        };
+        if !starts_word(inner) {
+            return None;
+        }
+        let bytes = inner.iter().take(SINGLE_QUOTED_BYTES_MAX);
+        let mut bytes = bytes.take_while(|byte| !b"()|@{}\"".contains(byte)).enumerate();
+        let (end, _) =
+            bytes.find(|(at, byte)| **byte == b'\'' && !starts_word(inner.split_at(at + 1).1))?;
+        self.take(end + 2);
+        inner.get(..end)
+    }
+
+    /// Consumes an apostrophe that joins the previous term to another term.
+    pub(super) fn accept_inner_apostrophe(&mut self) -> bool {
+        let after = self.rest.strip_prefix(b"'").unwrap_or_default();
+        term_bytes(after) > 0 && self.accept_adjacent("'")
+    }
+
     pub(super) fn at_group_end(&mut self) -> bool {
+        self.skip_punctuation();
         matches!(self.peek(), None | Some(b')' | b'='))
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::parser::{Parsed, Parser, combine};
 use super::scanner::{Scanner, unescape};
 use super::{Affix, Clause, Dialect, TextPattern};
+use crate::folding::fold_word;
 use crate::{Error, Field, text};
 
 impl<'a> Parser<'a, '_> {
@@ -48,29 +49,63 @@ impl<'a> Parser<'a, '_> {
         ahead.term().is_ok() && !ahead.accept_adjacent("*")
     }
 
+    /// Parses a word. An apostrophe splits a word in a document, so `l'été` requires both of its
+    /// parts. The possessive `'s` is omitted, so that `men's` also finds `men`.
     pub(super) fn word(&mut self) -> Parsed<'a> {
-        let is_literal = self.at_word();
-        let (affix, mut word) = self.pattern()?;
-        word.make_ascii_lowercase();
-        match affix {
-            Some(affix) => self.text_clause(TextPattern::Affix(affix, word)),
-            None if word.is_empty() => self.text_clause(TextPattern::Empty),
-            None if is_literal && self.definition.stop_words.contains(&word) => Ok(None),
-            None => self.text_clause(TextPattern::Word { word, stem: None }),
+        let mut parts = Vec::from_iter(self.part_of_word()?);
+        while self.scanner.accept_inner_apostrophe() {
+            self.count_item()?;
+            if self.scanner.accept_keyword("s") {
+                self.scanner.accept_adjacent("*");
+            } else {
+                parts.extend(self.part_of_word()?);
+            }
         }
+        // A search as you type can end at the apostrophe.
+        self.scanner.accept_adjacent("'*");
+        Ok(combine(parts, Clause::And))
+    }
+
+    /// Parses a term. Typographic punctuation splits the term as it splits the words of a document.
+    fn part_of_word(&mut self) -> Parsed<'a> {
+        let is_literal = self.at_word();
+        let (affix, term) = self.pattern()?;
+        if term.is_empty() && affix.is_none() {
+            return self.text_clause(TextPattern::Empty);
+        }
+        let term = fold_word(&term);
+        let term = term.strip_suffix("’s".as_bytes()).filter(|it| !it.is_empty()).unwrap_or(&term);
+        let words = Vec::from_iter(text::split_at_typography(term));
+        if words.is_empty() && (affix.is_some() || !is_literal) {
+            return Ok(Some(Clause::Or(Vec::new())));
+        }
+        let mut clauses = Vec::new();
+        for (position, word) in words.iter().enumerate() {
+            if position > 0 {
+                self.count_item()?;
+            }
+            let has_star_before = position == 0 && affix.is_some_and(|it| it != Affix::Prefix);
+            let has_star_after =
+                position + 1 == words.len() && affix.is_some_and(|it| it != Affix::Suffix);
+            let pattern = match affix_of(has_star_before, has_star_after) {
+                Some(affix) => TextPattern::Affix(affix, word.to_vec()),
+                None if (is_literal || words.len() > 1)
+                    && self.definition.stop_words.contains(word) =>
+                {
+                    continue;
+                }
+                None => TextPattern::Word { word: word.to_vec(), stem: None },
+            };
+            clauses.extend(self.text_clause(pattern)?);
+        }
+        Ok(combine(clauses, Clause::And))
     }
 
     /// Reads and unescapes a term or parameter, with an optional `*` on either side.
     pub(super) fn pattern(&mut self) -> Result<(Option<Affix>, Vec<u8>), Error> {
         let has_leading_star = self.scanner.accept("*");
         let term = unescape(self.term_or_parameter()?);
-        let affix = match (has_leading_star, self.scanner.accept_adjacent("*")) {
-            (false, false) => None,
-            (false, true) => Some(Affix::Prefix),
-            (true, false) => Some(Affix::Suffix),
-            (true, true) => Some(Affix::Infix),
-        };
-        Ok((affix, term))
+        Ok((affix_of(has_leading_star, self.scanner.accept_adjacent("*")), term))
     }
 
     /// Reads a string in double quotes, without removing its escapes.
@@ -85,30 +120,34 @@ impl<'a> Parser<'a, '_> {
     }
 
     pub(super) fn phrase(&mut self) -> Parsed<'a> {
-        let phrase = self.quoted()?.to_ascii_lowercase();
+        let phrase = match self.scanner.single_quoted() {
+            Some(phrase) => fold_word(phrase),
+            None => fold_word(&self.quoted()?),
+        };
         if self.dialect == Dialect::One && !self.is_plain_phrase(&phrase) {
             self.require_dialect_2("an empty phrase, or one with punctuation or stop words,")?;
         }
         if phrase.is_empty() {
             return self.text_clause(TextPattern::Empty);
         }
-        // Redis keeps the stop words of a phrase, although documents lose theirs.
         let mut words = Vec::new();
         for word in text::split(&phrase) {
             self.count_item()?;
             words.push(unescape(word));
         }
+        // Documents lose their stop words. Redis keeps those of a phrase, which then never matches.
+        words.retain(|word| !self.definition.stop_words.contains(word));
         self.text_clause(TextPattern::Phrase(words))
     }
 
     /// Returns whether both dialects split `phrase` into the same words. Dialect 1 uses the syntax
     /// of queries and rejects stop words, whereas dialect 2 uses the tokenizer of documents.
     fn is_plain_phrase(&self, phrase: &[u8]) -> bool {
-        let mut scanner = Scanner::new(phrase);
+        let mut scanner = Scanner::new(phrase, Dialect::One);
         if phrase.contains(&b'\\') || scanner.peek().is_none() {
             return false;
         }
-        for word in text::split(phrase) {
+        for word in text::split_at_ascii(phrase) {
             scanner.peek();
             let term = scanner.term().unwrap_or_default();
             if term != word || self.definition.stop_words.contains(word) {
@@ -124,6 +163,15 @@ impl<'a> Parser<'a, '_> {
             return Err(empty_not_indexed());
         }
         Ok(Some(Clause::Text(Arc::clone(fields), pattern)))
+    }
+}
+
+fn affix_of(has_leading_star: bool, has_trailing_star: bool) -> Option<Affix> {
+    match (has_leading_star, has_trailing_star) {
+        (false, false) => None,
+        (false, true) => Some(Affix::Prefix),
+        (true, false) => Some(Affix::Suffix),
+        (true, true) => Some(Affix::Infix),
     }
 }
 

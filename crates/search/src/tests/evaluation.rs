@@ -1,17 +1,18 @@
 //! Tests of matching, distances and work budgets.
 
-use super::{Pairs, SCHEMA, define, hash, matches, parse, run, unlimited};
+use super::{Pairs, Random, SCHEMA, collector, define, hash, matches, parse, run, unlimited};
+use crate::sketch::{self, Probe};
 use crate::vector::QueryVector;
 use crate::{
-    Algorithm, Collector, Document, Element, Error, ErrorKind, Field, Metric, Search, Value,
-    Values, VectorOptions, Work, terms,
+    Algorithm, Document, Element, Error, ErrorKind, Field, Interrupt, Metric, Search, TermFormat,
+    Value, Values, VectorOptions, Work, terms,
 };
 
 #[test]
-fn words_are_split_at_exactly_the_separators_of_redis() {
+fn words_are_split_at_whitespace_and_at_the_punctuation_of_redis() {
     let separates = |character: &char| matches("xx yy", &[("t", &format!("xx{character}yy"))]);
-    let separators: String = ('\0'..='\u{a0}').filter(separates).collect();
-    assert_eq!(separators, "\t !\"#$%&'()*+,-./:;<=>?@[]^`{|}~");
+    let separators: String = ('\0'..='\u{9f}').filter(separates).collect();
+    assert_eq!(separators, "\t\n\u{b}\u{c}\r !\"#$%&'()*+,-./:;<=>?@[]^`{|}~");
     for separator in separators.chars() {
         assert!(!matches("xx", &[("t", &format!("xx\\{separator}yy"))]));
     }
@@ -70,10 +71,10 @@ fn a_document_that_exceeds_the_budget_can_be_offered_again() {
     for query in ["last", "\"word last\"", "*as*", "@g:{last}", "@n:[0 0]"] {
         let search = parse(&definition, query, "").unwrap();
         let mut work = unlimited();
-        Collector::new(&search).offer(b"key", &document, &mut work).unwrap();
+        collector(&search).offer(b"key", &document, &mut work).unwrap();
         // The query reads 3,000 bytes, and so does the validation of the number.
         assert!(work.records() > 6000 / 256, "{query}");
-        let mut collector = Collector::new(&search);
+        let mut collector = collector(&search);
         let refused = collector.offer(b"key", &document, &mut Work::new(work.records() - 1));
         assert_eq!(refused.unwrap_err().kind(), ErrorKind::Budget);
         assert!(collector.offer(b"key", &document, &mut Work::new(work.records())).unwrap());
@@ -82,11 +83,56 @@ fn a_document_that_exceeds_the_budget_can_be_offered_again() {
 }
 
 #[test]
+fn an_interrupt_stops_the_search_within_one_large_document() {
+    let definition = define(SCHEMA).unwrap();
+    let search = parse(&definition, "absent", "").unwrap();
+    let text = "word ".repeat(100_000);
+    for is_due in [false, true] {
+        let mut work = unlimited().with_interrupt(Some(Interrupt::new(move || is_due)));
+        let offered = collector(&search).offer(b"key", &hash(&[("t", &text)]), &mut work);
+        assert_eq!(offered, if is_due { Err(Error::budget()) } else { Ok(false) });
+    }
+}
+
+#[test]
+fn a_sketch_never_overestimates_a_distance_and_is_close_to_it() {
+    let mut random = Random::new();
+    // The first value loses the most when it is rounded to 16 bits.
+    let values = [1.003_906, -1.003_906, 1.0, 0.0, 0.3, -7.77, 1e-9];
+    let scales = [1.0, 1.0, 1.0, 1e-40, 1e-20, 1e-14, 1e13, 1e30, 1e300, f64::NAN];
+    let mut bounded = 0;
+    for _ in 0..3000 {
+        let dimension = [1, 2, 3, 63, 64, 65, 200][random.below(7)];
+        let element = [Element::Float32, Element::Float64][random.below(2)];
+        let metric = [Metric::L2, Metric::InnerProduct, Metric::Cosine][random.below(3)];
+        let options = VectorOptions { algorithm: Algorithm::Flat, element, dimension, metric };
+        let [query, stored] = [(); 2].map(|()| {
+            let (kinds, scale) =
+                (1 + random.below(values.len()), scales[random.below(scales.len())]);
+            let mut bytes = Vec::new();
+            (0..dimension)
+                .for_each(|_| element.encode(values[random.below(kinds)] * scale, &mut bytes));
+            bytes
+        });
+        let query = QueryVector::new(options, &query);
+        let distance = query.distance(&stored, &mut unlimited()).unwrap();
+        let Some(probe) = Probe::new(&query) else { continue };
+        let bound = probe.distance_min(&sketch::encode(options, &stored));
+        assert!(bound == f64::NEG_INFINITY || bound <= distance, "{options:?}: {bound} {distance}");
+        if metric == Metric::Cosine && bound.is_finite() {
+            assert!(distance - bound < 0.01, "{options:?}: {bound} {distance}");
+            bounded += 1;
+        }
+    }
+    assert!(bounded > 100, "{bounded}");
+}
+
+#[test]
 fn text_is_not_read_if_a_tag_excludes_the_document() {
     let definition = define(SCHEMA).unwrap();
     let search = parse(&definition, "word @g:{red}", "").unwrap();
     let text = "x".repeat(10_000);
-    let offered = Collector::new(&search).offer(b"key", &hash(&[("t", &text)]), &mut Work::new(1));
+    let offered = collector(&search).offer(b"key", &hash(&[("t", &text)]), &mut Work::new(1));
     assert_eq!(offered, Ok(false));
 }
 
@@ -130,9 +176,9 @@ fn a_failed_lookup_is_an_error_rather_than_a_missing_field() {
     let definition = define(&format!("{SCHEMA} INDEXMISSING")).unwrap();
     for query in ["*", "word", "@g:{x}", "@n:[0 1]", "-ismissing(@v)", "@v:[VECTOR_RANGE 1 $v]"] {
         let search = parse(&definition, query, "PARAMS 2 v <1> DIALECT 2").unwrap();
-        let offered = Collector::new(&search).offer(b"key", &Interrupted, &mut unlimited());
+        let offered = collector(&search).offer(b"key", &Interrupted, &mut unlimited());
         assert_eq!(offered.unwrap_err().to_string(), "interrupted", "{query}");
     }
-    let error = terms(&definition, &Interrupted, &mut unlimited()).unwrap_err();
+    let error = terms(&definition, &Interrupted, TermFormat::Six, &mut unlimited()).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Budget);
 }

@@ -43,7 +43,13 @@ fn differences(section: &str) -> Vec<String> {
         let (request, expected) = line.split_once(" → ").unwrap();
         let (query, options) = request.split_once(" ¦ ").unwrap_or((request, ""));
         let actual = match parse(&definition, query, options) {
-            Ok(search) => describe(&run(&search, &documents)),
+            Ok(search) => {
+                let mut results = run(&search, &documents);
+                if !options.contains("SORTBY") {
+                    results.rows.sort_by(|one, other| one.key.cmp(&other.key));
+                }
+                describe(&results)
+            }
             Err(_) if expected == "error" => continue,
             Err(error) => format!("error: {error}"),
         };

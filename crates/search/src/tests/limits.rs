@@ -1,7 +1,9 @@
 //! Tests each limit at its value and just above it.
 
-use super::{SCHEMA, define, hash, matches, parse, run, unlimited};
-use crate::{Collector, Definition, Error, ErrorKind, Terms, limits, terms};
+use super::{SCHEMA, collector, define, hash, matches, parse, run, unlimited};
+use crate::{
+    Definition, Error, ErrorKind, TermFormat, Terms, WordTerms, limits, terms, word_terms,
+};
 
 #[track_caller]
 fn assert_limit(limit: usize, attempt: &dyn Fn(usize) -> Result<(), Error>) {
@@ -14,7 +16,7 @@ fn assert_limit(limit: usize, attempt: &dyn Fn(usize) -> Result<(), Error>) {
 fn search(query: &str, options: &str) -> Result<(), Error> {
     let definition = define(SCHEMA)?;
     let search = parse(&definition, query, &format!("DIALECT 2 {options}"))?;
-    search.plan();
+    search.plan(TermFormat::Six);
     run(&search, &[hash(&[("t", "word")])]);
     Ok(())
 }
@@ -72,7 +74,7 @@ fn only_retained_rows_count_toward_the_size_of_the_results() {
     let definition = define(SCHEMA).unwrap();
     let search = parse(&definition, "*", "SORTBY g LIMIT 0 2").unwrap();
     assert_limit(limits::COLLECTED_BYTES_MAX, &|bytes| {
-        let mut collector = Collector::new(&search);
+        let mut collector = collector(&search);
         collector.offer(b"replaced", &hash(&[("g", "z")]), &mut unlimited())?;
         collector.offer(b"k", &hash(&[("g", "a")]), &mut unlimited())?;
         collector.offer(&vec![0; bytes - 3], &hash(&[("g", "b")]), &mut unlimited()).map(drop)
@@ -92,13 +94,30 @@ fn long_words_and_tags_are_truncated() {
 #[test]
 fn the_size_and_number_of_terms_are_limited() {
     let definition = define(SCHEMA).unwrap();
-    let terms = |tags: &str| terms(&definition, &hash(&[("c", tags)]), &mut unlimited()).unwrap();
-    let tag = "q".repeat(limits::TERM_CHARACTERS_MAX);
+    let terms = |tags: &str| {
+        terms(&definition, &hash(&[("c", tags)]), TermFormat::Six, &mut unlimited()).unwrap()
+    };
+    let tag = "q".repeat(limits::TERM_BYTES_MAX);
     assert_eq!(terms(&tag), terms(&format!("{tag}x")));
     assert_ne!(terms(&tag), terms(&tag[1..]));
     let tags: String = (0..limits::TERMS_MAX).map(|index| format!("{index},")).collect();
     assert_ne!(terms(&tags), Terms::TooMany);
     assert_eq!(terms(&format!("{tags}x")), Terms::TooMany);
+}
+
+#[test]
+fn the_words_of_a_large_text_are_not_indexed() {
+    let definition = define(SCHEMA).unwrap();
+    let is_indexed = |text: &str| {
+        let document = hash(&[("t", "x"), ("u", text)]);
+        word_terms(&definition, &document, &mut unlimited()).unwrap() != WordTerms::oversized()
+    };
+    for (unit, limit) in
+        [("the x ", limits::INDEXED_WORDS_MAX), (" ", limits::INDEXED_TEXT_BYTES_MAX)]
+    {
+        assert!(is_indexed(&unit.repeat(limit - 1)));
+        assert!(!is_indexed(&unit.repeat(limit)));
+    }
 }
 
 #[test]

@@ -30,9 +30,9 @@ fn lanes_max(name: &str) -> u16 {
         // waits for the backup's reader, and a startup thread is short-lived.
         "log" | "log-files" | "backup" | "start" => u16::MAX,
         // Run one of these jobs at a time, because a single job may use all free memory.
-        "long-reads" | "staging" => 1,
+        "long-reads" | "long-searches" | "staging" => 1,
         // Run only a few of these jobs at a time, because each may use 100 MB of memory.
-        "scripts" | "script-reads" | "long-entries" => 4,
+        "scripts" | "script-reads" | "searches" | "long-entries" => 4,
         _ => 8,
     }
 }

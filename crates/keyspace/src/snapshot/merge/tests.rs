@@ -210,8 +210,8 @@ fn indexes_keep_their_postings_and_a_duplicate_name_is_reported() {
     run(second, "FT.CREATE twice PREFIX 1 b:x SCHEMA g TAG");
     for (shard, prefix) in [(first, "a"), (second, "b")] {
         run(shard, &format!("HSET {prefix}:indexed g x"));
-        while shard.keyspace.has_index_work(false) {
-            let limits = Indexing { records_max: 500, is_full: false };
+        while shard.keyspace.has_index_work(Indexing::default()) {
+            let limits = Indexing { records_max: 500, ..Indexing::default() };
             shard.entry(|keyspace| keyspace.update_indexes(limits).unwrap());
         }
         run(shard, &format!("HSET {prefix}:queued g y"));

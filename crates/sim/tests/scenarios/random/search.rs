@@ -12,17 +12,20 @@ use crate::sim::{Sim, ok};
 
 const STEPS: u64 = 150;
 const INDEXES: [&str; 2] = [
-    "FT.CREATE h PREFIX 1 k1 SCHEMA g TAG n NUMERIC",
-    "FT.CREATE j ON JSON PREFIX 1 k SCHEMA $[0] AS g TAG $[1] AS n NUMERIC",
+    "FT.CREATE h PREFIX 1 k1 SCHEMA g TAG n NUMERIC t TEXT",
+    "FT.CREATE j ON JSON PREFIX 1 k SCHEMA $[0] AS g TAG $[1] AS n NUMERIC $[2] AS t TEXT",
 ];
-const QUERIES: [&str; 3] = ["@g:{t0}", "@g:{t1} @n:[1 9]", "@g:{t2}|@n:[0 0]"];
+const QUERIES: [&str; 6] =
+    ["@g:{t0}", "@g:{t1} @n:[1 9]", "@g:{t2}|@n:[0 0]", "cups|öl", "\"green tea\"", "@g:{t0} gr*"];
+const WORDS: [&str; 5] = ["green", "tea", "cup", "cups", "Öl"];
 
 fn random_write(chance: &mut Chance) -> String {
     let [key, other] = [(); 2].map(|()| format!("k{}", chance.within(8..20)));
     let (tag, number) = (chance.below(3), chance.below(4));
+    let text = [(); 3].map(|()| WORDS[usize::try_from(chance.below(5)).unwrap()]).join(".");
     match chance.below(60) {
-        0..=11 => format!("HSET {key} g t{tag} n {number}"),
-        12..=21 => format!(r#"JSON.SET {key} $ ["t{tag}",{number}]"#),
+        0..=11 => format!("HSET {key} g t{tag} n {number} t {text}"),
+        12..=21 => format!(r#"JSON.SET {key} $ ["t{tag}",{number},"{text}"]"#),
         22..=29 => format!("RENAME {key} {other}"),
         30..=33 => format!("COPY {key} {other} REPLACE"),
         34..=37 => format!("RESTORE-PIECE {key} 0 REPLACE hash g t{tag}"),
@@ -35,13 +38,14 @@ fn random_write(chance: &mut Chance) -> String {
     }
 }
 
-/// Returns how many searches found a document. Postings cannot narrow a double negation, and the
-/// transaction gives both searches the same state.
+/// Returns how many searches found a document. Postings cannot narrow a union with a suffix, and
+/// the transaction gives both searches the same state.
 fn compare(sim: &mut Sim, node: u64) -> Result<u64, String> {
     let mut nonempty = 0;
     for (index, query) in ["h", "j"].into_iter().flat_map(|it| QUERIES.map(|query| (it, query))) {
-        let negated = format!("-(-({query}))");
-        let [indexed, scan] = [query, &negated].map(|it| ["FT.SEARCH", index, it, "DIALECT", "2"]);
+        let with_suffix = format!("({query})|(*absent)");
+        let [indexed, scan] =
+            [query, &with_suffix].map(|it| ["FT.SEARCH", index, it, "DIALECT", "2"]);
         let (reply, _) = sim.ask_all(node, &[&["MULTI"], &indexed, &scan, &["EXEC"]]).remove(3);
         let Frame::Array(replies) = reply else { return Err(format!("{query}: {reply:?}")) };
         ensure(replies[0] == replies[1], || format!("{index} {query}: {replies:?}"))?;

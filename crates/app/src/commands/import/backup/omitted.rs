@@ -55,8 +55,12 @@ impl Omitted {
             self.caches = keyspace.caches().iter().count() as u64;
         }
         for definition in keyspace.index_definitions().map_err(io::Error::other)? {
-            let words = Vec::from_iter(definition.iter().map(|word| shown::plain(word)));
-            self.indexes.push(format!("FT.CREATE {}", words.join(" ")));
+            let words = Vec::from_iter(definition.arguments.iter().map(|word| shown::plain(word)));
+            let selection = match definition.db {
+                0 => String::new(),
+                db => format!("in database {db}: "),
+            };
+            self.indexes.push(format!("{selection}FT.CREATE {}", words.join(" ")));
         }
         Ok(())
     }
