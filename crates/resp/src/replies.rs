@@ -229,6 +229,13 @@ impl ReplyQueue {
         matches!(self.slots.front(), Some(ReplySlot::Sent(_, CommandKind::List, _)))
     }
 
+    /// Returns whether one `FT.SEARCH` is the only command that still needs a reply.
+    pub(crate) fn awaits_only_a_search(&self) -> bool {
+        let is_search = |of: &CommandStatsIndex| of.is(quorate_api::CommandId::FtSearch);
+        self.slots.len() == 1
+            && matches!(self.slots.front(), Some(ReplySlot::Sent(of, _, 1)) if is_search(of))
+    }
+
     /// Queues a slot for a response from the node that is sent to the client when it arrives.
     #[inline]
     pub(crate) fn await_answer(&mut self, of: CommandStatsIndex, due: CommandKind) {

@@ -23,7 +23,7 @@ const SILENCE_MIN: Duration = Duration::from_millis(200);
 /// For this long after one client has timed out, the node assumes that other clients time out too.
 const STORM_TIME: Duration = Duration::from_secs(1);
 /// While clients are timing out, the queued writes of a half-closed client that may still be
-/// reading are cancelled after this time.
+/// reading are cancelled after this time. The final search of such a client is always cancelled then.
 const DOUBTFUL_WAIT: Duration = Duration::from_secs(1);
 
 /// The state of a client that has stopped sending while some of its commands awaited replies.
@@ -134,7 +134,11 @@ impl Connection {
             ready!(departure.timer.as_mut().poll(cx));
             departure.timer = clock.sleep(SILENCE_MIN);
             if self.session.replies.awaits_long_read() {
-                if departure.state == HalfClosedClientState::GaveUp {
+                // An interactive search is often abandoned at once, and would delay other searches.
+                let is_abandoned_search = self.session.replies.awaits_only_a_search()
+                    && self.input.unread().is_empty()
+                    && clock.now().since(departure.since) >= DOUBTFUL_WAIT;
+                if departure.state == HalfClosedClientState::GaveUp || is_abandoned_search {
                     return Poll::Ready(());
                 }
                 continue;

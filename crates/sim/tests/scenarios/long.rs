@@ -1,6 +1,8 @@
 //! Tests that long-running commands do not delay unrelated commands or cause elections, and that
 //! long writes stay atomic when nodes fail.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,8 +12,11 @@ use quorate_env::{Env, Lane, Tasks};
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
+use tokio::io::AsyncWriteExt as _;
 
+use crate::deliveries::start;
 use crate::healing::{join, members};
+use crate::queues::Connection;
 use crate::sim::{Sim, ok};
 
 /// Longer than commands wait for a leader, and many election timeouts.
@@ -415,6 +420,28 @@ fn a_read_that_looks_at_much_does_not_wait_for_one_that_looks_at_everything() {
     let all = sim.answers(all);
     assert!(all[0].1 >= TAKES);
     assert_eq!(count(&all[0].0), 36_000, "all that there was when it was asked");
+}
+
+#[test]
+fn a_slow_search_is_abandoned_even_if_its_client_leaves_at_once() {
+    let look = |spec: &mut NodeSpec| {
+        let env = spec.env.clone();
+        spec.env.tasks = Arc::new(SlowLanes(SlowTasks(env, TAKES), &["searches"]));
+    };
+    let mut sim = Sim::with(1, 1, look, |_, _| (), |_| ());
+    fill(&mut sim, 1, 8000);
+    assert_eq!(sim.ask(1, &["FT.CREATE", "i", "SCHEMA", "t", "TEXT"]).0, ok());
+    let replies = Rc::<RefCell<Vec<Option<Frame>>>>::default();
+    let of_client = Rc::clone(&replies);
+    start(&mut sim, 1, move |env, addr| async move {
+        let mut connection = Connection::open(&env, &addr).await;
+        connection.send(&["FT.SEARCH", "i", "*zz"]).await;
+        connection.stream.shutdown().await.unwrap();
+        let reply = connection.hear().await;
+        of_client.borrow_mut().push(reply);
+    });
+    sim.run_for(TAKES / 2);
+    assert_eq!(*replies.borrow(), [None], "the node has closed the connection");
 }
 
 #[test]
