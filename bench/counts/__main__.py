@@ -11,7 +11,7 @@ from functools import partial
 
 from kit.folders import Folder
 
-from . import Row, callgrind, cluster, disk, instructions, lone, queues, search, threads, vectors
+from . import Row, callgrind, cluster, disk, instructions, lone, queues, search, threads, vectors, words
 
 # The function that measures, and the programs that it needs.
 Part = tuple[Callable[..., Iterable[Row]], list[str]]
@@ -23,6 +23,7 @@ COUNTS: dict[str, Part] = {
     "cluster": (cluster.count, ["perf", "redis-benchmark"]),
     "disk": (disk.count, ["perf"]),
     "search": (search.count, callgrind.TOOLS),
+    "words": (words.count, callgrind.TOOLS),
 }
 # These parts measure time, which requires an idle host, so they run only on request.
 TIMINGS: dict[str, Part] = {
@@ -31,19 +32,19 @@ TIMINGS: dict[str, Part] = {
     "vectors": (vectors.count, []),
 }
 PARTS = COUNTS | TIMINGS
-SIZED, SIZE_MIN = {"search", "vectors"}, 1000
+SIZED, SIZE_MIN = {"search", "words", "vectors"}, 1000
 
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/counts/run", description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("parts", nargs="*", default=list(COUNTS), help=", ".join(PARTS))
-    parser.add_argument("--size", type=int, help="the number of documents for search and vectors")
+    parser.add_argument("--size", type=int, help="the number of documents for search, words and vectors")
     options = parser.parse_intermixed_args()
     if not os.path.isfile(options.binary) or not set(options.parts) <= set(PARTS):
         parser.error(f"name an existing binary, and any of these parts: {', '.join(PARTS)}")
     if options.size is not None and (options.size < SIZE_MIN or not set(options.parts) <= SIZED):
-        parser.error(f"--size must be at least {SIZE_MIN}, and applies only to search and vectors")
+        parser.error(f"--size must be at least {SIZE_MIN}, and applies only to search, words and vectors")
     return options
 
 
