@@ -63,7 +63,8 @@ def compare(binary: str, work: Path, storage: str, matrix: Any, runs: Any) -> li
         for first in range(0, len(matrix), BATCH):
             pipeline(link, [write(storage, row, matrix[row]) for row in range(len(matrix))[first:first + BATCH]], BATCH)
         field = "embedding" if storage == "HASH" else "$.embedding AS embedding"
-        link.must(*f"FT.CREATE vectors ON {storage} PREFIX 1 v: SCHEMA {field} VECTOR FLAT 6 TYPE FLOAT32 DIM {DIMENSION} DISTANCE_METRIC COSINE".split())
+        schema = f"{field} VECTOR FLAT 6 TYPE FLOAT32 DIM {DIMENSION} DISTANCE_METRIC COSINE"
+        link.must(*f"FT.CREATE vectors ON {storage} PREFIX 1 v: SCHEMA {schema}".split())
         await_index(link, "vectors")
         for queries in runs:
             numpy_ms, expected = timed(partial(nearest_in_numpy, matrix), queries)

@@ -52,7 +52,7 @@ def search(link: Any, arguments: list[str], documents: int) -> None:
     assert total == (documents if arguments[0] == "*" else 1), f"{arguments} found {total} documents"
 
 
-def instructions(binary: str, work: Path, documents: int) -> dict[str, int]:
+def instructions(binary: str, work: Path, documents: int) -> dict[str, float]:
     data = Path(tempfile.mkdtemp(dir=work), "data")
     node = Node(binary, "n1", str(data), *FLAGS, "--snapshot-log-size=16mb").start("--bootstrap=true")
     try:

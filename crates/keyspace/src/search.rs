@@ -6,8 +6,8 @@
 //! therefore affects the speed of a search, but never which documents match.
 //!
 //! The memory estimate of a write omits its queue records and postings, which is why only a few
-//! indexes may cover one key. Only the replica knows an index's prefixes, so the replica checks the permissions
-//! for the index's keys.
+//! indexes may cover one key. Only the replica knows an index's prefixes, so the replica checks the
+//! permissions for the index's keys.
 
 mod candidates;
 mod content;

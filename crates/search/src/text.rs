@@ -1,7 +1,8 @@
 //! Splits text into words, filters stop words and stems English words.
 //!
-//! ASCII punctuation must split words as in Redis. LangGraph stores each user's namespace in a TEXT field as
-//! one escaped word, such as `users\.u\-1`, so a different split could match another user's data.
+//! ASCII punctuation must split words as in Redis. LangGraph stores each user's namespace in a TEXT
+//! field as one escaped word, such as `users\.u\-1`, so a different split could match another
+//! user's data.
 
 use std::collections::BTreeSet;
 

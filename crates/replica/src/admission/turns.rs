@@ -69,7 +69,8 @@ impl<T> AdmissionQueue<T> {
         user.connections.get_or_insert(flow.connection, cost).push_back((cost, waiter));
     }
 
-    /// Removes the waiter that is admitted next. [`AdmissionQueue::end`] must precede the next call.
+    /// Removes the waiter that is admitted next. [`AdmissionQueue::end`] must precede the next
+    /// call.
     pub(crate) fn begin(&mut self, now: Mono) -> Option<(UserConnectionKey, T)> {
         let name = self.0.first()?;
         let user = self.0.get_mut(&name)?;

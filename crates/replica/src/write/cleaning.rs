@@ -75,7 +75,8 @@ const UPGRADE_RESERVE: u64 = 5;
 /// An entry of this size indexes its own words.
 const INDEXED_ENTRY_BYTES: usize = 4096;
 /// The most indexing work in a round attached to client writes, in records. A round of this size
-/// must take longer than the admission window's target, so that entries which need more get smaller.
+/// must take longer than the admission window's target, so that entries which need more get
+/// smaller.
 const INDEXED_MAX: usize = 96 * 1024;
 const INDEXED_MAX_ON_DISK: usize = 32 * 1024;
 
@@ -135,8 +136,9 @@ fn indexing_limits(on: &ReplicaContext, records_max: usize) -> Indexing {
 /// Returns the step with which an entry of `bytes` indexes the words that the entry itself writes.
 ///
 /// Words need several times the time and memory of their text. With this step, the admission window
-/// measures that time, so a bulk load slows down instead of building a backlog, and the memory limit
-/// sees the postings. A small entry leaves its words to the background unless indexing `is_behind`.
+/// measures that time, so a bulk load slows down instead of building a backlog, and the memory
+/// limit sees the postings. A small entry leaves its words to the background unless indexing
+/// `is_behind`.
 #[inline]
 pub(crate) fn indexing_with_writes(
     on: &ReplicaContext,

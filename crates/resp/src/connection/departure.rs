@@ -23,7 +23,8 @@ const SILENCE_MIN: Duration = Duration::from_millis(200);
 /// For this long after one client has timed out, the node assumes that other clients time out too.
 const STORM_TIME: Duration = Duration::from_secs(1);
 /// While clients are timing out, the queued writes of a half-closed client that may still be
-/// reading are cancelled after this time. The final search of such a client is always cancelled then.
+/// reading are cancelled after this time. The final search of such a client is always cancelled
+/// then.
 const DOUBTFUL_WAIT: Duration = Duration::from_secs(1);
 
 /// The state of a client that has stopped sending while some of its commands awaited replies.
