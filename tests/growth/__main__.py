@@ -14,7 +14,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/growth/run", description=__doc__)
     parser.add_argument("--kills", action="store_true", help="kill -9 a node and the waiting command at each step")
     parser.add_argument("--applications", action="store_true", help="instead, give real job queues and caches their own shards; includes --documents")
-    parser.add_argument("--documents", action="store_true", help="instead, run programs that use JSON and search; with --kills, a LangGraph agent")
+    parser.add_argument("--documents", action="store_true", help="instead, run programs that use JSON and search; with --kills, only the agents")
     parser.add_argument("--waits", action="store_true", help="measure the longest wait of a command in splits and moves")
     parser.add_argument("--rate", type=int, default=30_000, help="with --waits: at most so many writes a second")
     parser.add_argument("--engine", choices=["memory", "disk"], default="memory")

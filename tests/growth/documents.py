@@ -1,4 +1,4 @@
-"""Runs real programs that use JSON documents and search on three nodes: their main paths, or a LangGraph agent while leaders are killed."""
+"""Runs real programs that use JSON documents and search on three nodes: their main paths, or agents and their memories while leaders are killed."""
 
 import os
 import subprocess
@@ -7,7 +7,7 @@ from pathlib import Path
 from kit.balancer import Balancer
 from kit.cluster import Cluster
 from kit.errors import Dead, Failed
-from kit.packages import install_python_packages
+from kit.packages import INSTALLED, install_python_packages, run_once
 from kit.polling import until
 from kit.process import LIVING, clock
 
@@ -17,23 +17,46 @@ KILLS = 3
 TURNS_PER_LEADER = 10
 PROGRAM_SECONDS_MAX = 180
 PRINTED_LINES_MAX = 400
+# These programs check their main paths by default, and take turns if their argument is `turns`.
+MEMORIES = ["mem0_memory.py", "agent_framework_memory.py", "langgraph_store.js"]
+NODE_PACKAGES = ["@langchain/core@1.5.7", "@langchain/langgraph-checkpoint@1.2.3", "@langchain/langgraph-checkpoint-redis@1.0.11", "redis@4.7.1"]
+NODE_PREFIX = INSTALLED / "documents-node"
+NO_TELEMETRY = {"MEM0_TELEMETRY": "false", "AGENT_FRAMEWORK_USER_AGENT_DISABLED": "true"}
 
 
-def install() -> Path:
-    """Returns a Python interpreter that can import the pinned packages."""
-    return install_python_packages("documents", PROGRAMS / "requirements-documents.txt", "--no-compile")
+def install(file: str) -> list[str | Path]:
+    """Installs the pinned packages for the language of `file`, and returns the command that runs the file."""
+    if file.endswith(".js"):
+        run_once("npm", "install", "--silent", "--ignore-scripts", "--no-audit", "--save-exact", "--prefix", NODE_PREFIX.resolve(), *NODE_PACKAGES)
+        return ["node", PROGRAMS / file]
+    # mem0 needs an older RedisVL than the other programs.
+    environment = "mem0" if file.startswith("mem0") else "documents"
+    return [install_python_packages(environment, PROGRAMS / f"requirements-{environment}.txt", "--no-compile"), "-u", PROGRAMS / file]
 
 
 class Program:
-    """A process whose output is stored beside the logs of the nodes."""
+    """A process whose output is stored beside the logs of the nodes.
 
-    def __init__(self, name: str, addr: str, folder: str) -> None:
+    The first connection to REDIS_URL reaches the leader. FOLLOWER_URL reaches only the two nodes that are followers when the program starts."""
+
+    def __init__(self, name: str, command: list[str | Path], machines: Cluster) -> None:
         self.name = name
-        self.log = Path(folder, f"{name}.log")
+        self.log = Path(machines.folder, f"{name}.log")
+        leader = machines.leader()
+        followers = [node for node in machines.members if node is not leader]
+        url = f"redis://{Balancer([leader, *followers]).addr}"
         # The environment is not inherited, because a developer's variables could enable LangChain's remote tracing.
-        variables = {"PATH": os.defpath, "REDIS_URL": f"redis://{addr}", "REDIS_OM_URL": f"redis://{addr}"}
+        variables = {
+            "PATH": os.environ["PATH"],
+            "NODE_PATH": str(NODE_PREFIX / "node_modules"),
+            "MEM0_DIR": str(Path(machines.folder, "mem0")),
+            "REDIS_URL": url,
+            "REDIS_OM_URL": url,
+            "FOLLOWER_URL": f"redis://{Balancer(followers).addr}",
+            **NO_TELEMETRY,
+        }
         with self.log.open("wb") as log:
-            self.process = subprocess.Popen([install(), "-u", PROGRAMS / f"{name}.py"], stdin=subprocess.PIPE, stdout=log, stderr=log, env=variables)
+            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=variables)
         LIVING.append(self.process)
 
     def turns(self) -> int:
@@ -68,10 +91,11 @@ def kill_leaders(machines: Cluster, agent: Program) -> None:
         leader.start().ready()
 
 
-def check(binary: str, engine: str, with_kills: bool) -> list[str]:
-    """Runs the test, and returns its faults."""
+def run(file: str, binary: str, engine: str, with_kills: bool) -> list[str]:
+    """Runs one program, and returns its faults. Each program needs a new cluster, because both of LangGraph's stores name their index `store`."""
+    command = install(file) + ["turns"] * with_kills
     machines = Cluster(binary, *FLAGS, "--engine", engine).form_for_growth()
-    program = Program("langgraph_agent" if with_kills else "document_programs", Balancer(machines.members).addr, machines.folder)
+    program = Program(Path(file).stem, command, machines)
     try:
         if with_kills:
             kill_leaders(machines, program)
@@ -83,3 +107,9 @@ def check(binary: str, engine: str, with_kills: bool) -> list[str]:
         for node in machines.members:
             node.kill()
     return []
+
+
+def check(binary: str, engine: str, with_kills: bool) -> list[str]:
+    """Runs the test, and returns its faults."""
+    files = ["langgraph_agent.py" if with_kills else "document_programs.py", *MEMORIES]
+    return [fault for file in files for fault in run(file, binary, engine, with_kills)]

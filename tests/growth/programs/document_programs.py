@@ -3,7 +3,6 @@
 import operator
 import os
 import sys
-import traceback
 from typing import Annotated, Any, TypedDict
 
 from langchain_core.embeddings import Embeddings
@@ -13,6 +12,7 @@ from langgraph.checkpoint.redis.shallow import ShallowRedisSaver
 from langgraph.graph import START, StateGraph
 from langgraph.store.redis import RedisStore
 from langgraph.types import Command, interrupt
+from program_checks import expect, run_cases
 from redis_om import EmbeddedJsonModel, Field, HashModel, JsonModel, Migrator
 from redisvl.extensions.cache.llm import SemanticCache
 from redisvl.query.filter import Num, Tag, Text
@@ -34,10 +34,6 @@ class FixedEmbeddings(Embeddings):
 
 class Conversation(TypedDict):
     lines: Annotated[list[str], operator.add]
-
-
-def expect(found: object, expected: object) -> None:
-    assert found == expected, f"found {found!r}, expected {expected!r}"
 
 
 def thread(name: str) -> Any:
@@ -203,17 +199,5 @@ CASES = [
 ]
 
 
-def main() -> int:
-    status = 0
-    for case in CASES:
-        try:
-            case()
-            print(f"ok: {case.__name__}")
-        except Exception:
-            print(f"FAILED: {case.__name__}\n{traceback.format_exc(chain=False)}")
-            status = 1
-    return status
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run_cases(CASES))
