@@ -77,6 +77,9 @@ impl Replica {
         let mut demand = WriteCostAndPriority::default();
         let kind = if asked.is_write() {
             demand = WriteCostAndPriority::of_command(asked, call.args);
+            if self.keyspace().indexes_words_of(call.db, asked, call.args) {
+                demand.add_indexing(call.args);
+            }
             self.local.count_arguments(call.args.len());
             let is_staged = staging::may_be_staged(self.local.machine.keyspace_mut(), call);
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
@@ -168,14 +171,21 @@ impl Replica {
         let mark = self.identify(pipeline);
         let name = transaction.idempotency.as_ref().filter(|_| kind.is_write());
         let put = |out: &mut Vec<u8>| entry::put_transaction(out, transaction);
-        let demand = if reads {
-            WriteCostAndPriority::default()
-        } else {
-            WriteCostAndPriority::of_transaction(transaction)
-        };
+        let demand =
+            if reads { WriteCostAndPriority::default() } else { self.demand_of(transaction) };
         self.take_in(pipeline, (kind, demand), calls.len() + 1, |out| {
             encode(out, &mark, name, put);
         });
+    }
+
+    fn demand_of(&self, transaction: &Transaction) -> WriteCostAndPriority {
+        let mut demand = WriteCostAndPriority::of_transaction(transaction);
+        for call in transaction.calls.iter().filter(|call| call.spec.is_write()) {
+            if self.keyspace().indexes_words_of(call.db, call.spec, call.args.as_args()) {
+                demand.add_indexing(call.args.as_args());
+            }
+        }
+        demand
     }
 
     /// Attributes the session's next command to its user, and returns the user ID and the

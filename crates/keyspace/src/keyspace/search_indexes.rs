@@ -1,10 +1,12 @@
 //! Exposes the background indexing, and the search indexes that a shard split must keep intact.
 
+use quorate_api::command::Family;
 use quorate_api::namespace::Namespaces;
+use quorate_api::{Args, Spec};
 use quorate_engine::EngineError;
 
 use super::Keyspace;
-use crate::layout::search_index::decode_slices;
+use crate::layout::search_index::{Index, decode_slices};
 use crate::layout::space::damaged;
 use crate::layout::system_space;
 use crate::search::{self, Indexing};
@@ -40,8 +42,18 @@ impl Keyspace {
 
     /// Returns true if a write can add the postings of words.
     pub fn indexes_words(&self) -> bool {
-        let mut current = self.store.indexes().own().filter(|index| index.state.words.is_some());
-        current.any(|index| index.schema.definition.text_fields().next().is_some())
+        self.store.indexes().own().any(Index::has_words)
+    }
+
+    /// Returns true if the command writes a document whose words are indexed.
+    #[inline]
+    pub fn indexes_words_of(&self, db: u8, spec: &Spec, args: Args<'_>) -> bool {
+        matches!(spec.family, Family::Hash | Family::Json)
+            && self
+                .store
+                .indexes()
+                .own()
+                .any(|it| it.schema.covers(db, args.at(1)) && it.has_words())
     }
 
     /// Returns true if deleted documents may still have postings, which the next steps free.

@@ -104,6 +104,13 @@ pub(crate) struct Index {
     pub(crate) state: State,
 }
 
+impl Index {
+    /// Returns whether the index can have postings of words.
+    pub(crate) fn has_words(&self) -> bool {
+        self.state.words.is_some() && self.schema.definition.text_fields().next().is_some()
+    }
+}
+
 /// The decoded indexes, in the order of their names. Cloning is cheap, and free without indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Indexes(Option<Arc<Vec<Index>>>);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_api::limits::SEARCH_RECORDS_MAX;
 use quorate_api::search::{Request, no_such_index, timed_out};
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, CommandId, Reply, Spec};
 use quorate_engine::{Deferral, EngineError};
 use quorate_search::{Document, Error, ErrorKind, Search, Work};
 
@@ -17,11 +17,17 @@ use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema};
 use crate::types::hash::expiry::Gone;
 
-/// Returns the TIMEOUT in the `args` of FT.SEARCH. The keyspace has no clock, so the caller
-/// enforces the timeout through [`Budget::interrupted_by`](crate::Budget::interrupted_by).
+/// Returns the TIMEOUT of a request with these `commands`. A transaction has the sum of its
+/// timeouts, if each of its searches has one. The keyspace has no clock, so the caller enforces the
+/// timeout through [`Budget::interrupted_by`](crate::Budget::interrupted_by).
 #[must_use]
-pub fn search_timeout(args: Args<'_>) -> Option<Duration> {
-    quorate_search::timeout_of(Request::parse(args).arguments.get(1..)?)
+pub fn search_timeout(commands: &mut dyn Iterator<Item = (&Spec, Args<'_>)>) -> Option<Duration> {
+    let mut total = Duration::ZERO;
+    for (_, args) in commands.filter(|(spec, _)| spec.id == CommandId::FtSearch) {
+        let timeout = quorate_search::timeout_of(Request::parse(args).arguments.get(1..)?)?;
+        total = total.checked_add(timeout)?;
+    }
+    (!total.is_zero()).then_some(total)
 }
 
 /// FT.SEARCH index query [option ...].

@@ -14,6 +14,9 @@ use xxhash_rust::xxh3::xxh3_64;
 const MICROSECOND_COST: u32 = 64;
 /// The cost of a script that is too short to be timed.
 const SCRIPT_COST: u32 = 4 * MICROSECOND_COST;
+/// The cost of indexing one byte of a document whose words are indexed. Pure text costs more, but a
+/// document can also consist mostly of a vector.
+const INDEXED_BYTE_COST: u32 = 8;
 /// The commands whose execution time does not follow from their size.
 const TIMED: Flags = Flags::TRIED.with(Flags::COPIES).with(Flags::WALKS);
 /// A script is recognized by its length and this many of its last bytes.
@@ -44,6 +47,12 @@ impl WriteCostAndPriority {
             return demand.of_special_command(spec, args);
         }
         demand
+    }
+
+    /// Adds the cost of indexing the words of the document that a command with `args` writes.
+    pub(crate) fn add_indexing(&mut self, args: Args<'_>) {
+        let bytes = u32::try_from(args.payload_bytes()).unwrap_or(u32::MAX);
+        self.cost = self.cost.saturating_add(bytes.saturating_mul(INDEXED_BYTE_COST));
     }
 
     #[inline(never)]

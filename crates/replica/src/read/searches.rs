@@ -4,9 +4,7 @@
 //! the time that its search has occupied the thread.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use quorate_api::CommandId;
 use quorate_env::Mono;
 use quorate_keyspace::search_timeout;
 
@@ -18,15 +16,12 @@ use crate::read::deferred::QueuedRead;
 /// The expected cost of a search, and the least that a turn is charged, in microseconds.
 const COST_MIN: u64 = 1000;
 
-/// Returns when the TIMEOUT of an encoded request that starts `now` ends. A transaction has the sum
-/// of its timeouts, if each of its searches has one.
+/// Returns when the TIMEOUT of an encoded request that starts `now` ends.
 pub(super) fn deadline_of(request: &[u8], now: Mono) -> Option<Mono> {
     let mut parts = PartDecoder::bare(request, Vec::new());
     let part = parts.next().ok()??;
-    let searches = part.commands().iter().filter(|it| it.spec.id == CommandId::FtSearch);
-    let mut timeouts = searches.map(|search| search_timeout(parts.args(search)));
-    let total = timeouts.try_fold(Duration::ZERO, |total, one| total.checked_add(one?))?;
-    now.0.checked_add(total).filter(|_| !total.is_zero()).map(Mono)
+    let mut commands = part.commands().iter().map(|command| (command.spec, parts.args(command)));
+    now.0.checked_add(search_timeout(&mut commands)?).map(Mono)
 }
 
 #[derive(Default)]

@@ -114,3 +114,16 @@ fn a_large_write_indexes_its_own_words_without_waiting_for_housekeeping() {
         assert_eq!(world.replica.keyspace().has_outdated_postings(), is_left);
     }
 }
+
+/// At the cost of its bytes alone, the smallest window would admit more text than an entry indexes.
+#[test]
+fn a_write_whose_words_are_indexed_takes_more_of_the_admission_window() {
+    let world = &mut with_indexes();
+    let [plain, indexed] = ["other", "short:1"].map(|key| {
+        world.submit(vec!["HSET", key, "t", &"tea ".repeat(1000)]);
+        let cost = world.replica.admitted_cost();
+        world.settle();
+        cost
+    });
+    assert!(plain > 0 && indexed > 8 * plain, "{plain} {indexed}");
+}
