@@ -119,6 +119,8 @@ fn a_large_write_indexes_its_own_words_without_waiting_for_housekeeping() {
 #[test]
 fn a_write_whose_words_are_indexed_takes_more_of_the_admission_window() {
     let world = &mut with_indexes();
+    world.clients.push(("writer".to_owned(), world.replica.open_for_client()));
+    world.speak_as("writer");
     let [plain, indexed] = ["other", "short:1"].map(|key| {
         world.submit(vec!["HSET", key, "t", &"tea ".repeat(1000)]);
         let cost = world.replica.admitted_cost();
