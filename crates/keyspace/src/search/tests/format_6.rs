@@ -1,12 +1,13 @@
 //! Tests the postings of words and vectors, the upgrade of older indexes, and other databases.
 
 use bytes::Bytes;
-use quorate_api::Reply;
-use quorate_api::search::no_such_index;
+use quorate_api::search::{no_such_index, timed_out};
+use quorate_api::{OwnedArgs, Reply, command};
 
 use super::{Indexing, finish_indexing, random_write, restart, with};
 use crate::layout::{space, system_space};
-use crate::testing::{Dice, Play, audit, records};
+use crate::testing::{Dice, Play, audit, records, words};
+use crate::{Budget, Read};
 
 const VECTOR: &str = "VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
 const WORDS: &[&str] = &["tea", "Teas", "cup", "cups", "the", "Été", "green"];
@@ -135,6 +136,20 @@ fn the_work_of_a_selective_search_does_not_grow_with_the_index() {
     }
     let knn = r#""*=>[KNN 1 @v $v]" PARAMS 2 v AAAA"#;
     assert_eq!(work(&large, knn) - work(&small, knn), 500, "one sketch for each document");
+}
+
+/// No document has the tag, so the search has no candidate at which it could stop instead.
+#[test]
+fn a_search_notices_its_timeout_while_it_reads_postings() {
+    let mut play = with_documents(10);
+    finish_indexing(&mut play);
+    let args = OwnedArgs::new(words("FT.SEARCH h @g:{absent} DIALECT 2"));
+    let spec = command::lookup(b"FT.SEARCH").unwrap();
+    for (is_due, expected) in [(false, Reply::Array(vec![Reply::Int(0)])), (true, timed_out())] {
+        let budget = Budget::of_a_lane().interrupted_by(move || is_due);
+        let read = play.keyspace.read(&budget, play.now_ms, 0, spec, args.as_args());
+        assert_eq!(read.unwrap(), Read::Reply(expected));
+    }
 }
 
 #[test]

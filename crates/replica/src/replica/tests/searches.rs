@@ -68,6 +68,24 @@ fn the_timeout_of_a_search_includes_the_wait_for_its_thread() {
 }
 
 #[test]
+fn the_timeout_of_a_search_also_applies_in_a_transaction_with_a_script() {
+    let world = &mut with_indexes();
+    hold(world, &["script-reads"]);
+    for (client, timeout_ms) in [("hurried", 50), ("patient", 5000)] {
+        send(world, client, "MULTI");
+        world.submit(vec!["EVAL_RO", "return 1", "0"]);
+        world.command(&format!("{SHORT} TIMEOUT {timeout_ms}"));
+        world.command("EXEC");
+    }
+    assert!(replies(world, 90).is_empty(), "{}", world.shown);
+
+    hold(world, &[]);
+    let [hurried, patient] = &replies(world, 0)[..] else { panic!("{}", world.shown) };
+    assert!(hurried.starts_with("hurried < ") && hurried.contains("Timeout limit"), "{hurried}");
+    assert_eq!(patient, "patient < [1, [0]]");
+}
+
+#[test]
 fn a_queued_search_does_not_run_after_its_client_has_left() {
     let world = &mut with_indexes();
     hold(world, &["searches"]);
