@@ -8,7 +8,7 @@ import { card, sees } from "./page.js";
 test("an index is listed with its definition, documents and failures", async (t) => {
   const node = await new Node(t, "n1", ["--bootstrap"]).start().answers("readyz");
   const page = await open(t, `${node.url}#/indexes`);
-  await sees(page, "No search indexes found.");
+  await sees(page, "No search indexes found in this database.");
   await node.run(
     "FT.CREATE <b>orders ON JSON PREFIX 2 <i>: order: SCHEMA $.n AS n NUMERIC $.s AS s TAG".split(
       " ",
@@ -27,4 +27,20 @@ test("an index is listed with its definition, documents and failures", async (t)
     await card(page, "Search indexes").getByRole("row", { name }).waitFor();
   }
   await checkLooks(page, "indexes");
+});
+
+test("each database lists only its own indexes", async (t) => {
+  const node = await new Node(t, "n1", ["--bootstrap"]).start().answers("readyz");
+  await node.run("FT.CREATE first SCHEMA text TEXT".split(" "));
+  await node.ask("v1/commands", {
+    method: "POST",
+    body: JSON.stringify({ db: 3, commands: ["FT.CREATE second SCHEMA tag TAG".split(" ")] }),
+  });
+  const page = await open(t, `${node.url}#/indexes`);
+  const row = (/** @type {string} */ name) =>
+    card(page, "Search indexes").getByRole("row", { name });
+  await row("first HASH").waitFor();
+  await page.getByRole("combobox", { name: "Database" }).selectOption("3");
+  await row("second HASH").waitFor();
+  await row("first HASH").waitFor({ state: "detached" });
 });

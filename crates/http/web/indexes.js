@@ -1,9 +1,9 @@
-// The Indexes view lists the search indexes with their definitions and document counts.
+// The Indexes view lists a database's search indexes with their definitions and document counts.
 
 import { fields, query } from "./api.js";
 import { percentEncoded, shown } from "./bytes.js";
 import { count } from "./format.js";
-import { Card, Empty, Heading, loaded, table } from "./parts.js";
+import { Card, DatabaseChoice, Empty, Heading, loaded, table } from "./parts.js";
 import { Poll } from "./poll.js";
 import { html } from "./view.js";
 
@@ -11,15 +11,18 @@ import { html } from "./view.js";
 /** @import {Bytes} from "./bytes.js" */
 /** @typedef {Record<string, Reply>} Index The reply to FT.INFO, including its definition. */
 
-/** @returns {Promise<Index[]>} */
-async function loadIndexes() {
+/**
+ * @param {number} db
+ * @returns {Promise<Index[]>}
+ */
+async function loadIndexes(db) {
   /** @type {Bytes[][]} */
-  const [names] = await query([["FT._LIST"]]);
+  const [names] = await query([["FT._LIST"]], { db });
   if (names.length === 0) return [];
   // An index may have been dropped by now.
   const replies = await query(
     names.map((it) => ["FT.INFO", it]),
-    {},
+    { db },
     /no such index/,
   );
   return replies
@@ -59,16 +62,19 @@ const COLUMNS = [
 /** @param {Index[]} indexes */
 const indexTable = (indexes) =>
   indexes.length === 0
-    ? html`<${Empty}>No search indexes found. To create one, run <code>FT.CREATE</code> in the console.<//>`
+    ? html`<${Empty}>No search indexes found in this database. To create one, run <code>FT.CREATE</code> in the console.<//>`
     : html`<div class="stacked">${table(indexes, COLUMNS, (it) => percentEncoded(it.index_name))}</div>`;
 
-export function Indexes() {
+/** @param {import("./app.js").ViewProps} props */
+export function Indexes({ place, node }) {
   const show = (/** @type {import("./poll.js").Polled<Index[]>} */ it) => loaded(it, indexTable);
   const about =
     "Search indexes that you have permission to read. Failures counts the documents that an index omits because a value has the wrong type.";
   return html`
-    <${Heading} title="Indexes" about=${about} />
+    <${Heading} title="Indexes" about=${about}>
+      <${DatabaseChoice} place=${place} node=${node} />
+    <//>
     <${Card} title="Search indexes">
-      <${Poll} load=${loadIndexes} every=${2000} isHeavy>${show}<//>
+      <${Poll} key=${place.db} load=${() => loadIndexes(place.db)} every=${2000} isHeavy>${show}<//>
     <//>`;
 }
