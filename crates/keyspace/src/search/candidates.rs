@@ -17,6 +17,8 @@ const BYTES_MAX: usize = 32 * 1024 * 1024;
 const BYTES_MIN: usize = 2 * 1024;
 /// The memory of a candidate in addition to its key.
 pub(super) const OVERHEAD_BYTES: usize = 48;
+/// The memory for each candidate in a list of limited length. Longer keys shorten the list.
+const SHORT_CANDIDATE_BYTES: usize = 4 * OVERHEAD_BYTES;
 /// A count of all documents scans instead if more expired keys await their removal.
 const EXPIRED_KEYS_MAX: usize = 16 * 1024;
 /// A batch of a scan ends at this many records or bytes.
@@ -78,12 +80,12 @@ pub(super) fn of_plan(
     }
     // No statistics tell which operand of an intersection is the most selective. With a growing
     // limit, the work for each operand is proportional to the size of the smallest operand.
-    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MIN };
+    let mut list = List::new(on, state, BYTES_MIN);
     while !list.add_plan(plan)? {
         if list.bytes_max >= BYTES_MAX {
             return Ok(None);
         }
-        list = List { keys: Vec::new(), bytes: 0, bytes_max: 4 * list.bytes_max, ..list };
+        list = List::new(on, state, 4 * list.bytes_max);
     }
     Ok(Some(list.into_distinct()))
 }
@@ -94,7 +96,7 @@ pub(super) fn unsettled(
     on: &Reading<'_>,
     state: &State,
 ) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
-    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MAX };
+    let mut list = List::new(on, state, BYTES_MAX);
     let oversized = state.posting_key(OVERSIZED_TERM, b"");
     let fits = list.add_postings(&oversized, &oversized.end())? && list.add_queue()?;
     Ok(fits.then(|| list.into_distinct()))
@@ -138,8 +140,7 @@ pub(super) fn first_queued(
     state: &State,
     count: usize,
 ) -> Result<Vec<Vec<u8>>, EngineError> {
-    let bytes_max = count * 4 * OVERHEAD_BYTES;
-    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max };
+    let mut list = List::new(on, state, count * SHORT_CANDIDATE_BYTES);
     list.add_queue()?;
     list.keys.truncate(count);
     Ok(list.keys)
@@ -151,8 +152,7 @@ pub(super) fn first_oversized(
     state: &State,
     count: usize,
 ) -> Result<Vec<Vec<u8>>, EngineError> {
-    let bytes_max = count * 4 * OVERHEAD_BYTES;
-    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max };
+    let mut list = List::new(on, state, count * SHORT_CANDIDATE_BYTES);
     let texts = WordTerms::oversized().terms.into_iter().map(|it| term(WORDS_POSITION, &it));
     for term in texts.chain([OVERSIZED_TERM.to_vec()]) {
         let start = state.posting_key(&term, b"");
@@ -164,7 +164,7 @@ pub(super) fn first_oversized(
 
 /// Returns the distinct keys whose postings are outdated, or `None` if there are too many.
 pub(super) fn queued(on: &Reading<'_>, state: &State) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
-    let mut list = List { on, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MAX };
+    let mut list = List::new(on, state, BYTES_MAX);
     Ok(list.add_queue()?.then(|| list.into_distinct()))
 }
 
@@ -177,7 +177,11 @@ struct List<'a> {
     bytes_max: usize,
 }
 
-impl List<'_> {
+impl<'a> List<'a> {
+    fn new(on: &'a Reading<'a>, state: &'a State, bytes_max: usize) -> Self {
+        Self { on, state, keys: Vec::new(), bytes: 0, bytes_max }
+    }
+
     fn add_plan(&mut self, plan: &Plan) -> Result<bool, EngineError> {
         match plan {
             Plan::Scan => Ok(false),
