@@ -65,6 +65,11 @@ def hyperloglogs(n: int, size: int) -> list[Command]:
             "PFMERGE week readers today", "DEL today week"]
 
 
+def sparse_hyperloglogs(n: int, size: int) -> list[Command]:
+    return [*(f"PFADD page:{page} reader-{n}-{page} reader-{n} guest-{n}" for page in range(3)), "PFCOUNT page:0", "PFCOUNT page:1 page:2",
+            "PFMERGE pages page:0 page:1 page:2", "DEL pages page:0 page:1 page:2"]
+
+
 def station(n: int) -> str:
     return f"GEOADD stations {-74 + n * 37 % 100 / 100} {40 + n * 61 % 97 / 100} station-{n}"
 
@@ -180,6 +185,7 @@ FAMILIES: dict[str, Family] = {
     "streams": Commands(streams, lambda _: ["XGROUP CREATE audit mailers 0 MKSTREAM"], weight=2),
     "bitmaps": Commands(bitmaps, lambda _: [f"SETRANGE present 1500 {text(0, 500)}"], weight=2),
     "hyperloglog": Commands(hyperloglogs, lambda size: [["PFADD", "readers", *range(size * 25)]], weight=20),
+    "hyperloglog-sparse": Commands(sparse_hyperloglogs, weight=20),
     "geo": Commands(geo, lambda size: [station(n) for n in range(size)], weight=4),
     "keyspace": Commands(keyspace, lambda size: ["RPUSH grades 3 1 4 1 5 9", *(f"SET file/{n} {text(n)}" for n in range(size))], weight=2),
     "pubsub": PubSub(),
