@@ -92,9 +92,15 @@ pub(crate) enum ExitReason {
 struct PollBudget {
     commands: usize,
     bytes: usize,
+    /// A read in this poll has found no data, so the socket wakes the task when more data arrives.
+    awaits_socket: bool,
 }
 
 impl PollBudget {
+    fn new(commands: usize) -> Self {
+        Self { commands, bytes: TURN_BYTES_MAX, awaits_socket: false }
+    }
+
     fn is_spent(&self) -> bool {
         self.commands == 0 || self.bytes == 0
     }
@@ -234,7 +240,7 @@ impl Connection {
     /// input bytes this poll of the connection may process.
     #[inline]
     fn exchange(&mut self, cx: &mut Context<'_>) -> io::Result<PollBudget> {
-        let mut budget = PollBudget { commands: TURN_COMMANDS_MAX, bytes: TURN_BYTES_MAX };
+        let mut budget = PollBudget::new(TURN_COMMANDS_MAX);
         let unsent_max = self.session.replies.unsent_bytes() + TURN_BYTES_MAX;
         self.session.replies.buffers.begin_turn();
         loop {
@@ -311,12 +317,18 @@ impl Connection {
         let mut progress = false;
         loop {
             progress |= self.execute(budget);
+            // Another read would find no data either. A stalled session must continue, because
+            // `prepare_read` also decides whether its command may keep waiting.
+            if budget.awaits_socket && self.session.is_ready() {
+                return Ok(progress);
+            }
             if budget.is_spent() || !self.wants_to_read() || !self.prepare_read(cx) {
                 return Ok(progress);
             }
             match self.input.poll_read(cx, &mut self.stream) {
                 Poll::Pending => {
                     self.is_drained = true;
+                    budget.awaits_socket = true;
                     return Ok(progress);
                 }
                 Poll::Ready(Err(error)) => return Err(error),
@@ -337,6 +349,7 @@ impl Connection {
                     self.read_ahead.received += count;
                     self.is_starved = false;
                     self.is_drained = false;
+                    budget.awaits_socket = false;
                     progress = true;
                 }
             }
@@ -499,7 +512,7 @@ impl Connection {
             ready!(std::pin::Pin::new(&mut self.stream).poll_shutdown(cx))?;
         }
         if !self.session.replies.has_last_words {
-            let mut budget = PollBudget { commands: 0, bytes: TURN_BYTES_MAX };
+            let mut budget = PollBudget::new(0);
             self.throw_away(cx, &mut budget)?;
             return Poll::Ready(Ok(()));
         }
