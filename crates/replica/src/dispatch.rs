@@ -399,6 +399,11 @@ impl Replica {
         {
             return Some(Ok(Reply::error(ErrorCode::Oom, why)));
         }
+        // A command that is no longer than a key cannot exceed any of the following limits.
+        const { assert!(KEY_BYTES_MAX <= VALUE_BYTES_MAX && KEY_BYTES_MAX <= COMMAND_BYTES_MAX) };
+        if args.payload_bytes() <= KEY_BYTES_MAX {
+            return None;
+        }
         if args.iter_from(1).any(|arg| arg.len() > VALUE_BYTES_MAX) {
             return Some(Ok(ReplyCause::StringTooLarge.reply()));
         }
