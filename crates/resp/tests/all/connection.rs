@@ -126,6 +126,36 @@ fn a_conversation_byte_by_byte_has_the_same_answers() {
 }
 
 #[test]
+fn a_drained_socket_is_read_only_once_in_each_poll() {
+    let (mut world, link) = world();
+    let (turns, empty_reads) = (world.turns, world.empty_reads());
+    world.fake.hold();
+    assert_eq!(world.send(link, b"SET k v\r\n"), b"");
+    world.release(1);
+    assert_eq!(world.receive(link), b"+OK\r\n");
+    assert_eq!(world.empty_reads() - empty_reads, world.turns - turns);
+}
+
+#[test]
+fn the_rest_of_a_command_is_read_when_it_arrives_after_a_stall_has_ended() {
+    let large = encode(&[b"SET", b"large", &vec![b'v'; 4 * PIPE_BYTES]]);
+    for received_bytes in [0, 1, 30, 1000, PIPE_BYTES / 2] {
+        let (mut world, link) = world();
+        let (start, rest) = large.split_at(received_bytes);
+        // A full pipeline stalls the session, which then reads ahead until the socket is drained.
+        world.fake.hold();
+        world.push(link, &b"SET k v\r\n".repeat(PIPELINE_COMMANDS_MAX));
+        assert_eq!(world.push(link, start), start.len());
+        world.release(PIPELINE_COMMANDS_MAX);
+        assert_eq!(world.receive(link), b"+OK\r\n".repeat(PIPELINE_COMMANDS_MAX));
+
+        assert_eq!(world.push(link, rest), rest.len(), "after {received_bytes} bytes");
+        world.release(1);
+        assert_eq!(world.receive(link), b"+OK\r\n", "after {received_bytes} bytes");
+    }
+}
+
+#[test]
 fn a_large_value_arrives_and_leaves_again() {
     let (mut world, link) = world();
     let value: Vec<u8> = (0..VALUE_BYTES_MAX).map(|at| u8::try_from(at % 251).unwrap()).collect();

@@ -37,13 +37,20 @@ pub struct Pipe {
     /// Set once this end has shut down its write side, which the peer sees as the end of the
     /// stream.
     shut: Arc<AtomicBool>,
+    /// The number of reads that have found no data.
+    empty_reads: Arc<AtomicUsize>,
 }
 
 impl Pipe {
     /// Creates a pipe with a capacity of `bytes`, and returns both of its ends.
     pub fn pair(bytes: usize) -> (Self, Self) {
         let (one, other) = tokio::io::duplex(bytes);
-        let end = |inner| Self { inner, peer: "10.0.0.9:5001".to_owned(), shut: Arc::default() };
+        let end = |inner| Self {
+            inner,
+            peer: "10.0.0.9:5001".to_owned(),
+            shut: Arc::default(),
+            empty_reads: Arc::default(),
+        };
         (end(one), end(other))
     }
 }
@@ -54,7 +61,11 @@ impl AsyncRead for Pipe {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_read(cx, buf)
+        let read = Pin::new(&mut self.inner).poll_read(cx, buf);
+        if read.is_pending() {
+            self.empty_reads.fetch_add(1, Ordering::SeqCst);
+        }
+        read
     }
 }
 
@@ -116,6 +127,7 @@ pub struct TestHarness {
     pub turns: usize,
     /// The number of jobs that the fake worker thread has run.
     pub jobs: usize,
+    empty_reads: Arc<AtomicUsize>,
 }
 
 impl TestHarness {
@@ -125,7 +137,8 @@ impl TestHarness {
         let api: Rc<dyn quorate_api::Api> = Rc::new(fake::api(&fake));
         let server = PerThreadServer::new(api, env::fake(Arc::clone(&clock)), options);
         server.number_connections_from_one();
-        Self { fake, clock, server, links: Vec::new(), turns: 0, jobs: 0 }
+        let empty_reads = Arc::default();
+        Self { fake, clock, server, links: Vec::new(), turns: 0, jobs: 0, empty_reads }
     }
 
     /// Opens a connection and returns its number.
@@ -138,7 +151,8 @@ impl TestHarness {
         let (client, inner) = tokio::io::duplex(bytes);
         let peer = format!("10.0.0.9:{}", 5001 + self.links.len());
         let shut = Arc::<AtomicBool>::default();
-        let pipe = Pipe { inner, peer, shut: Arc::clone(&shut) };
+        let empty_reads = Arc::clone(&self.empty_reads);
+        let pipe = Pipe { inner, peer, shut: Arc::clone(&shut), empty_reads };
         let task = Box::pin(serve(Rc::clone(&self.server), Box::new(pipe)));
         let flag = Arc::new(WakeFlag { is_set: AtomicBool::new(true), ..WakeFlag::default() });
         self.links.push(TestConnection { task: Some(task), flag, client: Some(client), shut });
@@ -167,6 +181,11 @@ impl TestHarness {
                 }
             }
         }
+    }
+
+    /// Returns how many of the server's reads have found no data, summed over all connections.
+    pub fn empty_reads(&self) -> usize {
+        self.empty_reads.load(Ordering::SeqCst)
     }
 
     /// True when the server has closed the connection.
