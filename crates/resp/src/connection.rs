@@ -317,9 +317,8 @@ impl Connection {
         let mut progress = false;
         loop {
             progress |= self.execute(budget);
-            // Another read would find no data either. A stalled session must continue, because
-            // `prepare_read` also decides whether its command may keep waiting.
-            if budget.awaits_socket && self.session.is_ready() {
+            // Another read would find no data either.
+            if budget.awaits_socket && self.may_skip_preparation() {
                 return Ok(progress);
             }
             if budget.is_spent() || !self.wants_to_read() || !self.prepare_read(cx) {

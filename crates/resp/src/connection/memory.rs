@@ -24,6 +24,14 @@ pub(super) struct ReadAheadState {
 }
 
 impl Connection {
+    /// Returns whether [`Self::prepare_read`] may be skipped while the socket has no data. That
+    /// function also decides whether a stalled command may keep waiting, and charges the
+    /// transaction to the pool, whose watched keys grow when the node responds to `WATCH`.
+    #[inline]
+    pub(super) fn may_skip_preparation(&self) -> bool {
+        self.session.transaction_bytes == 0 && self.session.is_ready()
+    }
+
     /// Makes space for the next read. Returns false if the connection must not read now.
     #[inline]
     pub(super) fn prepare_read(&mut self, cx: &mut Context<'_>) -> bool {

@@ -69,6 +69,22 @@ fn commands_and_transactions_that_together_exceed_the_pool_all_succeed() {
 }
 
 #[test]
+fn the_keys_of_a_watch_are_charged_although_the_client_sends_nothing_more() {
+    let (mut world, pool) = world();
+    let keys = Vec::from_iter((0..100).map(|byte| vec![byte; 10_000]));
+    let mut command: Vec<&[u8]> = vec![b"WATCH"];
+    command.extend(keys.iter().map(Vec::as_slice));
+    let link = world.connect();
+    world.fake.hold();
+    assert_eq!(world.send(link, &encode(&command)), b"");
+    world.release(usize::MAX);
+    assert_eq!(world.receive(link), b"+OK\r\n");
+    assert!(pool.used() >= MB, "{} bytes", pool.used());
+    assert_eq!(world.send(link, b"UNWATCH\r\n"), b"+OK\r\n");
+    assert_eq!(pool.used(), 0);
+}
+
+#[test]
 fn a_pipeline_whose_replies_exceed_the_pool_is_answered_although_it_is_written_whole() {
     let (mut world, pool) = world();
     world.fake.put(b"k", Bytes::from(vec![b'v'; 2_000]));
