@@ -42,8 +42,6 @@ const TURN_COMMANDS_MAX: usize = 1024;
 const TURN_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum size of the pub/sub messages that one poll of the connection writes to the socket.
 const TURN_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How much input is read while commands are paused, so that a disconnect is still noticed.
-const READ_AHEAD_BYTES: usize = 16 * 1024;
 /// The maximum capacity that `spans`, the list of argument positions, keeps between commands. A
 /// larger allocation is freed.
 const SPANS_KEPT_MAX: usize = 1024;
@@ -321,7 +319,7 @@ impl Connection {
             if budget.awaits_socket && self.may_skip_preparation() {
                 return Ok(progress);
             }
-            if budget.is_spent() || !self.wants_to_read() || !self.prepare_read(cx) {
+            if budget.is_spent() || !self.prepare_read(cx) {
                 return Ok(progress);
             }
             match self.input.poll_read(cx, &mut self.stream) {
@@ -353,19 +351,6 @@ impl Connection {
                 }
             }
         }
-    }
-
-    /// Returns whether the connection should read from its socket now.
-    fn wants_to_read(&self) -> bool {
-        if self.is_at_end || self.session.ending || self.session.profile.is_dismissed() {
-            return false;
-        }
-        if self.session.is_ready() || self.session.waits_for_element() {
-            return true;
-        }
-        let replies = &self.session.replies;
-        replies.must_read_ahead()
-            || (!replies.is_full() && self.input.unread().len() < READ_AHEAD_BYTES)
     }
 
     /// Executes the complete commands in the input buffer. Returns true if there was at least one.

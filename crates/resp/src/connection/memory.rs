@@ -1,5 +1,5 @@
-//! Reserves memory before a connection reads from its socket, and closes a connection that the
-//! node's memory pool has evicted.
+//! Decides how much input a connection may buffer, reserves that memory before each read, and
+//! closes a connection that the node's memory pool has evicted.
 
 use std::task::{Context, Poll, ready};
 
@@ -8,6 +8,8 @@ use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 
 use super::{Connection, PollBudget, TURN_BYTES_MAX};
 
+/// How much input any stalled connection reads, so that a disconnect is usually noticed.
+const READ_AHEAD_BYTES: usize = 16 * 1024;
 /// The maximum input that is buffered after a blocked command. The connection keeps reading because
 /// a disconnect is only visible after all data, and an element must not be popped for a client that
 /// has gone. With more input, the command returns as if it had timed out.
@@ -23,7 +25,39 @@ pub(super) struct ReadAheadState {
     pub(super) is_full: bool,
 }
 
+/// The reason for a read, which determines how much input the connection may buffer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ReadPurpose {
+    /// The input holds the next commands, which are executed now or after a short stall.
+    NextCommands,
+    /// A command such as BLPOP waits for an element, which must not be popped after a disconnect.
+    DisconnectOfBlocked,
+    /// The client reads no reply until it has written its whole pipeline.
+    WholePipeline,
+}
+
 impl Connection {
+    /// Returns why the connection should read from its socket, or `None` if it should not.
+    #[inline]
+    fn read_purpose(&self) -> Option<ReadPurpose> {
+        let session = &self.session;
+        if self.is_at_end || session.ending || session.profile.is_dismissed() {
+            None
+        } else if session.is_ready() {
+            Some(ReadPurpose::NextCommands)
+        } else if session.waits_for_element() {
+            Some(ReadPurpose::DisconnectOfBlocked)
+        } else if session.replies.must_read_ahead() {
+            Some(ReadPurpose::WholePipeline)
+        } else if session.replies.is_full() {
+            None
+        } else if self.input.unread().len() < READ_AHEAD_BYTES {
+            Some(ReadPurpose::NextCommands)
+        } else {
+            None
+        }
+    }
+
     /// Returns whether [`Self::prepare_read`] may be skipped while the socket has no data. That
     /// function also decides whether a stalled command may keep waiting, and charges the
     /// transaction to the pool, whose watched keys grow when the node responds to `WATCH`.
@@ -35,22 +69,25 @@ impl Connection {
     /// Makes space for the next read. Returns false if the connection must not read now.
     #[inline]
     pub(super) fn prepare_read(&mut self, cx: &mut Context<'_>) -> bool {
-        if self.session.waits_for_element() {
-            // The disconnect of an HTTP client cannot be detected, so its blocking commands return
-            // immediately, as if they had timed out.
-            let may_wait =
-                !self.session.profile.is_http.get() && self.reserve_ahead(cx, WAITING_BYTES_MAX);
-            if !may_wait {
-                self.session.node.cut_short();
+        match self.read_purpose() {
+            None => false,
+            Some(ReadPurpose::NextCommands) => {
+                // Shrink the input buffer first. A large buffer would otherwise be refilled with
+                // later commands, and never be freed.
+                self.input.shrink(self.needed);
+                self.reserve(cx, reservation(self.needed, self.input.unread().len()))
             }
-            may_wait
-        } else if self.session.replies.must_read_ahead() {
-            self.prepare_read_ahead(cx)
-        } else {
-            // Shrink the input buffer first. A large buffer would otherwise be refilled with later
-            // commands, and never be freed.
-            self.input.shrink(self.needed);
-            self.reserve(cx, reservation(self.needed, self.input.unread().len()))
+            Some(ReadPurpose::DisconnectOfBlocked) => {
+                // The disconnect of an HTTP client cannot be detected, so its blocking commands
+                // return immediately, as if they had timed out.
+                let may_wait = !self.session.profile.is_http.get()
+                    && self.reserve_ahead(cx, WAITING_BYTES_MAX);
+                if !may_wait {
+                    self.session.node.cut_short();
+                }
+                may_wait
+            }
+            Some(ReadPurpose::WholePipeline) => self.prepare_read_ahead(cx),
         }
     }
 
