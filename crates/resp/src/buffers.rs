@@ -191,6 +191,19 @@ impl BufferAccounting {
         Poll::Ready(())
     }
 
+    /// Reserves `bytes` for commands that are not submitted yet, unless less than half of the pool
+    /// would stay free. Never waits, and returns whether the memory is reserved.
+    pub(crate) fn try_reserve_spare(&mut self, bytes: usize) -> bool {
+        let more = rounded(bytes).saturating_sub(self.unsubmitted);
+        let pool = self.account().pool();
+        if more > 0 && pool.used() + more > pool.limit() / 2 {
+            return false;
+        }
+        self.unsubmitted += more;
+        self.update();
+        true
+    }
+
     /// Reserves `bytes` for unsent replies, waiting for the pool if necessary.
     pub(crate) fn poll_reserve_output(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
         ready!(self.poll_grow(cx, bytes.saturating_sub(self.output_bytes())));

@@ -38,7 +38,8 @@ const DIFFERENCES: &str = "
 - On a port that serves several protocols, the node closes a new connection that sends nothing for 60 seconds, regardless of `CONFIG GET timeout`. This limit
   does not apply once the client has sent data, or on a Redis-only port (`--resp-listen`).
 - `CLIENT PAUSE` suspends the commands that this node receives from Redis clients and through the HTTP endpoint `/v1/commands`. Other HTTP requests and the
-  clients of other nodes are not affected. `CLIENT UNPAUSE` is never suspended. Keys continue to expire during a pause.
+  clients of other nodes are not affected. `CLIENT UNPAUSE` is never suspended. Keys continue to expire during a pause. If a client disconnects, the node drops its
+  suspended commands, unless they exceed 32 MiB or half of the [buffer pool](limits.md#the-buffer-pool) is in use.
 - Blocking commands have [their own guarantees](../start/guarantees.md#blocking-commands).
 
 **Sentinel and Cluster** ([connecting an application](../use/connect.md))

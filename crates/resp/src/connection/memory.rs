@@ -10,9 +10,9 @@ use super::{Connection, PollBudget, TURN_BYTES_MAX};
 
 /// How much input any stalled connection reads, so that a disconnect is usually noticed.
 const READ_AHEAD_BYTES: usize = 16 * 1024;
-/// The maximum input that is buffered after a blocked command. The connection keeps reading because
-/// a disconnect is only visible after all data, and an element must not be popped for a client that
-/// has gone. With more input, the command returns as if it had timed out.
+/// The maximum input that is buffered for a blocked or suspended client. The connection keeps
+/// reading because a disconnect is only visible after all data, and an element must not be popped
+/// for a client that has gone. With more input, a blocking command returns as if it had timed out.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The state of a connection whose client may write a whole pipeline before it reads.
@@ -32,6 +32,9 @@ enum ReadPurpose {
     NextCommands,
     /// A command such as BLPOP waits for an element, which must not be popped after a disconnect.
     DisconnectOfBlocked,
+    /// CLIENT PAUSE or a WAIT without a timeout suspends the client's commands, which are dropped
+    /// after a disconnect.
+    DisconnectOfSuspended,
     /// The client reads no reply until it has written its whole pipeline.
     WholePipeline,
 }
@@ -53,6 +56,8 @@ impl Connection {
             None
         } else if self.input.unread().len() < READ_AHEAD_BYTES {
             Some(ReadPurpose::NextCommands)
+        } else if session.is_held() || session.is_blocked_forever() {
+            Some(ReadPurpose::DisconnectOfSuspended)
         } else {
             None
         }
@@ -87,6 +92,7 @@ impl Connection {
                 }
                 may_wait
             }
+            Some(ReadPurpose::DisconnectOfSuspended) => self.reserve_spare(),
             Some(ReadPurpose::WholePipeline) => self.prepare_read_ahead(cx),
         }
     }
@@ -111,6 +117,20 @@ impl Connection {
         let needed = self.input.size_ahead(bytes_max.max(OUTPUT_BYTES_PAUSE));
         self.read_ahead.is_full = needed.is_none();
         needed.is_some_and(|needed| self.reserve(cx, needed))
+    }
+
+    /// Makes space for more input of a suspended client, but only from memory that the pool can
+    /// spare. The suspension may last long, and such a client must neither be evicted nor make
+    /// others wait.
+    #[cold]
+    fn reserve_spare(&mut self) -> bool {
+        let Some(needed) = self.input.size_ahead(WAITING_BYTES_MAX) else { return false };
+        let bytes = self.input.size_for(needed) + self.session.transaction_bytes;
+        let is_granted = self.session.replies.buffers.try_reserve_spare(bytes);
+        if is_granted {
+            self.input.reserve(needed);
+        }
+        is_granted
     }
 
     fn reserve_ahead(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> bool {

@@ -13,4 +13,5 @@ mod commands_md;
 mod connection;
 mod redis_command_info;
 mod scripts;
+mod stalls;
 mod support;
