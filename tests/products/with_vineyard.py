@@ -9,6 +9,9 @@ from kit.process import spawn
 from store import Store
 
 STORE = Store
+# Vineyard discovers all members, and by default notices a closed idle connection only after 5 seconds. If a transaction fails on such
+# a connection, Vineyard's retry reports success without writing the object, also with etcd. This is the setting of docs/use/etcd.md.
+ENVIRONMENT = ["env", "GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS=20"]
 # Vineyard reports an error until its gRPC channel has reconnected, also with etcd.
 CLIENT = """
 import sys, time, vineyard
@@ -39,7 +42,7 @@ def run(store: Store) -> str:
     for path in sockets:
         # Without `etcd_cmd`, Vineyard starts its own etcd if it rejects the store.
         flags = [f"--socket={path}", "--rpc=false", "--size=16M", "--etcd_cmd=/bin/false", f"--etcd_endpoint=http://127.0.0.1:{store.port}"]
-        servers.append(spawn(store.work, path.stem, [vineyardd, *flags]))
+        servers.append(spawn(store.work, path.stem, [*ENVIRONMENT, vineyardd, *flags]))
         eventually(f"the {path.stem} server listens", lambda: "will listen on" in servers[-1].said())
     numbers = itertools.count()
 
