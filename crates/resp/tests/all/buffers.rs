@@ -7,7 +7,7 @@ use quorate_api::limits::{PIPELINE_BYTES_MAX, UNREAD_PAUSE_MS_MAX, UNREAD_STALL_
 use quorate_resp::Options;
 
 use crate::connection::{encode, write_whole};
-use crate::support::TestHarness;
+use crate::support::{TestHarness, random_below};
 
 const MB: usize = 1_000_000;
 const POOL_BYTES: usize = 20 * MB;
@@ -192,11 +192,7 @@ impl SimulatedClient {
 #[test]
 fn random_pipelines_complete_within_the_bound_beside_hung_readers_and_a_stalling_node() {
     for seed in 1..=30_u64 {
-        let mut state = seed;
-        let mut below = |limit: usize| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            usize::try_from(state >> 33).unwrap() % limit
-        };
+        let mut below = random_below(seed);
         let (mut world, pool) = world();
         let hung = Vec::from_iter((0..below(4)).map(|_| world.connect()));
         for link in &hung {

@@ -6,7 +6,7 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_resp::Options;
 
 use crate::connection::encode;
-use crate::support::TestHarness;
+use crate::support::{TestHarness, random_below};
 
 const MB: usize = 1_000_000;
 const POOL_BYTES: usize = 20 * MB;
@@ -74,11 +74,7 @@ impl StalledClient {
 #[test]
 fn random_stalled_clients_are_charged_and_their_writes_run_only_if_they_stay() {
     for seed in 1..=100_u64 {
-        let mut state = seed;
-        let mut below = |limit: usize| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            usize::try_from(state >> 33).unwrap() % limit
-        };
+        let mut below = random_below(seed);
         let (mut world, pool, admin) = paused_world();
         let mut clients = Vec::from_iter(
             (0..=below(4)).map(|_| StalledClient::draw(world.connect(), &mut below)),

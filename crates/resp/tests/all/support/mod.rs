@@ -30,6 +30,15 @@ pub use fake::FakeNode;
 /// The default capacity of a pipe in each direction, in bytes.
 pub const PIPE_BYTES: usize = 64 * 1024;
 
+/// Returns a seeded generator of pseudorandom numbers below the limit that each call specifies.
+pub fn random_below(seed: u64) -> impl FnMut(usize) -> usize {
+    let mut state = seed;
+    move |limit| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        usize::try_from(state >> 33).unwrap() % limit
+    }
+}
+
 /// One end of an in-memory pipe, which the server uses in place of a socket.
 pub struct Pipe {
     inner: DuplexStream,
