@@ -240,6 +240,13 @@ impl Log {
         self.queue.take_done().map_or(Poll::Pending, Poll::Ready)
     }
 
+    /// Lets the write in progress complete without waking the task that polls the log, unless
+    /// another write is waiting. The caller must arrange another wake-up, and then call
+    /// [`Log::poll_done`], which restores the normal behaviour.
+    pub fn suppress_wake_up(&mut self) {
+        self.queue.suppress_wake_up();
+    }
+
     /// Returns the current write latency: the median of recent writes, or the elapsed time of the
     /// write in progress if that is longer.
     pub fn delay(&self) -> Duration {

@@ -9,7 +9,7 @@ use std::task::Context;
 
 use quorate_consensus::codec::put_varint;
 use quorate_consensus::peers::{FrameKind, LinkKind, Peers};
-use quorate_consensus::{Group, GroupId, GroupRole, Index, NodeId, OutgoingMessage};
+use quorate_consensus::{Group, GroupId, GroupRole, Index, NodeId, OutgoingMessage, SharedLog};
 use quorate_env::{Clock, Mono};
 
 use self::commits::CommitNotifier;
@@ -192,6 +192,26 @@ impl PeerLinks {
             None => self.bundles.release(|_| true, clock, &mut due),
         }
         self.send_now(due, group);
+    }
+
+    /// On a leader that delays appends, lets the log write in progress complete without a wake-up
+    /// if the entry also needs a follower's response. The timer for overdue commits limits the
+    /// time until the leader notices the completion.
+    pub(crate) fn skip_log_wake_up(
+        &mut self,
+        log: &SharedLog,
+        group: Option<&Group>,
+        clock: &dyn Clock,
+        cx: &mut Context<'_>,
+    ) {
+        if !self.bundles.is_empty()
+            && let Some(index) = group.and_then(Group::awaits_disk_and_followers)
+        {
+            let mut log = log.borrow_mut();
+            if self.bundles.start_timer(index, log.delay(), clock, cx) {
+                log.suppress_wake_up();
+            }
+        }
     }
 
     /// Sends all appends that were delayed for batching.

@@ -36,6 +36,21 @@ impl Group {
         (raft.state == StateRole::Leader).then_some((commit, own))
     }
 
+    /// On a leader, returns the first entry that is not yet durable locally, if all earlier entries
+    /// are committed and that entry also lacks the followers' acknowledgements. The completion of
+    /// the leader's own write then commits nothing.
+    pub fn awaits_disk_and_followers(&self) -> Option<Index> {
+        let (commit, own) = self.awaits_followers()?;
+        let (raft, next) = (&self.raw.raft, own.next());
+        let has_next = |node: NodeId| {
+            node == self.node || raft.prs().get(node.0).is_some_and(|it| it.matched >= next.0)
+        };
+        let awaits_both = commit == own
+            && next.0 <= raft.raft_log.last_index()
+            && !self.raw.store().configuration().has_quorum(has_next);
+        awaits_both.then_some(next)
+    }
+
     /// Updates the commit index in a delayed append. An append from an earlier term is left
     /// unchanged, because its entries may have been replaced since.
     pub fn renew_commit(&self, append: &mut OutgoingMessage) {

@@ -49,7 +49,8 @@ const HERE_USUAL_TIME: Duration = Duration::from_millis(5);
 const HERE_WORST_TIME: Duration = Duration::from_millis(100);
 
 type EntryIndexByGroup = BTreeMap<GroupId, GroupEntryIndex>;
-type FinishedWrite = (Box<Writer>, WriteOutcome);
+/// The writer, the result of its job, and the time at which the job ended.
+type FinishedWrite = (Box<Writer>, WriteOutcome, Mono);
 type FinishedFileJob = (Box<SegmentFileWorker>, Result<Option<OpenSegment>, LogError>);
 
 /// Holds the log writer while it is idle, or the channel on which a busy writer returns.
@@ -63,6 +64,14 @@ enum WriterState {
     Refused(Box<Writer>, Box<WriteJob>, Mono),
     /// The writer is unavailable, because a failure has closed the log.
     Gone,
+}
+
+/// Determines the latency of the write in progress.
+#[derive(Clone, Copy, Debug)]
+struct WriteTiming {
+    began_at: Mono,
+    /// The caller may have slept past the end of the write, and that time must not count.
+    was_wake_up_suppressed: bool,
 }
 
 /// Holds the file worker while it is idle, or the channel on which a busy worker returns.
@@ -146,8 +155,8 @@ pub(super) struct WriteQueue {
     granted: u64,
     /// The IDs of the batches in the write that is in progress.
     writing: Vec<LogWriteId>,
-    /// When the write in progress began.
-    writing_since: Option<Mono>,
+    /// The timing of the write in progress.
+    timing: Option<WriteTiming>,
     done: VecDeque<WriteCompletion>,
     last_ticket: LogWriteId,
     settled: LogWriteId,
@@ -208,7 +217,7 @@ impl WriteQueue {
             flush: false,
             granted: 0,
             writing: Vec::new(),
-            writing_since: None,
+            timing: None,
             done: VecDeque::new(),
             last_ticket: LogWriteId(0),
             settled: LogWriteId(0),
@@ -260,7 +269,7 @@ impl WriteQueue {
     /// Returns the median latency of recent writes, or the elapsed time of the write in progress if
     /// that is longer.
     pub(super) fn delay(&self) -> Duration {
-        let under_way = self.writing_since.map(|since| self.clock.now().since(since));
+        let under_way = self.timing.map(|timing| self.clock.now().since(timing.began_at));
         under_way.unwrap_or_default().max(self.writes.lately())
     }
 
@@ -274,12 +283,30 @@ impl WriteQueue {
 
     /// Collects the results of finished jobs and starts new jobs. Returns false if nothing changed.
     pub(super) fn step(&mut self, groups: &mut EntryIndexByGroup) -> bool {
-        self.poll_writer() | self.poll_files() | self.write(groups) | self.keep(groups.len() + 1)
+        self.poll_writer(None)
+            | self.poll_files()
+            | self.write(groups)
+            | self.keep(groups.len() + 1)
     }
 
-    fn poll_writer(&mut self) -> bool {
+    /// Lets the write in progress end without a wake-up, unless the next write is waiting for the
+    /// writer. The next [`Self::step`] restores the wake-up.
+    pub(super) fn suppress_wake_up(&mut self) {
+        if self.is_write_due() || !matches!(self.writer, WriterState::Busy(_)) {
+            return;
+        }
+        if self.poll_writer(Some(Waker::noop())) {
+            self.waker.wake_by_ref();
+        } else if let Some(timing) = &mut self.timing {
+            timing.was_wake_up_suppressed = true;
+        }
+    }
+
+    /// Collects the result of the write in progress, and returns true if there was one. Otherwise,
+    /// the end of the write wakes `waker`, or the caller if `waker` is `None`.
+    fn poll_writer(&mut self, waker: Option<&Waker>) -> bool {
         let WriterState::Busy(answer) = &mut self.writer else { return false };
-        let (writer, written) = match poll_answer(answer, &self.waker) {
+        let (writer, written, ended_at) = match poll_answer(answer, waker.unwrap_or(&self.waker)) {
             Poll::Pending => return false,
             Poll::Ready(Some(answer)) => answer,
             Poll::Ready(None) => {
@@ -292,7 +319,10 @@ impl WriteQueue {
             }
         };
         let now = self.clock.now();
-        let took = self.writing_since.take().map(|since| now.since(since));
+        let took = self.timing.take().map(|timing| {
+            let end = if timing.was_wake_up_suppressed { ended_at } else { now };
+            end.since(timing.began_at)
+        });
         self.activity.written_at = now;
         match written {
             WriteOutcome::Synced(fsync) => {
@@ -394,20 +424,27 @@ impl WriteQueue {
     fn send(&mut self, mut writer: Box<Writer>, job: Box<WriteJob>) {
         let (sender, receiver) = oneshot::channel();
         self.writer = WriterState::Busy(receiver);
-        self.writing_since = Some(self.clock.now());
+        self.timing =
+            Some(WriteTiming { began_at: self.clock.now(), was_wake_up_suppressed: false });
         let is_short = self.may_block
             && job.end - job.start.at.offset <= HERE_BYTES_MAX
             && self.writes.is_within(HERE_USUAL_TIME, HERE_WORST_TIME);
+        let clock = Arc::clone(&self.clock);
         let write = Box::new(move || {
             let written = writer.write(job);
             // If the log was dropped in the meantime, the result is not needed.
-            drop(sender.send((writer, written)));
+            drop(sender.send((writer, written, clock.now())));
         });
         if is_short { self.write_lane.run_here(write) } else { self.write_lane.submit(write) }
     }
 
+    /// Returns whether the queued batches must be written as soon as the writer is idle.
+    fn is_write_due(&self) -> bool {
+        self.awaited > 0 || self.flush || self.queued_bytes >= LAZY_BYTES_MAX
+    }
+
     fn next_job(&mut self, groups: &mut EntryIndexByGroup) -> Option<Box<WriteJob>> {
-        if self.awaited == 0 && !self.flush && self.queued_bytes < LAZY_BYTES_MAX {
+        if !self.is_write_due() {
             return None;
         }
         let mut heads = Vec::new();

@@ -88,6 +88,7 @@ impl Driver {
         self.channels.end_turn(&self.local, &self.replica, &self.membership.formats, cx);
         self.tracking.end_turn();
         self.replica.free_memory();
+        self.replica.skip_log_wake_up(cx);
         Ok(())
     }
 

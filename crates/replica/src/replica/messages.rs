@@ -13,6 +13,13 @@ impl Replica {
         self.local.links.send_bundles(&*self.local.env.clock, cx, &mut self.local.group);
     }
 
+    /// Avoids a wake-up by the log that could not commit anything. Call this last in an event loop
+    /// iteration, because using the log restores the wake-up.
+    pub fn skip_log_wake_up(&mut self, cx: &mut Context<'_>) {
+        let on = &mut self.local;
+        on.links.skip_log_wake_up(&on.log, on.group.as_ref(), &*on.env.clock, cx);
+    }
+
     pub(crate) fn send_messages(&mut self) {
         self.local.links.send_raft(
             &mut self.out.messages,

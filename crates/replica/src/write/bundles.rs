@@ -8,9 +8,11 @@
 //! two followers then swap roles.
 //!
 //! If the leader fails while a bundle is pending, only a follower that got its appends without
-//! delay can win the election. The leader is still woken twice per write, by its disk and by the
-//! follower. Avoiding one wake-up needs a timer for each write, which costs more CPU time than it
-//! saves.
+//! delay can win the election.
+//!
+//! A commit needs both the leader's disk and a follower, so the first of those two wake-ups would
+//! only start the timer. With a fast disk, the timer [starts early](DelayedAppends::start_timer)
+//! instead, and the leader sleeps until the follower responds.
 
 use std::collections::BTreeMap;
 use std::task::Context;
@@ -120,7 +122,7 @@ impl<T> DelayedAppends<T> {
         out: &mut Vec<T>,
     ) {
         self.timer.take_if(|(awaited, _)| *awaited <= commit);
-        if own <= commit || self.followers.values().all(|bundle| bundle.appends.is_empty()) {
+        if own <= commit || self.is_empty() {
             return;
         }
         let (_, timer) = self.timer.get_or_insert_with(|| (own, clock.sleep(OVERDUE)));
@@ -128,6 +130,30 @@ impl<T> DelayedAppends<T> {
             self.timer = None;
             self.release(|_| true, clock, out);
         }
+    }
+
+    /// Starts the timer for the entry at `index` while the leader is still writing that entry,
+    /// which is expected to take `write_time`. Returns true if the timer will wake `cx`.
+    ///
+    /// A slow disk starts no timer, because its latency varies by more than [`OVERDUE`].
+    pub(crate) fn start_timer(
+        &mut self,
+        index: Index,
+        write_time: Duration,
+        clock: &dyn Clock,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        if write_time < OVERDUE {
+            self.timer.get_or_insert_with(|| (index, clock.sleep(write_time + OVERDUE)));
+        }
+        // If the timer has expired, the leader's disk is late, and the commit is not overdue yet.
+        self.timer.take_if(|(_, timer)| timer.as_mut().poll(cx).is_ready());
+        self.timer.is_some()
+    }
+
+    /// Returns whether no append is being delayed.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.followers.values().all(|bundle| bundle.appends.is_empty())
     }
 
     /// Handles the loss of the connection to `node`. Moves all delayed appends to `out`, because
@@ -198,6 +224,15 @@ mod tests {
         assert!(goes(2, 3));
         assert!(!goes(3, 3), "all are committed");
         assert!(!goes(2, 2), "the leader's own disk is late");
+    }
+
+    #[test]
+    fn a_timer_that_expires_before_the_leaders_write_ends_releases_nothing() {
+        let ((mut bundles, mut out), cx) = (holding(), &mut Context::from_waker(Waker::noop()));
+        let clock = FixedClock(OVERDUE);
+        assert!(!bundles.start_timer(Index(3), Duration::ZERO, &clock, cx), "it wakes nobody");
+        bundles.poll((Index(2), Index(2)), &clock, cx, &mut out);
+        assert!(out.is_empty());
     }
 
     #[test]

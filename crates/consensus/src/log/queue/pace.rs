@@ -91,7 +91,7 @@ impl WriteQueue {
 
     fn is_resting(&self) -> bool {
         let (now, LastIoTimes { written_at, filled_at }) = (self.clock.now(), &self.activity);
-        let is_in_use = self.writing_since.is_some() || now.since(*written_at) < REST;
+        let is_in_use = self.timing.is_some() || now.since(*written_at) < REST;
         is_in_use && now.since(*filled_at) < REST
     }
 }

@@ -3,10 +3,19 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
 use super::world::{GROUP, World, drain, entries, entry, hard, read, write};
 use crate::id::{GroupId, Index, NodeId, Term};
-use crate::log::{HardState, LogBatch, LogConfig, LogError, LogWriteId, SubmitError};
+use crate::log::{HardState, Log, LogBatch, LogConfig, LogError, LogWriteId, SubmitError};
+
+struct WakeCounter(AtomicUsize);
+
+impl Wake for WakeCounter {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
 
 #[test]
 fn an_empty_log_starts_at_index_one() {
@@ -95,12 +104,6 @@ fn a_batch_that_nobody_waits_for_is_written_with_the_next_one() {
 
 #[test]
 fn a_completion_wakes_the_caller_once() {
-    struct WakeCounter(AtomicUsize);
-    impl Wake for WakeCounter {
-        fn wake(self: Arc<Self>) {
-            self.0.fetch_add(1, Ordering::Relaxed);
-        }
-    }
     let world = World::new();
     let (mut log, _) = world.open().unwrap();
     // Polling the log lets the file worker create the spare segment.
@@ -120,13 +123,55 @@ fn a_completion_wakes_the_caller_once() {
     assert_eq!(count.0.load(Ordering::Relaxed), 2);
 }
 
+/// Opens a log whose first write is in progress, and returns a waker that the log has registered.
+fn writing(world: &World) -> (Log, Arc<WakeCounter>, Waker) {
+    let (mut log, _) = world.open().unwrap();
+    assert!(drain(&mut log).is_empty());
+    world.hold_jobs();
+    let count = Arc::new(WakeCounter(AtomicUsize::new(0)));
+    let waker = Waker::from(Arc::clone(&count));
+    log.submit(entries(1, 2, 1)).unwrap();
+    assert!(log.poll_done(&mut Context::from_waker(&waker)).is_pending());
+    (log, count, waker)
+}
+
+#[test]
+fn a_suppressed_wake_up_loses_no_completion_and_does_not_count_as_disk_latency() {
+    let world = World::new();
+    let (mut log, count, _) = writing(&world);
+    log.suppress_wake_up();
+    world.pass(Duration::from_millis(1));
+    world.run_job();
+    world.pass(Duration::from_millis(5));
+    assert_eq!(count.0.load(Ordering::Relaxed), 0);
+    assert_eq!(drain(&mut log).len(), 1);
+    assert_eq!(log.last_write().1, Duration::from_millis(1));
+}
+
+#[test]
+fn a_poll_or_a_waiting_batch_restores_a_suppressed_wake_up() {
+    for submits in [false, true] {
+        let world = World::new();
+        let (mut log, count, waker) = writing(&world);
+        log.suppress_wake_up();
+        if submits {
+            log.submit(entries(2, 3, 1)).unwrap();
+            log.suppress_wake_up();
+        } else {
+            assert!(log.poll_done(&mut Context::from_waker(&waker)).is_pending());
+        }
+        world.run_job();
+        assert_eq!(count.0.load(Ordering::Relaxed), 1, "submits: {submits}");
+    }
+}
+
 #[test]
 fn an_append_at_or_below_the_last_index_replaces_the_rest() {
     let world = World::new();
     let (mut log, _) = world.open().unwrap();
     write(&mut log, entries(1, 10, 1));
     write(&mut log, entries(4, 6, 2));
-    let expected = |log: &crate::log::Log| {
+    let expected = |log: &Log| {
         assert_eq!(log.last_index(GROUP), Index(5));
         let terms: Vec<_> = read(log, GROUP).iter().map(|entry| entry.term.0).collect();
         assert_eq!(terms, [1, 1, 1, 2, 2]);
