@@ -39,7 +39,8 @@
 //! 3. [`relay`] submits the parts to the member. If the member is on another node, [`remote`]
 //!    carries the batches and events over the network.
 //! 4. [`client_table`] delivers each response to its client, and [`scatter_gather`] merges the
-//!    responses of a submission with several parts.
+//!    responses of a submission with several parts. [`read_pipeline`] delays a response briefly
+//!    if the other reads of its pipeline are still unanswered.
 //!
 //! A shard rejects a part whose slots it no longer owns. [`retry`] then sends the part to the new
 //! owner, and preserves the order of the client's requests within each slot.
@@ -62,6 +63,7 @@ mod layout;
 mod listing;
 mod part;
 mod planted;
+mod read_pipeline;
 mod relay;
 pub(crate) mod remote;
 mod retry;

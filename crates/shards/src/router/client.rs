@@ -17,6 +17,7 @@ use quorate_node::planted::{self, Planted};
 use super::exchange::{BoxedRequest, Response, SessionId, Waiting};
 use super::part::{Part, PartScope, State};
 use super::planted::misroute;
+use super::read_pipeline::ReadPipeline;
 use super::retry::Mode;
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::saved_request::SavedRequest;
@@ -44,6 +45,7 @@ pub(super) struct Client {
     pub(super) tracked: Option<Box<OwnedArgs>>,
     /// Set while the rounds of writes count this client, until its next response arrives.
     round: Option<Epoch>,
+    read_pipeline: ReadPipeline,
     waker: Option<Waker>,
 }
 
@@ -59,6 +61,7 @@ impl Client {
             tracking: None,
             tracked: None,
             round: None,
+            read_pipeline: ReadPipeline::default(),
             waker: None,
         }
     }
@@ -99,6 +102,9 @@ impl Client {
         }
         let sequence = self.first_sequence + self.queue.len() as u64;
         let is_plain_write = submission.kind == Kind::Write && submission.blocked().is_none();
+        let is_plain_read = submission.kind == Kind::Read
+            && submission.blocked().is_none()
+            && matches!(submission.parts, Parts::One(_));
         let mut is_misrouted = false;
         if let Parts::One(Part { shard, target: PartScope::One(_), .. }) = &mut submission.parts {
             let other = misroute(routes, *shard);
@@ -117,6 +123,10 @@ impl Client {
                 if self.queue.is_empty() && self.round.is_none() {
                     self.round = Some(routes.rounds.join());
                 }
+            }
+            // The root group's responses are collected one at a time, so no read waits for them.
+            if is_plain_read && upstream != ROOT_UPSTREAM {
+                self.read_pipeline.on_read(sequence, self.queue.is_empty());
             }
             self.sessions.send(routes, upstream, &mut submission, (sequence, index));
             // The root group's session does not have the front-end task's waker yet, so make the
@@ -151,6 +161,9 @@ impl Client {
         }
         if let Some(round) = self.round.take() {
             routes.rounds.leave(round);
+        }
+        if self.read_pipeline.on_response(sequence, &response) {
+            self.wake();
         }
         let position = usize::try_from(sequence - self.first_sequence).unwrap_or(usize::MAX);
         let Some(submission) = self.queue.get_mut(position) else { return };
@@ -353,7 +366,9 @@ impl Client {
         self.swap_responses_if_planted();
         // Deliver nothing while a retry check is pending, because that check may discard a response
         // and execute the request again.
-        let may_deliver = self.mode != Mode::RecheckPending;
+        let is_answered = || self.queue.front().is_some_and(Submission::is_answered);
+        let may_deliver = !self.read_pipeline.must_wait(is_answered, &*routes.env.clock, cx)
+            && self.mode != Mode::RecheckPending;
         let Some(Submission { saved, parts, kind, changes_shared_state, .. }) =
             self.queue.pop_front_if(|first| may_deliver && first.is_answered())
         else {

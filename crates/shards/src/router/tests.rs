@@ -8,11 +8,14 @@ mod random;
 mod search;
 mod world;
 
+use std::task::{Context, Waker};
+
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_MAX};
 use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedCall, Reply, Session};
 
-use self::world::World;
+use self::world::{Client, World};
+use super::read_pipeline::{READS_MAX, WAIT_MAX};
 
 const MIB: usize = 1024 * 1024;
 
@@ -51,6 +54,73 @@ fn untaken_answers_of_other_clients_cause_no_error_for_an_answer_of_a_local_memb
     client.session.submit(call("GETSET k small").as_call());
     let answers = world.answers(&mut client);
     assert!(matches!(answers[..], [Ok(Reply::Bulk(_)), Ok(Reply::Bulk(_))]));
+}
+
+/// Submits `commands` together while the last shard is stalled, and polls once as a front-end does.
+fn submit_while_the_last_shard_stalls(world: &mut World, commands: &[String]) -> Client {
+    let mut client = world.open();
+    // Open the upstreams first, because the router holds requests until it is connected.
+    client.session.submit(call(&format!("MGET {OF_FIRST} {OF_LAST}")).as_call());
+    world.answers(&mut client);
+    world.cluster.stalled.borrow_mut().insert(ShardId(3));
+    for command in commands {
+        client.session.submit(call(command).as_call());
+    }
+    assert!(client.poll().is_pending());
+    world.settle();
+    client
+}
+
+fn reads_of_two_shards() -> [String; 2] {
+    [format!("GET {OF_FIRST}"), format!("GET {OF_LAST}")]
+}
+
+#[test]
+fn the_responses_to_a_pipeline_of_reads_become_available_together() {
+    let mut world = World::new(1, 3);
+    let mut client = submit_while_the_last_shard_stalls(&mut world, &reads_of_two_shards());
+    assert!(client.poll().is_pending());
+    world.cluster.stalled.borrow_mut().clear();
+    world.settle();
+    assert!(client.poll().is_ready() && client.poll().is_ready());
+}
+
+#[test]
+fn a_stalled_shard_delays_the_earlier_reads_of_a_pipeline_only_briefly() {
+    let mut world = World::new(1, 3);
+    let mut client = submit_while_the_last_shard_stalls(&mut world, &reads_of_two_shards());
+    assert!(client.poll().is_pending());
+    world.advance(WAIT_MAX);
+    assert!(client.poll().is_ready());
+}
+
+#[test]
+fn a_read_does_not_wait_for_a_write_a_later_read_or_the_end_of_a_long_pipeline() {
+    let [healthy, stalled] = reads_of_two_shards();
+    let write = vec![healthy.clone(), format!("SET {OF_LAST} v")];
+    let mut long = Vec::from_iter((0..READS_MAX).map(|_| healthy.clone()));
+    long.push(stalled.clone());
+    for commands in [write, long] {
+        let mut world = World::new(1, 3);
+        assert!(submit_while_the_last_shard_stalls(&mut world, &commands).poll().is_ready());
+    }
+    let mut world = World::new(1, 3);
+    let mut client = submit_while_the_last_shard_stalls(&mut world, &[]);
+    client.session.submit(call(&healthy).as_call());
+    assert!(client.session.poll_answer(&mut Context::from_waker(Waker::noop())).is_pending());
+    client.session.submit(call(&stalled).as_call());
+    world.settle();
+    assert!(client.session.poll_answer(&mut Context::from_waker(Waker::noop())).is_ready());
+}
+
+#[test]
+fn a_large_response_does_not_wait_for_the_other_reads_of_its_pipeline() {
+    let mut world = World::new(1, 3);
+    let mut writer = world.open();
+    writer.session.submit(call(&format!("SET {OF_FIRST} {}", "v".repeat(MIB))).as_call());
+    world.answers(&mut writer);
+    let mut client = submit_while_the_last_shard_stalls(&mut world, &reads_of_two_shards());
+    assert!(client.poll().is_ready());
 }
 
 #[test]
