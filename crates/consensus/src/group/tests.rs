@@ -264,18 +264,50 @@ fn elected() -> Group {
     group
 }
 
+/// Delivers the response of the follower `from`, which has appended the leader's whole log.
+fn acknowledge_all(group: &mut Group, from: u64) {
+    let mut answer = Message::default();
+    answer.set_msg_type(MessageType::MsgAppendResponse);
+    (answer.from, answer.to) = (from, 1);
+    (answer.term, answer.index) = (group.term().0, group.last().0.0);
+    let mut bytes = Vec::new();
+    message::encode(&answer, &mut bytes);
+    group.step(NodeId(from), bytes.into(), SINCE).unwrap();
+}
+
+/// Reports all of the group's log writes as complete.
+fn persist_all(group: &mut Group) {
+    let mut out = GroupOutput::default();
+    while group.advance(&mut out).unwrap() {}
+    let completed = drain(&mut group.log.borrow_mut());
+    for done in completed {
+        group.log_done(&done, &mut out).unwrap();
+    }
+    while group.advance(&mut out).unwrap() {}
+}
+
+#[test]
+fn the_leaders_own_write_is_urgent_once_a_follower_has_acknowledged_the_entry() {
+    let mut group = elected();
+    persist_all(&mut group);
+    acknowledge_all(&mut group, 2);
+    persist_all(&mut group);
+    assert_eq!(group.awaits_disk_and_followers(), None, "no entry is being written");
+    group.propose(b"x".to_vec()).unwrap();
+    while group.advance(&mut GroupOutput::default()).unwrap() {}
+    assert_eq!(group.awaits_disk_and_followers(), Some(group.last().0));
+    for follower in [2, 3] {
+        acknowledge_all(&mut group, follower);
+        assert_eq!(group.awaits_disk_and_followers(), None, "follower {follower} has the entry");
+    }
+}
+
 #[test]
 fn only_appends_to_the_follower_that_answered_last_may_wait() {
     let mut group = elected();
     let round = |group: &mut Group, answering: &[u64]| {
         for from in answering {
-            let mut answer = Message::default();
-            answer.set_msg_type(MessageType::MsgAppendResponse);
-            (answer.from, answer.to) = (*from, 1);
-            (answer.term, answer.index) = (group.term().0, group.last().0.0);
-            let mut bytes = Vec::new();
-            message::encode(&answer, &mut bytes);
-            group.step(NodeId(*from), bytes.into(), SINCE).unwrap();
+            acknowledge_all(group, *from);
         }
         while group.advance(&mut GroupOutput::default()).unwrap() {}
         group.propose(b"x".to_vec()).unwrap();
