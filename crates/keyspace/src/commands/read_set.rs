@@ -61,6 +61,26 @@ pub enum Access<'a> {
     },
 }
 
+impl<'a> Access<'a> {
+    /// For a command's key, returns the key, and a number that summarizes how the command uses the
+    /// key. Two accesses with equal results need the same records, and either both or neither
+    /// [read elements](reads_elements).
+    #[inline]
+    pub fn identity(&self) -> Option<(&'a [u8], u32)> {
+        let Self::Key { db, command, args, at } = *self else { return None };
+        let (first, second) = databases_of(db, command, args, at);
+        let flags = u8::from(only_replaces(command, args))
+            | u8::from(may_remove_keys(command)) << 1
+            | u8::from(reads_elements(command)) << 2;
+        Some((args.at(at), u32::from_le_bytes([first, second.unwrap_or(first), flags, 0])))
+    }
+}
+
+/// Returns whether `command` may remove its keys, and therefore accesses their tombstones.
+fn may_remove_keys(command: Id) -> bool {
+    !spec(command).flags.has(Flags::KEEPS_KEYS) || is_return(command)
+}
+
 /// True for commands that replace or remove the records of their keys without reading them. If this
 /// is wrongly true, the main loop may have to wait for the disk. If it is wrongly false, a record
 /// is read for nothing.
@@ -160,7 +180,8 @@ fn databases_of(db: u8, command: Id, args: Args<'_>, at: usize) -> (u8, Option<u
     }
 }
 
-/// Adds the records for `access` to `needs`.
+/// Adds the records for `access` to `needs`. For a command's key, [`Access::identity`] must reflect
+/// everything that determines the records.
 pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut Vec<Prefetch>) {
     let mut read = |key: space::KeyBuf, only_replaced| {
         needs.push(Prefetch { key: key.as_slice().to_vec(), only_replaced });
@@ -171,7 +192,7 @@ pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut V
             let only_replaced = only_replaces(command, args);
             let (first, second) = databases_of(db, command, args, at);
             for db in iter::once(first).chain(second).filter(|db| *db < DATABASES) {
-                if !spec(command).flags.has(Flags::KEEPS_KEYS) || is_return(command) {
+                if may_remove_keys(command) {
                     read(tombstones::tombstone_key(db, key), false);
                 }
                 read(space::meta(databases.row(db).physical, key), only_replaced);

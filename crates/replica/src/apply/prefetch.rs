@@ -5,7 +5,7 @@
 //! the elements of large collections depend on the data, so a dry run on a worker thread finds
 //! them. The dry run does not affect results: a record that it misses only causes a blocking read.
 
-use std::ops::Range;
+mod seen_keys;
 
 use quorate_api::command::{Family, Flags};
 use quorate_api::limits::DATABASES;
@@ -13,6 +13,7 @@ use quorate_consensus::{CommittedEntry, EntryBody, Index};
 use quorate_engine::{Fetch, Prefetch};
 use quorate_keyspace::{Access, FetchedRecords, Keyspace, Moment, reads_elements};
 
+use self::seen_keys::SeenKeys;
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::ApplyQueue;
@@ -50,36 +51,22 @@ pub(super) struct ReadSet {
     unreadable: bool,
 }
 
-/// A small cache that deduplicates a read set, because pipelines and scripts repeat a few keys.
-/// Each slot holds a key's range in the read set, and whether the key's elements are read.
-struct ReadSetDedupCache([(Range<usize>, bool); NAMED]);
-
-const NAMED: usize = 32;
-
 impl ReadSet {
-    fn add(&mut self, keyspace: &Keyspace, access: &Access<'_>, named: &mut ReadSetDedupCache) {
+    fn add(&mut self, keyspace: &Keyspace, access: &Access<'_>, seen: &mut SeenKeys) {
+        if access.identity().is_some_and(|(key, usage)| !seen.insert(key, usage)) {
+            return;
+        }
         let before = self.needs.len();
         keyspace.add_needs_of(access, &mut self.needs);
-        let command = match *access {
-            Access::Key { command, .. } => command,
-            Access::Internal { command, .. } => {
-                return self.has_versioned |= reads_elements(command);
+        match *access {
+            Access::Key { command, .. } => {
+                if reads_elements(command) && self.needs.len() > before {
+                    self.collections.push(self.needs.len() - 1);
+                }
             }
-            Access::Read { .. } | Access::Watch { .. } | Access::Once { .. } => return,
-        };
-        let (added, has_elements) = (before..self.needs.len(), reads_elements(command));
-        let Some(last) = self.needs.get(added.clone()).and_then(<[_]>::last) else { return };
-        // A collision only keeps a repeated key, so a weak hash is enough.
-        let seed = 2 * added.len() + usize::from(has_elements);
-        let hash = (last.key.iter().rev().take(8))
-            .fold(seed, |hash, byte| hash.wrapping_mul(31).wrapping_add(usize::from(*byte)));
-        let Some(known) = named.0.get_mut(hash % NAMED) else { return };
-        let same = self.needs.get(known.0.clone()) == self.needs.get(added.clone());
-        if same && known.1 == has_elements {
-            return self.needs.truncate(before);
+            Access::Internal { command, .. } => self.has_versioned |= reads_elements(command),
+            Access::Read { .. } | Access::Watch { .. } | Access::Once { .. } => {}
         }
-        self.collections.extend(has_elements.then_some(added.end - 1));
-        *known = (added, has_elements);
     }
 
     /// True when the entry reads elements of a very large collection that is not in memory, or
@@ -290,9 +277,9 @@ fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchInterleavedRead
     // A very large or expensive entry is applied on a worker thread, which may block on the disk.
     // Collecting the entry's keys here would stall the event loop.
     if !entry::is_long(bytes) {
-        let named = &mut ReadSetDedupCache(Default::default());
+        let seen = &mut SeenKeys::new();
         read_set.housekeep =
-            accesses_of(bytes, placed, &mut |access| read_set.add(keyspace, &access, named));
+            accesses_of(bytes, placed, &mut |access| read_set.add(keyspace, &access, seen));
     }
     read_set
 }
