@@ -60,9 +60,16 @@ impl ReadSet {
         keyspace.add_needs_of(access, &mut self.needs);
         match *access {
             Access::Key { command, .. } => {
-                if reads_elements(command) && self.needs.len() > before {
-                    self.collections.push(self.needs.len() - 1);
-                }
+                let (earlier, added) = self.needs.split_at(before);
+                let Some(record) = added.last() else { return };
+                // Consecutive commands such as HSET and EXPIRE often use the same key.
+                let index = if earlier.last() == Some(record) {
+                    self.needs.pop();
+                    before - 1
+                } else {
+                    self.needs.len() - 1
+                };
+                self.collections.extend(reads_elements(command).then_some(index));
             }
             Access::Internal { command, .. } => self.has_versioned |= reads_elements(command),
             Access::Read { .. } | Access::Watch { .. } | Access::Once { .. } => {}
