@@ -14,6 +14,9 @@ pub struct Grouping {
 }
 
 impl Grouping {
+    /// The length of the prefix that all keys of a range share.
+    pub(crate) const PREFIX_BYTES: usize = 1 + size_of::<u64>();
+
     /// The number of the range that `key` is in.
     #[inline]
     pub(crate) fn number_of(self, key: &[u8]) -> Option<u64> {

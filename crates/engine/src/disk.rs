@@ -233,32 +233,28 @@ impl DiskEngine {
         missing
     }
 
-    /// Removes from `missing` the keys that the batch only replaces and that certainly don't exist,
-    /// and marks them as absent. The filters in memory prove this for most new keys. Returns true
-    /// if a new mark has evicted another key's mark.
-    fn mark_absent(&mut self, missing: &mut Vec<Prefetch>) -> bool {
+    /// Removes from `missing` the keys that certainly don't exist, and records their absence: as a
+    /// mark if the batch only replaces the key, and in the record cache otherwise. The filters in
+    /// memory prove the absence of most new keys. Returns true if a mark or a record was evicted.
+    fn record_absent(&mut self, missing: &mut Vec<Prefetch>) -> bool {
         // The marks don't know yet what an open batch has done.
         if missing.is_empty() || self.in_batch {
             return false;
         }
-        let tables = self.base.tables();
-        let lacks =
-            |key: &[u8]| tables.as_ref().is_none_or(|tables| tables.lacks(&wire::tree_key(key)));
-        let (marks, mut driven_out) = (&mut self.resident.marks, false);
-        missing.retain(|Prefetch { key, only_replaced }| {
-            let is_absent = *only_replaced && lacks(key);
-            driven_out |= is_absent && marks.mark_absent(key);
-            !is_absent
-        });
-        driven_out
+        let is_absent = |need: &mut Prefetch| self.base.lacks(&need.key);
+        let Resident { marks, cache, .. } = &mut self.resident;
+        let mut has_evicted = false;
+        for Prefetch { key, only_replaced } in missing.extract_if(.., is_absent) {
+            has_evicted |=
+                if only_replaced { marks.mark_absent(&key) } else { cache.admit_absent(&key) };
+        }
+        has_evicted
     }
 
-    /// True when `key` is in the overlay, and memory can tell that no layer below has it.
-    fn is_only_recent(&self, key: &[u8]) -> Result<bool, EngineError> {
-        let Resident { recent, flushing, .. } = &self.resident;
-        Ok(recent.get(key)?.is_some()
-            && flushing.as_ref().map_or(Ok(None), |layer| layer.get(key))?.is_none()
-            && self.base.tables().is_some_and(|tables| tables.lacks(&wire::tree_key(key))))
+    /// Returns whether memory can prove that no layer below the newest overlay contains `key`.
+    fn is_absent_below(&self, key: &[u8]) -> Result<bool, EngineError> {
+        let flushing = self.resident.flushing.as_ref();
+        Ok(self.base.lacks(key) && flushing.map_or(Ok(None), |layer| layer.get(key))?.is_none())
     }
 
     fn visit_either(
@@ -407,7 +403,7 @@ impl Engine for DiskEngine {
         }
         // Elements of queues come and go between two flushes. Their tombstones would hide nothing,
         // and every visit would have to pass them.
-        if self.is_only_recent(key)? {
+        if self.is_absent_below(key)? {
             // The next write of the key must not wait for the device to learn that it is absent.
             if self.resident.ranges.of_key(key).is_none() {
                 self.resident.cache.admit(key.into(), None);
@@ -591,8 +587,8 @@ impl Engine for DiskEngine {
 impl Background for DiskEngine {
     fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
         let mut missing = self.missing(needs);
-        if self.mark_absent(&mut missing) {
-            // Check again: a new mark may have evicted the mark of another key in `needs`.
+        if self.record_absent(&mut missing) {
+            // Check again, because the evicted mark or record may belong to a key in `needs`.
             missing = self.missing(needs);
         }
         let mut missing: Vec<_> = missing.into_iter().map(|need| need.key).collect();

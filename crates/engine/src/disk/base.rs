@@ -351,6 +351,12 @@ impl Base {
         self.get_in(self.tables().as_deref(), key)
     }
 
+    /// Returns whether the key ranges and filters in memory prove that no table contains `key`.
+    pub(super) fn lacks(&self, key: &[u8]) -> bool {
+        let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
+        tables.as_ref().is_none_or(|tables| wire::with_tree_key(key, |key| tables.lacks(key)))
+    }
+
     /// The newest value of `key` in `tables`.
     pub(super) fn get_in(
         &self,

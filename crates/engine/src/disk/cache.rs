@@ -109,13 +109,12 @@ impl RecordCache {
     /// records that are in use, and new keys are in the overlay for a while anyway.
     pub(super) fn put(&mut self, key: &[u8], len: usize, value: impl FnOnce() -> Bytes) {
         // Records without a value are indexes: they are visited, never looked up.
-        if len > 0
-            && len <= self.value_bytes_max
-            && let Some(mut known) = self.records.get_mut(key)
-            && known.is_some()
-        {
-            *known = Some(value());
-            return;
+        if len > 0 && len <= self.value_bytes_max {
+            let Some(mut known) = self.records.get_mut(key) else { return };
+            if known.is_some() {
+                *known = Some(value());
+                return;
+            }
         }
         self.forget(key);
     }
@@ -133,6 +132,17 @@ impl RecordCache {
         if value.as_ref().is_none_or(|value| value.len() <= self.value_bytes_max) {
             self.records.insert(key, value);
         }
+    }
+
+    /// Records that `key` is absent. Returns true if a record was evicted, or if `key` was not
+    /// admitted.
+    pub(super) fn admit_absent(&mut self, key: &[u8]) -> bool {
+        if self.knows(key) {
+            return false;
+        }
+        let before = self.records.len();
+        self.admit(key.into(), None);
+        self.records.len() <= before
     }
 
     /// Forgets everything.

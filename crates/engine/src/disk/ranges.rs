@@ -8,17 +8,20 @@
 //! Invariant: a cached range contains exactly the current records. Every put and delete updates the
 //! cache. Changes that arrive during a load are buffered, and applied when the load completes.
 
+mod key;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 
+use self::key::RangeKey;
 use crate::background::Grouping;
 use crate::engine::{EngineError, Found, Reader, Visitor};
 use crate::way::Way;
 
-/// Memory that a record takes besides its bytes: its slot, and two allocations.
+/// Memory that a record takes besides its bytes: its slot, and up to two allocations.
 const RECORD_BYTES: u64 = 128;
 /// Memory counted for each range besides its records. It is set high to limit the number of ranges,
 /// and so the work of choosing which to drop.
@@ -39,11 +42,13 @@ const BYTES_PER_MISS: u64 = 16 * 1024;
 const MISSED_MAX: usize = 4096;
 /// The most ranges of one load.
 const LOADED_MAX: usize = 64;
+/// The initial capacity of the buffer in which a visit assembles each key.
+const VISITED_KEY_BYTES: usize = 64;
 
 /// The records of one range.
 #[derive(Debug, Default)]
 pub(super) struct Range {
-    records: BTreeMap<Box<[u8]>, Bytes>,
+    records: BTreeMap<RangeKey, Bytes>,
     bytes: u64,
     /// When it was last read; 0: never.
     read_at: Cell<u64>,
@@ -58,24 +63,39 @@ impl Range {
     fn change(&mut self, key: &[u8], value: Option<Bytes>) {
         self.bytes += value.as_ref().map_or(0, |value| weight(key, value));
         let old = match value {
-            Some(value) => self.records.insert(key.into(), value),
-            None => self.records.remove(key),
+            Some(value) => self.records.insert(RangeKey::new(key), value),
+            None => self.records.remove(&RangeKey::new(key)),
         };
         self.bytes -= old.map_or(0, |old| weight(key, &old));
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Found<'_>> {
-        self.records.get(key).map(Found::Lent)
+        self.records.get(&RangeKey::new(key)).map(Found::Lent)
     }
 
     /// Visits `from..to`, which is within this range.
     pub(super) fn visit(&self, way: Way, (from, to): (&[u8], &[u8]), visitor: Visitor<'_>) {
-        let bounds = (Bound::Included(from), Bound::Excluded(to.max(from)));
-        let mut records = self.records.range::<[u8], _>(bounds);
-        while let Some((key, value)) =
+        if to <= from {
+            return;
+        }
+        let (prefix, _) = from.split_at(Grouping::PREFIX_BYTES);
+        // A bound without the prefix is the first key after this range.
+        let end = match to.starts_with(prefix) {
+            true => Bound::Excluded(RangeKey::new(to)),
+            false => Bound::Unbounded,
+        };
+        let mut records = self.records.range((Bound::Included(RangeKey::new(from)), end));
+        let mut key = Vec::with_capacity(VISITED_KEY_BYTES);
+        key.extend_from_slice(prefix);
+        while let Some((suffix, value)) =
             if way == Way::Up { records.next() } else { records.next_back() }
-            && visitor(key, &Found::Lent(value)).is_continue()
-        {}
+        {
+            key.truncate(prefix.len());
+            suffix.append_to(&mut key);
+            if visitor(&key, &Found::Lent(value)).is_break() {
+                break;
+            }
+        }
     }
 }
 
@@ -286,12 +306,18 @@ impl RangeCache {
         }
     }
 
+    /// Evicts ranges if the cache exceeds its size.
+    #[inline]
+    fn make_space(&mut self) {
+        if self.bytes > self.bytes_max {
+            self.evict();
+        }
+    }
+
     /// Drops the empty ranges first, and then those that were not read for longest. So new ranges
     /// that nobody reads drive out none that is in use.
-    fn make_space(&mut self) {
-        if self.bytes <= self.bytes_max {
-            return;
-        }
+    #[cold]
+    fn evict(&mut self) {
         let rank = |range: &Range| (!range.records.is_empty(), range.read_at.get());
         let mut all: Vec<_> = self.ranges.iter().map(|(number, it)| (rank(it), *number)).collect();
         all.sort_unstable();

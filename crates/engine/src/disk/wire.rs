@@ -56,6 +56,19 @@ pub(super) fn tree_key(key: &[u8]) -> Vec<u8> {
     out
 }
 
+/// Calls `use_key` with the [`tree_key`] of `key`, without an allocation if `key` is short.
+#[inline]
+pub(super) fn with_tree_key<T>(key: &[u8], use_key: impl FnOnce(&[u8]) -> T) -> T {
+    let mut buffer = [RECORD; 128];
+    match buffer.get_mut(..=key.len()) {
+        Some(short) => {
+            short.split_at_mut(1).1.copy_from_slice(key);
+            use_key(short)
+        }
+        None => use_key(&tree_key(key)),
+    }
+}
+
 /// Where a visit from `key` on begins in the tree. For a long key, that is before all keys with its
 /// head.
 pub(super) fn tree_from(key: &[u8]) -> Vec<u8> {
@@ -156,6 +169,14 @@ impl Meta {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_borrowed_tree_key_equals_the_allocated_one() {
+        for length in (0..300).chain([HEAD_BYTES + 1]) {
+            let key = vec![7; length];
+            assert_eq!(with_tree_key(&key, <[u8]>::to_vec), tree_key(&key), "length {length}");
+        }
+    }
 
     #[test]
     fn long_keys_stand_between_their_head_and_what_follows_it() {

@@ -257,7 +257,8 @@ fn a_write_that_looks_at_the_record_has_it_read_ahead() {
         let needs = needs(&keyspace, words);
         assert!(!needs.iter().any(|need| need.only_replaced), "{words:?}");
         let before = keyspace.engine().stats().waited_reads;
-        assert!(keyspace.fetch(&needs).is_some(), "{words:?} has its record in no cache");
+        let is_cold = |need: &Prefetch| keyspace.engine().resident().get(&need.key).is_err();
+        assert!(needs.iter().any(is_cold), "{words:?} has its record in no cache");
         while let Some(fetch) = keyspace.fetch(&needs) {
             keyspace.admit(fetch.run().into());
         }

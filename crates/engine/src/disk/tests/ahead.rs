@@ -36,6 +36,19 @@ fn what_is_not_in_memory_is_cold_until_it_was_fetched() {
 }
 
 #[test]
+fn a_key_that_the_filters_exclude_needs_no_fetch() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(sealed(dir.path()));
+    let factory = DiskFactory::new(DiskOptions { cache_bytes: 1 << 20, ..SMALL });
+    let mut engine = factory.open(dir.path()).unwrap().unwrap();
+    let key = b"absent".to_vec();
+    assert!(engine.background_mut().unwrap().fetch(&needs(std::slice::from_ref(&key))).is_none());
+    assert!(engine.resident().get(&key).unwrap().is_none());
+    engine.put(&key, Bytes::from_static(b"new")).unwrap();
+    assert_eq!(engine.resident().get(&key).unwrap().as_deref(), Some(&b"new"[..]));
+}
+
+#[test]
 fn what_was_fetched_before_a_change_is_not_let_in() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model) = sealed(dir.path());

@@ -103,10 +103,6 @@ fn a_key_that_is_nowhere_is_put_without_the_device() {
             usize::from(engine.background_mut().unwrap().fetch(&[only_replaced(key)]).is_some());
     }
     assert!(fetched < 200, "{fetched} of 10,000 new keys had to be looked for");
-    assert!(
-        engine.background_mut().unwrap().fetch(&needs(&new[..1])).is_some(),
-        "the record itself is asked of the device"
-    );
     // The filters never report a key as absent that exists or has existed, however often they are
     // asked.
     for n in (0..3_000).filter(|n| *n != 7) {
