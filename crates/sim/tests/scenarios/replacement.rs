@@ -55,9 +55,14 @@ fn voters(sim: &Sim) -> Vec<String> {
 
 /// Writes to both shards once a second, without waiting for the replies.
 fn write_for(sim: &mut Sim, seconds: u64) {
+    write_through(sim, 1, seconds);
+}
+
+/// As [`write_for`], but through the given `node`.
+fn write_through(sim: &mut Sim, node: u64, seconds: u64) {
     let (keys, value) = (tags(2), "v".repeat(32 * 1024));
     for _ in 0..seconds {
-        sim.begin(1, &[&["SET", &keys[0], &value], &["SET", &keys[1], &value]]);
+        sim.begin(node, &[&["SET", &keys[0], &value], &["SET", &keys[1], &value]]);
         sim.run_for(SECOND);
     }
 }
@@ -127,7 +132,11 @@ fn no_voter_is_replaced_if_the_disks_of_all_voters_are_full() {
     for layout in LAYOUTS {
         let mut sim = with_a_spare(layout);
         (1..=3).for_each(|number| sim.world.disk(sim.host(number)).fill(0));
-        write_for(&mut sim, 40);
+        // A voter counts as full once its preallocated log space is used up. The first such voter
+        // rejects its own clients' writes, so the other voters need clients too.
+        for node in (1..=3).cycle().take(40) {
+            write_through(&mut sim, node, 1);
+        }
         for number in 1..=3 {
             sim.world.disk(sim.host(number)).repair();
             write_for(&mut sim, 1);

@@ -43,6 +43,13 @@ fn syncs_of_200_lone_writes(seed: u64) -> u64 {
     let before = syncs(&sim);
     write_alone(&mut sim, leader, 200);
     let count = syncs(&sim) - before;
+    // By default, the network delays a few messages by up to two heartbeats.
+    for follower in followers {
+        let latency = Duration::from_micros(500);
+        sim.world.wire().set_distance(sim.host(leader), sim.host(follower), latency);
+    }
+    sim.run_for(3 * HEARTBEAT);
+    write_alone(&mut sim, leader, 10);
     let applied = sim.status(leader).applied;
     sim.run_for(HEARTBEAT + Duration::from_millis(25));
     assert!(followers.iter().all(|follower| sim.status(*follower).applied >= applied));
