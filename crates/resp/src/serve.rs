@@ -57,8 +57,8 @@ fn open(
 
 /// Serves one connection until either side closes it.
 pub async fn serve(server: Rc<PerThreadServer>, stream: Box<dyn Stream>) {
-    if let Some(refusal) = server.refusal() {
-        return say_goodbye(&server, stream, &refusal).await;
+    if server.is_draining() || server.is_full() {
+        return turn_away(server, stream).await;
     }
     stats::add(&server.counters.accepted, 1);
     let (mut connection, _registration) = open(&server, stream);
@@ -86,10 +86,15 @@ pub async fn serve_caller(server: Rc<PerThreadServer>, stream: Box<dyn Stream>, 
     connection.session.close();
 }
 
-/// Tells a client that there are too many connections, and closes.
+/// Closes a new connection that the node cannot serve, and tells the client that there are too many
+/// connections.
+///
+/// During a shutdown, the client receives no reply, as with Redis. Clients reconnect after a closed
+/// connection, but many applications exit if their login receives an error.
 pub async fn turn_away(server: Rc<PerThreadServer>, stream: Box<dyn Stream>) {
-    let refusal = server.refusal().unwrap_or_else(|| server.too_many());
-    say_goodbye(&server, stream, &refusal).await;
+    if !server.is_draining() {
+        say_goodbye(&server, stream, &server.too_many()).await;
+    }
 }
 
 /// Sends `answer` to a refused client, and closes the connection.

@@ -14,13 +14,12 @@ use quorate_api::buffers::Pool;
 use quorate_api::reply::TOO_MANY_CLIENTS;
 use quorate_api::topology::Group;
 use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT};
-use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply, Session};
+use quorate_api::{Answer, Api, Channels, Consistency, Reply, Session};
 use quorate_env::Env;
 use tokio::sync::watch;
 
 use crate::atomic::{AtomicTime, ThreadSafeCell};
 use crate::commands::pause::state::ClientPause;
-use crate::commands::role::leading;
 use crate::commands::save::Saver;
 use crate::denials::AclLog;
 use crate::diagnostics::Diagnostics;
@@ -348,21 +347,9 @@ impl PerThreadServer {
         Rc::clone(self.channels.get_or_init(|| self.api().channels()))
     }
 
-    /// Returns the error for a new connection if the node is shutting down or at its connection
-    /// limit.
-    pub(crate) fn refusal(&self) -> Option<Answer> {
-        if self.is_draining() {
-            // `NotApplied` tells the client that nothing was changed, and names the leader as
-            // another member to try.
-            let status = self.api().status();
-            let leader = leading(&status).filter(|leader| leader.node != status.node);
-            let hint = leader.map(|leader| leader.addr.clone());
-            return Some(Err(Error::NotApplied {
-                reason: "this node is shutting down".into(),
-                hint,
-            }));
-        }
-        (self.shared.registry.len() >= self.connections_max.get()).then(|| self.too_many())
+    /// Returns whether the node has reached its limit of Redis connections.
+    pub(crate) fn is_full(&self) -> bool {
+        self.shared.registry.len() >= self.connections_max.get()
     }
 
     pub(crate) fn too_many(&self) -> Answer {
