@@ -146,7 +146,7 @@ impl<T> DelayedAppends<T> {
         if write_time < OVERDUE {
             self.timer.get_or_insert_with(|| (index, clock.sleep(write_time + OVERDUE)));
         }
-        // If the timer has expired, the leader's disk is late, and the commit is not overdue yet.
+        // An expired timer means that the leader's disk is late, so the commit is not overdue yet.
         self.timer.take_if(|(_, timer)| timer.as_mut().poll(cx).is_ready());
         self.timer.is_some()
     }
