@@ -160,6 +160,26 @@ impl Frame {
 
     /// Appends the frame's wire encoding to `out`.
     pub fn encode(&self, group: GroupId, out: &mut Vec<u8>) {
+        self.encode_head(group, out);
+        self.encode_tail(out);
+    }
+
+    /// Encodes the frame for a member that supports only cluster format 1. Such a member drops a
+    /// frame that has trailing bytes, so this omits the fields that later versions have added.
+    pub(crate) fn encode_for_format_1(&self, group: GroupId, out: &mut Vec<u8>) {
+        let mut frame = self.clone();
+        match &mut frame {
+            Self::ReadAsk { term, .. } | Self::ReadAnswer { term, .. } => *term = Term(0),
+            Self::Health { alarms, .. } => *alarms = 0,
+            _ => return self.encode(group, out),
+        }
+        frame.encode_head(group, out);
+        let added_field = out.pop();
+        assert_eq!(added_field, Some(0), "the added field is the last number of the frame");
+    }
+
+    /// Appends the frame's tag, its group and its numeric fields.
+    fn encode_head(&self, group: GroupId, out: &mut Vec<u8>) {
         let mut head = |tag: u8, numbers: &[u64]| {
             out.push(tag);
             put_varint(out, group.0);
@@ -217,7 +237,6 @@ impl Frame {
             Self::Report { .. } => head(54, &[]),
             Self::Table { .. } => head(55, &[]),
         }
-        self.encode_tail(out);
     }
 
     /// Appends the frame's remaining fields, which follow its tag and its numeric fields.
@@ -447,6 +466,32 @@ mod tests {
         let (number, term) = (7, Term(0));
         let answer = Frame::ReadAnswer { number, index: Index(5), now_ms: 77, term };
         assert_eq!(decoded, [Frame::ReadAsk { number, lease: true, term }, answer]);
+    }
+
+    #[test]
+    fn a_member_of_format_1_receives_only_the_fields_that_it_knows() {
+        let term = Term(300);
+        let health = Frame::Health {
+            wall_ms: 5,
+            checkpoint: Some((Index(64), 7)),
+            max_memory_bytes: 1,
+            lagging: true,
+            disk_delay_ms: 9,
+            alarms: 1 << 10,
+            more: Bytes::from_static(b"more"),
+        };
+        let answer = Frame::ReadAnswer { number: 7, index: Index(5), now_ms: 77, term };
+        let cases: [(Frame, &[u8]); 4] = [
+            (Frame::ReadAsk { number: 7, lease: true, term }, b"\x03\x01\x07\x01"),
+            (answer, b"\x04\x01\x07\x05\x4d"),
+            (health, b"\x06\x01\x05\x40\x07\x01\x01\x09"),
+            (Frame::ReadPass { number: 7, part: Bytes::from_static(b"p") }, b"\x0a\x01\x07p"),
+        ];
+        for (frame, expected) in cases {
+            let mut out = Vec::new();
+            frame.encode_for_format_1(GroupId(1), &mut out);
+            assert_eq!(out, expected, "{frame:?}");
+        }
     }
 
     #[test]

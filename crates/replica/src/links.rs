@@ -3,7 +3,7 @@
 
 mod commits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::task::Context;
 
@@ -98,12 +98,24 @@ pub(crate) struct PeerLinks {
     /// The first index of the last large append that was sent to each member.
     last_large: BTreeMap<NodeId, Option<Index>>,
     pub(crate) commits: CommitNotifier,
+    /// The members that support only cluster format 1.
+    format_1_members: BTreeSet<NodeId>,
 }
 
 impl PeerLinks {
     pub(crate) fn new(group: GroupId) -> Self {
-        let (last_large, commits) = Default::default();
-        Self { group, transport: None, bundles: DelayedAppends::new(), last_large, commits }
+        let (last_large, commits, format_1_members) = Default::default();
+        let bundles = DelayedAppends::new();
+        Self { group, transport: None, bundles, last_large, commits, format_1_members }
+    }
+
+    /// Selects the encoding of frames for `node`, given the highest cluster format it supports.
+    pub(crate) fn set_highest_format(&mut self, node: NodeId, format: u64) {
+        if format == 1 {
+            self.format_1_members.insert(node);
+        } else {
+            self.format_1_members.remove(&node);
+        }
     }
 
     pub(crate) fn connect(&mut self, transport: Rc<dyn Transport>) {
@@ -137,7 +149,13 @@ impl PeerLinks {
 
     /// Queues `frame` for `to`. Returns false if the link is down.
     pub(crate) fn send_frame(&self, to: NodeId, link: LinkKind, frame: &Frame) -> bool {
-        self.send(to, link, FrameKind::Node, &|out| frame.encode(self.group, out))
+        self.send(to, link, FrameKind::Node, &|out| {
+            if self.format_1_members.contains(&to) {
+                frame.encode_for_format_1(self.group, out);
+            } else {
+                frame.encode(self.group, out);
+            }
+        })
     }
 
     /// Sends Raft's `messages`, except for appends that are delayed so that several can be sent
