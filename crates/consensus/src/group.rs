@@ -567,14 +567,17 @@ impl Group {
         let mut log = self.log.borrow_mut();
         let (bytes, ordinary) = ((bytes + ENTRY_OVERHEAD) as u64, ordinary(&log));
         let ends = log.is_disk_full() || log.is_limited();
-        if !log.has_space(if ends { bytes.min(ordinary) } else { ordinary }) {
+        // Do not reserve this margin, because the entry needs it: the final entry is larger than
+        // the writes that `bytes` counts.
+        let margin = if ends { bytes.min(ordinary) } else { ordinary };
+        if !log.make_space(margin) {
             self.starved.set(true);
             return Err(no_space(&log));
         }
         // Report `Busy` only if a larger segment would help. A proposal that no segment can hold
         // passes this check, and `propose` refuses it later.
         let is_possible = bytes + ordinary <= log.batch_bytes_max() && !log.is_disk_full();
-        let waits = is_possible && !log.make_space(bytes);
+        let waits = is_possible && !log.make_space(bytes + margin);
         if waits { Err(ProposeError::Busy) } else { Ok(()) }
     }
 
@@ -587,7 +590,7 @@ impl Group {
     /// True when this node's disk is full or nearly full. The remaining space should then be left
     /// to commands that free some.
     ///
-    /// The result ignores the log space that [`Group::accepts`] has reserved for proposals.
+    /// The result ignores the log space that [`Group::propose`] has reserved for proposals.
     /// Otherwise writes would be rejected while the periodic health check, which runs without such
     /// a reservation, reports no problem.
     pub fn is_short(&self) -> bool {

@@ -335,6 +335,7 @@ impl Log {
     /// As [`Log::fits`]. If the entry does not fit, this function requests a next segment that is
     /// large enough for the entry plus the space that `has_space` has reserved.
     pub fn make_space(&mut self, bytes: u64) -> bool {
+        while self.queue.step(&mut self.groups) {}
         self.queue.make_space(bytes, self.groups.len() + 1)
     }
 

@@ -296,6 +296,21 @@ fn clients_that_half_close_on_a_busy_node_get_all_their_writes_executed() {
     }
 }
 
+/// An entry is slightly larger than its writes. Some of these sizes leave enough space in the
+/// current segment for the next write, but not for its entry.
+#[test]
+fn a_write_at_the_end_of_a_log_segment_waits_for_the_next_segment() {
+    for seed in 1..4 {
+        let mut sim = Sim::with(seed, 1, |_| (), |_, _| (), |_| ());
+        // The next segment is missing only now and then, so each size is written many times.
+        let sizes = (99_960..100_040).step_by(4).flat_map(|bytes| [bytes; 30]);
+        for bytes in sizes {
+            let (reply, _) = sim.ask(1, &["SET", "k", &"v".repeat(bytes)]);
+            assert_eq!(reply, ok(), "seed {seed}, {bytes} bytes");
+        }
+    }
+}
+
 #[test]
 fn a_stall_of_all_disks_delays_writes_and_fails_none() {
     let mut sim = Sim::new(4, 3);
