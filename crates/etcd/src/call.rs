@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use quorate_api::acl::{AclVersion, Caller, Ended, Known, Proof};
 use quorate_api::audit::{OpenRecord, Outcome, Record, Sender, Subject};
+use quorate_api::error::cause::Cause;
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, ETCD_CALLS_MAX, ETCD_CONNECTION_CALLS_MAX, ETCD_SMALL_REQUEST_BYTES_MAX,
     ETCD_STRANGER_BYTES_MAX, ETCD_STRANGER_CALLS_MAX,
@@ -340,6 +341,10 @@ impl Call {
         let schedule = |error: &Error, _| {
             // etcd reports these conditions at once, and its clients have their own backoff.
             if error.is_disk_full() || matches!(error, Error::Overloaded { .. }) {
+                return None;
+            }
+            // The client must reach another node before its leases expire.
+            if Cause::NodeDiskFull.is_cause_of(error) {
                 return None;
             }
             // The first attempt may have waited long for its turn.

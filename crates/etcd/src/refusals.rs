@@ -1,6 +1,7 @@
 //! Converts Quorate's errors and refusals into the equivalent etcd errors.
 
 use quorate_api::Error;
+use quorate_api::error::cause::Cause;
 use quorate_api::reply::ReplyClass;
 use quorate_api::versioned::{Failure, Refusal};
 
@@ -10,6 +11,8 @@ impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let status = match &error {
             _ if error.is_disk_full() => Self::NO_SPACE,
+            // An etcd member with a full disk stops. "No leader" would make clients abandon leases.
+            _ if Cause::NodeDiskFull.is_cause_of(&error) => Self::STOPPED,
             Error::NotApplied { .. } => Self::NO_LEADER,
             Error::Unknown { .. } => Self::TIMED_OUT,
             Error::Overloaded { .. } => Self::TOO_MANY_REQUESTS,

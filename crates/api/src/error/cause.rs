@@ -24,11 +24,14 @@ pub enum Cause {
     /// A node cannot be removed, because it is a voter in a shard. The reason starts with the
     /// node's name.
     VoterInShard,
+    /// The disk of the follower that received the request is full. The reason continues with the
+    /// consequence.
+    NodeDiskFull,
 }
 
 impl Cause {
     /// All causes.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Loading,
         Self::LongScript,
         Self::Moved,
@@ -36,6 +39,7 @@ impl Cause {
         Self::LeaderSilent,
         Self::ChangeInProgress,
         Self::VoterInShard,
+        Self::NodeDiskFull,
     ];
 
     pub(super) const fn text(self) -> &'static str {
@@ -56,6 +60,7 @@ impl Cause {
                 "another change of members is under way; retry when it is done"
             }
             Self::VoterInShard => "still has a vote in a shard",
+            Self::NodeDiskFull => "the disk of this node is full",
         }
     }
 
@@ -69,13 +74,19 @@ impl Cause {
         Error::not_applied(format!("{node_name} {}", Self::VoterInShard.text()))
     }
 
+    /// Returns the reason for [`Cause::NodeDiskFull`].
+    pub fn node_disk_full(consequence: &str) -> String {
+        let cause = Self::NodeDiskFull.text();
+        format!("{cause}, so {consequence}; free disk space, or use another node")
+    }
+
     /// Returns true if `error` has this cause.
     pub fn is_cause_of(self, error: &Error) -> bool {
         let Error::NotApplied { reason, .. } = error else { return false };
-        if self == Self::VoterInShard {
-            reason.ends_with(self.text())
-        } else {
-            reason == self.text()
+        match self {
+            Self::VoterInShard => reason.ends_with(self.text()),
+            Self::NodeDiskFull => reason.starts_with(self.text()),
+            _ => reason == self.text(),
         }
     }
 }
@@ -113,7 +124,7 @@ mod tests {
     use super::*;
 
     /// The texts that released nodes send and compare, in the order of [`Cause::ALL`].
-    const RELEASED: [&str; 7] = [
+    const RELEASED: [&str; 8] = [
         "this node is reading its data back",
         "a script takes long, and writes wait for its end; SCRIPT KILL ends it",
         "this member does not serve these keys: retry, and see `quorate shard list`",
@@ -122,6 +133,7 @@ mod tests {
         "the leader went silent while it had this request; retry",
         "another change of members is under way; retry when it is done",
         "n2 still has a vote in a shard",
+        "the disk of this node is full, so writes fail; free disk space, or use another node",
     ];
 
     #[test]
@@ -130,6 +142,7 @@ mod tests {
             let released = Error::not_applied(text);
             let created = match cause {
                 Cause::VoterInShard => Cause::voter_in_shard("n2"),
+                Cause::NodeDiskFull => Error::not_applied(Cause::node_disk_full("writes fail")),
                 _ => cause.error(),
             };
             assert_eq!(created, released);
