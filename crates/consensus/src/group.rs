@@ -587,6 +587,11 @@ impl Group {
         log.is_disk_full() && (self.starved.get() || !log.has_left(ordinary(&log) / LAST_PART))
     }
 
+    /// True if the latest proposal or received append did not fit into the log.
+    pub fn is_starved(&self) -> bool {
+        self.starved.get()
+    }
+
     /// True when this node's disk is full or nearly full. The remaining space should then be left
     /// to commands that free some.
     ///

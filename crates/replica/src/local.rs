@@ -11,6 +11,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use quorate_api::Error;
+use quorate_api::error::cause::Cause;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::{ClusterId, LinkKind};
 use quorate_consensus::planted::{self, Planted};
@@ -267,6 +268,10 @@ impl ReplicaContext {
             "this shard has not been split off yet".into()
         } else if self.other_leader().is_some_and(|it| self.is_reachable(it)) && !self.has_state() {
             "this node is still catching up with the leader".into()
+        } else if self.is_elected_without_space() {
+            "a majority of the voters is unreachable or has a full disk; free disk space, or \
+             restart the missing voters"
+                .into()
         } else if self.leader().is_some() {
             "the leader can't be reached from this node, or has no majority".into()
         } else if let Some(why) = self.availability.refused_by_others(self.group(), self.now()) {
@@ -402,10 +407,7 @@ impl ReplicaContext {
 
     /// Returns the error with which a follower rejects a request because its disk is full.
     pub fn no_space(&self, what: &str) -> Error {
-        let reason = format!(
-            "the disk of this node is full, so {what}; free disk space, or use another node"
-        );
-        Error::NotApplied { reason: reason.into(), hint: self.leader_addr() }
+        Error::NotApplied { reason: Cause::node_disk_full(what).into(), hint: self.leader_addr() }
     }
 
     /// Sends a frame for this group. Returns false if the link is down, or if the frame may not
@@ -483,7 +485,10 @@ impl ReplicaContext {
 
     /// Returns whether this node can send commands to a leader, and can apply their entries.
     pub(crate) fn is_served(&self) -> bool {
-        !self.is_empty() && !self.lacks_space() && self.is_connected_to_leader()
+        !self.is_empty()
+            && !self.lacks_space()
+            && self.is_connected_to_leader()
+            && !self.is_elected_without_space()
     }
 
     /// Delivers `answer` to `waiter`. If later commands of the session were waiting for this

@@ -281,8 +281,12 @@ impl MemberProgress {
                  disk"
             )
         });
-        let stalled = (is_there && on.now().since(self.moved_at) >= STALLED_AFTER).then(|| {
-            if on.disk_share.full_members.contains(&node) {
+        let is_full = on.disk_share.full_members.contains(&node);
+        // A member with a full disk also looks slow, but a faster network would not help.
+        let is_stalled =
+            on.now().since(self.moved_at) >= STALLED_AFTER || (is_full && self.too_slow.is_some());
+        let stalled = (is_there && is_stalled).then(|| {
+            if is_full {
                 "its disk is full. Free disk space on that node".to_owned()
             } else {
                 "the member has made no replication progress for a minute. Check its disk and \

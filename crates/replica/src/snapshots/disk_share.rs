@@ -286,7 +286,19 @@ impl ReplicaContext {
     pub fn lacks_space(&self) -> bool {
         self.is_engine_full()
             || self.group().is_some_and(Group::lacks_space)
-            || (!self.is_leading() && self.disk_share.has_refused_snapshot(self.now()))
+            || (!self.is_leading()
+                && (self.disk_share.has_refused_snapshot(self.now()) || self.is_stopped_by_limit()))
+    }
+
+    /// True when entries no longer fit within the log's size limit, and no snapshot or flush can
+    /// compact the log. The log then attempts no allocation, so it never learns that the disk is
+    /// full.
+    fn is_stopped_by_limit(&self) -> bool {
+        let cannot_compact =
+            || self.disk_share.is_stuck || self.keyspace().engine().stats().disk_full;
+        self.group().is_some_and(Group::is_starved)
+            && self.log.borrow().is_limited()
+            && cannot_compact()
     }
 
     /// True when a leader can propose nothing until space is freed.
@@ -316,6 +328,18 @@ impl ReplicaContext {
             |node: &&NodeId| **node != self.node && self.disk_share.full_members.contains(node);
         let without = voters.iter().filter(without).count();
         without > 0 && voters.len() - without <= voters.len() / 2
+    }
+
+    /// True when this node has won an election, but cannot commit its first entry, because every
+    /// reachable majority includes a voter with a full disk.
+    pub(crate) fn is_elected_without_space(&self) -> bool {
+        let full_members = &self.disk_share.full_members;
+        let can_store =
+            |node| node == self.node || (self.is_reachable(node) && !full_members.contains(&node));
+        !full_members.is_empty()
+            && self.is_elected()
+            && !self.is_leading()
+            && !self.machine.configuration().has_quorum(can_store)
     }
 
     /// Returns the limits, in bytes and in entries, on the log retained for a member or the

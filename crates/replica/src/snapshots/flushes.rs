@@ -85,9 +85,10 @@ impl EngineFlushScheduler {
         let (most, share, applied) = (on.settings.snapshot_log_bytes, &on.disk_share, on.applied());
         let limit =
             (most.min(share.log_bytes()) / REPLAYED_SHARE).max(most.min(REPLAYED_BYTES_MIN));
-        // Deleted and overwritten data free their space only after a flush.
+        // Deleted and overwritten data free their space only after a flush, and so does the log.
         let is_time = now >= self.retry_at || share.is_sparing();
-        let frees = share.takes_too_much() && is_time && applied > self.checkpoint;
+        let needs_space = share.takes_too_much() || on.log.borrow().is_limited();
+        let frees = needs_space && is_time && applied > self.checkpoint;
         if full || log_bytes.max(self.replay.bytes()) > limit || frees {
             (self.checkpoint, self.replay, self.retry_at) =
                 (applied, LogReplayCost::default(), now + RETRY);

@@ -235,7 +235,9 @@ impl SnapshotFileMaker {
     /// after the decision whether to start a snapshot.
     fn note_whether_stuck(&self, on: &mut ReplicaContext) {
         let (now, disk_share) = (on.now(), &mut on.disk_share);
-        let is_uncut = self.making.is_none() && on.log.borrow().is_limited();
+        // The retry of a failed snapshot will probably fail too, so it does not count as progress.
+        let is_compacting = self.making.is_some() && self.failed.is_none();
+        let is_uncut = !is_compacting && on.log.borrow().is_limited();
         disk_share.uncut_since = is_uncut.then(|| disk_share.uncut_since.unwrap_or(now));
         // Count the log as stuck only after a delay: a log that was just compacted will have space
         // in a moment, so writes should wait instead of failing.

@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use quorate_engine::EngineKind;
+use quorate_node::Config;
+use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
@@ -66,6 +68,66 @@ fn a_member_without_space_for_a_snapshot_passes_reads_on_and_refuses_writes_and_
         sim.until("it has caught up", |sim| sim.status(away).applied >= sim.status(leader).applied);
         assert_eq!(sim.ask(away, &["SET", "after", "v"]).0, ok(), "seed {seed}");
         assert!(sim.back_up(away).is_ok(), "seed {seed}");
+    }
+}
+
+/// After the restart, the log's size limit is computed from the full disk, so the log attempts no
+/// allocation that could fail.
+#[test]
+fn a_follower_that_restarts_with_a_full_disk_forwards_reads() {
+    for (seed, engine) in (1..7).zip([EngineKind::Memory, EngineKind::Disk].into_iter().cycle()) {
+        // The leader keeps its log, so the follower is sent entries instead of a snapshot.
+        let keep_log = |_: &NodeSpec, config: &mut Config| config.snapshot_log_bytes = 64 << 20;
+        let mut sim = Sim::with(seed, 3, move |spec| spec.engine = engine, keep_log, |_| ());
+        let leader = sim.leader().unwrap();
+        let follower = leader % 3 + 1;
+        sim.world.disk(sim.host(follower)).fill(0);
+        let value = "v".repeat(100_000);
+        for _ in 0..30 {
+            assert_eq!(sim.ask(leader, &["SET", "large", &value]).0, ok());
+        }
+        sim.stop(follower, Kill::Process);
+        sim.world.disk(sim.host(follower)).fill(0);
+        sim.start(follower);
+        sim.until("it knows the leader", |sim| {
+            sim.statuses().iter().filter(|status| status.leader != 0).count() == 3
+        });
+        for round in 0..5 {
+            let value = round.to_string();
+            assert_eq!(sim.ask(leader, &["SET", "last", &value]).0, ok());
+            let (answer, took) = sim.ask(follower, &["GET", "last"]);
+            assert_eq!(answer, Frame::Bulk(value), "seed {seed}");
+            assert!(took < Duration::from_secs(3), "seed {seed}: {took:?}");
+        }
+
+        sim.world.disk(sim.host(follower)).repair();
+        let applied = sim.status(leader).applied;
+        sim.until("it has caught up", |sim| sim.status(follower).applied >= applied);
+    }
+}
+
+/// The remaining voter wins the election with the full member's vote, but can commit nothing.
+#[test]
+fn commands_fail_promptly_if_one_voter_is_down_and_another_is_full() {
+    for seed in 1..4 {
+        let (mut sim, leader, full) = with_member_without_space(seed);
+        let healthy = 6 - leader - full;
+        sim.stop(leader, Kill::Process);
+        sim.until("the healthy voter is elected", |sim| sim.leader() == Some(healthy));
+        sim.run_for(Duration::from_secs(5));
+        for command in [&["GET", "last"][..], &["DEL", "last"]] {
+            let (answer, took) = sim.ask(healthy, command);
+            assert!(is_not_applied(&answer), "seed {seed}: {answer:?}");
+            assert!(format!("{answer:?}").contains("full disk"), "seed {seed}: {answer:?}");
+            assert!(took < Duration::from_secs(4), "seed {seed}: {took:?}");
+        }
+
+        sim.world.disk(sim.host(full)).repair();
+        let repaired = sim.world.now();
+        while sim.ask(healthy, &["SET", "after", "v"]).0 != ok() {
+            assert!(sim.world.now() - repaired < LONG, "seed {seed}");
+            sim.run_for(Duration::from_millis(100));
+        }
     }
 }
 
