@@ -11,7 +11,7 @@ use quorate_node::{Config, Node};
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::fault::Moment;
 use quorate_sim::shards::tags;
-use quorate_sim::world::Kill;
+use quorate_sim::world::{Chance, Kill};
 
 use crate::healing::{in_zones, join, order};
 use crate::random::archive::place::{Place, schedule};
@@ -128,7 +128,7 @@ fn a_voter_that_restarts_often_but_runs_most_of_the_time_keeps_its_vote() {
 }
 
 #[test]
-fn no_voter_is_replaced_if_the_disks_of_all_voters_are_full() {
+fn no_voter_is_replaced_if_all_voters_run_out_of_log_space() {
     for layout in LAYOUTS {
         let mut sim = with_a_spare(layout);
         (1..=3).for_each(|number| sim.world.disk(sim.host(number)).fill(0));
@@ -144,6 +144,33 @@ fn no_voter_is_replaced_if_the_disks_of_all_voters_are_full() {
         write_for(&mut sim, 10);
         assert_eq!(voters(&sim), ["n1", "n2", "n3"], "{layout:?}");
         expect_writes(&mut sim, layout);
+    }
+}
+
+/// Full disks use up their preallocated log space at different times, so the policy may swap the
+/// first voter that stalls.
+#[test]
+fn three_voters_remain_and_writes_resume_whichever_disks_fill_up() {
+    for (seed, layout) in (0..9).zip(LAYOUTS.into_iter().cycle()) {
+        println!("seed {seed}");
+        let mut chance = Chance::new(seed, "full disks");
+        let mut sim = with_a_spare(layout);
+        // The first seeds fill all voters' disks, and write only through n1.
+        let is_fixed = seed < 3;
+        let full = Vec::from_iter((1..=3).filter(|_| is_fixed || !chance.one_in(3)));
+        for &number in &full {
+            sim.world.disk(sim.host(number)).fill(0);
+            let node = if is_fixed { 1 } else { chance.within(1..4) };
+            write_through(&mut sim, node, if is_fixed { 0 } else { chance.below(8) });
+        }
+        write_through(&mut sim, if is_fixed { 1 } else { chance.within(1..5) }, 40);
+        if let [only] = full[..] {
+            assert!(!voters(&sim).contains(&format!("n{only}")), "{layout:?}: n{only} still votes");
+        }
+        full.iter().for_each(|number| sim.world.disk(sim.host(*number)).repair());
+        expect_writes(&mut sim, layout);
+        sim.until("three nodes vote", |sim| voters(sim).len() == 3);
+        assert_eq!(sim.cluster.watch().most_voters(), 3, "{layout:?}");
     }
 }
 
