@@ -567,10 +567,12 @@ impl Group {
         let mut log = self.log.borrow_mut();
         let (bytes, ordinary) = ((bytes + ENTRY_OVERHEAD) as u64, ordinary(&log));
         let ends = log.is_disk_full() || log.is_limited();
-        // Do not reserve this margin, because the entry needs it: the final entry is larger than
-        // the writes that `bytes` counts.
         let margin = if ends { bytes.min(ordinary) } else { ordinary };
-        if !log.make_space(margin) {
+        // On a full disk, reserve the margin for later deletions. Otherwise leave the margin to the
+        // entry, which is larger than the writes that `bytes` counts.
+        let has_margin =
+            if log.is_disk_full() { log.has_space(margin) } else { log.make_space(margin) };
+        if !has_margin {
             self.starved.set(true);
             return Err(no_space(&log));
         }
@@ -595,7 +597,7 @@ impl Group {
     /// True when this node's disk is full or nearly full. The remaining space should then be left
     /// to commands that free some.
     ///
-    /// The result ignores the log space that [`Group::propose`] has reserved for proposals.
+    /// The result ignores the log space that [`Group::accepts`] has reserved for proposals.
     /// Otherwise writes would be rejected while the periodic health check, which runs without such
     /// a reservation, reports no problem.
     pub fn is_short(&self) -> bool {

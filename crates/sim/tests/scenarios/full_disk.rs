@@ -50,6 +50,22 @@ fn a_leader_whose_engine_takes_no_more_answers_reads() {
     }
 }
 
+#[test]
+fn the_largest_write_that_a_full_disk_accepts_leaves_space_for_deletions() {
+    let mut sim = Sim::with(1, 1, |_| (), |_, _| (), |_| ());
+    sim.world.disk(sim.host(1)).fill(0);
+    for bytes in (1_000..200_000).rev().step_by(100) {
+        let (answer, _) = sim.ask(1, &["SET", "k", &"v".repeat(bytes)]);
+        if answer != ok() {
+            assert!(is_not_applied(&answer), "{bytes} bytes: {answer:?}");
+            continue;
+        }
+        let (answer, _) = sim.ask(1, &["DEL", &"absent".repeat(100)]);
+        assert_eq!(answer, Frame::Int(0), "after {bytes} bytes");
+    }
+    assert!(sim.status(1).read_only.is_some());
+}
+
 /// The member needs a snapshot, but has no space for one. It behaves as if it had no space for
 /// another entry.
 #[test]

@@ -133,9 +133,9 @@ impl WriteQueue {
     pub(in crate::log) fn make_space(&mut self, bytes: u64, groups: usize) -> bool {
         let fits = self.fits(bytes, groups);
         if !fits {
-            // Include the space that `grant` has reserved, because other proposals may reserve it
-            // again before each retry. The entry would never fit into a segment that is sized for
-            // the entry alone.
+            // Include the space that `grant` has reserved, because the caller may reserve it again
+            // before each retry. The entry would never fit into a segment that is sized for the
+            // entry alone.
             self.want((self.granted + record_bytes(bytes)).min(self.batch_bytes_max(groups)));
         }
         fits
