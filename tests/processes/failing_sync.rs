@@ -1,5 +1,7 @@
 //! Tests how a node handles failing and slow fsync calls on the thread that writes the Raft log.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -9,6 +11,7 @@ use crate::patience::{LONG, check_time, measured};
 use crate::seed::Random;
 use crate::strace::{LOG_WRITER, Strace, is_permitted};
 use crate::writer::Load;
+use crate::{http, tool};
 
 const CLIENTS: usize = 4;
 const WARM: usize = 60;
@@ -129,6 +132,40 @@ fn reads_of_a_lone_node_do_not_wait_for_a_slow_fsync() {
     });
     // The control: writes do wait.
     assert!(!writes.is_empty() && writes.iter().all(|took| *took >= SLOW), "{writes:?}");
+}
+
+/// Each client picks one of its two endpoints, so about half of them begin on the follower.
+#[test]
+fn etcd_clients_keep_their_leases_while_the_disk_of_a_follower_stalls() {
+    if !is_permitted() || !tool::is_there(&["etcdctl", "version"]) {
+        return;
+    }
+    let mut cluster = Cluster::of(3);
+    let follower = cluster.followers()[0];
+    let endpoints = [follower, cluster.leader()].map(|node| cluster.addr(node).to_owned());
+    let mut clients = Vec::from_iter((1..=9).map(|id| {
+        let lease = format!(r#"{{"ID": {id}, "TTL": 12}}"#);
+        let granted = http::request(&endpoints[1], "POST /v3/lease/grant", &[], lease.as_bytes());
+        assert_eq!(granted.unwrap().status, 200);
+        let mut client = Command::new("timeout")
+            .args(["25", "etcdctl", "--endpoints", &endpoints.join(","), "lease", "keep-alive"])
+            .arg(id.to_string())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(client.stdout.take().unwrap()).lines();
+        assert!(lines.next().unwrap().unwrap().contains("keepalived"));
+        (client, lines)
+    }));
+    let process = cluster.process(follower).id();
+    let _stall = Strace::slow_syncs(process, LOG_WRITER, Duration::from_secs(20)).unwrap();
+    for (client, lines) in &mut clients {
+        let output = Vec::from_iter(lines.map(Result::unwrap));
+        client.wait().unwrap();
+        let is_kept = output.len() > 1 && output.iter().all(|line| line.contains("keepalived"));
+        assert!(is_kept, "{output:?}");
+    }
 }
 
 #[test]
