@@ -137,6 +137,10 @@ pub trait Session {
     /// client no longer wants their replies. The cancelled commands fail as not applied.
     #[doc(hidden)]
     fn withdraw(&mut self) {}
+    /// Cancels all commands that have not started, because the connection was killed. Unlike
+    /// [`Session::withdraw`], this also applies if no other client is waiting.
+    #[doc(hidden)]
+    fn discard(&mut self) {}
     /// Identifies the client of subsequent blocking commands, so that nothing is
     /// popped for the client after it has disconnected.
     #[doc(hidden)]

@@ -481,6 +481,12 @@ impl Session for SessionAwaitingStartup {
         }
     }
 
+    fn discard(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.discard();
+        }
+    }
+
     fn cut_short(&mut self) {
         if let Some(session) = &mut self.session {
             session.cut_short();

@@ -121,6 +121,10 @@ impl Session for NodeSession {
         self.driver.borrow_mut().replica.withdraw(&self.pipeline);
     }
 
+    fn discard(&mut self) {
+        self.driver.borrow_mut().replica.discard(&self.pipeline);
+    }
+
     fn cut_short(&mut self) {
         if let Some(blocked_read) = &mut self.blocked_read {
             blocked_read.cut_short();

@@ -174,6 +174,15 @@ impl Replica {
         ));
     }
 
+    /// Implements [`quorate_api::Session::discard`].
+    pub fn discard(&mut self, pipeline: &SharedSessionState) {
+        if let Some(flow) = pipeline.leave_queue() {
+            self.admission.turns.withdraw(&flow, |other| other.is_same(pipeline), self.local.now());
+            self.admission.window.set_contended(!self.admission.turns.is_empty());
+        }
+        pipeline.forget_held(&Error::not_applied("the connection was killed"));
+    }
+
     /// Returns the cost of the clients' writes that are admitted but not yet answered.
     pub fn admitted_cost(&self) -> u64 {
         self.admission.window.outstanding()

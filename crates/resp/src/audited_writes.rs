@@ -141,6 +141,10 @@ impl Session for AuditedSession {
         self.node.withdraw();
     }
 
+    fn discard(&mut self) {
+        self.node.discard();
+    }
+
     fn cut_short(&mut self) {
         self.node.cut_short();
     }

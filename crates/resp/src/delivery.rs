@@ -192,7 +192,11 @@ impl Session {
     /// Ends the session of a closed connection. If an element was or may still be popped for the
     /// client, a background task returns the element to its key.
     pub(crate) fn close(mut self) {
-        self.node.withdraw();
+        if self.profile.is_killed() {
+            self.node.discard();
+        } else {
+            self.node.withdraw();
+        }
         let mut undelivered = self.delivery.undelivered;
         undelivered.popped.splice(..0, self.replies.output.discard());
         if undelivered.popped.is_empty() && undelivered.outstanding.is_none() {

@@ -67,6 +67,8 @@ pub(super) enum BoxedRequest {
     CutShort,
     /// Cancels the session's commands that wait for admission.
     Withdraw,
+    /// Cancels all commands of a killed connection that have not started.
+    Discard,
     /// Identifies the client of the following blocking command. `None` only after decoding, until
     /// the member's end of the link substitutes a proxy for the remote client.
     Recipient(Option<Arc<dyn Recipient>>),

@@ -437,6 +437,7 @@ impl Relay {
             (BoxedRequest::Transact(scope, transaction), _) => client.transact(scope, transaction),
             (BoxedRequest::CutShort, _) => client.session.cut_short(),
             (BoxedRequest::Withdraw, _) => client.session.withdraw(),
+            (BoxedRequest::Discard, _) => client.session.discard(),
             (BoxedRequest::Recipient(recipient), _) => {
                 recipient.into_iter().for_each(|it| client.session.set_recipient(it));
             }

@@ -25,7 +25,8 @@ use super::script_cache::{Sha, SharedScripts};
 use super::slot_set::slots_of;
 use super::submission::Submission;
 
-/// The first cluster format in which members accept [`BoxedRequest::Withdraw`].
+/// The first cluster format in which members accept [`BoxedRequest::Withdraw`] and
+/// [`BoxedRequest::Discard`].
 const WITHDRAW_FORMAT: u64 = 6;
 
 /// The capacity to which a session's oversized queue of in-flight requests shrinks when it becomes
@@ -158,13 +159,16 @@ impl UpstreamSessions {
 
     /// Cancels the client's commands that wait for admission on any member. A node of an older
     /// version has no admission, and would close the link if it received this request.
-    pub(super) fn withdraw(&mut self, routes: &mut Routes) {
+    pub(super) fn withdraw(&mut self, routes: &mut Routes, is_killed: bool) {
         for session in self.all.iter().filter(|session| !session.sent.is_empty()) {
             let is_local = routes.upstream(session.upstream).is_some_and(|it| it.is_local);
             match &mut self.root {
+                Some(root) if session.upstream == ROOT_UPSTREAM && is_killed => root.discard(),
                 Some(root) if session.upstream == ROOT_UPSTREAM => root.withdraw(),
                 _ if is_local || routes.root.format() >= WITHDRAW_FORMAT => {
-                    routes.queue_boxed(session.upstream, self.id, BoxedRequest::Withdraw);
+                    let request =
+                        if is_killed { BoxedRequest::Discard } else { BoxedRequest::Withdraw };
+                    routes.queue_boxed(session.upstream, self.id, request);
                 }
                 _ => {}
             }

@@ -296,6 +296,22 @@ fn clients_that_half_close_on_a_busy_node_get_all_their_writes_executed() {
     }
 }
 
+#[test]
+fn a_killed_connection_starts_no_more_writes_although_no_other_client_waits() {
+    const ROUNDS: usize = 600;
+    for (shards, node) in [(0, 1), (2, 1), (2, 2)] {
+        let mut sim = cluster(7, EngineKind::Memory, shards);
+        let replies = load(&mut sim, node, "killed", ROUNDS);
+        sim.until("the load has begun", |_| replies.borrow().len() >= 30);
+        let killed = sim.ask(node, &["CLIENT", "KILL", "TYPE", "normal"]).0;
+        assert!(matches!(killed, Frame::Int(1..)), "{killed:?}");
+        // This write follows all writes that had started.
+        let at_kill = counter_at_write(&mut sim, node, "killed", 1);
+        sim.run_for(10 * SECOND);
+        assert_eq!(counter_at_write(&mut sim, node, "killed", 1), at_kill, "{shards} shards");
+    }
+}
+
 /// An entry is slightly larger than its writes. Some of these sizes leave enough space in the
 /// current segment for the next write, but not for its entry.
 #[test]

@@ -41,6 +41,7 @@ const HEAR_OWN_WRITES: u8 = 10;
 const END_TRACKING: u8 = 11;
 const RECIPIENT: u8 = 12;
 const WITHDRAW: u8 = 13;
+const DISCARD: u8 = 14;
 
 #[derive(Debug)]
 pub(super) enum RouterMessage {
@@ -177,6 +178,7 @@ fn put_boxed(out: &mut Vec<u8>, boxed: &BoxedRequest) {
         }
         BoxedRequest::CutShort => out.push(CUT_SHORT),
         BoxedRequest::Withdraw => out.push(WITHDRAW),
+        BoxedRequest::Discard => out.push(DISCARD),
         BoxedRequest::Recipient(_) => out.push(RECIPIENT),
         BoxedRequest::Close => out.push(CLOSE),
         BoxedRequest::BeginTracking => out.push(BEGIN_TRACKING),
@@ -217,6 +219,7 @@ fn read_boxed(reader: &mut WireReader, tag: u8) -> Result<BoxedRequest, DecodeEr
         }
         CUT_SHORT => BoxedRequest::CutShort,
         WITHDRAW => BoxedRequest::Withdraw,
+        DISCARD => BoxedRequest::Discard,
         RECIPIENT => BoxedRequest::Recipient(None),
         CLOSE => BoxedRequest::Close,
         BEGIN_TRACKING => BoxedRequest::BeginTracking,

@@ -260,6 +260,7 @@ fn every_boxed_request() -> Batch {
         ),
         BoxedRequest::CutShort,
         BoxedRequest::Withdraw,
+        BoxedRequest::Discard,
         BoxedRequest::BeginTracking,
         BoxedRequest::TrackKeys(OwnedArgs::new(["a", "b"])),
         BoxedRequest::TrackPrefixes(vec![Bytes::new(), "p".into()]),
