@@ -52,18 +52,24 @@ fn a_leader_whose_engine_takes_no_more_answers_reads() {
 
 #[test]
 fn the_largest_write_that_a_full_disk_accepts_leaves_space_for_deletions() {
-    let mut sim = Sim::with(1, 1, |_| (), |_, _| (), |_| ());
-    sim.world.disk(sim.host(1)).fill(0);
-    for bytes in (1_000..200_000).rev().step_by(100) {
-        let (answer, _) = sim.ask(1, &["SET", "k", &"v".repeat(bytes)]);
-        if answer != ok() {
-            assert!(is_not_applied(&answer), "{bytes} bytes: {answer:?}");
+    // A rejection affects later writes, so each step of the binary search uses a new node.
+    let (mut accepted, mut rejected) = (0, 256 * 1024);
+    while rejected - accepted > 64 {
+        let mut sim = Sim::with(1, 1, |_| (), |_, _| (), |_| ());
+        sim.world.disk(sim.host(1)).fill(0);
+        while sim.status(1).read_only.is_none() {
+            assert_eq!(sim.ask(1, &["SET", "k", &"v".repeat(10_000)]).0, ok());
+        }
+        let bytes = usize::midpoint(accepted, rejected);
+        if sim.ask(1, &["SET", "k", &"v".repeat(bytes)]).0 != ok() {
+            rejected = bytes;
             continue;
         }
-        let (answer, _) = sim.ask(1, &["DEL", &"absent".repeat(100)]);
-        assert_eq!(answer, Frame::Int(0), "after {bytes} bytes");
+        accepted = bytes;
+        let (answer, _) = sim.ask(1, &["DEL", "k", &"absent".repeat(100)]);
+        assert_eq!(answer, Frame::Int(1), "after {bytes} bytes");
     }
-    assert!(sim.status(1).read_only.is_some());
+    assert!(accepted > 100_000, "{accepted}");
 }
 
 /// The member needs a snapshot, but has no space for one. It behaves as if it had no space for
