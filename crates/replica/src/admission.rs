@@ -162,12 +162,9 @@ impl Replica {
     pub fn withdraw(&mut self, pipeline: &SharedSessionState) {
         pipeline.mark_withdrawn();
         // Keep a lone session queued: it delays nobody, and its client may only have half-closed.
-        if self.admission.turns.has_single_session() {
+        if self.admission.turns.has_single_session() || !self.dequeue(pipeline) {
             return;
         }
-        let Some(flow) = pipeline.leave_queue() else { return };
-        self.admission.turns.withdraw(&flow, |other| other.is_same(pipeline), self.local.now());
-        self.admission.window.set_contended(!self.admission.turns.is_empty());
         pipeline.forget_held(&Error::not_applied(
             "the client stopped sending while this command was waiting for its turn on a busy \
              node; keep the connection open until the reply arrives",
@@ -176,11 +173,16 @@ impl Replica {
 
     /// Implements [`quorate_api::Session::discard`].
     pub fn discard(&mut self, pipeline: &SharedSessionState) {
-        if let Some(flow) = pipeline.leave_queue() {
-            self.admission.turns.withdraw(&flow, |other| other.is_same(pipeline), self.local.now());
-            self.admission.window.set_contended(!self.admission.turns.is_empty());
-        }
+        self.dequeue(pipeline);
         pipeline.forget_held(&Error::not_applied("the connection was killed"));
+    }
+
+    /// Removes a session from the admission queue. Returns false if the session was not queued.
+    fn dequeue(&mut self, pipeline: &SharedSessionState) -> bool {
+        let Some(flow) = pipeline.leave_queue() else { return false };
+        self.admission.turns.withdraw(&flow, |other| other.is_same(pipeline), self.local.now());
+        self.admission.window.set_contended(!self.admission.turns.is_empty());
+        true
     }
 
     /// Returns the cost of the clients' writes that are admitted but not yet answered.

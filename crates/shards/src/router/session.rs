@@ -378,14 +378,14 @@ impl Session for RoutedSession {
     fn withdraw(&mut self) {
         match &mut self.direct {
             Some(root) => root.withdraw(),
-            None => self.with(|client, routes| client.sessions.withdraw(routes, false)),
+            None => self.with(|client, routes| client.sessions.withdraw(routes)),
         }
     }
 
     fn discard(&mut self) {
         match &mut self.direct {
             Some(root) => root.discard(),
-            None => self.with(|client, routes| client.sessions.withdraw(routes, true)),
+            None => self.with(|client, routes| client.sessions.discard(routes)),
         }
     }
 

@@ -157,18 +157,31 @@ impl UpstreamSessions {
         }
     }
 
-    /// Cancels the client's commands that wait for admission on any member. A node of an older
-    /// version has no admission, and would close the link if it received this request.
-    pub(super) fn withdraw(&mut self, routes: &mut Routes, is_killed: bool) {
+    /// Cancels the client's commands that wait for admission on any member.
+    pub(super) fn withdraw(&mut self, routes: &mut Routes) {
+        self.cancel(routes, |root| root.withdraw(), || BoxedRequest::Withdraw);
+    }
+
+    /// Cancels all commands of a killed connection that have not started on any member.
+    pub(super) fn discard(&mut self, routes: &mut Routes) {
+        self.cancel(routes, |root| root.discard(), || BoxedRequest::Discard);
+    }
+
+    /// Calls `on_root` on the direct session with the root group, and sends `request` to the other
+    /// members that have unanswered commands. A node of an older version has no admission, and
+    /// would close the link if it received the request.
+    fn cancel(
+        &mut self,
+        routes: &mut Routes,
+        on_root: fn(&mut dyn ScopedSession),
+        request: fn() -> BoxedRequest,
+    ) {
         for session in self.all.iter().filter(|session| !session.sent.is_empty()) {
             let is_local = routes.upstream(session.upstream).is_some_and(|it| it.is_local);
             match &mut self.root {
-                Some(root) if session.upstream == ROOT_UPSTREAM && is_killed => root.discard(),
-                Some(root) if session.upstream == ROOT_UPSTREAM => root.withdraw(),
+                Some(root) if session.upstream == ROOT_UPSTREAM => on_root(&mut **root),
                 _ if is_local || routes.root.format() >= WITHDRAW_FORMAT => {
-                    let request =
-                        if is_killed { BoxedRequest::Discard } else { BoxedRequest::Withdraw };
-                    routes.queue_boxed(session.upstream, self.id, request);
+                    routes.queue_boxed(session.upstream, self.id, request());
                 }
                 _ => {}
             }
