@@ -134,7 +134,6 @@ fn reads_of_a_lone_node_do_not_wait_for_a_slow_fsync() {
     assert!(!writes.is_empty() && writes.iter().all(|took| *took >= SLOW), "{writes:?}");
 }
 
-/// Each client picks one of its two endpoints, so about half of them begin on the follower.
 #[test]
 fn etcd_clients_keep_their_leases_while_the_disk_of_a_follower_stalls() {
     if !is_permitted() || !tool::is_there(&["etcdctl", "version"]) {
@@ -142,13 +141,13 @@ fn etcd_clients_keep_their_leases_while_the_disk_of_a_follower_stalls() {
     }
     let mut cluster = Cluster::of(3);
     let follower = cluster.followers()[0];
-    let endpoints = [follower, cluster.leader()].map(|node| cluster.addr(node).to_owned());
-    let mut clients = Vec::from_iter((1..=9).map(|id| {
+    let endpoint = cluster.addr(follower).to_owned();
+    let mut clients = Vec::from_iter((1..=3).map(|id| {
         let lease = format!(r#"{{"ID": {id}, "TTL": 12}}"#);
-        let granted = http::request(&endpoints[1], "POST /v3/lease/grant", &[], lease.as_bytes());
+        let granted = http::request(&endpoint, "POST /v3/lease/grant", &[], lease.as_bytes());
         assert_eq!(granted.unwrap().status, 200);
         let mut client = Command::new("timeout")
-            .args(["25", "etcdctl", "--endpoints", &endpoints.join(","), "lease", "keep-alive"])
+            .args(["25", "etcdctl", "--endpoints", &endpoint, "lease", "keep-alive"])
             .arg(id.to_string())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())

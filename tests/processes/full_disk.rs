@@ -251,7 +251,7 @@ fn hands_over(flags: &[&str]) {
 /// The client renews its lease through another endpoint, which must happen before the lease
 /// expires.
 #[test]
-fn a_follower_without_disk_space_rejects_a_lease_renewal_at_once() {
+fn a_follower_without_disk_space_renews_leases_and_rejects_other_etcd_writes_at_once() {
     if !can_mount() {
         return;
     }
@@ -266,21 +266,22 @@ fn a_follower_without_disk_space_rejects_a_lease_renewal_at_once() {
     assert_eq!(post(0, "/v3/lease/grant", r#"{"ID": 7, "TTL": 600}"#).status, 200);
     let _filler = Filler::at(cluster.on_disk(follower, "filler"));
     let value = "v".repeat(VALUE_BYTES);
-    until("the follower rejects the renewal", LONG, || {
+    until("the follower rejects a write", LONG, || {
         cluster.tell(0, &["SET", "large", &value]);
         if http::get(cluster.addr(follower), "/readyz").unwrap().status == 200 {
             return Err("the follower still has space".to_owned());
         }
         let started = Instant::now();
-        let response = post(follower, "/v3/lease/keepalive", r#"{"ID": 7}"#).text();
+        let response = post(follower, "/v3/lease/revoke", r#"{"ID": 8}"#).text();
         if !response.contains("the disk of this node is full") {
             return Err(response);
         }
-        check_time("rejecting a renewal", started.elapsed(), Duration::from_secs(2));
+        check_time("rejecting a write", started.elapsed(), Duration::from_secs(2));
         assert!(response.contains("etcdserver: server stopped"), "{response}");
         Ok(())
     });
-    assert!(post(0, "/v3/lease/keepalive", r#"{"ID": 7}"#).text().contains("600"));
+    let response = post(follower, "/v3/lease/keepalive", r#"{"ID": 7}"#).text();
+    assert!(response.contains(r#""TTL":"600""#), "{response}");
 }
 
 /// A follower without space says so at once, and does nothing of which it could not see the

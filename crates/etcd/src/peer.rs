@@ -66,8 +66,6 @@ pub(crate) struct Peer {
     pub(crate) has_logged_in: Cell<bool>,
     /// The last login that was checked after a read barrier.
     pub(crate) confirmed: RefCell<Option<(Bytes, Proof)>>,
-    /// True if the connection's latest lease renewal was ended because the disk had stalled.
-    pub(crate) has_stalled_renewal: Cell<bool>,
     /// Its calls under way.
     pub(crate) calls: Cell<usize>,
     /// The number of those calls that may stay open indefinitely.
@@ -105,7 +103,6 @@ impl Peer {
             origin,
             has_logged_in: Cell::new(false),
             confirmed: RefCell::default(),
-            has_stalled_renewal: Cell::new(false),
             calls: Cell::new(0),
             long_calls: Cell::new(0),
             sender: RefCell::default(),

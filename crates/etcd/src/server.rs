@@ -84,6 +84,9 @@ pub struct Server {
     cut_off: watch::Sender<bool>,
     shutdown: Option<watch::Receiver<bool>>,
     idle_sessions: RefCell<Vec<IdleSession>>,
+    /// Serializable reads have their own sessions. Another session may have seen a reply from the
+    /// leader, and its reads would then wait until this node has caught up.
+    idle_stale_sessions: RefCell<Vec<IdleSession>>,
     header: RefCell<Option<(Mono, ResponseHeader)>>,
     worker: Worker,
 }
@@ -115,6 +118,7 @@ impl Server {
             cut_off: watch::Sender::new(false),
             shutdown: options.shutdown,
             idle_sessions: RefCell::default(),
+            idle_stale_sessions: RefCell::default(),
             header: RefCell::default(),
             worker: Worker::default(),
         })
@@ -153,7 +157,9 @@ impl Server {
         sender: Option<Rc<Sender>>,
         call: &OwnedCall,
     ) -> Answer {
-        let idle = self.idle_sessions.borrow_mut().pop();
+        let is_stale = matches!(call.consistency, Consistency::Stale { .. });
+        let pool = if is_stale { &self.idle_stale_sessions } else { &self.idle_sessions };
+        let idle = pool.borrow_mut().pop();
         let (mut session, mut last_sender) = idle.unwrap_or_else(|| (self.api.open(), None));
         session.act_under(rights);
         if let Some(sender) = sender
@@ -164,7 +170,7 @@ impl Server {
         }
         session.submit(call.as_call());
         let answer = reply_or_withdraw(&mut *session).await;
-        let mut idle = self.idle_sessions.borrow_mut();
+        let mut idle = pool.borrow_mut();
         if idle.len() < IDLE_SESSIONS_MAX {
             idle.push((session, last_sender));
         }

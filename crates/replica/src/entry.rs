@@ -29,6 +29,7 @@ use quorate_api::command::{Flags, by_id};
 use quorate_api::limits::{
     ARGS_MAX, DATABASES, ENTRY_COMMANDS_MAX, TRANSACTION_COMMANDS_MAX, WATCHES_MAX,
 };
+use quorate_api::versioned::parse::{self, Lease};
 use quorate_api::{Args, Call, CommandId, OwnedArgs, Reply, Span, Spec, Transaction, Watch};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{put_bytes, put_varint};
@@ -636,6 +637,14 @@ pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, WorkEstimate), Ent
     } else {
         Ok((answers, work))
     }
+}
+
+/// Returns whether the single request in `bytes` renews a lease, and has no idempotency key.
+pub(crate) fn is_renewal(bytes: &[u8]) -> bool {
+    let mut parts = PartDecoder::bare(bytes, Vec::new());
+    let Ok(Some(Part::Command(command))) = parts.next() else { return false };
+    matches!(command.spec.id, CommandId::VkvLease | CommandId::VkvLeaseKeep)
+        && matches!(parse::lease(parts.args(&command)), Ok(Lease::KeepAlive(..)))
 }
 
 /// Checks a blocked command from a member, and returns it with the spans of its arguments.

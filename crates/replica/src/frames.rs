@@ -53,6 +53,10 @@ pub enum Frame {
     ReadPass { number: u64, part: Bytes },
     /// The reply to [`Frame::ReadPass`], valid at `index` and encoded by `forwarded_reads`.
     ReadPassed { number: u64, index: Index, answer: Bytes },
+    /// A lease renewal for the leader to execute, from a member whose disk is stalled or full.
+    Renew { number: u64, part: Bytes },
+    /// The reply to [`Frame::Renew`], encoded like that of [`Frame::ReadPassed`].
+    Renewed { number: u64, index: Index, answer: Bytes },
     /// The result of the sender's daily data check (scrub): the hash of all records at `index`.
     Scrubbed { index: Index, hash: u64 },
     /// From the leader: forwarded batch `number` is not lost, but waits for a running script in
@@ -225,6 +229,8 @@ impl Frame {
             Self::Pong { sent_ns } => head(26, &[*sent_ns]),
             Self::Committed { index, term } => head(27, &[index.0, term.0]),
             Self::Watching => head(28, &[]),
+            Self::Renew { number, .. } => head(29, &[*number]),
+            Self::Renewed { number, index, .. } => head(30, &[*number, index.0]),
             Self::Transfer { transfer, .. } => head(40, &[*transfer]),
             Self::Behind { .. } => head(41, &[]),
             Self::TransferAsk { transfer } => head(42, &[*transfer]),
@@ -245,6 +251,8 @@ impl Frame {
             Self::Forward { parts: rest, .. }
             | Self::ReadPass { part: rest, .. }
             | Self::ReadPassed { answer: rest, .. }
+            | Self::Renew { part: rest, .. }
+            | Self::Renewed { answer: rest, .. }
             | Self::Archive { report: rest }
             | Self::Health { more: rest, .. }
             | Self::Report { report: rest }
@@ -318,6 +326,12 @@ impl Frame {
             26 => Self::Pong { sent_ns: reader.varint()? },
             27 => Self::Committed { index: Index(reader.varint()?), term: Term(reader.varint()?) },
             28 => Self::Watching,
+            29 => Self::Renew { number: reader.varint()?, part: reader.rest() },
+            30 => Self::Renewed {
+                number: reader.varint()?,
+                index: Index(reader.varint()?),
+                answer: reader.rest(),
+            },
             24 => Self::Usage {
                 applied: Index(reader.varint()?),
                 bytes: reader.varint()?,
@@ -439,6 +453,8 @@ mod tests {
             Frame::AdminAsk { number: 2, request: Bytes::from_static(b"r") },
             Frame::AdminAnswer { number: 2, answer: Bytes::from_static(b"a") },
             Frame::ReadPass { number: 1 << 50, part: Bytes::from_static(b"p") },
+            Frame::Renew { number: 1 << 50, part: Bytes::from_static(b"p") },
+            Frame::Renewed { number: 7, index: Index(3), answer: Bytes::from_static(b"a") },
             Frame::Scrubbed { index: Index(1), hash: u64::MAX },
             Frame::ReadPassed { number: 7, index: Index(3), answer: Bytes::from_static(b"a") },
             Frame::Subscriptions { is_first: true, counts: Bytes::from_static(b"c") },

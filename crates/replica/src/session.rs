@@ -150,8 +150,9 @@ struct SessionState {
     base: u64,
     /// The number of unfinished writes.
     writes: usize,
-    /// True if the unfinished write is a large write that is split into many log entries.
-    is_staging: bool,
+    /// True if later commands must wait for the unfinished write, because the write is split into
+    /// many log entries, or is a relayed lease renewal.
+    is_writing_alone: bool,
     /// The number of unfinished reads that have joined a batch of pipelined writes, and execute
     /// between those writes when their log entry is applied.
     placed: usize,
@@ -286,7 +287,7 @@ impl SharedSessionState {
         }
         let CommandAwaitingPredecessors { kind, number, demand, .. } = *next;
         let fits = kind.is_placeable() && views.has_space_for(kind.is_wide().into());
-        let permit = if fits && takes_reads && state.writes > 0 && !state.is_staging {
+        let permit = if fits && takes_reads && state.writes > 0 && !state.is_writing_alone {
             state.place(kind, views);
             None
         } else {
@@ -444,7 +445,7 @@ impl SharedSessionState {
         if kind.is_write() {
             state.writes -= 1;
             state.release_permit(waiter, &answer);
-            state.is_staging = false;
+            state.is_writing_alone = false;
             match &answer {
                 Ok(_) | Err(Error::Unknown { .. }) => {
                     state.last_effect = state.last_effect.max(number + 1);
@@ -543,7 +544,7 @@ impl SessionState {
         number: u64,
     ) -> Option<WritePermit> {
         let blocked = match kind {
-            CommandKind::Write => self.reads > 0 || self.is_staging,
+            CommandKind::Write => self.reads > 0 || self.is_writing_alone,
             CommandKind::Staged => !self.is_idle(),
             CommandKind::Read(..) => self.writes + self.placed > 0,
         };
@@ -553,7 +554,7 @@ impl SessionState {
         let permit = self.acquire(kind, demand)?;
         if kind.is_write() {
             self.writes += 1;
-            self.is_staging = kind == CommandKind::Staged;
+            self.is_writing_alone = kind == CommandKind::Staged;
             self.last_begun = number + 1;
         } else {
             self.reads += 1;

@@ -34,6 +34,7 @@ impl Replica {
         let ran = self.scripts.on_tick(on, writes);
         writes.refuse_if_busy(on, ran);
         self.staging.on_tick(on, writes);
+        writes.tick_renewals(on);
         // Also fail the writes that wait for admission control. Otherwise they would be admitted
         // and time out only a few at a time, or wait behind the writes of job queue consumers,
         // which do not time out during an outage.
@@ -103,6 +104,7 @@ impl Replica {
             // forwarded batches, so that they return to their senders with the other batches.
             self.give_up_trial();
             self.writes.refuse_inbound(&mut self.local);
+            self.writes.renewals.stop_leading();
             self.tickets.stop_leading(&mut self.local);
             assert!(self.writes.inbound.is_empty(), "only a leader keeps forwarded batches");
             self.local.timestamp_wanted_ms = 0;
@@ -186,6 +188,10 @@ impl Replica {
             }
             Frame::ReadPassed { number, index, answer } => {
                 reads.passed_answered(on, number, index, answer);
+            }
+            Frame::Renew { number, part } => writes.receive_renewal(on, (from, number), &part),
+            Frame::Renewed { number, index, answer } => {
+                writes.renewals.receive_reply(on, number, index, answer);
             }
             Frame::Scrubbed { index, hash } => self.scrubbed_there(from, (index, hash)),
             Frame::TimestampRequest { timestamp_ms } => self.timestamp_request(from, timestamp_ms),

@@ -10,6 +10,7 @@ pub(crate) mod origins;
 
 mod own;
 pub(crate) mod placed;
+pub(crate) mod renewals;
 pub(crate) mod staging;
 pub(crate) mod timeouts;
 pub(crate) mod writes;

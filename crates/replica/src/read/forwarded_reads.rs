@@ -7,7 +7,7 @@
 //! a later read.
 //!
 //! Writes are not forwarded while the disk is full, because a node produces the reply to a write by
-//! applying it *locally*.
+//! applying it *locally*. [Lease renewals](crate::write::renewals) are the exception.
 
 use std::collections::BTreeMap;
 use std::task::{Context, Poll};
@@ -299,7 +299,7 @@ fn send_answer(on: &ReplicaContext, to: NodeId, number: u64, index: Index, answe
 }
 
 /// Encodes a reply as `0 | reply`, or an error in its own encoding, whose tags begin at 10.
-fn encode_answer(answer: &Answer) -> Bytes {
+pub(crate) fn encode_answer(answer: &Answer) -> Bytes {
     let mut out = Vec::new();
     match answer {
         Ok(reply) => {
@@ -316,7 +316,7 @@ fn encode_answer(answer: &Answer) -> Bytes {
     out.into()
 }
 
-fn decode_answer(bytes: Bytes) -> Result<Answer, DecodeError> {
+pub(crate) fn decode_answer(bytes: Bytes) -> Result<Answer, DecodeError> {
     let mut reader = WireReader::new(bytes);
     match reader.u8()? {
         0 => reply_codec::decode(&reader.rest()).map(Ok).ok_or(DecodeError::Tag(0)),

@@ -410,6 +410,14 @@ impl Replica {
         self.reads.pass(&self.local, cx) | self.reads.freshness.poll_timeout(cx)
     }
 
+    /// Relays lease renewals that a stalled disk blocks to the leader, and replies to renewals that
+    /// other members have relayed.
+    pub fn relay_renewals(&mut self, cx: &mut Context<'_>) {
+        if !self.writes.renewals.is_idle() {
+            self.writes.renewals.send(&self.local, cx);
+        }
+    }
+
     /// Handles a piece of the leader's snapshot. Returns true if `NodeEffect::PieceTaken` will
     /// follow.
     pub fn snapshot_piece(&mut self, from: NodeId, payload: Bytes) -> bool {

@@ -91,7 +91,7 @@ impl SessionState {
     /// Returns the position of the first write in the session's queue, if the order of commands
     /// allows that write to start now, together with the reads queued before it.
     pub(super) fn next_write(&self, views: &PipelinedWideReadCounter) -> Option<usize> {
-        if self.reads > 0 || self.is_staging || self.has_too_many_replies() {
+        if self.reads > 0 || self.is_writing_alone || self.has_too_many_replies() {
             return None;
         }
         if self.worker.is_paused() {

@@ -97,6 +97,18 @@ impl ReplyHandle {
         self.weight.unwrap_or_else(|| bytes_of(reply))
     }
 
+    /// Returns whether a client awaits this write, and no other command of its session has started.
+    pub(crate) fn is_lone_write(&self) -> bool {
+        let state = self.pipeline.0.borrow();
+        !state.is_abandoned && self.kind.is_write() && state.writes + state.placed == 1
+    }
+
+    /// Makes the session's later commands wait until this [lone write](Self::is_lone_write) is
+    /// answered.
+    pub(crate) fn run_alone(&self) {
+        self.pipeline.0.borrow_mut().is_writing_alone = true;
+    }
+
     /// True if the session has ended, so no client will read the reply.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.pipeline.0.borrow().is_abandoned

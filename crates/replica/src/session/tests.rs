@@ -46,6 +46,19 @@ fn answers_come_in_the_order_of_submission_whatever_finishes_first() {
 }
 
 #[test]
+fn later_writes_wait_for_a_write_that_runs_alone() {
+    let pipeline = SharedSessionState::default();
+    let (first, second) = (go(&pipeline, CommandKind::Write), go(&pipeline, CommandKind::Write));
+    assert!(!first.is_lone_write() && !second.is_lone_write());
+    assert!(first.answer(Ok(Reply::Int(1)), 1).is_none());
+    assert!(second.is_lone_write());
+    second.run_alone();
+    hold(&pipeline, CommandKind::Write);
+    assert!(second.answer(Ok(Reply::Int(2)), 2).is_some());
+    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_some());
+}
+
+#[test]
 fn a_waiter_that_is_forgotten_says_that_the_outcome_is_unknown() {
     let pipeline = SharedSessionState::default();
     drop(go(&pipeline, CommandKind::Write));

@@ -280,6 +280,11 @@ impl BatchKeptForRetry {
         };
         Some(Self { batch, moved })
     }
+
+    /// The encoded writes of the batch.
+    fn parts(&self) -> &[u8] {
+        if self.moved.is_empty() { &self.batch.parts } else { &self.moved }
+    }
 }
 
 /// A batch that was sent to the leader of `term`.
@@ -400,6 +405,26 @@ impl LocalWriteBatch {
         });
         wants_keys
     }
+}
+
+/// Moves the reply handle and the encoding of each lease renewal in a batch to `taken`, and leaves
+/// a placeholder. A pipelined renewal stays, because it must keep its order with the session's
+/// other commands. Returns whether any command stays.
+fn take_renewals(
+    parts: &[u8],
+    waiters: &mut [ReplyHandle],
+    taken: &mut Vec<(ReplyHandle, Bytes)>,
+) -> bool {
+    let (before, count) = (taken.len(), waiters.len());
+    let writes = waiters.iter_mut().filter(|waiter| !waiter.is_placed());
+    for (waiter, (bytes, _)) in writes.zip(entry::requests(parts)) {
+        if waiter.is_lone_write() && entry::is_renewal(bytes) {
+            waiter.run_alone();
+            let waiter = std::mem::replace(waiter, waiter.placeholder());
+            taken.push((waiter, Bytes::copy_from_slice(bytes)));
+        }
+    }
+    taken.len() - before < count
 }
 
 /// Inserts a pipelined read just before or after the last write of a batch.

@@ -122,6 +122,7 @@ impl PendingWrites {
         for (_, sent) in self.take_sent(|_| true) {
             on.answer_all(sent.batch.waiters, unknown);
         }
+        self.renewals.fail_all(on, unknown);
     }
 
     /// Reports to the group commit that `answers` clients, waiting since `since`, have received
@@ -136,7 +137,11 @@ impl PendingWrites {
         let Some(leader) = on.other_leader() else {
             return false;
         };
-        if on.lacks_space() {
+        let lacks_space = on.lacks_space();
+        if (lacks_space || self.renewals.is_disk_stalled) && self.relay_unsent_renewals(on) {
+            return true;
+        }
+        if lacks_space {
             // A write gets its reply when this node applies it, which a full disk prevents.
             let error = on.no_space("the node can't apply writes or report their results");
             return self.refuse_open(on, &error);

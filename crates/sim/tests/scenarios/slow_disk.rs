@@ -45,6 +45,26 @@ fn leadership_leaves_a_slow_disk_and_does_not_come_back_while_it_is_slow() {
     }
 }
 
+/// The node begins as a follower or as the leader. A leader has already proposed the first renewal
+/// when it notices the stall.
+#[test]
+fn a_node_with_a_stalled_disk_renews_leases_through_the_leader() {
+    for seed in 1..9 {
+        let engine = if seed > 4 { EngineKind::Disk } else { EngineKind::Memory };
+        let mut sim = Sim::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
+        let leader = sim.leader().unwrap();
+        let stalled = if seed % 2 == 0 { leader } else { leader % 3 + 1 };
+        let granted = sim.ask(stalled, &["VKV.LEASE", "GRANT", "5", "ID", "7"]).0;
+        sim.world.disk(sim.host(stalled)).set_latency(Duration::from_secs(40));
+        for _ in 0..20 {
+            let (renewed, took) = sim.ask(stalled, &["VKV.LEASE", "KEEPALIVE", "7"]);
+            assert_eq!(renewed, granted, "seed {seed}");
+            assert!(took < Duration::from_secs(2), "seed {seed}: {took:?}");
+            sim.run_for(Duration::from_secs(1));
+        }
+    }
+}
+
 #[test]
 fn a_disk_stall_during_an_election_delays_commands_and_fails_none() {
     const STALL: Duration = Duration::from_secs(5);

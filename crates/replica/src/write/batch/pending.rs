@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX, PENDING_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,
@@ -16,7 +17,7 @@ use quorate_keyspace::Keyspace;
 use super::lifecycle::FirstAttemptOrRetry;
 use super::{
     BatchFromFollower, BatchSentToLeader, LocalWriteBatch, LostBatchWaiters, NextEntryBatches,
-    PipelinedReadOrder, ProposedEntry, SPARE_BYTES_MAX, insert_read,
+    PipelinedReadOrder, ProposedEntry, SPARE_BYTES_MAX, insert_read, take_renewals,
 };
 use crate::apply::machine::ReplyDestination;
 use crate::entry::{self, WorkEstimate};
@@ -25,6 +26,7 @@ use crate::tickets::queue::{ATTEMPTS_MAX, BlockedRetryBatch};
 use crate::write::group_commit::GroupCommit;
 use crate::write::origins::WritesPerMember;
 use crate::write::placed::{BatchInterleavedReads, InterleavedReads};
+use crate::write::renewals::RenewalRelay;
 
 /// The maximum size of the forwarded batches in one entry. The first batch may exceed it.
 const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
@@ -83,6 +85,7 @@ pub(crate) struct PendingWrites {
     /// How many writes this node has forwarded.
     pub(crate) forwarded: u64,
     pub(crate) origins: WritesPerMember,
+    pub(crate) renewals: RenewalRelay,
 }
 
 /// Returns the maximum size of the forwarded writes queued on a leader. Each member's admission
@@ -301,6 +304,28 @@ impl PendingWrites {
         }
         self.open.retain(|batch| !batch.waiters.is_empty());
         lost
+    }
+
+    /// Takes the lease renewals out of the unsent batches, and drops the batches that this empties.
+    pub(crate) fn take_unsent_renewals(&mut self) -> Vec<(ReplyHandle, Bytes)> {
+        let mut taken = Vec::new();
+        self.open.retain_mut(|batch| take_renewals(&batch.parts, &mut batch.waiters, &mut taken));
+        taken
+    }
+
+    /// Takes the lease renewals out of the forwarded batches and the proposed entries, and stops
+    /// tracking the forwarded batches that this empties.
+    pub(crate) fn take_submitted_renewals(&mut self) -> Vec<(ReplyHandle, Bytes)> {
+        let mut taken = Vec::new();
+        for ProposedEntry { waiters, retained, .. } in &mut self.proposed {
+            if let Some(retained) = retained {
+                take_renewals(retained.parts(), waiters, &mut taken);
+            }
+        }
+        self.sent.retain(|_, BatchSentToLeader { batch, .. }| {
+            take_renewals(&batch.parts, &mut batch.waiters, &mut taken)
+        });
+        taken
     }
 
     /// Removes the forwarded batches that may grow the data, each as a whole.
