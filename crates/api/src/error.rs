@@ -50,9 +50,10 @@ pub const DISK_FULL: &str = Cause::DiskFull.text();
 pub const LEADER_SILENT: &str = Cause::LeaderSilent.text();
 
 impl Error {
-    /// True if a write was refused with [`DISK_FULL`].
+    /// True if a write was refused with [`DISK_FULL`], or because too many followers have full
+    /// disks.
     pub fn is_disk_full(&self) -> bool {
-        Cause::DiskFull.is_cause_of(self)
+        Cause::DiskFull.is_cause_of(self) || Cause::FollowerDisksFull.is_cause_of(self)
     }
 
     /// Returns true if the request was refused with [`LEADER_SILENT`]. The request may have crashed

@@ -92,6 +92,9 @@ pub enum Frame {
     TransferAsk { transfer: u64 },
     /// The receiver of a snapshot reports that `offset` bytes have arrived.
     TransferAt { transfer: u64, offset: u64 },
+    /// To the leader: the sender's log ends at `last`, and its disk is full. The sender could use a
+    /// snapshot of at most `bytes_max`.
+    SnapshotAsk { last: Index, bytes_max: u64 },
     /// From the leader: which members fail to catch up, and why. Empty once all have recovered.
     Behind { text: String },
     /// The sender's archiving progress and ability to archive, encoded by the node.
@@ -236,6 +239,7 @@ impl Frame {
             Self::TransferAsk { transfer } => head(42, &[*transfer]),
             Self::TransferAt { transfer, offset } => head(43, &[*transfer, *offset]),
             Self::Executed { number, us } => head(44, &[*number, *us]),
+            Self::SnapshotAsk { last, bytes_max } => head(45, &[last.0, *bytes_max]),
             Self::Archive { .. } => head(50, &[]),
             Self::Zone { .. } => head(52, &[]),
             Self::LeaderChosen => head(53, &[]),
@@ -342,6 +346,7 @@ impl Frame {
             42 => Self::TransferAsk { transfer: reader.varint()? },
             43 => Self::TransferAt { transfer: reader.varint()?, offset: reader.varint()? },
             44 => Self::Executed { number: reader.varint()?, us: reader.varint()? },
+            45 => Self::SnapshotAsk { last: Index(reader.varint()?), bytes_max: reader.varint()? },
             50 => Self::Archive { report: reader.rest() },
             52 => Self::Zone { zone: reader.text()? },
             53 => Self::LeaderChosen,
@@ -421,6 +426,7 @@ mod tests {
             Frame::Behind { text: String::new() },
             Frame::Zone { zone: "a".to_owned() },
             Frame::LeaderChosen,
+            Frame::SnapshotAsk { last: Index(9), bytes_max: 1 << 40 },
             Frame::Missed { node: NodeId(300) },
             Frame::TransferAsk { transfer: 1 << 60 },
             Frame::TransferAt { transfer: 1 << 60, offset: 1 << 40 },

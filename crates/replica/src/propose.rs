@@ -38,6 +38,7 @@ use std::sync::Arc;
 use std::task::Context;
 
 use quorate_api::Error;
+use quorate_api::error::DISK_FULL;
 use quorate_consensus::{Group, ProposeError};
 
 use self::carried::{BlockedCommandRetries, CARRIED_FORMAT};
@@ -62,7 +63,7 @@ use crate::write::batch::PendingWrites;
 use crate::write::batch::lifecycle::BatchTimeoutState;
 use crate::write::batch::{BatchKeptForRetry, LostBatchWaiters, NextEntryBatches, ProposedEntry};
 use crate::write::cleaning::{indexing_step, indexing_with_writes};
-use crate::write::writes::{FULL, answer_lost, refuse};
+use crate::write::writes::{GrowthCheck, answer_lost, refuse};
 
 /// The result of the eviction check that precedes each entry.
 enum EvictionCheckOutcome {
@@ -155,8 +156,10 @@ impl Replica {
         if self.takes_no_entries() {
             return Ok(self.writes.refuse_full(&mut self.local));
         }
-        if self.writes.refuse_growth(&mut self.local) {
-            return Ok(true);
+        match self.writes.refuse_growth(&mut self.local) {
+            GrowthCheck::Passed => {}
+            GrowthCheck::Rejected => return Ok(true),
+            GrowthCheck::AwaitsHandover => return Ok(false),
         }
         let Some(group) = &self.local.group else { return Ok(false) };
         let is_applied = group.last().0 == self.applied();
@@ -221,8 +224,10 @@ impl Replica {
         );
         // Check again: the log may just have found its disk short of space, and a speculative
         // execution would report that as `OOM`.
-        if self.writes.refuse_growth(&mut self.local) {
-            return Ok(true);
+        match self.writes.refuse_growth(&mut self.local) {
+            GrowthCheck::Passed => {}
+            GrowthCheck::Rejected => return Ok(true),
+            GrowthCheck::AwaitsHandover => return Ok(false),
         }
         let (on, writes) = (&self.local, &self.writes);
         let space = self.limit.free_space(on, writes, self.eviction.admits_at.is_some());
@@ -469,7 +474,7 @@ impl Replica {
                 cleanup.forget();
                 self.tickets.queue.give_back(&attempts);
                 let (reason, why) = match error {
-                    ProposeError::Full => (FULL.into(), ForwardRefusal::Full),
+                    ProposeError::Full => (DISK_FULL.into(), ForwardRefusal::Full),
                     ProposeError::TooLarge => (error.to_string(), ForwardRefusal::TooLarge),
                     ProposeError::Busy | ProposeError::NotLeader => {
                         (error.to_string(), ForwardRefusal::Busy)

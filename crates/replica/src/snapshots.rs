@@ -7,6 +7,7 @@ pub(crate) mod catching_up;
 pub(crate) mod disk_share;
 pub(crate) mod file;
 mod flushes;
+pub(crate) mod full_disks;
 mod making;
 mod pace;
 mod planted;

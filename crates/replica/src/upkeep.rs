@@ -13,6 +13,7 @@ use crate::effects::{FatalError, NodeEffect};
 use crate::frames::Frame;
 use crate::read::reads::ReceivedReadIndexRequest;
 use crate::replica::Replica;
+use crate::snapshots::catching_up::snapshot_asked;
 use crate::write::timeouts::unsent_error;
 
 impl Replica {
@@ -35,6 +36,7 @@ impl Replica {
         writes.refuse_if_busy(on, ran);
         self.staging.on_tick(on, writes);
         writes.tick_renewals(on);
+        on.watch_commits();
         // Also fail the writes that wait for admission control. Otherwise they would be admitted
         // and time out only a few at a time, or wait behind the writes of job queue consumers,
         // which do not time out during an outage.
@@ -213,6 +215,7 @@ impl Replica {
             Frame::TransferAt { transfer, offset } => {
                 self.sender.resume(on, (from, transfer), offset);
             }
+            Frame::SnapshotAsk { last, bytes_max } => snapshot_asked(on, last, bytes_max),
             Frame::Behind { text } => self.catching_up.heard(on, from, text),
             Frame::Health { .. }
             | Frame::Ping { .. }

@@ -27,11 +27,13 @@ pub enum Cause {
     /// The disk of the follower that received the request is full. The reason continues with the
     /// consequence.
     NodeDiskFull,
+    /// The leader has disk space, but the followers that a commit needs have none.
+    FollowerDisksFull,
 }
 
 impl Cause {
     /// All causes.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Loading,
         Self::LongScript,
         Self::Moved,
@@ -40,9 +42,11 @@ impl Cause {
         Self::ChangeInProgress,
         Self::VoterInShard,
         Self::NodeDiskFull,
+        Self::FollowerDisksFull,
     ];
 
-    pub(super) const fn text(self) -> &'static str {
+    /// Returns the reason that an error with this cause contains.
+    pub const fn text(self) -> &'static str {
         match self {
             Self::Loading => "this node is reading its data back",
             Self::LongScript => {
@@ -61,6 +65,10 @@ impl Cause {
             }
             Self::VoterInShard => "still has a vote in a shard",
             Self::NodeDiskFull => "the disk of this node is full",
+            Self::FollowerDisksFull => {
+                "a commit needs a follower whose disk is full, or too small for more data; delete \
+                 data, or free space on the nodes that `quorate doctor` names"
+            }
         }
     }
 
@@ -124,7 +132,7 @@ mod tests {
     use super::*;
 
     /// The texts that released nodes send and compare, in the order of [`Cause::ALL`].
-    const RELEASED: [&str; 8] = [
+    const RELEASED: [&str; 9] = [
         "this node is reading its data back",
         "a script takes long, and writes wait for its end; SCRIPT KILL ends it",
         "this member does not serve these keys: retry, and see `quorate shard list`",
@@ -134,6 +142,8 @@ mod tests {
         "another change of members is under way; retry when it is done",
         "n2 still has a vote in a shard",
         "the disk of this node is full, so writes fail; free disk space, or use another node",
+        "a commit needs a follower whose disk is full, or too small for more data; delete data, or \
+         free space on the nodes that `quorate doctor` names",
     ];
 
     #[test]

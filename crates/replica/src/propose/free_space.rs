@@ -23,7 +23,6 @@ use crate::memory_share::{ReplicaMemoryBudget, UsageAndLimit};
 use crate::propose::carried::BlockedCommandRetries;
 use crate::tickets::queue::BlockedRetryBatch;
 use crate::write::batch::PendingWrites;
-use crate::write::writes::FULL;
 
 /// Redis's error text for a write that would grow the data at the memory limit.
 const OVER_MEMORY: &str = "command not allowed when used memory > 'maxmemory'.";
@@ -240,7 +239,7 @@ impl DataLimitTracker {
         if let Some(low) = self.disk {
             let ceiling = low + RESERVE_BYTES_MIN;
             space.below_ceiling = space.below_ceiling.min(ceiling.saturating_sub(taken));
-            (space.below_limit, space.evictable, space.why) = (0, 0, FULL);
+            (space.below_limit, space.evictable, space.why) = (0, 0, on.disk_full_cause().text());
             space.for_versioned = 0;
         }
         space

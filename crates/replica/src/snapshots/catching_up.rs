@@ -14,6 +14,9 @@
 //! The log is also retained for an unreachable member while blocking pops are in use. The member's
 //! clients may be waiting for elements that are already popped. The member gets those replies only
 //! by applying the entries, not from a snapshot.
+//!
+//! A follower whose state has filled its disk can't even store the entries that delete the data.
+//! Such a follower asks for the leader's snapshot instead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,6 +30,7 @@ use super::sending::SnapshotSender;
 use super::{PersistenceMode, REPORTS_FORMAT};
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
+use crate::snapshots::disk_share::snapshot_bytes;
 
 /// The log is no longer kept for a member that has made no progress for this long. A restart or a
 /// brief partition takes less time.
@@ -40,6 +44,9 @@ const LOST_BYTES_MIN: u64 = 4 * 1024 * 1024;
 /// `BELIEVED_FOR`.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 const BELIEVED_FOR: Duration = Duration::from_secs(5);
+
+/// The first cluster format in which the leader understands [`Frame::SnapshotAsk`].
+const SNAPSHOT_ASK_FORMAT: u64 = 6;
 
 /// A member's replication progress at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -136,11 +143,15 @@ impl CatchUpTracker {
                 && on.group().is_some_and(|group| group.reaches_back_to(member.needs_after))
         };
         let awaited = self.members.values().filter(|it| it.is_awaited || may_miss_replies(it));
-        let needed = awaited.map(|member| member.needs_after).chain(on.kept_for_split());
+        let needed = awaited
+            .map(|member| member.needs_after)
+            .filter(|index| on.snapshot_asked_after() < Some(*index))
+            .chain(on.kept_for_split());
         on.disk_share.kept_after = needed.filter(|index| on.can_keep(*index)).min();
         if on.is_elected() {
             self.tell(on, &reasons);
         }
+        ask_for_smaller_snapshot(on);
     }
 
     /// Sends the report on lagging members to all members, because an operator may query any of
@@ -281,7 +292,7 @@ impl MemberProgress {
                  disk"
             )
         });
-        let is_full = on.disk_share.full_members.contains(&node);
+        let is_full = on.full_disks.members.contains(&node);
         // A member with a full disk also looks slow, but a faster network would not help.
         let is_stalled =
             on.now().since(self.moved_at) >= STALLED_AFTER || (is_full && self.too_slow.is_some());
@@ -298,6 +309,28 @@ impl MemberProgress {
         let stalled = stalled.filter(|_| !lacks_snapshot);
         let all = [unmade, stalled.or_else(|| self.too_slow.clone()), failed];
         all.into_iter().flatten().reduce(|all, next| format!("{all}. Also, {next}"))
+    }
+}
+
+/// On a follower without disk space: asks for the leader's snapshot, provided that the snapshot
+/// fits on the disk and is clearly smaller than this node's state. A larger snapshot would leave
+/// the disk as full as before.
+fn ask_for_smaller_snapshot(on: &ReplicaContext) {
+    let (Some(leader), Some(group)) = (on.other_leader(), on.group()) else { return };
+    if on.lacks_space() && on.format() >= SNAPSHOT_ASK_FORMAT {
+        let own_bytes = snapshot_bytes(&on.keyspace().engine().stats());
+        let bytes_max = on.disk_share.free_bytes().min(own_bytes / 4 * 3);
+        let frame = Frame::SnapshotAsk { last: group.last().0, bytes_max };
+        on.send_frame(leader, LinkKind::Control, &frame);
+    }
+}
+
+/// On the leader: grants the request of a follower whose log ends at `last`, if a snapshot has at
+/// most `bytes_max` bytes.
+pub(crate) fn snapshot_asked(on: &mut ReplicaContext, last: Index, bytes_max: u64) {
+    let fits = snapshot_bytes(&on.keyspace().engine().stats()) <= bytes_max;
+    if on.is_leading() && fits && last < on.applied() {
+        on.disk_share.cut_beyond = on.disk_share.cut_beyond.max(Some(last));
     }
 }
 

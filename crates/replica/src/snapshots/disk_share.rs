@@ -11,12 +11,11 @@
 //! happens. If the state leaves too little space for the log, writes that may grow the state are
 //! rejected.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_api::size;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Group, Index, NodeId, SnapshotMetadata};
+use quorate_consensus::{Group, Index, SnapshotMetadata};
 use quorate_engine::EngineStats;
 use quorate_env::Mono;
 
@@ -172,8 +171,9 @@ pub(crate) struct DiskSpaceAllocator {
     pub(crate) archived: Option<Index>,
     /// True if `kept_after` or `archived` made the last compaction retain more entries than usual.
     is_cut_short: bool,
-    /// Members that report a full disk.
-    pub(crate) full_members: BTreeSet<NodeId>,
+    /// The last index of a member that needs a snapshot instead of the later entries. The log is
+    /// compacted beyond this index, which makes Raft send the snapshot.
+    pub(super) cut_beyond: Option<Index>,
 }
 
 impl DiskSpaceAllocator {
@@ -316,32 +316,6 @@ impl ReplicaContext {
         self.disk_share.is_short() || self.group.as_ref().is_some_and(Group::is_short)
     }
 
-    /// True when this leader or a majority has no space for writes that grow the data.
-    pub(crate) fn is_disk_full(&self) -> bool {
-        self.is_short_of_space() || self.is_majority_without_space()
-    }
-
-    /// True when too many voters have full disks for a proposal to find a majority.
-    fn is_majority_without_space(&self) -> bool {
-        let voters = &self.machine.configuration().voters;
-        let without =
-            |node: &&NodeId| **node != self.node && self.disk_share.full_members.contains(node);
-        let without = voters.iter().filter(without).count();
-        without > 0 && voters.len() - without <= voters.len() / 2
-    }
-
-    /// True when this node has won an election, but cannot commit its first entry, because every
-    /// reachable majority includes a voter with a full disk.
-    pub(crate) fn is_elected_without_space(&self) -> bool {
-        let full_members = &self.disk_share.full_members;
-        let can_store =
-            |node| node == self.node || (self.is_reachable(node) && !full_members.contains(&node));
-        !full_members.is_empty()
-            && self.is_elected()
-            && !self.is_leading()
-            && !self.machine.configuration().has_quorum(can_store)
-    }
-
     /// Returns the limits, in bytes and in entries, on the log retained for a member or the
     /// archive.
     pub fn log_kept_max(&self) -> (u64, u64) {
@@ -373,13 +347,21 @@ impl ReplicaContext {
         let ends = self.log.borrow().is_disk_full()
             || self.log.borrow().is_limited()
             || (!self.is_leading() && self.disk_share.has_refused_snapshot(self.now()));
+        let is_asked_for = self.snapshot_asked_after().is_some_and(|index| index < durable);
         match &mut self.group {
             Some(group) if ends && group.first() <= durable => {
                 group.compact(durable).map_err(|error| FatalError(error.to_string()))
             }
-            _ if self.disk_share.is_cut_short => self.cut_log(durable),
+            _ if self.disk_share.is_cut_short || is_asked_for => self.cut_log(durable),
             _ => Ok(()),
         }
+    }
+
+    /// Returns the last index of a member that has asked for a snapshot, while Raft would still
+    /// send entries to that member.
+    pub(super) fn snapshot_asked_after(&self) -> Option<Index> {
+        let group = self.group()?;
+        self.disk_share.cut_beyond.filter(|index| group.reaches_back_to(*index))
     }
 
     /// Compacts the log after the state has become durable up to `index`. Retains the entries that
@@ -387,8 +369,10 @@ impl ReplicaContext {
     pub(super) fn cut_log(&mut self, index: Index) -> Result<(), FatalError> {
         let bytes_kept = self.settings.bytes_kept().min(self.disk_share.log_bytes() / 8);
         let kept = self.disk_share.kept_after.into_iter().chain(self.kept_for_archive());
+        let asked_after = self.snapshot_asked_after();
         let Some(group) = &mut self.group else { return Ok(()) };
         let usual = group.cut_before(index, self.settings.entries_kept, bytes_kept);
+        let usual = usual.max(asked_after.map_or(Index(0), Index::next).min(index));
         let cut = kept.fold(usual, Index::min);
         self.disk_share.is_cut_short = cut < usual;
         // While entries are retained for a member or the archive, skip a compaction that frees less

@@ -87,7 +87,9 @@ impl EngineFlushScheduler {
             (most.min(share.log_bytes()) / REPLAYED_SHARE).max(most.min(REPLAYED_BYTES_MIN));
         // Deleted and overwritten data free their space only after a flush, and so does the log.
         let is_time = now >= self.retry_at || share.is_sparing();
-        let needs_space = share.takes_too_much() || on.log.borrow().is_limited();
+        let needs_space = share.takes_too_much()
+            || on.log.borrow().is_limited()
+            || on.snapshot_asked_after().is_some_and(|index| index >= self.durable);
         let frees = needs_space && is_time && applied > self.checkpoint;
         if full || log_bytes.max(self.replay.bytes()) > limit || frees {
             (self.checkpoint, self.replay, self.retry_at) =

@@ -98,6 +98,7 @@ impl SnapshotFileMaker {
         // the freed space.
         let may_fit = failed.is_some_and(|failed| state_bytes < failed.state_bytes / 4 * 3);
         let is_due = wanted
+            || on.snapshot_asked_after().is_some_and(|index| index >= since)
             || (has_grown && is_replayed)
             || self.is_due_for_space(on, log_bytes, is_refused);
         if may_fit || (is_due && !recently) {

@@ -19,10 +19,18 @@ use crate::write::batch::{
     BatchFromFollower, BatchSentToLeader, LocalWriteBatch, LostBatchWaiters, PendingWrites,
 };
 
-/// The error for a full disk. Writes that may grow the data get it first, so that space is left for
-/// deletions.
-pub(crate) const FULL: &str = quorate_api::error::DISK_FULL;
 const SILENT: &str = quorate_api::error::LEADER_SILENT;
+
+/// The result of [`PendingWrites::refuse_growth`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GrowthCheck {
+    /// The leader may propose all queued writes.
+    Passed,
+    /// Some writes were rejected.
+    Rejected,
+    /// The writes wait for the next leader.
+    AwaitsHandover,
+}
 
 impl ReplicaContext {
     /// Returns how long writes wait for a running script, or `None` if they wait without a limit.
@@ -58,9 +66,12 @@ impl PendingWrites {
     }
 
     /// Rejects all writes that are not proposed or forwarded yet, because the disk is full. Reads
-    /// are still served.
+    /// are still served. Returns whether any write was rejected.
     pub(crate) fn refuse_full(&mut self, on: &mut ReplicaContext) -> bool {
-        let any = self.refuse_open(on, &Error::not_applied(FULL)) | !self.inbound.is_empty();
+        if on.awaits_handover() {
+            return false;
+        }
+        let any = self.refuse_open(on, &on.disk_full_cause().error()) | !self.inbound.is_empty();
         refuse(on, self.take_inbound(), ForwardRefusal::Full);
         any
     }
@@ -71,15 +82,18 @@ impl PendingWrites {
     /// A deletion needs space before it frees any: an entry in every log, and then a snapshot. So
     /// growth is rejected early, and the remaining space is reserved for deletions, expiry and
     /// FLUSHALL.
-    pub(crate) fn refuse_growth(&mut self, on: &mut ReplicaContext) -> bool {
+    pub(crate) fn refuse_growth(&mut self, on: &mut ReplicaContext) -> GrowthCheck {
         if !on.is_disk_full() {
-            return false;
+            return GrowthCheck::Passed;
+        }
+        if on.awaits_handover() {
+            return GrowthCheck::AwaitsHandover;
         }
         let (refused, inbound) = (self.take_growing(), self.take_growing_inbound());
         let any = !refused.is_empty() || !inbound.is_empty();
-        answer_lost(on, refused, &Error::not_applied(FULL));
+        answer_lost(on, refused, &on.disk_full_cause().error());
         refuse(on, inbound, ForwardRefusal::Full);
-        any
+        if any { GrowthCheck::Rejected } else { GrowthCheck::Passed }
     }
 
     /// Fails the unsent writes; false if there are none.
@@ -232,7 +246,7 @@ impl PendingWrites {
             RejectionAction::RetryWithoutGrowth => {
                 // The leader rejects a batch as a whole, so resend the writes that can't grow the
                 // data, such as deletions.
-                let full = Error::not_applied(FULL);
+                let full = on.disk_full_cause().error();
                 if let Some(growing) = sent.batch.take_growing() {
                     if !sent.batch.waiters.is_empty() {
                         self.requeue_for_retry(sent.batch);

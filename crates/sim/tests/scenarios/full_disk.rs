@@ -153,6 +153,87 @@ fn commands_fail_promptly_if_one_voter_is_down_and_another_is_full() {
     }
 }
 
+#[test]
+fn a_follower_with_a_full_disk_renews_leases_across_a_leader_change() {
+    for seed in 1..4 {
+        let (mut sim, leader, full) = with_member_without_space(seed);
+        let granted = sim.ask(leader, &["VKV.LEASE", "GRANT", "5", "ID", "7"]).0;
+        for round in 0..10 {
+            if round == 5 {
+                // The old leader returns at once, because a commit needs its disk.
+                sim.stop(leader, Kill::Process);
+                sim.start(leader);
+            }
+            let (renewed, _) = sim.ask(full, &["VKV.LEASE", "KEEPALIVE", "7"]);
+            assert!(renewed == granted || round == 5, "seed {seed}, round {round}: {renewed:?}");
+            sim.run_for(Duration::from_secs(1));
+        }
+    }
+}
+
+#[test]
+fn a_leader_rejects_writes_at_once_if_one_follower_is_down_and_the_other_is_full() {
+    for seed in 1..4 {
+        let (mut sim, leader, full) = with_member_without_space(seed);
+        let healthy = 6 - leader - full;
+        sim.stop(healthy, Kill::Process);
+        let first = sim.begin(leader, &[&["SET", "first", "v"]]);
+        sim.run_for(Duration::from_secs(2));
+        let (answer, took) = sim.ask(leader, &["SET", "second", "v"]);
+        assert!(is_not_applied(&answer), "seed {seed}: {answer:?}");
+        let names_the_cause = format!("{answer:?}").contains("a follower whose disk is full");
+        assert!(names_the_cause, "seed {seed}: {answer:?}");
+        assert!(took < Duration::from_secs(1), "seed {seed}: {took:?}");
+
+        sim.start(healthy);
+        assert_eq!(sim.answers(first)[0].0, ok(), "seed {seed}");
+        assert_eq!(sim.ask(leader, &["SET", "third", "v"]).0, ok(), "seed {seed}");
+    }
+}
+
+#[test]
+fn no_write_through_a_follower_fails_while_a_full_leader_hands_over() {
+    for (seed, engine) in (1..7).zip([EngineKind::Memory, EngineKind::Disk].into_iter().cycle()) {
+        let mut sim = Sim::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
+        let leader = sim.leader().unwrap();
+        sim.world.disk(sim.host(leader)).fill(0);
+        let (value, began) = ("v".repeat(10_000), sim.world.now());
+        while sim.leader() == Some(leader) {
+            assert!(sim.world.now() - began < LONG, "seed {seed}");
+            assert_eq!(sim.ask(leader % 3 + 1, &["SET", "k", &value]).0, ok(), "seed {seed}");
+        }
+    }
+}
+
+/// The follower can't store the entry that deletes the data.
+#[test]
+fn a_follower_whose_state_has_filled_its_disk_recovers_after_the_data_is_deleted() {
+    for (seed, leader_engine) in [(1, EngineKind::Memory), (2, EngineKind::Disk)] {
+        // The leader would never compact its log for its own sake.
+        let keep_log = |_: &NodeSpec, config: &mut Config| config.snapshot_log_bytes = 256 << 20;
+        let (leader, follower) = (1, 2);
+        let set_engine = move |spec: &mut NodeSpec| {
+            spec.engine = if spec.number == leader { leader_engine } else { EngineKind::Memory };
+        };
+        let mut sim = Sim::with(seed, 3, set_engine, keep_log, |_| ());
+        assert_eq!(sim.leader(), Some(leader));
+        sim.world.disk(sim.host(follower)).fill(8 << 20);
+        sim.run_for(Duration::from_secs(45));
+        let value = "v".repeat(100_000);
+        for key in 0..150 {
+            assert_eq!(sim.ask(leader, &["SET", &key.to_string(), &value]).0, ok());
+        }
+        sim.run_for(Duration::from_secs(20));
+        assert!(sim.status(follower).applied < sim.status(leader).applied, "seed {seed}");
+
+        assert_eq!(sim.ask(leader, &["FLUSHALL"]).0, ok());
+        let applied = sim.status(leader).applied;
+        sim.until("it has caught up", |sim| sim.status(follower).applied >= applied);
+        sim.until("it accepts writes", |sim| sim.status(follower).read_only.is_none());
+        assert_eq!(sim.ask(follower, &["SET", "after", "v"]).0, ok(), "seed {seed}");
+    }
+}
+
 /// A cluster with its leader, and a member that is far behind and has no space for a snapshot.
 fn with_member_without_space(seed: u64) -> (Sim, u64, u64) {
     let mut sim = Sim::with(
