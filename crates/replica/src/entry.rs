@@ -29,7 +29,6 @@ use quorate_api::command::{Flags, by_id};
 use quorate_api::limits::{
     ARGS_MAX, DATABASES, ENTRY_COMMANDS_MAX, TRANSACTION_COMMANDS_MAX, WATCHES_MAX,
 };
-use quorate_api::versioned::parse::{self, Lease};
 use quorate_api::{Args, Call, CommandId, OwnedArgs, Reply, Span, Spec, Transaction, Watch};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{put_bytes, put_varint};
@@ -643,8 +642,7 @@ pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, WorkEstimate), Ent
 pub(crate) fn is_renewal(bytes: &[u8]) -> bool {
     let mut parts = PartDecoder::bare(bytes, Vec::new());
     let Ok(Some(Part::Command(command))) = parts.next() else { return false };
-    matches!(command.spec.id, CommandId::VkvLease | CommandId::VkvLeaseKeep)
-        && matches!(parse::lease(parts.args(&command)), Ok(Lease::KeepAlive(..)))
+    command.spec.renews_lease(parts.args(&command))
 }
 
 /// Checks a blocked command from a member, and returns it with the spans of its arguments.

@@ -317,10 +317,7 @@ impl Frame {
                 answer: reader.rest(),
             },
             12 => Self::Scrubbed { index: Index(reader.varint()?), hash: reader.varint()? },
-            13 => {
-                let topic = read_topic(&mut reader)?;
-                Self::Publish { message: Message { topic, payload: reader.rest() } }
-            }
+            13 => Self::Publish { message: read_message(&mut reader)? },
             14 => Self::Subscriptions { is_first: reader.bool()?, counts: reader.rest() },
             15 => Self::Trying { number: reader.varint()? },
             16 => Self::Tickets { message: BlockedCommandMessage::decode(&mut reader)? },
@@ -341,12 +338,8 @@ impl Frame {
                 bytes: reader.varint()?,
                 reads: reader.bytes()?,
             },
-            40 => Self::Transfer { transfer: reader.varint()?, refusal: reader.text()? },
-            41 => Self::Behind { text: reader.text()? },
-            42 => Self::TransferAsk { transfer: reader.varint()? },
-            43 => Self::TransferAt { transfer: reader.varint()?, offset: reader.varint()? },
+            40..=43 | 45 => read_about_catching_up(tag, &mut reader)?,
             44 => Self::Executed { number: reader.varint()?, us: reader.varint()? },
-            45 => Self::SnapshotAsk { last: Index(reader.varint()?), bytes_max: reader.varint()? },
             50 => Self::Archive { report: reader.rest() },
             52 => Self::Zone { zone: reader.text()? },
             53 => Self::LeaderChosen,
@@ -357,6 +350,22 @@ impl Frame {
         };
         Ok((group, frame))
     }
+}
+
+/// Reads a frame about a snapshot transfer or a lagging member.
+fn read_about_catching_up(tag: u8, reader: &mut WireReader) -> Result<Frame, DecodeError> {
+    Ok(match tag {
+        40 => Frame::Transfer { transfer: reader.varint()?, refusal: reader.text()? },
+        41 => Frame::Behind { text: reader.text()? },
+        42 => Frame::TransferAsk { transfer: reader.varint()? },
+        43 => Frame::TransferAt { transfer: reader.varint()?, offset: reader.varint()? },
+        45 => Frame::SnapshotAsk { last: Index(reader.varint()?), bytes_max: reader.varint()? },
+        other => return Err(DecodeError::Tag(other.into())),
+    })
+}
+
+fn read_message(reader: &mut WireReader) -> Result<Message, DecodeError> {
+    Ok(Message { topic: read_topic(reader)?, payload: reader.rest() })
 }
 
 fn read_health(reader: &mut WireReader) -> Result<Frame, DecodeError> {

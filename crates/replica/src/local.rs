@@ -40,7 +40,6 @@ use crate::session::{ReplyHandle, SharedSessionState};
 use crate::settings::Settings;
 use crate::shards::Layout;
 use crate::snapshots::disk_share::DiskSpaceAllocator;
-use crate::snapshots::full_disks::FullDisks;
 use crate::taken_over::TakenOverCluster;
 use crate::timestamp::TimestampClock;
 
@@ -94,7 +93,6 @@ pub struct ReplicaContext {
     pub(crate) memory_share: Option<ReplicaMemoryBudget>,
     pub(crate) key_kinds: RedisOrVersionedKeyPresence,
     pub(crate) disk_share: DiskSpaceAllocator,
-    pub(crate) full_disks: FullDisks,
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
     pub(crate) group: Option<Group>,

@@ -50,7 +50,6 @@ use crate::settings::Settings;
 use crate::snapshots::PersistenceMode;
 use crate::snapshots::catching_up::CatchUpTracker;
 use crate::snapshots::disk_share::{DiskSpaceAllocator, DiskUsage};
-use crate::snapshots::full_disks::FullDisks;
 use crate::snapshots::receiving::SnapshotReceiver;
 use crate::snapshots::sending::SnapshotSender;
 use crate::tickets::BlockedCommandTracker;
@@ -191,7 +190,6 @@ impl Replica {
             memory_share: None,
             key_kinds: RedisOrVersionedKeyPresence::default(),
             disk_share: DiskSpaceAllocator::new(start.volume, engine.stats().disk_bytes, now),
-            full_disks: FullDisks::default(),
             log,
             group: None,
             machine,

@@ -192,9 +192,7 @@ impl Replica {
                 reads.passed_answered(on, number, index, answer);
             }
             Frame::Renew { number, part } => writes.receive_renewal(on, (from, number), &part),
-            Frame::Renewed { number, index, answer } => {
-                writes.renewals.receive_reply(on, number, index, answer);
-            }
+            Frame::Renewed { number, index, answer } => writes.renewed(on, number, index, answer),
             Frame::Scrubbed { index, hash } => self.scrubbed_there(from, (index, hash)),
             Frame::TimestampRequest { timestamp_ms } => self.timestamp_request(from, timestamp_ms),
             Frame::Tickets { message } => self.tickets.hear(on, from, message),

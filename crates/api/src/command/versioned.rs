@@ -84,6 +84,14 @@ const fn internal(id: Id, name: &'static str, arity: i32, summary: &'static str)
     row(id, name, arity).flags(Flags::INTERNAL).doc("0.3.0", "O(N)", summary, "")
 }
 
+impl Spec {
+    /// Returns whether the command renews a lease.
+    pub fn renews_lease(&self, args: Args<'_>) -> bool {
+        matches!(self.id, Id::VkvLease | Id::VkvLeaseKeep)
+            && matches!(parse::lease(args), Ok(Lease::KeepAlive(..)))
+    }
+}
+
 /// The variant of VKV.TXN, VKV.LEASE or VKV.IMPORT for these arguments: a read, a write that a full
 /// store allows, or the command itself. Arguments that don't parse make a VKV.TXN or VKV.LEASE a
 /// read, which reports the error.

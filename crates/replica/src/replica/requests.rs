@@ -133,7 +133,7 @@ impl Replica {
     /// the members' health reports.
     pub fn set_cluster_limits(&mut self, memory_limit: u64, full_disks: BTreeSet<NodeId>) {
         self.local.take_smallest_limit(memory_limit);
-        self.local.full_disks.members = full_disks;
+        self.local.disk_share.full_disks.members = full_disks;
     }
 
     /// Sets whether a majority is reachable, but would have to wait for its disks in an election.

@@ -292,7 +292,7 @@ impl MemberProgress {
                  disk"
             )
         });
-        let is_full = on.full_disks.members.contains(&node);
+        let is_full = on.disk_share.full_disks.members.contains(&node);
         // A member with a full disk also looks slow, but a faster network would not help.
         let is_stalled =
             on.now().since(self.moved_at) >= STALLED_AFTER || (is_full && self.too_slow.is_some());

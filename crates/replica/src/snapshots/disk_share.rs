@@ -22,6 +22,7 @@ use quorate_env::Mono;
 use crate::effects::FatalError;
 use crate::local::{ReplicaContext, reserve};
 use crate::memory_share::ReplicaMemoryBudget;
+use crate::snapshots::full_disks::FullDisks;
 
 /// The pause before a snapshot or flush is retried after a failure, such as a full disk.
 pub(super) const RETRY: Duration = Duration::from_secs(5);
@@ -174,6 +175,7 @@ pub(crate) struct DiskSpaceAllocator {
     /// The last index of a member that needs a snapshot instead of the later entries. The log is
     /// compacted beyond this index, which makes Raft send the snapshot.
     pub(super) cut_beyond: Option<Index>,
+    pub(crate) full_disks: FullDisks,
 }
 
 impl DiskSpaceAllocator {

@@ -32,8 +32,8 @@ impl ReplicaContext {
     pub(crate) fn watch_commits(&mut self) {
         let (now, is_leading) = (self.now(), self.is_leading());
         let waiting = self.group().filter(|group| is_leading && group.last().0 > group.commit());
-        let since = self.full_disks.uncommitted_since;
-        self.full_disks.uncommitted_since = waiting.map(|group| match since {
+        let since = self.disk_share.full_disks.uncommitted_since;
+        self.disk_share.full_disks.uncommitted_since = waiting.map(|group| match since {
             Some((commit, since)) if commit == group.commit() => (commit, since),
             _ => (group.commit(), now),
         });
@@ -48,7 +48,7 @@ impl ReplicaContext {
     /// nearly full disk can still replace an unreachable voter, so unreachable voters count only
     /// once commits have stopped.
     fn is_majority_without_space(&self) -> bool {
-        let (configuration, disks) = (self.machine.configuration(), &self.full_disks);
+        let (configuration, disks) = (self.machine.configuration(), &self.disk_share.full_disks);
         let is_full = |node| node != self.node && disks.members.contains(&node);
         if disks.members.is_empty() || !configuration.voters.iter().any(|node| is_full(*node)) {
             return false;
@@ -65,7 +65,7 @@ impl ReplicaContext {
     /// reachable majority includes a voter with a full disk.
     pub(crate) fn is_elected_without_space(&self) -> bool {
         let can_store = |node| node == self.node || self.can_store(node);
-        !self.full_disks.members.is_empty()
+        !self.disk_share.full_disks.members.is_empty()
             && self.is_elected()
             && !self.is_leading()
             && !self.machine.configuration().has_quorum(can_store)
@@ -73,7 +73,7 @@ impl ReplicaContext {
 
     /// True if the other member `node` is reachable and reports no full disk.
     fn can_store(&self, node: NodeId) -> bool {
-        self.is_reachable(node) && !self.full_disks.members.contains(&node)
+        self.is_reachable(node) && !self.disk_share.full_disks.members.contains(&node)
     }
 
     /// Returns whether a leader that would reject writes for lack of space should keep them for the
@@ -86,7 +86,7 @@ impl ReplicaContext {
             return false;
         }
         let (now, timeout) = (self.now(), self.election_timeout());
-        let since = &mut self.full_disks.handover_since;
+        let since = &mut self.disk_share.full_disks.handover_since;
         since.take_if(|since| now.since(*since) > timeout + HANDOVER_INTERVAL);
         now.since(*since.get_or_insert(now)) < timeout
     }
@@ -94,7 +94,7 @@ impl ReplicaContext {
     /// Returns whose disks made the leader reject a write.
     #[cold]
     pub(crate) fn disk_full_cause(&self) -> Cause {
-        let members = &self.full_disks.members;
+        let members = &self.disk_share.full_disks.members;
         let is_followers_fault = match self.other_leader() {
             Some(leader) => !members.is_empty() && !members.contains(&leader),
             None => self.is_majority_without_space() && !self.is_short_of_space(),

@@ -103,6 +103,31 @@ impl PendingWrites {
             self.push(|| on.now(), 1, waiter, |out| out.extend_from_slice(part));
         }
     }
+
+    /// Delivers the leader's reply to a relayed renewal, which the leader has applied at `index`.
+    pub(crate) fn renewed(
+        &mut self,
+        on: &mut ReplicaContext,
+        number: u64,
+        index: Index,
+        answer: Bytes,
+    ) {
+        let Some(renewal) = self.renewals.relayed.remove(&number.wrapping_sub(on.epoch)) else {
+            return;
+        };
+        let answer = match decode_answer(answer) {
+            Ok(Ok(reply)) => Ok(reply),
+            Ok(Err(
+                Error::NotApplied { reason, .. }
+                | Error::Unknown { reason }
+                | Error::Overloaded { reason }
+                | Error::Stopped { reason },
+            )) => Err(unconfirmed(&reason)),
+            Err(_) => Err(unconfirmed("this node can't decode the leader's reply")),
+        };
+        // The index keeps the session's later reads from seeing an older state than this reply.
+        on.released.extend(renewal.waiter.answer(answer, index.0));
+    }
 }
 
 fn can_relay(on: &ReplicaContext) -> bool {
@@ -151,29 +176,6 @@ impl RenewalRelay {
             }
             renewal.sent = Some((leader, now));
         }
-    }
-
-    /// Delivers the leader's reply to a relayed renewal, which the leader has applied at `index`.
-    pub(crate) fn receive_reply(
-        &mut self,
-        on: &mut ReplicaContext,
-        number: u64,
-        index: Index,
-        answer: Bytes,
-    ) {
-        let Some(renewal) = self.relayed.remove(&number.wrapping_sub(on.epoch)) else { return };
-        let answer = match decode_answer(answer) {
-            Ok(Ok(reply)) => Ok(reply),
-            Ok(Err(
-                Error::NotApplied { reason, .. }
-                | Error::Unknown { reason }
-                | Error::Overloaded { reason }
-                | Error::Stopped { reason },
-            )) => Err(unconfirmed(&reason)),
-            Err(_) => Err(unconfirmed("this node can't decode the leader's reply")),
-        };
-        // The index keeps the session's later reads from seeing an older state than this reply.
-        on.released.extend(renewal.waiter.answer(answer, index.0));
     }
 
     fn expire(&mut self, on: &mut ReplicaContext) {
