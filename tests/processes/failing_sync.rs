@@ -167,6 +167,29 @@ fn etcd_clients_keep_their_leases_while_the_disk_of_a_follower_stalls() {
     }
 }
 
+/// The follower may have missed the removal of the password, so it must not relay the renewal.
+#[test]
+fn a_follower_with_a_stalled_disk_promptly_rejects_the_renewal_of_a_new_login() {
+    if !is_permitted() {
+        return;
+    }
+    let mut cluster = Cluster::of(3);
+    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    cluster.tell(leader, &["ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all"]);
+    let addr = cluster.addr(follower).to_owned();
+    let login = br#"{"name": "app", "password": "secret"}"#;
+    let login = http::request(&addr, "POST /v3/auth/authenticate", &[], login).unwrap().text();
+    let login: serde_json::Value = serde_json::from_str(&login).unwrap();
+    let headers = [("Authorization", login["token"].as_str().unwrap())];
+
+    let process = cluster.process(follower).id();
+    let _stall = Strace::slow_syncs(process, LOG_WRITER, Duration::from_secs(20)).unwrap();
+    cluster.tell(leader, &["SET", "k", "v"]);
+    let response = http::request(&addr, "POST /v3/lease/keepalive", &headers, br#"{"ID": 7}"#);
+    let response = response.unwrap().text();
+    assert!(response.contains("can't confirm the login"), "{response}");
+}
+
 #[test]
 fn a_member_with_a_slow_fsync_answers_at_once_what_needs_no_new_entry() {
     if !is_permitted() {

@@ -314,14 +314,18 @@ impl Call {
     /// Passes a read barrier once for each login of a connection: a node that is behind may know a
     /// password that was removed. The next [`Call::check`] finds that out.
     pub(crate) async fn confirm_login(&self) -> Result<(), Error> {
-        let Some(caller) = &self.caller else { return Ok(()) };
-        let login =
-            self.server.tokens.logins.to_confirm(caller).map(|proof| (caller.name(), proof));
-        if login.is_some() && *self.peer.confirmed.borrow() != login {
+        if let Some(login) = self.unconfirmed_login() {
             self.server.api.catch_up().await?;
-            self.peer.confirmed.replace(login);
+            self.peer.confirmed.replace(Some(login));
         }
         Ok(())
+    }
+
+    /// Returns the caller's name and credential if [`Call::confirm_login`] must still check them.
+    pub(crate) fn unconfirmed_login(&self) -> Option<(Bytes, Proof)> {
+        let caller = self.caller.as_ref()?;
+        let login = (caller.name(), self.server.tokens.logins.to_confirm(caller)?);
+        (self.peer.confirmed.borrow().as_ref() != Some(&login)).then_some(login)
     }
 
     /// Waits until this node has applied all that was answered before.

@@ -14,6 +14,7 @@ use quorate_api::acl::{AclVersion, Roster};
 use quorate_api::api::Administering;
 use quorate_api::api::CatchingUp;
 use quorate_api::backup::{Backing, Export};
+use quorate_api::error::cause::Cause;
 use quorate_api::tracking::TrackingFigures;
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
@@ -359,10 +360,8 @@ impl Api for Node {
             // A follower with a full disk lets the leader answer its reads, so it may still be
             // behind.
             if member.status().applied < session.seen_index() {
-                return Err(Error::not_applied(
-                    "this node is behind the leader, so it can't confirm a login: connect to \
-                     another node",
-                ));
+                let consequence = "the node is behind the leader, and can't confirm a login";
+                return Err(Error::not_applied(Cause::node_disk_full(consequence)));
             }
             // Called for its side effect: `roster` refreshes the cached ACL users.
             drop(member.roster());

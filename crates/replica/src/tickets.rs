@@ -82,6 +82,9 @@ impl BlockedCommandTracker {
                 self.forget_ticket(on, from, epoch, ticket);
             }
             BlockedCommandMessage::Forgotten { ticket, index } => self.forgotten(on, ticket, index),
+            // A follower with a full disk could not apply the pop and deliver its element. Without
+            // an answer, the leader serves another client.
+            BlockedCommandMessage::Probe { .. } if from != on.node && on.lacks_space() => {}
             BlockedCommandMessage::Probe { epoch, ticket } => {
                 self.answer_probe(on, from, epoch, ticket);
             }

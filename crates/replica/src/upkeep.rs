@@ -13,7 +13,7 @@ use crate::effects::{FatalError, NodeEffect};
 use crate::frames::Frame;
 use crate::read::reads::ReceivedReadIndexRequest;
 use crate::replica::Replica;
-use crate::snapshots::catching_up::snapshot_asked;
+use crate::snapshots::catching_up::{ask_for_smaller_snapshot, snapshot_asked};
 use crate::write::timeouts::unsent_error;
 
 impl Replica {
@@ -78,6 +78,10 @@ impl Replica {
         self.sender.on_tick(on);
         self.receiver.on_tick(on);
         self.catching_up.on_tick(on, &mut self.sender, &self.durability);
+        // A snapshot would skip the replies that clients await, such as a popped element.
+        if self.tickets.clients.is_empty() && self.writes.in_flight() == 0 {
+            ask_for_smaller_snapshot(on);
+        }
         self.durability.on_tick(on, &self.sender, &self.apply_queue)?;
         self.apply_queue.judge_crowd(on);
         self.scrub.on_tick(on, &mut self.durability)?;

@@ -66,8 +66,8 @@ impl Cause {
             Self::VoterInShard => "still has a vote in a shard",
             Self::NodeDiskFull => "the disk of this node is full",
             Self::FollowerDisksFull => {
-                "a commit needs a follower whose disk is full, or too small for more data; delete \
-                 data, or free space on the nodes that `quorate doctor` names"
+                "a commit needs a follower whose disk is full, or too small for more data; run \
+                 `quorate doctor`, then start any missing voters, free disk space, or delete data"
             }
         }
     }
@@ -142,8 +142,8 @@ mod tests {
         "another change of members is under way; retry when it is done",
         "n2 still has a vote in a shard",
         "the disk of this node is full, so writes fail; free disk space, or use another node",
-        "a commit needs a follower whose disk is full, or too small for more data; delete data, or \
-         free space on the nodes that `quorate doctor` names",
+        "a commit needs a follower whose disk is full, or too small for more data; run `quorate \
+         doctor`, then start any missing voters, free disk space, or delete data",
     ];
 
     #[test]

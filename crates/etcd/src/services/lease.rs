@@ -4,14 +4,16 @@
 //! lease: a user whose ACL rules allow `VKV.LEASE` and one writable key pattern, and a user whose
 //! roles have more than 2 KiB of writable key ranges.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::task::{Poll, ready};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use quorate_api::Consistency::Linearizable;
+use quorate_api::acl::LOGIN_WAIT_MAX;
+use quorate_api::status::Role;
 use quorate_api::versioned::{
-    self, LeaseGrant, LeaseKeepAlive, LeaseList, LeaseRevoke, LeaseTimeToLive, Request as _,
+    self, LeaseGrant, LeaseKeepAlive, LeaseList, LeaseRevoke, LeaseTimeToLive, Request as _, first,
 };
 
 use super::{answer, at, kv};
@@ -62,8 +64,24 @@ pub(super) async fn keep_alive(call: &Call, wire: &dyn Wire) -> Result<(), Statu
 }
 
 async fn renew(call: &Call, LeaseId { id }: LeaseId) -> Result<LeaseResponse, Status> {
-    let reply = call.execute(&LeaseKeepAlive { id }.call()).await?;
+    let renewal = LeaseKeepAlive { id }.call();
+    let reply = first(call.execute(&renewal), async { Err(stalled_login(call).await) }).await?;
     Ok(lease_response(LeaseKeepAlive::parse(reply)?, call.server.header(0)))
+}
+
+/// Resolves to an error if a follower can't confirm the caller's login because its disk is
+/// stalled. The client then moves to another endpoint before its leases expire.
+async fn stalled_login(call: &Call) -> Status {
+    while call.unconfirmed_login().is_some() {
+        call.server.env.clock.sleep(LOGIN_WAIT_MAX).await;
+        let status = call.server.api.status();
+        let is_waiting = status.role != Role::Leader && call.unconfirmed_login().is_some();
+        if let Some(problem) = status.disk_slow.filter(|_| is_waiting) {
+            let reason = format!("this node can't confirm the login: {problem}; use another node");
+            return Status::STOPPED.because(reason);
+        }
+    }
+    pending().await
 }
 
 pub(super) async fn time_to_live(call: &Call, wire: &dyn Wire) -> Result<(), Status> {

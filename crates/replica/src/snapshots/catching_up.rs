@@ -142,16 +142,16 @@ impl CatchUpTracker {
                 && is_recent(member.present_at)
                 && on.group().is_some_and(|group| group.reaches_back_to(member.needs_after))
         };
-        let awaited = self.members.values().filter(|it| it.is_awaited || may_miss_replies(it));
-        let needed = awaited
-            .map(|member| member.needs_after)
-            .filter(|index| on.snapshot_asked_after() < Some(*index))
-            .chain(on.kept_for_split());
+        let needs_log = |member: &&MemberProgress| {
+            let gets_snapshot = on.snapshot_asked_after() >= Some(member.needs_after);
+            (member.is_awaited && !gets_snapshot) || may_miss_replies(member)
+        };
+        let awaited = self.members.values().filter(needs_log);
+        let needed = awaited.map(|member| member.needs_after).chain(on.kept_for_split());
         on.disk_share.kept_after = needed.filter(|index| on.can_keep(*index)).min();
         if on.is_elected() {
             self.tell(on, &reasons);
         }
-        ask_for_smaller_snapshot(on);
     }
 
     /// Sends the report on lagging members to all members, because an operator may query any of
@@ -315,7 +315,7 @@ impl MemberProgress {
 /// On a follower without disk space: asks for the leader's snapshot, provided that the snapshot
 /// fits on the disk and is clearly smaller than this node's state. A larger snapshot would leave
 /// the disk as full as before.
-fn ask_for_smaller_snapshot(on: &ReplicaContext) {
+pub(crate) fn ask_for_smaller_snapshot(on: &ReplicaContext) {
     let (Some(leader), Some(group)) = (on.other_leader(), on.group()) else { return };
     if on.lacks_space() && on.format() >= SNAPSHOT_ASK_FORMAT {
         let own_bytes = snapshot_bytes(&on.keyspace().engine().stats());

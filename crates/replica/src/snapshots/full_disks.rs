@@ -44,31 +44,32 @@ impl ReplicaContext {
         self.is_short_of_space() || self.is_majority_without_space()
     }
 
-    /// True when too many voters have full disks for a proposal to find a majority. A voter with a
-    /// nearly full disk can still replace an unreachable voter, so unreachable voters count only
-    /// once commits have stopped.
+    /// True when too many voters have full disks for a proposal to find a majority.
     fn is_majority_without_space(&self) -> bool {
         let (configuration, disks) = (self.machine.configuration(), &self.disk_share.full_disks);
         let is_full = |node| node != self.node && disks.members.contains(&node);
         if disks.members.is_empty() || !configuration.voters.iter().any(|node| is_full(*node)) {
             return false;
         }
-        let is_stopped = |(_, since)| self.now().since(since) > self.election_timeout();
-        if disks.uncommitted_since.is_some_and(is_stopped) {
-            !configuration.has_quorum(|node| node == self.node || self.can_store(node))
-        } else {
-            !configuration.has_quorum(|node| !is_full(node))
-        }
+        !configuration.has_quorum(|node| !is_full(node)) || self.is_elected_without_space()
     }
 
-    /// True when this node has won an election, but cannot commit its first entry, because every
-    /// reachable majority includes a voter with a full disk.
+    /// True when this node has won an election, but cannot commit, because every reachable majority
+    /// includes a voter with a full disk.
+    ///
+    /// A voter with a nearly full disk can still replace an unreachable voter, so an established
+    /// leader first waits until commits have stopped. It keeps waiting if a majority is full
+    /// anyway, because deletions commit whenever those voters have compacted their logs.
     pub(crate) fn is_elected_without_space(&self) -> bool {
-        let can_store = |node| node == self.node || self.can_store(node);
-        !self.disk_share.full_disks.members.is_empty()
-            && self.is_elected()
-            && !self.is_leading()
-            && !self.machine.configuration().has_quorum(can_store)
+        let (configuration, disks) = (self.machine.configuration(), &self.disk_share.full_disks);
+        if disks.members.is_empty() || !self.is_elected() {
+            return false;
+        }
+        let is_stopped = |(_, since)| self.now().since(since) > self.election_timeout();
+        let awaits_missing_voter = disks.uncommitted_since.is_some_and(is_stopped)
+            && configuration.has_quorum(|node| !disks.members.contains(&node));
+        (!self.is_leading() || awaits_missing_voter)
+            && !configuration.has_quorum(|node| node == self.node || self.can_store(node))
     }
 
     /// True if the other member `node` is reachable and reports no full disk.

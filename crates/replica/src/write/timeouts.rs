@@ -127,7 +127,7 @@ fn expire_partly(
 
 /// Returns the error for a write that has timed out before it was proposed or forwarded.
 pub(crate) fn unsent_error(on: &ReplicaContext) -> Error {
-    if !on.is_leading() {
+    if !on.is_leading() || on.is_elected_without_space() {
         on.no_leader()
     } else if on.log.borrow().is_short_of_files() {
         Error::not_applied(

@@ -184,9 +184,15 @@ fn a_leader_rejects_writes_at_once_if_one_follower_is_down_and_the_other_is_full
         let names_the_cause = format!("{answer:?}").contains("a follower whose disk is full");
         assert!(names_the_cause, "seed {seed}: {answer:?}");
         assert!(took < Duration::from_secs(1), "seed {seed}: {took:?}");
+        let deletion = sim.begin(leader, &[&["DEL", "last"]]);
+        for (answer, took) in [first, deletion].into_iter().flat_map(|it| sim.answers(it)) {
+            assert!(format!("{answer:?}").contains("UNKNOWN"), "seed {seed}: {answer:?}");
+            assert!(took < Duration::from_secs(10), "seed {seed}: {took:?}");
+        }
 
         sim.start(healthy);
-        assert_eq!(sim.answers(first)[0].0, ok(), "seed {seed}");
+        let applied = sim.status(leader).applied;
+        sim.until("commits resume", |sim| sim.status(leader).applied > applied);
         assert_eq!(sim.ask(leader, &["SET", "third", "v"]).0, ok(), "seed {seed}");
     }
 }
@@ -232,6 +238,42 @@ fn a_follower_whose_state_has_filled_its_disk_recovers_after_the_data_is_deleted
         sim.until("it accepts writes", |sim| sim.status(follower).read_only.is_none());
         assert_eq!(sim.ask(follower, &["SET", "after", "v"]).0, ok(), "seed {seed}");
     }
+}
+
+/// The entry that no longer fits on the follower's disk pops a job for the follower's client.
+#[test]
+fn a_follower_with_a_full_disk_loses_no_job_and_is_given_no_more_jobs() {
+    let keep_log = |_: &NodeSpec, config: &mut Config| config.snapshot_log_bytes = 256 << 20;
+    let mut sim = Sim::with(1, 3, |spec| spec.engine = EngineKind::Memory, keep_log, |_| ());
+    let leader = sim.leader().unwrap();
+    let follower = leader % 3 + 1;
+    sim.world.disk(sim.host(follower)).fill(8 << 20);
+    sim.run_for(Duration::from_secs(45));
+    let first_in_line = sim.begin(follower, &[&["BLPOP", "later", "0"]]);
+    let value = "v".repeat(100_000);
+    let undelivered = (0..150).find_map(|key| {
+        let worker = sim.begin(follower, &[&["BLPOP", "jobs", "0"]]);
+        sim.run_for(Duration::from_millis(200));
+        let set = ["SET", &key.to_string(), &value];
+        sim.ask_all(leader, &[&["MULTI"], &set, &["RPUSH", "jobs", "job"], &["EXEC"]]);
+        sim.run_for(Duration::from_secs(2));
+        (!worker.is_answered()).then_some(worker)
+    });
+    let undelivered = undelivered.expect("the disk fills up");
+    assert_eq!(sim.ask(leader, &["LLEN", "jobs"]).0, Frame::Int(0));
+
+    sim.run_for(Duration::from_secs(5));
+    let second_in_line = sim.begin(leader, &[&["BLPOP", "later", "10"]]);
+    sim.run_for(Duration::from_millis(200));
+    sim.ask(leader, &["RPUSH", "later", "job"]);
+    assert!(format!("{:?}", sim.answers(second_in_line)).contains("job"));
+
+    assert_eq!(sim.ask(leader, &["FLUSHALL"]).0, ok());
+    sim.run_for(Duration::from_secs(150));
+    sim.world.disk(sim.host(follower)).repair();
+    sim.until("the job is delivered", |_| undelivered.is_answered());
+    assert!(format!("{:?}", sim.answers(undelivered)).contains("\"job\""));
+    assert!(!first_in_line.is_answered());
 }
 
 /// A cluster with its leader, and a member that is far behind and has no space for a snapshot.
