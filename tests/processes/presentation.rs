@@ -56,11 +56,18 @@ fn expect(cluster: &Cluster, observe: fn(&Cluster, usize) -> bool, expected: boo
     }
 }
 
-/// Upgrades each node, and then adds a node without variables. Calls `check` after each step.
+/// Upgrades the cluster by a full restart, and then adds a node without variables. Calls `check`
+/// after each step, also while the last node is still down.
 fn upgrade(cluster: &mut Cluster, variables: &[(&str, &str)], check: impl Fn(&Cluster)) {
-    for node in 0..3 {
+    check(cluster);
+    cluster.kill(&[0, 1, 2]);
+    for nodes in [&[0, 1][..], &[2]] {
+        for &node in nodes {
+            cluster.recipe_mut(node).variables = owned(variables);
+            cluster.restart(node);
+        }
+        cluster.wait_until_ready();
         check(cluster);
-        restart(cluster, node, variables);
     }
     for node in 0..3 {
         until("the format is raised", LONG, || match cluster.status(node)?.number("/format") {

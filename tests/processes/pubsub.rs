@@ -8,7 +8,7 @@ use std::time::Duration;
 use redis::Connection;
 
 use crate::client::{command, connect};
-use crate::cluster::{Cluster, ENGINES, JoinMode};
+use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
 
 /// Subscribes to `channel` at a node.
@@ -142,34 +142,4 @@ fn a_subscriber_that_does_not_read_is_cut_off_and_the_others_hear_everything() {
     while slow.read(&mut heard).is_ok_and(|count| count > 0) {}
     cluster.tell(0, &["PUBLISH", "news", "the end"]);
     assert_eq!(hear(&mut quick), "the end");
-}
-
-#[test]
-fn during_a_rolling_upgrade_messages_reach_the_members_that_know_them() {
-    let mut cluster = Cluster::empty(&[]);
-    let old = ("QUORATE_TEST_FORMATS".to_owned(), "1-1".to_owned());
-    cluster.add_as(JoinMode::Bootstrap, |recipe| recipe.variables = vec![old]);
-    for _ in 0..2 {
-        cluster.add(JoinMode::Join);
-    }
-    cluster.wait_for_voters(3);
-    let mut listeners: Vec<_> = (0..3).map(|node| listen(&cluster, node, "news")).collect();
-    wait_for_subscribers(&cluster, &[1, 2], "news", 3);
-    cluster.tell(1, &["PUBLISH", "news", "without the first"]);
-    assert_eq!([1, 2].map(|at| hear(&mut listeners[at])), ["without the first"; 2]);
-    // The first is sent none of it: to a real old version, these frames are malformed.
-    cluster.tell(0, &["PUBLISH", "news", "from the first"]);
-    for listener in &mut listeners {
-        assert_eq!(hear(listener), "from the first");
-    }
-    cluster.recipe_mut(0).variables.clear();
-    cluster.terminate(0);
-    cluster.restart(0);
-    cluster.wait_until_ready();
-    listeners[0] = listen(&cluster, 0, "news");
-    wait_for_subscribers(&cluster, &[0, 1, 2], "news", 3);
-    cluster.tell(2, &["PUBLISH", "news", "all"]);
-    for listener in &mut listeners {
-        assert_eq!(hear(listener), "all");
-    }
 }

@@ -36,6 +36,37 @@ fn raised(cluster: &Cluster, shard: usize) -> Option<String> {
 }
 
 #[test]
+fn a_cluster_before_0_6_0_refuses_a_rolling_upgrade_and_upgrades_by_a_full_restart() {
+    const ADVICE: &str = "either upgrade all nodes to 0.6.0 first, or stop all nodes";
+    let mut cluster = Cluster::empty(&[]);
+    for mode in [JoinMode::Bootstrap, JoinMode::Join, JoinMode::Join] {
+        let old = ("QUORATE_TEST_FORMATS".to_owned(), "1-5".to_owned());
+        cluster.add_as(mode, |recipe| recipe.variables = vec![old]);
+    }
+    cluster.wait_for_voters(3);
+    cluster.terminate(2);
+    knows(&mut cluster, 2, 1..=CURRENT);
+    cluster.restart(2);
+    (0..3).for_each(|node| cluster.wait_for_log(node, ADVICE));
+    cluster.tell(0, &["SET", "key", "written by the old majority"]);
+    let joining = cluster.add(JoinMode::Join);
+    cluster.wait_for_log(joining, ADVICE);
+
+    cluster.kill(&cluster.running());
+    for node in 0..3 {
+        knows(&mut cluster, node, 1..=CURRENT);
+        cluster.restart(node);
+    }
+    cluster.wait_until_ready();
+    // The upgrade would wait for the joining node, had the old leader added it.
+    until("the format is raised", LONG, || match format(&cluster, 2) {
+        CURRENT => Ok(()),
+        format => Err(format!("format {format}")),
+    });
+    assert_eq!(cluster.ask::<String>(2, &["GET", "key"]), "written by the old majority");
+}
+
+#[test]
 fn each_shard_raises_its_format_after_the_root() {
     let mut cluster = Cluster::with_flags(3, SHARDS);
     upgrade(&mut cluster);

@@ -21,7 +21,6 @@ mod link;
 mod node_info;
 mod nonce;
 mod outbox;
-mod refusal;
 mod secret;
 mod sharding;
 #[cfg(test)]
@@ -44,9 +43,8 @@ pub use handshake::{ConnectionPurpose, HandshakeAcceptance, Hello, WIRE_FORMAT};
 pub use inbox::{Inbox, PeerEvent};
 pub use incoming::accept;
 pub use node_info::{Formats, NodeInfo};
-pub use refusal::HandshakeRefusal;
 pub use secret::Secret;
-pub use sharding::{NodeShardingRole, PASSING_REFUSAL, named_shard};
+pub use sharding::{IN_SPLIT, NodeShardingRole, PASSING_REFUSAL, named_shard};
 
 /// One of the two outgoing connections (links) that a node keeps to each other member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -243,11 +241,6 @@ impl Peers {
         let hello = Hello { to, ..Hello::to_anyone(self.admission.info(), purpose) };
         match dial(&self.env, &self.secret, addr, hello).await {
             Ok(dialled) => Ok(dialled.stream),
-            Err(error) if HandshakeRefusal::of(&error) == Some(HandshakeRefusal::Malformed) => {
-                Err("that node runs a version older than 0.4.0, which does not accept requests \
-                     relayed by other nodes"
-                    .to_owned())
-            }
             Err(error) => Err(format!("{addr}: {error}")),
         }
     }

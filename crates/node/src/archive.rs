@@ -290,7 +290,7 @@ impl Archive {
         let activity = self.activity(replica);
         let is_current =
             |(at, reported): (Mono, _)| reported == activity && now.since(at) < REPORT_INTERVAL;
-        if self.last_report.is_some_and(is_current) || replica.format() < FORMAT {
+        if self.last_report.is_some_and(is_current) {
             return;
         }
         self.last_report = Some((now, activity));

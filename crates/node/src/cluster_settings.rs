@@ -71,7 +71,7 @@ pub(crate) struct ClusterSettings {
     newest: watch::Sender<Updates>,
     pub(crate) versions: LimitVersions,
     /// The version of `max-memory` in each member's last health report. It is `None` for members
-    /// that do not adopt cluster-wide settings: embedded nodes, and releases up to 0.4.0.
+    /// that do not adopt cluster-wide settings: embedded nodes.
     reported_versions: BTreeMap<NodeId, Option<u64>>,
 }
 

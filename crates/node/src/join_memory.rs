@@ -7,9 +7,7 @@
 use std::cell::RefCell;
 
 use quorate_api::{Error, size};
-use quorate_consensus::peers::{
-    ConnectionPurpose, DialError, Hello, NodeInfo, NodeShardingRole, dial,
-};
+use quorate_consensus::peers::{ConnectionPurpose, Hello, NodeInfo, NodeShardingRole, dial};
 
 use crate::driver::Driver;
 use crate::shards::has_placement;
@@ -181,9 +179,6 @@ async fn ask_capacity(driver: &RefCell<Driver>, addr: &str) -> Result<u64, Error
     match dial(&env, &secret, addr, Hello::to_anyone(own, ConnectionPurpose::MemoryCapacity)).await
     {
         Ok(dialled) => Ok(dialled.welcome.info.max_memory_bytes),
-        // Releases up to 0.4.0 reject this query as malformed, and never adopt cluster-wide
-        // settings.
-        Err(DialError::Stranger(_)) => Ok(0),
         Err(error) => Err(Error::not_applied(format!(
             "the leader can't reach the new node at {addr}: {error}; check its advertised address"
         ))),

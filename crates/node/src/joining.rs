@@ -106,9 +106,7 @@ pub(crate) async fn check_in(node: &Node, addrs: &[String]) {
     }
 }
 
-/// Asks to replace the member that has this node's name. This is only sent after a normal join
-/// request was rejected, because a leader that runs an earlier release would reject it even for an
-/// unused name.
+/// Asks to replace the member that has this node's name, after a normal join request was rejected.
 async fn request_replacement(node: &Node, addr: &str) -> Result<(), DialError> {
     let info = node.with(|it| it.local.info(&it.replica));
     request_join_as(node, addr, NodeInfo { replaces: MEMBER_WITH_SAME_NAME, ..info }).await

@@ -34,7 +34,7 @@ pub(crate) fn of_cluster(config: &Config, replica: &Replica) -> AdvertisedTopolo
         None if replica.format() >= ONE_MASTER_FORMAT => initial(config),
         None => AdvertisedTopologySettings {
             is_always_primary: false,
-            has_direct_routing: requires_direct_routing(replica),
+            has_direct_routing: had_direct_routing(replica),
             ..initial(config)
         },
     }
@@ -48,14 +48,12 @@ pub(crate) fn of_node(config: &Config, replica: &Replica) -> AdvertisedTopologyS
     AdvertisedTopologySettings {
         is_always_primary: config.always_primary || (config.inherits_always_primary && inherited),
         has_direct_routing: config.cluster_direct_routing
-            || (config.inherits_direct_routing && cluster.has_direct_routing)
-            || requires_direct_routing(replica),
+            || (config.inherits_direct_routing && cluster.has_direct_routing),
         ..cluster
     }
 }
 
-/// Returns true if a sharded cluster may contain nodes of version 0.4.0. Such nodes always report a
-/// master for each shard, and all nodes must report the same map.
-fn requires_direct_routing(replica: &Replica) -> bool {
+/// Returns true for a sharded cluster of 0.4.0, whose clients know a master for each shard.
+fn had_direct_routing(replica: &Replica) -> bool {
     replica.format() < ONE_MASTER_FORMAT && replica.catalog().layout().is_some()
 }

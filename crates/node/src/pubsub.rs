@@ -33,13 +33,9 @@ use quorate_replica::frames::{Frame, put_topic};
 use self::hub::SubscriptionUpdates;
 use self::losses::Losses;
 use crate::local::LocalNode;
-use crate::membership::formats::MemberFormats;
 
 pub(crate) use self::hub::Hub;
 
-/// A member understands pub/sub frames if its binary supports at least this cluster format version.
-/// The cluster's active format does not matter, because pub/sub stores nothing.
-const PUBSUB_FORMAT_MIN: u64 = 2;
 /// Published messages for a member are dropped while more than this many bytes are queued on the
 /// link to that member, because log replication uses the same link.
 const QUEUED_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -75,11 +71,11 @@ impl Hub {
     }
 
     /// Publishes a message from a Lua script that ran on this node to the subscribers of all nodes.
-    pub(crate) fn broadcast(&self, replica: &Replica, formats: &MemberFormats, message: Message) {
+    pub(crate) fn broadcast(&self, replica: &Replica, message: Message) {
         if let Some(root) = &self.0.borrow().root {
             return root.enqueue(message);
         }
-        let response = self.send(message, &forwarder(replica, formats));
+        let response = self.send(message, &forwarder(replica));
         if matches!(response, Told::Now(Err(_))) {
             self.count_dropped(None);
         }
@@ -95,31 +91,23 @@ impl Hub {
 
     /// Delivers queued messages, and exchanges subscriber counts with the other members. Runs at
     /// the end of each event loop iteration.
-    pub(crate) fn end_turn(
-        &self,
-        local: &LocalNode,
-        replica: &Replica,
-        formats: &MemberFormats,
-        cx: &Context<'_>,
-    ) {
+    pub(crate) fn end_turn(&self, local: &LocalNode, replica: &Replica, cx: &Context<'_>) {
         self.clear_waker();
         // Apply the other members' subscriber counts first, so that a subscription on a member is
         // counted before a later message from that member is delivered.
         let has_more = self.apply_reports()
-            | self.serve_shards(&forwarder(replica, formats), cx.waker())
-            | self
-                .deliver_queued(&forwarder(replica, formats), &mut Context::from_waker(cx.waker()))
+            | self.serve_shards(&forwarder(replica), cx.waker())
+            | self.deliver_queued(&forwarder(replica), &mut Context::from_waker(cx.waker()))
             | self.collect_garbage();
         self.submit_jobs(&*local.env.tasks);
-        let mut updates = self.take_updates(cx.waker());
+        let updates = self.take_updates(cx.waker());
         if has_more || self.has_full_syncs() {
             local.env.tasks.wake_later(cx.waker());
         }
         if updates.changes.is_empty() && updates.full_syncs.is_empty() {
             return;
         }
-        updates.full_syncs.retain(|node, _| supports_pubsub(formats, *node));
-        self.send_updates(&updates, pubsub_peers(replica, formats), |node, frame| {
+        self.send_updates(&updates, other_members(replica), |node, frame| {
             // A link that is down does not count as full: the member gets a full sync of the
             // subscriber counts when it reconnects.
             replica.send_frame(node, LinkKind::Bulk, frame) || !replica.has_bulk_link(node)
@@ -135,10 +123,10 @@ impl Hub {
 }
 
 /// Returns a function that forwards a published message to the other members.
-fn forwarder(replica: &Replica, formats: &MemberFormats) -> impl Fn(&Message, &mut Losses) {
+fn forwarder(replica: &Replica) -> impl Fn(&Message, &mut Losses) {
     move |message, losses| {
         let frame = Frame::Publish { message: message.clone() };
-        for node in pubsub_peers(replica, formats) {
+        for node in other_members(replica) {
             if replica.queued_bytes(node) <= QUEUED_BYTES_MAX {
                 // Delivery is at most once, so the message is not resent to an unreachable member.
                 replica.send_frame(node, LinkKind::Bulk, &frame);
@@ -174,14 +162,7 @@ fn send_counts(
     true
 }
 
-/// Returns the other members that understand pub/sub frames.
-fn pubsub_peers(replica: &Replica, formats: &MemberFormats) -> impl Iterator<Item = NodeId> {
+fn other_members(replica: &Replica) -> impl Iterator<Item = NodeId> {
     let own = replica.node();
-    let others = replica.members().iter().map(|(node, _)| node);
-    others.filter(move |node| *node != own && supports_pubsub(formats, *node))
-}
-
-fn supports_pubsub(formats: &MemberFormats, node: NodeId) -> bool {
-    let formats = formats.get(node);
-    formats.is_some_and(|formats| formats.highest >= PUBSUB_FORMAT_MIN)
+    replica.members().iter().map(|(node, _)| node).filter(move |node| *node != own)
 }

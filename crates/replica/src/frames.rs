@@ -20,7 +20,7 @@ pub enum Frame {
     /// The leader has certainly not proposed the forwarded batch `number`, for the reason `why`.
     Refused { number: u64, why: ForwardRefusal },
     /// Requests a read index. If `lease` is set, the leader may rely on its lease instead of a
-    /// quorum round. The sender has voted in no term after `term`; 0 makes no such promise.
+    /// quorum round. The sender has voted in no term after `term`.
     ReadAsk { number: u64, lease: bool, term: Term },
     /// The leader's response to a read index request, with its clock time. Unless `term` is 0, it
     /// also announces that `index` is committed, like a [`Frame::Committed`].
@@ -171,20 +171,6 @@ impl Frame {
         self.encode_tail(out);
     }
 
-    /// Encodes the frame for a member that supports only cluster format 1. Such a member drops a
-    /// frame that has trailing bytes, so this omits the fields that later versions have added.
-    pub(crate) fn encode_for_format_1(&self, group: GroupId, out: &mut Vec<u8>) {
-        let mut frame = self.clone();
-        match &mut frame {
-            Self::ReadAsk { term, .. } | Self::ReadAnswer { term, .. } => *term = Term(0),
-            Self::Health { alarms, .. } => *alarms = 0,
-            _ => return self.encode(group, out),
-        }
-        frame.encode_head(group, out);
-        let added_field = out.pop();
-        assert_eq!(added_field, Some(0), "the added field is the last number of the frame");
-    }
-
     /// Appends the frame's tag, its group and its numeric fields.
     fn encode_head(&self, group: GroupId, out: &mut Vec<u8>) {
         let mut head = |tag: u8, numbers: &[u64]| {
@@ -297,13 +283,13 @@ impl Frame {
             3 => Self::ReadAsk {
                 number: reader.varint()?,
                 lease: reader.bool()?,
-                term: read_last_term(&mut reader)?,
+                term: Term(reader.varint()?),
             },
             4 => Self::ReadAnswer {
                 number: reader.varint()?,
                 index: Index(reader.varint()?),
                 now_ms: reader.varint()?,
-                term: read_last_term(&mut reader)?,
+                term: Term(reader.varint()?),
             },
             5 => Self::TimestampRequest { timestamp_ms: reader.varint()? },
             6 => read_health(&mut reader)?,
@@ -377,15 +363,9 @@ fn read_health(reader: &mut WireReader) -> Result<Frame, DecodeError> {
         max_memory_bytes: reader.varint()?,
         lagging: reader.bool()?,
         disk_delay_ms: reader.varint()?,
-        // Earlier versions do not send the alarms.
-        alarms: if reader.left() == 0 { 0 } else { reader.varint()? },
+        alarms: reader.varint()?,
         more: reader.rest(),
     })
-}
-
-/// Reads the term at the end of a frame, or 0 if an earlier version has omitted it.
-fn read_last_term(reader: &mut WireReader) -> Result<Term, DecodeError> {
-    Ok(Term(if reader.left() == 0 { 0 } else { reader.varint()? }))
 }
 
 fn kind_tag(kind: TopicKind) -> u8 {
@@ -491,41 +471,6 @@ mod tests {
     }
 
     #[test]
-    fn read_frames_of_an_earlier_version_vouch_for_no_term() {
-        let decoded = [&b"\x03\x01\x07\x01"[..], b"\x04\x01\x07\x05\x4d"]
-            .map(|bytes| Frame::decode(bytes.into()).unwrap().1);
-        let (number, term) = (7, Term(0));
-        let answer = Frame::ReadAnswer { number, index: Index(5), now_ms: 77, term };
-        assert_eq!(decoded, [Frame::ReadAsk { number, lease: true, term }, answer]);
-    }
-
-    #[test]
-    fn a_member_of_format_1_receives_only_the_fields_that_it_knows() {
-        let term = Term(300);
-        let health = Frame::Health {
-            wall_ms: 5,
-            checkpoint: Some((Index(64), 7)),
-            max_memory_bytes: 1,
-            lagging: true,
-            disk_delay_ms: 9,
-            alarms: 1 << 10,
-            more: Bytes::from_static(b"more"),
-        };
-        let answer = Frame::ReadAnswer { number: 7, index: Index(5), now_ms: 77, term };
-        let cases: [(Frame, &[u8]); 4] = [
-            (Frame::ReadAsk { number: 7, lease: true, term }, b"\x03\x01\x07\x01"),
-            (answer, b"\x04\x01\x07\x05\x4d"),
-            (health, b"\x06\x01\x05\x40\x07\x01\x01\x09"),
-            (Frame::ReadPass { number: 7, part: Bytes::from_static(b"p") }, b"\x0a\x01\x07p"),
-        ];
-        for (frame, expected) in cases {
-            let mut out = Vec::new();
-            frame.encode_for_format_1(GroupId(1), &mut out);
-            assert_eq!(out, expected, "{frame:?}");
-        }
-    }
-
-    #[test]
     fn what_a_later_version_adds_to_health_gossip_is_left_to_the_node() {
         let health = |more| Frame::Health {
             wall_ms: 5,
@@ -538,8 +483,6 @@ mod tests {
         };
         let mut out = Vec::new();
         health(b"").encode(GroupId(1), &mut out);
-        let without_alarms = Bytes::copy_from_slice(out.strip_suffix(&[0]).unwrap());
-        assert_eq!(Frame::decode(without_alarms), Ok((GroupId(1), health(b""))));
         out.extend_from_slice(b"\x01\xff and more");
         assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), health(b"\x01\xff and more"))));
         let unknown = Frame::decode(Bytes::from_static(b"\xc8\x01to come"));

@@ -3,7 +3,7 @@
 
 mod commits;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::task::Context;
 
@@ -15,9 +15,6 @@ use quorate_env::{Clock, Mono};
 use self::commits::CommitNotifier;
 use crate::frames::Frame;
 use crate::write::bundles::DelayedAppends;
-
-/// The cluster format from which all members know [`Frame::Committed`] and [`Frame::Watching`].
-pub(crate) const COMMITTED_FORMAT: u64 = 3;
 
 /// While a link has more bytes queued than this, no snapshot chunks or old entries are read for it.
 const QUEUED_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -98,24 +95,13 @@ pub(crate) struct PeerLinks {
     /// The first index of the last large append that was sent to each member.
     last_large: BTreeMap<NodeId, Option<Index>>,
     pub(crate) commits: CommitNotifier,
-    /// The members that support only cluster format 1.
-    format_1_members: BTreeSet<NodeId>,
 }
 
 impl PeerLinks {
     pub(crate) fn new(group: GroupId) -> Self {
-        let (last_large, commits, format_1_members) = Default::default();
+        let (last_large, commits) = Default::default();
         let bundles = DelayedAppends::new();
-        Self { group, transport: None, bundles, last_large, commits, format_1_members }
-    }
-
-    /// Selects the encoding of frames for `node`, given the highest cluster format it supports.
-    pub(crate) fn set_highest_format(&mut self, node: NodeId, format: u64) {
-        if format == 1 {
-            self.format_1_members.insert(node);
-        } else {
-            self.format_1_members.remove(&node);
-        }
+        Self { group, transport: None, bundles, last_large, commits }
     }
 
     pub(crate) fn connect(&mut self, transport: Rc<dyn Transport>) {
@@ -149,13 +135,7 @@ impl PeerLinks {
 
     /// Queues `frame` for `to`. Returns false if the link is down.
     pub(crate) fn send_frame(&self, to: NodeId, link: LinkKind, frame: &Frame) -> bool {
-        self.send(to, link, FrameKind::Node, &|out| {
-            if self.format_1_members.contains(&to) {
-                frame.encode_for_format_1(self.group, out);
-            } else {
-                frame.encode(self.group, out);
-            }
-        })
+        self.send(to, link, FrameKind::Node, &|out| frame.encode(self.group, out))
     }
 
     /// Sends Raft's `messages`, except for appends that are delayed so that several can be sent
@@ -281,41 +261,21 @@ impl PeerLinks {
         self.commits.owe(node, index);
     }
 
-    /// Sends the commit index to the members that wait for it. Returns true if this has queued Raft
-    /// messages, which the caller must send.
-    pub(crate) fn announce_commit(
-        &mut self,
-        clock: &dyn Clock,
-        group: &mut Option<Group>,
-        format: u64,
-    ) -> bool {
+    /// Sends the commit index to the members that wait for it.
+    pub(crate) fn announce_commit(&mut self, clock: &dyn Clock, group: &mut Option<Group>) {
         if self.commits.is_empty() {
-            return false;
+            return;
         }
         // Send the delayed appends first: a member cannot use a commit index without the entries.
         let mut held = Vec::new();
         self.bundles.release(|node| self.commits.is_owed(node), clock, &mut held);
         self.send_now(held, group);
-        let Some(group) = group.as_mut().filter(|group| group.role() == GroupRole::Leader) else {
-            self.commits.clear();
-            return false;
+        let Some(group) = group.as_ref().filter(|group| group.role() == GroupRole::Leader) else {
+            return self.commits.clear();
         };
         let (index, term) = (group.commit(), group.term());
-        if format >= COMMITTED_FORMAT {
-            for node in self.commits.take_due(|_| index) {
-                self.send_frame(node, LinkKind::Control, &Frame::Committed { index, term });
-            }
-            return false;
+        for node in self.commits.take_due(index) {
+            self.send_frame(node, LinkKind::Control, &Frame::Committed { index, term });
         }
-        // A heartbeat carries no commit index beyond the entries that its receiver acknowledged.
-        let progress = group.progress();
-        let due = self.commits.take_due(|node| {
-            let member = progress.iter().find(|member| member.node == node);
-            member.map_or(index, |member| member.matched.min(index))
-        });
-        if !due.is_empty() {
-            group.announce_commit();
-        }
-        !due.is_empty()
     }
 }

@@ -28,7 +28,7 @@ use crate::effects::NodeEffectQueue;
 use crate::frames::Frame;
 use crate::jobs::{BackgroundJobResult, JobRunner};
 use crate::lanes::WorkerThreads;
-use crate::links::{COMMITTED_FORMAT, PeerLinks};
+use crate::links::PeerLinks;
 use crate::listeners::SubscriberCounts;
 use crate::members::Members;
 use crate::memory_share::{
@@ -525,7 +525,7 @@ impl ReplicaContext {
     }
 
     pub(crate) fn ask_for_commits(&mut self) {
-        if let Some(leader) = self.other_leader().filter(|_| self.format() >= COMMITTED_FORMAT)
+        if let Some(leader) = self.other_leader()
             && self.links.commits.asks_again(leader, self.env.clock.now())
         {
             self.send_frame(leader, LinkKind::Control, &Frame::Watching);

@@ -33,10 +33,6 @@ use crate::snapshots::sending::SnapshotSender;
 pub use self::disk_share::DiskUsage;
 pub use self::file::{RestoredState, SnapshotLoader, note_of, place_of, read, read_telling};
 
-/// From this cluster format on, members ignore unknown frames without a warning, so reports about
-/// snapshots can be sent.
-const REPORTS_FORMAT: u64 = 3;
-
 /// The work, in records, of applying the entries since the last snapshot or flush. A restart would
 /// have to repeat this work.
 #[derive(Default)]

@@ -109,12 +109,7 @@ async fn ask(
     cluster: &Cluster,
     operation: &Operation<CacheList>,
 ) -> Result<Response<CacheList>, Failure> {
-    match cluster.call_any(operation, TIMEOUT).await {
-        Err(error) if error.has_status(404) => Err(Failure::other(
-            "the node does not support a cache list: upgrade all members to version 0.5.0 or later",
-        )),
-        result => Ok(result?),
-    }
+    Ok(cluster.call_any(operation, TIMEOUT).await?)
 }
 
 fn show(

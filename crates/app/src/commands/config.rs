@@ -60,8 +60,8 @@ pub(crate) fn run(
     let scope = if is_cluster_wide { Scope::Cluster } else { Scope::Members };
     let advice = match scope {
         Scope::Cluster => {
-            "an unreachable member adopts the change when it reconnects, unless it is embedded or \
-             runs release 0.4.0 or older. Check with `quorate config`"
+            "an unreachable member adopts the change when it reconnects, unless it is embedded. \
+             Check with `quorate config`"
         }
         Scope::Members => "fix the errors shown for these members, and repeat the command",
     };

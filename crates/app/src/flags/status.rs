@@ -51,8 +51,7 @@ pub(super) const SLOWLOG: CommandTable = CommandTable {
     about: "Shows the slow commands of all members, longest execution time first",
     after: "The EXECUTING column is the time spent executing the command. WAITING is the \
         remaining time until the reply, spent waiting for the disk, for replication to a \
-        majority, or for other commands. Members older than version 0.4.0 report only the \
-        TOTAL.\n\n\
+        majority, or for other commands.\n\n\
         Exit codes: 0 if any member responds, 1 if none does, 2 for a usage error.",
     env_prefix: "QUORATE_",
     families: &[

@@ -31,10 +31,4 @@ impl Group {
         }
         raft.raft_log.maybe_commit(reached, term.0);
     }
-
-    /// Sends heartbeats immediately, so that all followers learn the commit index.
-    pub fn announce_commit(&mut self) {
-        self.ask_all_again();
-        self.raw.ping();
-    }
 }

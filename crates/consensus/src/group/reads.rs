@@ -221,11 +221,6 @@ impl Group {
         }
     }
 
-    /// Makes the next heartbeats go to all members, regardless of the last read round's recipients.
-    pub(super) fn ask_all_again(&mut self) {
-        self.asking.only = None;
-    }
-
     pub(super) fn drop_rounds(&mut self) {
         self.rounds.clear();
     }

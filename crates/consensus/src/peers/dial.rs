@@ -156,8 +156,7 @@ async fn shake(
     let HelloResponse { welcome: heard, offer, proof } =
         hear_welcome(env, secret, &mut stream, &said).await?;
     let welcome = HandshakeAcceptance::decode(heard.clone()).map(|(welcome, _)| welcome);
-    if let Some(why) = welcome.iter().find_map(|it| hello.info.sharding.mismatch(it.info.sharding))
-    {
+    if let Some(why) = welcome.iter().find_map(|it| hello.info.mismatch(&it.info)) {
         return Err(DialError::Refused(why));
     }
     let mut stream = if let Some(shown) = offer {

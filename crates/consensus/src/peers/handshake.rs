@@ -18,8 +18,7 @@
 //! ```
 //!
 //! In a sharded cluster, [`NodeShardingRole`] follows the nonce in both messages. Later versions
-//! may append more data, which this version ignores. (Versions up to 0.1.0 reject such a message as
-//! malformed. To reach them, resend the message without the additional data.)
+//! may append more data, which this version ignores.
 //!
 //! Each proof is HMAC-SHA-256 with the cluster's secret. It covers a label that differs per side
 //! and all bytes exchanged so far, so that a proof can be neither replayed nor reflected. Nothing
@@ -30,7 +29,6 @@ use bytes::Bytes;
 use super::cluster_id::ClusterId;
 use super::node_info::{Formats, NodeInfo};
 use super::nonce::Nonce;
-use super::refusal::HandshakeRefusal;
 use super::sharding::NodeShardingRole;
 use crate::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use crate::{Index, NodeId, Term};
@@ -172,7 +170,7 @@ fn read_info(reader: &mut WireReader) -> Result<NodeInfo, DecodeError> {
 /// Why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum HelloError {
-    #[error("{cause}: {0}", cause = HandshakeRefusal::Malformed)]
+    #[error("malformed handshake: {0}")]
     Malformed(#[from] DecodeError),
     #[error(
         "the other side speaks format {0}, this one {WIRE_FORMAT}: run the same version on all \

@@ -109,7 +109,7 @@ async fn shake(
         return Ok(None);
     };
     let verdict = match hello.purpose {
-        _ if let Some(why) = admission.info().sharding.mismatch(hello.info.sharding) => Err(why),
+        _ if let Some(why) = admission.info().mismatch(&hello.info) => Err(why),
         ConnectionPurpose::Control
         | ConnectionPurpose::Bulk
         | ConnectionPurpose::TakenOver { .. } => admission.admit(hello.clone()).await,

@@ -17,8 +17,7 @@ use super::beat::KeepaliveTimer;
 use super::dial::{DialError, dial};
 use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::outbox::Outbox;
-use super::refusal::HandshakeRefusal;
-use super::sharding::PASSING_REFUSAL;
+use super::sharding::{IN_SPLIT, PASSING_REFUSAL};
 use super::{
     ConnectionPurpose, FrameKind, HandshakeAcceptance, Hello, Inbox, LinkKind, PeerAdmissionPolicy,
     PeerEvent, Secret,
@@ -149,9 +148,7 @@ pub(super) async fn run(link: Rc<ReconnectingPeerLink>, parts: LinkContext) {
             Err(error) => {
                 let text = error.to_string();
                 let is_trouble = match &error {
-                    DialError::Refused(_) => {
-                        HandshakeRefusal::of(&error) != Some(HandshakeRefusal::InSplit)
-                    }
+                    DialError::Refused(reason) => !reason.starts_with(IN_SPLIT),
                     error => matches!(error, DialError::Stranger(_)),
                 };
                 if is_trouble && text != last_error {
@@ -193,7 +190,7 @@ async fn dial_once(
         && link.to.link_kind == LinkKind::Control
     {
         let (node, addr) = (link.to.node.0, &link.to.addr);
-        tracing::warn!(node, addr, "the connection to this member is not encrypted: upgrade it");
+        tracing::warn!(node, addr, "the connection to this member is not encrypted");
     }
     let HandshakeAcceptance { info, wall_ms } = &dialled.welcome;
     let mut info = info.clone();

@@ -5,6 +5,14 @@ use super::cluster_id::ClusterId;
 use super::sharding::NodeShardingRole;
 use crate::{Index, NodeId, Term};
 
+/// The newest cluster format of 0.6.0, which is the oldest release that can be a peer. Peer messages
+/// up to this format need no check of the cluster's format.
+const PEER_FORMAT_MIN: u64 = 6;
+
+/// The logs of both nodes show this text.
+const OUTDATED_PEER: &str = "one of the two nodes runs a release before 0.6.0: either upgrade all \
+    nodes to 0.6.0 first, or stop all nodes and then start them with the new binary";
+
 /// What a node says about itself in every handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeInfo {
@@ -48,6 +56,21 @@ pub struct NodeInfo {
     pub sharding: NodeShardingRole,
 }
 
+impl NodeInfo {
+    /// Returns why this node must abort a handshake with `other`, if it must. Both sides check.
+    pub(super) fn mismatch(&self, other: &Self) -> Option<String> {
+        // A node that is configured with older formats accepts peers with the same formats.
+        let is_outdated = other.formats.highest < PEER_FORMAT_MIN.min(self.formats.highest);
+        // A member of another cluster must still learn of a take-over, whichever release it runs.
+        let is_foreign =
+            self.cluster.0 != 0 && other.cluster.0 != 0 && self.cluster != other.cluster;
+        if is_outdated && !is_foreign {
+            return Some(OUTDATED_PEER.to_owned());
+        }
+        self.sharding.mismatch(other.sharding)
+    }
+}
+
 /// The inclusive range of versions of the replicated data format (cluster formats) that a binary
 /// supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,5 +85,25 @@ impl Formats {
     /// Returns true if `format` is within the supported range.
     pub fn contains(self, format: u64) -> bool {
         (self.lowest..=self.highest).contains(&format)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(cluster: u64, highest: u64) -> NodeInfo {
+        let formats = Formats { lowest: 1, highest };
+        NodeInfo { cluster: ClusterId(cluster), formats, ..NodeInfo::default() }
+    }
+
+    #[test]
+    fn a_release_before_0_6_0_is_refused_unless_it_belongs_to_another_cluster() {
+        for (own, other) in [(1, 1), (1, 0), (0, 1), (0, 0)] {
+            assert_eq!(node(own, 7).mismatch(&node(other, 5)).as_deref(), Some(OUTDATED_PEER));
+            assert_eq!(node(own, 7).mismatch(&node(other, 6)), None);
+            assert_eq!(node(own, 5).mismatch(&node(other, 5)), None);
+        }
+        assert_eq!(node(1, 7).mismatch(&node(2, 5)), None);
     }
 }

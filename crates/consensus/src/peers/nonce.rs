@@ -7,8 +7,6 @@
 //!                            | or an offer: what the sender shows u8 | MAC, 7 bytes
 //! ```
 //!
-//! Version 0.1.0 treats an offer as random bytes, whereas it would reject any data after the nonce.
-//!
 //! The MAC uses the cluster's secret. It covers the nonce up to the MAC, and in WELCOME also the
 //! HELLO that it answers. So a node never starts an expensive TLS handshake for a stranger. Random
 //! bytes look like an offer once in 2^56 handshakes; that handshake fails, and the next one works.
@@ -74,8 +72,7 @@ impl Nonce {
         secret.verify_beginning(LABEL, &[answered, said], mac).then_some(shown)
     }
 
-    /// Returns the number that identifies the sender's process. (Older versions send a new random
-    /// number in every nonce.)
+    /// Returns the number that identifies the sender's process.
     pub(super) fn run(&self) -> u64 {
         self.0.first_chunk::<RUN_BYTES>().map_or(0, |run| u64::from_le_bytes(*run))
     }

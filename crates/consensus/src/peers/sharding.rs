@@ -16,6 +16,10 @@ use crate::codec::{DecodeError, WireReader, put_varint};
 /// causes brief rejections, because nodes learn of its steps at different times.
 pub const PASSING_REFUSAL: Duration = Duration::from_secs(10);
 
+/// The start of a rejection that is a normal step of a shard split, because the parent's members and
+/// the learners do not perform the split's steps simultaneously. Peers compare this text.
+pub const IN_SPLIT: &str = "in a split";
+
 /// A node's role in a sharded cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NodeShardingRole {
@@ -75,7 +79,7 @@ impl NodeShardingRole {
         if let Self::Root { shards } = self { shards } else { 0 }
     }
 
-    /// Encodes the role. Writes nothing without shards, because 0.1.0 rejects a longer message.
+    /// Encodes the role. Writes nothing without shards.
     pub(super) fn put(self, out: &mut Vec<u8>) {
         match self {
             Self::None | Self::Unsupported => {}
@@ -112,9 +116,7 @@ impl NodeShardingRole {
         })
     }
 
-    /// Returns why this node must abort a handshake with `other`, if it must. The connecting node
-    /// checks before sending its authentication proof, because an older release would mistake a
-    /// shard member for a joining node.
+    /// Returns why a node with this role cannot connect to a node with the role `other`.
     pub(super) fn mismatch(self, other: Self) -> Option<String> {
         let (own, other) = (self.called(), other.called());
         match (own, other) {

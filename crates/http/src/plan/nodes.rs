@@ -1,7 +1,7 @@
 //! Starts a watch on every member, and collects the summaries afterwards.
 //!
 //! The messages are [forwarded](crate::server::relay) HTTP requests, so each member checks the
-//! user's permissions itself, and an older version responds with status 404.
+//! user's permissions itself.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -10,8 +10,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use axum::extract::Request;
+use axum::http::Uri;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate_api::traffic::{OBSERVERS_MAX, Observed, Observer};
 use quorate_api::{CommandId, Status};
@@ -142,9 +142,6 @@ impl Broadcast {
         }
         let response = relay::pass_on(&self.client, name, &self.forwarded).await.map_err(detail)?;
         let status = response.status();
-        if status == StatusCode::NOT_FOUND {
-            return Err("Its version can't watch traffic. Upgrade it to 0.5.0 or later.".to_owned());
-        }
         // The relay has already limited the size.
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await;
         let body = body.map_err(|error| error.to_string())?;

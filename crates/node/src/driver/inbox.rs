@@ -114,9 +114,6 @@ impl Driver {
                 }
             }
             Frame::AdminAnswer { number, answer } => self.requests.answered(number, answer),
-            // Drop messages for reserved topics, because members that run an earlier release do not
-            // reject them.
-            Frame::Publish { message } if message.topic.check_publishing().is_err() => {}
             Frame::Publish { message } => self.channels.published(message),
             Frame::Subscriptions { is_first, counts } => {
                 self.channels.subscriptions_told(from, is_first, counts);

@@ -62,7 +62,7 @@ impl Driver {
             self.handle_effects()?;
             busy |= self.replica.advance_tickets(cx);
             busy |= self.replica.advance_users();
-            busy |= self.replica.announce_commit();
+            self.replica.announce_commit();
             busy |= self.replica.serve_reads()?;
             busy |= self.replica.pass_reads(cx);
             self.replica.relay_renewals(cx);
@@ -86,7 +86,7 @@ impl Driver {
         if self.watchers.end_turn() || has_more_work {
             self.local.env.tasks.wake_later(cx.waker());
         }
-        self.channels.end_turn(&self.local, &self.replica, &self.membership.formats, cx);
+        self.channels.end_turn(&self.local, &self.replica, cx);
         self.tracking.end_turn();
         self.replica.free_memory();
         self.replica.skip_log_wake_up(cx);
@@ -245,9 +245,7 @@ impl Driver {
                 self.tracking.changed(&changed);
             }
             NodeEffect::Flushed(flushed) => self.events.tell_of_flush(&self.local, *flushed),
-            NodeEffect::Publish(message) => {
-                self.channels.broadcast(&self.replica, &self.membership.formats, message);
-            }
+            NodeEffect::Publish(message) => self.channels.broadcast(&self.replica, message),
             NodeEffect::Note(verdict) => self.registration.save_verdict(&self.local, verdict),
             NodeEffect::Stop(why) => self.stop(why),
         }

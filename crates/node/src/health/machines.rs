@@ -23,12 +23,11 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_consensus::peers::NodeShardingRole;
 use quorate_env::Mono;
-use quorate_replica::presentation::{AdvertisedTopologySettings, PRESENTATION_FORMAT};
+use quorate_replica::presentation::AdvertisedTopologySettings;
 use quorate_replica::{CrossSlotHistory, NodeMemoryUsage, Replica};
 
 use crate::cluster_settings::{ClusterSettings, LIMIT_VERSION, SETTINGS};
 use crate::local::LocalNode;
-use crate::shards::FIRST_FORMAT;
 
 const LOAD: u8 = 1;
 const OBSTACLES: u8 = 2;
@@ -99,7 +98,7 @@ impl Machines {
             put(LOAD, &[limit_bytes, others_bytes, part_bytes, shards]);
         }
         let is_unsharded = replica.is_without_shards() && !local.is_shard();
-        if replica.format() >= FIRST_FORMAT && is_unsharded {
+        if is_unsharded {
             let CrossSlot { count, last_ms, names } = replica.cross_slot();
             if let Some(capacity) = self.own_capacity(replica) {
                 put(CAPACITY, &capacity);
@@ -109,7 +108,6 @@ impl Machines {
                 put_bytes(&mut out, name.as_bytes());
             }
             if !names.is_empty() {
-                // Order matters: version 0.4.0 stops reading at this tag.
                 out.push(CROSS_SLOT_HISTORY);
                 replica.cross_slot_history().encode(&mut out);
             }
@@ -122,11 +120,11 @@ impl Machines {
         }
         // Earlier releases stop reading at the first unknown tag, so new sections must come last.
         self.settings.encode(&mut out);
-        if replica.format() >= FIRST_FORMAT && is_unsharded {
+        if is_unsharded {
             out.push(APPLIED);
             put_varint(&mut out, replica.applied().0);
         }
-        if replica.format() >= PRESENTATION_FORMAT && !local.is_shard() {
+        if !local.is_shard() {
             let own = crate::presentation::of_node(&local.config, replica);
             out.extend([PRESENTATION, own.is_always_primary.into(), own.has_direct_routing.into()]);
         }
@@ -165,10 +163,11 @@ impl Machines {
                 OBSTACLES => {
                     let can_run = reader.bool()?;
                     let count = reader.varint()?;
-                    let last_ms = reader.varint()?;
-                    let names = (0..reader.count(1)?).map(|_| reader.text());
-                    let names = names.collect::<Result<_, _>>()?;
-                    history = CrossSlotHistory::from_summary(&CrossSlot { count, last_ms, names });
+                    // Skip the summary, because `CROSS_SLOT_HISTORY` has the same requests.
+                    reader.varint()?;
+                    for _ in 0..reader.count(1)? {
+                        reader.bytes()?;
+                    }
                     self.obstacles.insert(from, (can_run, count));
                 }
                 CAPACITY => {

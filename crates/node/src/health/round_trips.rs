@@ -15,9 +15,6 @@ use quorate_replica::frames::Frame;
 use super::gossip_interval::GossipInterval;
 
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// The lowest cluster format in which members send pings. Earlier releases would log each ping as a
-/// malformed frame.
-const PING_FORMAT: u64 = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct RoundTrips {
@@ -29,7 +26,7 @@ impl RoundTrips {
     /// Pings the other members if the next measurement is due.
     pub(crate) fn on_tick(&mut self, replica: &Replica, gossip_interval: &GossipInterval) {
         let now = replica.now();
-        if now < self.next_ping || replica.format() < PING_FORMAT {
+        if now < self.next_ping {
             return;
         }
         self.next_ping = now + PING_INTERVAL;

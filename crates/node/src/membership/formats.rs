@@ -23,10 +23,6 @@ pub(crate) struct MemberFormats {
 }
 
 impl MemberFormats {
-    pub(crate) fn get(&self, node: NodeId) -> Option<Formats> {
-        self.by_member.get(&node).copied()
-    }
-
     /// Records the supported format versions from a member's handshake.
     pub(crate) fn note_formats(&mut self, info: &NodeInfo) {
         self.by_member.insert(info.node, info.formats);
@@ -67,7 +63,7 @@ impl MemberFormats {
             return true;
         }
         let own = replica.node();
-        let supports_format = |node| match self.get(node) {
+        let supports_format = |node| match self.by_member.get(&node) {
             _ if node == own => local.config.formats.contains(format),
             Some(formats) => replica.is_reachable(node) && formats.contains(format),
             None => false,

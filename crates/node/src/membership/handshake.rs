@@ -115,7 +115,6 @@ impl Membership {
     /// outgoing handshake.
     pub(crate) fn record_peer_info(&mut self, replica: &mut Replica, info: &NodeInfo) {
         replica.reported(info.node, info.last);
-        replica.set_highest_format(info.node, info.formats.highest);
         self.formats.note_formats(info);
         let known = replica.members().get(info.node);
         let moved = known.is_some_and(|member| {

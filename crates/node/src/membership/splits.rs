@@ -11,7 +11,7 @@
 
 use quorate_api::shards::{ShardId, Split};
 use quorate_api::{AdminReply, Error};
-use quorate_consensus::peers::{ClusterId, HandshakeRefusal, NodeInfo, NodeShardingRole};
+use quorate_consensus::peers::{ClusterId, IN_SPLIT, NodeInfo, NodeShardingRole};
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{ConfChangeMetadata, DesiredRole};
@@ -83,12 +83,11 @@ pub(super) fn check_caller(
     replica: &Replica,
     caller: &NodeInfo,
 ) -> Result<(), String> {
-    let in_split = HandshakeRefusal::InSplit;
     if is_unknown_learner(replica, caller) {
-        return Err(format!("{in_split}, the connecting node is not a known learner"));
+        return Err(format!("{IN_SPLIT}, the connecting node is not a known learner"));
     }
     if local.is_parent(caller) && !replica.is_forking() {
-        return Err(format!("{in_split}, this learner has become a member of the new shard"));
+        return Err(format!("{IN_SPLIT}, this learner has become a member of the new shard"));
     }
     // Only the parent group may assign a node ID to a learner in a shard split. Any other shard
     // member receives its ID from its own shard.

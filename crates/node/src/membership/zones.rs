@@ -41,13 +41,7 @@ impl Zones {
         if replica.members().zone(own) == zone.as_str() || replica.now() < self.next_report {
             return;
         }
-        // A new member does not know the cluster format yet, so it reports its zone anyway. Earlier
-        // releases ignore the frame.
-        let may_report = replica.format() >= POLICY_FORMAT || !replica.has_state();
         let Some(leader) = replica.leader() else { return };
-        if !may_report {
-            return;
-        }
         self.next_report = replica.now() + REPORT_INTERVAL;
         if leader == own {
             self.told(replica, own, zone.clone());

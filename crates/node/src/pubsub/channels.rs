@@ -26,8 +26,7 @@ impl Channels for NodeChannels {
     }
 
     fn send(&self, message: Message) -> Told {
-        let Driver { replica, membership, .. } = &*self.driver.borrow();
-        self.hub.send(message, &forwarder(replica, &membership.formats))
+        self.hub.send(message, &forwarder(&self.driver.borrow().replica))
     }
 
     fn announce(&self, event: SentinelEvent, text: Bytes) {

@@ -18,8 +18,7 @@ use crate::outcome::{Outcome, refused, respond};
 
 impl Requests {
     /// Forwards SCRIPT KILL to all other members when no script is running on the leader. Each
-    /// member kills its own scripts and does not forward the request. Version 0.2.0 only responds
-    /// that it is not the leader.
+    /// member kills its own scripts and does not forward the request.
     pub(super) fn broadcast_script_kill(
         &mut self,
         local: &LocalNode,

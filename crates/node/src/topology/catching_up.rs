@@ -20,8 +20,6 @@ const CAUGHT_UP_TIMEOUTS: u32 = 3;
 /// A member is lagging if it has not applied a probed log entry after this many election timeouts.
 /// The gap to `CAUGHT_UP_TIMEOUTS` keeps a busy member from flapping.
 const LAGGING_TIMEOUTS: u32 = 14;
-/// The first cluster format in which all members respond to [`Frame::UsersAsk`], the lag probe.
-const PROBE_FORMAT_MIN: u64 = 2;
 
 /// Measures how long a member takes to apply a committed log entry, for one entry at a time.
 #[derive(Clone, Copy, Debug, Default)]
@@ -80,9 +78,7 @@ impl CatchingUp {
             return true;
         }
         let probe = if node == replica.node() { Some(&self.own) } else { self.others.get(&node) };
-        replica.format() >= PROBE_FORMAT_MIN
-            && replica.leader() != Some(node)
-            && !probe.is_some_and(|probe| probe.is_current)
+        replica.leader() != Some(node) && !probe.is_some_and(|probe| probe.is_current)
     }
 
     /// Records that member `from` has requested a response once this node has applied the entry at
@@ -127,9 +123,7 @@ impl CatchingUp {
         self.others.values_mut().for_each(|probe| probe.on_tick(timeout_ticks));
         let committed = self.committed(replica);
         self.measure_own_lag(replica, committed);
-        if let Some(index) = committed
-            && replica.format() >= PROBE_FORMAT_MIN
-        {
+        if let Some(index) = committed {
             for node in
                 members().filter(|node| *node != replica.node() && replica.is_reachable(*node))
             {
@@ -151,8 +145,7 @@ impl CatchingUp {
         if leader == replica.node() {
             return replica.is_leading().then_some(own);
         }
-        // A leader running an earlier release sends no probes, so fall back to the local commit
-        // index after a timeout.
+        // Fall back to the local commit index if no probe from the leader arrives.
         let has_timed_out = self.ticks_with_leader / CAUGHT_UP_TIMEOUTS >= self.timeout_ticks;
         match self.received_probes.get(&leader) {
             Some(probed) => Some(own.max(*probed)),

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use quorate_api::audit::{Actor, printable};
-use quorate_api::scope::CrossSlot;
 use quorate_api::slot::slot;
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 
@@ -104,14 +103,6 @@ impl CrossSlotHistory {
             kind.last_ms = kind.last_ms.min(now_ms);
             Duration::from_millis(now_ms - kind.last_ms) < Self::RETENTION
         });
-    }
-
-    /// Builds the history of a member that runs version 0.4.0, which reports only the names of the
-    /// requests and one timestamp for all of them.
-    pub fn from_summary(summary: &CrossSlot) -> Self {
-        let mut history = Self::default();
-        summary.names.iter().for_each(|name| history.record(name, summary.last_ms, String::new));
-        history
     }
 
     /// Appends the encoding that `docs/internals/format.md` describes.

@@ -79,13 +79,12 @@ impl CommitNotifier {
         is_due
     }
 
-    /// Returns the members to notify of a commit now, and marks them as notified. `reach` returns
-    /// the commit index that a member would have after the notification.
-    pub(super) fn take_due(&mut self, reach: impl Fn(NodeId) -> Index) -> Vec<NodeId> {
-        let owed = self.owed.extract_if(.., |node, index| *index <= reach(*node));
+    /// Returns the members to notify that `commit` is committed, and marks them as notified.
+    pub(super) fn take_due(&mut self, commit: Index) -> Vec<NodeId> {
+        let owed = self.owed.extract_if(.., |_, index| *index <= commit);
         let mut due: Vec<_> = owed.map(|(node, _)| node).collect();
         for (node, (_, told)) in &mut self.watching {
-            if std::mem::replace(told, reach(*node)) < *told && !due.contains(node) {
+            if std::mem::replace(told, commit) < commit && !due.contains(node) {
                 due.push(*node);
             }
         }

@@ -211,10 +211,6 @@ impl ReadQueues {
         };
         let now_ms = on.now_ms();
         answer(on, asker, index, now_ms);
-        // A member that runs an older version does not learn the commit index from the response.
-        if term == Term(0) {
-            on.links.owe_commit(asker.node, index);
-        }
     }
 
     /// Handles the leader's read index response. The index also serves all earlier requests,

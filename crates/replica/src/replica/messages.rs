@@ -28,11 +28,9 @@ impl Replica {
         );
     }
 
-    /// Announces a commit immediately to the members that wait for it. Returns true if Raft then
-    /// has messages to send.
-    pub fn announce_commit(&mut self) -> bool {
-        let format = self.format();
-        self.local.links.announce_commit(&*self.local.env.clock, &mut self.local.group, format)
+    /// Announces a commit immediately to the members that wait for it.
+    pub fn announce_commit(&mut self) {
+        self.local.links.announce_commit(&*self.local.env.clock, &mut self.local.group);
     }
 
     /// Sends all appends that were delayed for batching. Call this when an operation waits for all

@@ -124,11 +124,6 @@ impl Replica {
         self.local.group.iter_mut().for_each(|group| group.reported(from, last));
     }
 
-    /// Records the highest cluster format that `node` supports, according to its handshake.
-    pub fn set_highest_format(&mut self, node: NodeId, format: u64) {
-        self.local.links.set_highest_format(node, format);
-    }
-
     /// Records the smallest memory limit of all members, and the members whose disks are full, from
     /// the members' health reports.
     pub fn set_cluster_limits(&mut self, memory_limit: u64, full_disks: BTreeSet<NodeId>) {

@@ -26,8 +26,8 @@ use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Group, Index, NodeId, ReplicationProgress};
 use quorate_env::Mono;
 
+use super::PersistenceMode;
 use super::sending::SnapshotSender;
-use super::{PersistenceMode, REPORTS_FORMAT};
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
 use crate::snapshots::disk_share::snapshot_bytes;
@@ -44,9 +44,6 @@ const LOST_BYTES_MIN: u64 = 4 * 1024 * 1024;
 /// `BELIEVED_FOR`.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 const BELIEVED_FOR: Duration = Duration::from_secs(5);
-
-/// The first cluster format in which the leader understands [`Frame::SnapshotAsk`].
-const SNAPSHOT_ASK_FORMAT: u64 = 6;
 
 /// A member's replication progress at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -169,11 +166,9 @@ impl CatchUpTracker {
             tracing::warn!("{}", sentence(reason));
         }
         let text = Vec::from_iter(reasons.iter().map(sentence)).join(". ");
-        if on.format() >= REPORTS_FORMAT {
-            let frame = Frame::Behind { text: text.clone() };
-            for node in on.others() {
-                on.send_frame(node, LinkKind::Control, &frame);
-            }
+        let frame = Frame::Behind { text: text.clone() };
+        for node in on.others() {
+            on.send_frame(node, LinkKind::Control, &frame);
         }
         (self.findings, self.named) = ((!named.is_empty()).then_some((text, now)), named);
     }
@@ -317,7 +312,7 @@ impl MemberProgress {
 /// the disk as full as before.
 pub(crate) fn ask_for_smaller_snapshot(on: &ReplicaContext) {
     let (Some(leader), Some(group)) = (on.other_leader(), on.group()) else { return };
-    if on.lacks_space() && on.format() >= SNAPSHOT_ASK_FORMAT {
+    if on.lacks_space() {
         let own_bytes = snapshot_bytes(&on.keyspace().engine().stats());
         let bytes_max = on.disk_share.free_bytes().min(own_bytes / 4 * 3);
         let frame = Frame::SnapshotAsk { last: group.last().0, bytes_max };

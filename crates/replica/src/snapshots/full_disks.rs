@@ -10,8 +10,6 @@ use quorate_env::Mono;
 
 use crate::local::ReplicaContext;
 
-/// The first cluster format in which all nodes recognize [`Cause::FollowerDisksFull`].
-const FOLLOWER_CAUSE_FORMAT: u64 = 6;
 /// The minimum interval between two waits for a leadership transfer. A node starts such transfers
 /// no more often, so another wait would be in vain.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(10);
@@ -100,10 +98,6 @@ impl ReplicaContext {
             Some(leader) => !members.is_empty() && !members.contains(&leader),
             None => self.is_majority_without_space() && !self.is_short_of_space(),
         };
-        if is_followers_fault && self.format() >= FOLLOWER_CAUSE_FORMAT {
-            Cause::FollowerDisksFull
-        } else {
-            Cause::DiskFull
-        }
+        if is_followers_fault { Cause::FollowerDisksFull } else { Cause::DiskFull }
     }
 }

@@ -24,8 +24,8 @@ use crate::frames::Frame;
 use crate::jobs::BackgroundJobResult;
 use crate::local::{ReplicaContext, reserve};
 use crate::memory_share::ReplicaMemoryBudget;
+use crate::snapshots::PersistenceMode;
 use crate::snapshots::receiving::landing::ReceiveError;
-use crate::snapshots::{PersistenceMode, REPORTS_FORMAT};
 
 /// The receiver abandons a transfer after this long without a piece. The sender has a shorter
 /// timeout, so the sender has given up by then.
@@ -269,12 +269,9 @@ impl SnapshotReceiver {
     }
 }
 
-/// Sends a [`Frame::Transfer`] if the cluster format allows it. A new member does not know the
-/// format yet, so it always sends the frame.
+/// Reports that this node is still processing the transfer, or rejects it for the reason `refusal`.
 fn report(on: &ReplicaContext, (to, transfer): (NodeId, u64), refusal: String) {
-    if on.members().is_empty() || on.format() >= REPORTS_FORMAT {
-        on.send_frame(to, LinkKind::Control, &Frame::Transfer { transfer, refusal });
-    }
+    on.send_frame(to, LinkKind::Control, &Frame::Transfer { transfer, refusal });
 }
 
 /// Returns the memory limit for a received state: the size to which writes could grow this node's

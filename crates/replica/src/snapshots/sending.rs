@@ -29,8 +29,6 @@ const TRANSFER_TIME: Duration = Duration::from_secs(60);
 /// The pause before the next snapshot for a member that has refused one.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
-/// From this cluster format on, a receiver reports its offset, so that a transfer can resume.
-const RESUME_FORMAT: u64 = 4;
 /// After a link failure, the sender requests the receiver's offset this often until it responds.
 const ASKED_EVERY: Duration = Duration::from_millis(500);
 
@@ -73,7 +71,7 @@ impl OutgoingTransfer {
 
     /// True when the transfer has timed out, or its link has broken and it can't be resumed.
     fn has_failed(&self, on: &ReplicaContext) -> bool {
-        let can_resume = on.format() >= RESUME_FORMAT && on.members().get(self.to).is_some();
+        let can_resume = on.members().get(self.to).is_some();
         on.now().since(self.progressed_at) > TRANSFER_TIME
             || (self.asks_at.is_some() && !can_resume)
     }

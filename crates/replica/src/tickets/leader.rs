@@ -23,8 +23,7 @@ impl BlockedCommandTracker {
     /// Asks `node` to register its blocked commands under a new epoch, which cancels its earlier
     /// registrations.
     pub(crate) fn call_for_tickets(&mut self, on: &mut ReplicaContext, node: NodeId) {
-        // In a cluster format without blocking commands no client is blocked, and old members would
-        // report the frame as malformed.
+        // In a cluster format without blocking commands no client is blocked.
         if !on.keyspace().has_blocking_commands() || !on.is_leading() {
             return;
         }

@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::delivery::DELIVERY_FORMAT;
 use quorate_consensus::NodeId;
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
@@ -110,8 +109,7 @@ impl BlockedCommandTracker {
             let Some(of_ticket) = waiting.tickets.get(&ticket) else { continue };
             let (node, reservations) = (of_ticket.node, of_ticket.reservations);
             let Some(&epoch) = epochs.get(&node) else { continue };
-            let knows_probes = node == on.node || on.format() >= DELIVERY_FORMAT;
-            if !knows_probes || planted::is(Planted::PopsUnconfirmed) {
+            if planted::is(Planted::PopsUnconfirmed) {
                 probes.confirmed.insert(ticket);
             }
             if probes.confirmed.contains(&ticket) {

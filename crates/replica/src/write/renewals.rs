@@ -27,8 +27,6 @@ use crate::session::{ReplyHandle, SharedSessionState};
 use crate::write::batch::PendingWrites;
 use crate::write::own::write_in;
 
-/// The first cluster format in which the leader answers [`Frame::Renew`].
-const RELAY_FORMAT: u64 = 6;
 /// The duration of a log write from which a follower relays renewals. A client renews the shortest
 /// lease more than a second before it expires.
 const STALL_MIN: Duration = Duration::from_millis(300);
@@ -131,7 +129,7 @@ impl PendingWrites {
 }
 
 fn can_relay(on: &ReplicaContext) -> bool {
-    on.format() >= RELAY_FORMAT && on.other_leader().is_some_and(|it| on.has_bulk_link(it))
+    on.other_leader().is_some_and(|it| on.has_bulk_link(it))
 }
 
 impl RenewalRelay {

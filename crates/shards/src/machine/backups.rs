@@ -91,7 +91,7 @@ impl PartRequest {
     }
 }
 
-/// Encodes a shard's entry in the table of contents. Releases up to 0.5.0 ignore the census.
+/// Encodes a shard's entry in the table of contents.
 fn encode_part(Part { state, keys }: Part, census: &[DatabaseCensus]) -> Bytes {
     let mut out = Vec::new();
     for number in [state.index, state.at_ms, keys] {
@@ -101,13 +101,12 @@ fn encode_part(Part { state, keys }: Part, census: &[DatabaseCensus]) -> Bytes {
     out.into()
 }
 
-/// Reads what [`encode_part`] wrote. The census is empty if the member runs an earlier release.
+/// Reads what [`encode_part`] wrote.
 fn decode_part(bytes: Bytes) -> Result<(Part, Vec<DatabaseCensus>), DecodeError> {
     let decoder = &mut Decoder::new(bytes);
     let state = Point { index: decoder.varint()?, at_ms: decoder.varint()? };
     let part = Part { state, keys: decoder.varint()? };
-    let census = if decoder.left() == 0 { Vec::new() } else { read_census(decoder)? };
-    Ok((part, census))
+    Ok((part, read_census(decoder)?))
 }
 
 impl Machine {

@@ -14,8 +14,6 @@ use quorate_env::Mono;
 use super::Machine;
 use super::overview::ClusterOverview;
 
-/// Below this cluster format, a node of an earlier release could undo the transfers.
-const AFFINITY_FORMAT: u64 = 5;
 const SAMPLE_EVERY: Duration = Duration::from_secs(2);
 /// The traffic that makes a node the client node, which keeps a leadership that it already has.
 const KEEP: Threshold = Threshold { percent: 75, writes: 10, samples: 3 };
@@ -115,7 +113,7 @@ impl Machine {
     /// Updates the client node of each local shard.
     pub(super) fn track_client_nodes(&self, overview: &ClusterOverview) {
         // With direct routing, clients follow the leaders, so any distribution would be permanent.
-        let is_enabled = overview.root.format >= AFFINITY_FORMAT && !self.root().routes_directly();
+        let is_enabled = !self.root().routes_directly();
         let now = self.0.env.clock.now();
         let mut before = self.0.affinities.take();
         for member in self.members() {

@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use quorate_api::command::{Routing, format_refusal};
+use quorate_api::command::{FORMAT_NEWEST, Routing};
 use quorate_api::prefix::PrefixSet;
 use quorate_api::scope::{
     DERIVED_KEYS_FORMAT, Decision, FullScope, Need, Scope, decide, several_slots,
@@ -56,11 +56,6 @@ impl Parts {
         if !layout.has_shards() {
             return Ok(Self::One(unsharded_part(work, layout)));
         }
-        if work.any_call(|call| call.spec.format > OLDEST_FORMAT)
-            && let Some(refusal) = too_new(work, routes)
-        {
-            return Err(refusal);
-        }
         match decide(layout.map.namespaces(), || routes.root.caches(), work.as_request()) {
             Decision::One(scope) => Ok(Self::for_scope(work, layout, scope)),
             decision => Self::execute(decision, work, routes),
@@ -108,22 +103,9 @@ impl Parts {
     }
 }
 
-/// Every node of a cluster with shards knows the commands of this cluster format.
-const OLDEST_FORMAT: u64 = 4;
-
-/// Refuses commands that an older node could not decode. That node would close the connection, on
-/// which the requests of other clients are also in flight.
-#[inline(never)]
-fn too_new(work: &Work, routes: &Routes) -> Option<Reply> {
-    let format = routes.root.format();
-    let refusal = |call: Call<'_>| format_refusal(format, call.spec, call.args);
-    match work {
-        Work::Command(command) => refusal(command.as_call()),
-        Work::Transaction(transaction) => {
-            transaction.calls.iter().find_map(|call| refusal(call.as_call()))
-        }
-    }
-}
+// Every peer can decode the commands of format 6. The router must refuse newer commands until the
+// cluster has their format, because a node closes a shared link on which a command is unknown.
+const _: () = assert!(FORMAT_NEWEST == 6);
 
 /// Returns which side of the planned split would execute `work`.
 #[cold]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::command::{self, Family, Merge, Routing};
-use quorate_api::delivery::{DELIVERY_FORMAT, Recipient};
+use quorate_api::delivery::Recipient;
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::{
@@ -24,10 +24,6 @@ use super::saved_request::{SavedRequest, Work};
 use super::script_cache::{Sha, SharedScripts};
 use super::slot_set::slots_of;
 use super::submission::Submission;
-
-/// The first cluster format in which members accept [`BoxedRequest::Withdraw`] and
-/// [`BoxedRequest::Discard`].
-const WITHDRAW_FORMAT: u64 = 6;
 
 /// The capacity to which a session's oversized queue of in-flight requests shrinks when it becomes
 /// empty.
@@ -168,8 +164,7 @@ impl UpstreamSessions {
     }
 
     /// Calls `on_root` on the direct session with the root group, and sends `request` to the other
-    /// members that have unanswered commands. A node of an older version has no admission, and
-    /// would close the link if it received the request.
+    /// members that have unanswered commands.
     fn cancel(
         &mut self,
         routes: &mut Routes,
@@ -177,32 +172,23 @@ impl UpstreamSessions {
         request: fn() -> BoxedRequest,
     ) {
         for session in self.all.iter().filter(|session| !session.sent.is_empty()) {
-            let is_local = routes.upstream(session.upstream).is_some_and(|it| it.is_local);
             match &mut self.root {
                 Some(root) if session.upstream == ROOT_UPSTREAM => on_root(&mut **root),
-                _ if is_local || routes.root.format() >= WITHDRAW_FORMAT => {
-                    routes.queue_boxed(session.upstream, self.id, request());
-                }
-                _ => {}
+                _ => routes.queue_boxed(session.upstream, self.id, request()),
             }
         }
     }
 
-    /// Tells the member on `upstream` which client the next blocking command pops for. A node of an
-    /// older version would close the link if it received this request.
+    /// Tells the member on `upstream` which client the next blocking command pops for.
     fn send_recipient(
         &mut self,
         routes: &mut Routes,
         upstream: UpstreamId,
         recipient: Arc<dyn Recipient>,
     ) {
-        let is_local = routes.upstream(upstream).is_some_and(|upstream| upstream.is_local);
         match &mut self.root {
             Some(root) if upstream == ROOT_UPSTREAM => root.set_recipient(recipient),
-            _ if is_local || routes.root.format() >= DELIVERY_FORMAT => {
-                routes.queue_boxed(upstream, self.id, BoxedRequest::Recipient(Some(recipient)));
-            }
-            _ => {}
+            _ => routes.queue_boxed(upstream, self.id, BoxedRequest::Recipient(Some(recipient))),
         }
     }
 

@@ -283,6 +283,34 @@ fn a_pipeline_keeps_its_order_and_its_writes_across_a_split() {
 }
 
 #[test]
+fn a_cluster_of_an_earlier_format_that_stops_in_a_split_upgrades_by_a_full_restart() {
+    for (format, engine) in [4, 5].into_iter().flat_map(|it| ENGINES.map(|engine| (it, engine))) {
+        for is_made in [false, true] {
+            let mut sim = growable(format, engine, 1, move |spec, config| {
+                if spec.restarts == 0 {
+                    config.formats.highest = format;
+                }
+            });
+            for key in (0..KEYS).map(|number| format!("k{number}")) {
+                assert_eq!(sim.ask(1, &["SET", &key, &key]).0, ok());
+            }
+            assert_eq!(order(&mut sim, "GROW 2"), ok());
+            match is_made {
+                true => until_split(&mut sim),
+                false => {
+                    right_when(&mut sim, "a learner", |it| !stages(it, ShardId::FIRST).is_empty())
+                }
+            }
+            assert_eq!(sim.status(1).format, format);
+            (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+            comes_to_rest_with(&mut sim, 2);
+            sim.until("the upgrade", |it| it.status(1).format == quorate_node::FORMATS.highest);
+            assert_eq!(lost_keys(&mut sim), 0, "format {format}, {engine:?}");
+        }
+    }
+}
+
+#[test]
 fn no_read_overtakes_a_split() {
     assert!(a_late_member_reads_nothing_old(1));
 }

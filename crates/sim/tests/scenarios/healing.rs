@@ -261,19 +261,18 @@ fn zones_and_a_policy_wait_for_the_end_of_an_upgrade() {
         0,
         |_| (),
         |spec, config| {
-            if spec.restarts == 0 && spec.number != 2 {
+            if spec.restarts == 0 {
                 config.formats.highest = 3;
             }
         },
     );
     let refusal = order(&mut sim, "POLICY voters 3");
     assert!(matches!(&refusal, Frame::Error(it) if it.contains("upgrade all")), "{refusal:?}");
-    for number in [3, 1] {
-        sim.run_for(3 * SECOND);
-        assert_eq!(named(&sim, |it| it.zone.is_empty()), "n1 n2 n3");
-        sim.stop(number, Kill::Process);
-        sim.start(number);
-    }
+    (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+    (1..=2).for_each(|number| sim.start(number));
+    sim.run_for(5 * SECOND);
+    assert_eq!(named(&sim, |it| it.zone.is_empty()), "n1 n2 n3");
+    sim.start(3);
     sim.until("all have zones", |sim| named(sim, |it| !it.zone.is_empty()) == "n1 n2 n3");
     assert_eq!(order(&mut sim, "POLICY voters 3"), ok());
 }

@@ -215,15 +215,12 @@ fn the_leader_zone_takes_precedence_over_the_clients() {
 }
 
 #[test]
-fn shard_leadership_ignores_the_clients_with_direct_routing_or_an_older_format() {
-    for (format, has_direct_routing) in [(4, false), (5, true)] {
-        let adjust = move |_: &_, config: &mut quorate_node::Config| {
-            config.formats.highest = format;
-            config.cluster_mode = has_direct_routing;
-            config.cluster_direct_routing = has_direct_routing;
-        };
-        let mut sim = in_zones(1, 0, |spec| spec.shards = 3, adjust);
-        let before = write_through(&mut sim, 2, 2);
-        assert_eq!(write_through(&mut sim, 2, 14), before, "format {format}");
-    }
+fn shard_leadership_ignores_the_clients_with_direct_routing() {
+    let adjust = |_: &_, config: &mut quorate_node::Config| {
+        config.cluster_mode = true;
+        config.cluster_direct_routing = true;
+    };
+    let mut sim = in_zones(1, 0, |spec| spec.shards = 3, adjust);
+    let before = write_through(&mut sim, 2, 2);
+    assert_eq!(write_through(&mut sim, 2, 14), before);
 }

@@ -40,9 +40,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(SLOWLOG, flags, Protocol::Resp)?;
     let wanted = Wanted::of(&layers, &["command", "client", "node"])?;
     let order = layers.parse("sort", |text| settings::choice(text, &ORDERS))?;
-    // Versions before 0.4.0 refuse the first one.
-    let commands: [&[&str]; 2] =
-        [&["SLOWLOG", "GET", "-1", "WITHEXECUTION"], &["SLOWLOG", "GET", "-1"]];
+    let commands: [&[&str]; 1] = [&["SLOWLOG", "GET", "-1", "WITHEXECUTION"]];
     let asking = async { Ok::<_, Failure>(members(&layers).await?.ask(&commands).await) };
     let mut list = List::of(Executor::new()?.run(asking)?, rows)?;
     let heading = wanted.by.unwrap_or_default().to_uppercase();
@@ -60,8 +58,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 }
 
 fn rows<'a>(node: &str, replies: &'a [Value]) -> Result<Vec<Row>, &'a Value> {
-    let reply = replies.iter().find(|it| matches!(it, Value::Array(_))).or(replies.last());
-    match reply.unwrap_or(&Value::Nil) {
+    match replies.last().unwrap_or(&Value::Nil) {
         Value::Array(entries) => entries.iter().map(|it| row(node, it).ok_or(it)).collect(),
         other => Err(other),
     }
@@ -73,13 +70,13 @@ fn row(node: &str, entry: &Value) -> Option<Row> {
     else {
         return None;
     };
-    let executing_us = if let [Value::Int(us), ..] = more { Some(*us) } else { None };
+    let [Value::Int(executing_us), ..] = more else { return None };
     let args: Vec<_> = items(words).iter().filter_map(text).collect();
     let (addr, name) = (text(addr)?, text(name)?);
     Some(json!({
         "node": node, "id": id, "at_ms": at_s.saturating_mul(1000),
         "executing_us": executing_us,
-        "waiting_us": executing_us.map(|us| total_us.saturating_sub(us)),
+        "waiting_us": total_us.saturating_sub(*executing_us),
         "total_us": total_us,
         "command": args.first()?.to_uppercase(), "args": args,
         "client": client(&name, &addr), "addr": addr, "name": name,
@@ -113,14 +110,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_older_member_has_only_totals_and_a_command_cannot_control_the_terminal() {
+    fn a_command_cannot_control_the_terminal() {
         let bulk = |text: &'static str| Value::Bulk(text.into());
         let words = Value::Array(vec![bulk("get"), bulk("\x1b[2J")]);
         let times = [7, 1, 12_000].map(Value::Int);
-        let entry = Value::Array([&times[..], &[words, bulk("[::1]:5"), bulk("")]].concat());
-        let replies = [Value::Error("ERR wrong number".to_owned()), Value::Array(vec![entry])];
+        let entry = Value::Array(
+            [&times[..], &[words, bulk("[::1]:5"), bulk(""), Value::Int(2000)]].concat(),
+        );
+        let replies = [Value::Array(vec![entry])];
         let row = rows("n1", &replies).unwrap().remove(0);
-        assert_eq!(TIMES.map(|(_, field, show)| show(&row[field])), ["-", "-", "12ms"]);
+        assert_eq!(TIMES.map(|(_, field, show)| show(&row[field])), ["2ms", "10ms", "12ms"]);
         assert_eq!((&row["command"], &row["client"]), (&json!("GET"), &json!("[::1]")));
         assert_eq!(command(&row["args"]), r#"get "\x1b[2J""#);
     }

@@ -9,8 +9,7 @@ use quorate_cluster::documents::node::Database;
 use super::changes::Watch;
 use crate::failure::Failure;
 
-pub(super) const NO_OLD_MEMBERS: &str =
-    "Embedded nodes and versions before 0.4.0 can no longer be members.";
+pub(super) const NO_EMBEDDED_MEMBERS: &str = "Embedded nodes can no longer be members.";
 pub(super) const EVICTS: &str = "Each split temporarily copies an entire shard. If memory is full, \
     cache keys are evicted to make room for the copy.";
 pub(super) const CHECKS_PASSED: &str = "The cluster's checks passed.";
@@ -26,7 +25,7 @@ const FIRST_SPLIT: [&str; 5] = [
     "With --cluster-direct-routing, Cluster clients see several masters and usually no replicas. \
      Pipelines over several slots then fail inside ioredis, and so do reads in clients that demand \
      a replica.",
-    NO_OLD_MEMBERS,
+    NO_EMBEDDED_MEMBERS,
 ];
 
 /// The side effects of growing to `shards`, which even a script prints.
@@ -65,17 +64,10 @@ fn undivided_databases(databases: &[Database]) -> Option<String> {
     })
 }
 
-/// Runs the cluster's checks for `growth`. Returns a note if the node is too old for that.
-async fn check(watch: &Watch<'_>, growth: Growth<'_>) -> Result<Option<String>, Failure> {
-    match watch.send(&growth.dry_run()).await {
-        Ok(_) => Ok(None),
-        // The body is valid, so this is version 0.4.0, which rejects the unknown parameter.
-        Err(error) if error.has_status(400) => Ok(Some(
-            "The node's version can't check this in advance, so it may still be refused."
-                .to_owned(),
-        )),
-        Err(error) => Err(error.into()),
-    }
+/// Runs the cluster's checks for `growth`.
+async fn check(watch: &Watch<'_>, growth: Growth<'_>) -> Result<(), Failure> {
+    watch.send(&growth.dry_run()).await?;
+    Ok(())
 }
 
 pub(super) async fn of_growth(
@@ -84,10 +76,10 @@ pub(super) async fn of_growth(
     (shards, force): (u64, bool),
 ) -> Result<Vec<String>, Failure> {
     let growth = |force| Growth::Namespace { prefixes: &[], shards, force };
-    let unchecked = check(watch, growth(force)).await?;
+    check(watch, growth(force)).await?;
     let current = before.shards_of(&[]).len() as u64;
     if shards <= current {
-        return Ok(Vec::from_iter(unchecked));
+        return Ok(Vec::new());
     }
     let place = if before.namespaces.is_none() { "" } else { " in the default namespace" };
     let mut lines = vec![format!("The number of shards{place} grows from {current} to {shards}.")];
@@ -98,10 +90,9 @@ pub(super) async fn of_growth(
     lines.push(EVICTS.to_owned());
     if force && let Err(why) = check(watch, growth(false)).await {
         lines.push(format!("Without --force, this would fail: {why}"));
-    } else if unchecked.is_none() {
+    } else {
         lines.push(CHECKS_PASSED.to_owned());
     }
-    lines.extend(unchecked);
     Ok(lines)
 }
 
@@ -110,7 +101,7 @@ pub(super) async fn of_split(
     before: &Changes,
     slots: &Slots,
 ) -> Result<Vec<String>, Failure> {
-    let unchecked = check(watch, Growth::Slots(slots)).await?;
+    check(watch, Growth::Slots(slots)).await?;
     if before.owner_of(&slots.to_string()).is_some() {
         return Ok(Vec::new());
     }
@@ -118,7 +109,7 @@ pub(super) async fn of_split(
         format!("The slots {slots} move to a new shard."),
         NEVER_MERGED.to_owned(),
         "The split temporarily copies their current shard, so a full cache evicts keys.".to_owned(),
-        unchecked.unwrap_or_else(|| CHECKS_PASSED.to_owned()),
+        CHECKS_PASSED.to_owned(),
     ];
     Ok(lines.into())
 }

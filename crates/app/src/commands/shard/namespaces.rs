@@ -3,7 +3,6 @@
 
 use quorate_api::prefix::Prefix;
 use quorate_client::http::operations::{self, Growth};
-use quorate_client::http::{Done, Operation};
 use quorate_cluster::NEVER_MERGED;
 use quorate_cluster::documents::changes::Changes;
 use quorate_cluster::documents::plan::Plan;
@@ -11,7 +10,7 @@ use quorate_cluster::plan::Change;
 use serde_json::json;
 
 use super::changes::{Watch, plain, shard_map};
-use super::consequences::{CHECKS_PASSED, EVICTS, NO_OLD_MEMBERS};
+use super::consequences::{CHECKS_PASSED, EVICTS, NO_EMBEDDED_MEMBERS};
 use super::orders::Outcome;
 use super::traffic;
 use crate::commands::prefixes::preview;
@@ -67,7 +66,7 @@ impl<'a> Request<'a> {
         if !force {
             preview::reject_patterns(&cluster, prefixes).await?;
         }
-        send(watch, &self.growth.dry_run()).await?;
+        watch.send(&self.growth.dry_run()).await?;
         let is_running = !prefixes.is_empty() && before.is_splitting(prefixes);
         if is_running || before.shards_of(prefixes).len() as u64 >= shards {
             return Ok(Some(Vec::new()));
@@ -82,7 +81,7 @@ impl<'a> Request<'a> {
             Some(NEVER_MERGED),
             namespace.is_none().then_some(SEPARATED),
             spreads.then_some(SPREAD),
-            (map.count() == 0).then_some(NO_OLD_MEMBERS),
+            (map.count() == 0).then_some(NO_EMBEDDED_MEMBERS),
             Some(EVICTS),
             Some(CHECKS_PASSED),
         ];
@@ -101,7 +100,7 @@ impl<'a> Request<'a> {
         mut watch: Watch<'_>,
         waits: bool,
     ) -> Result<Outcome, Failure> {
-        send(&watch, &self.growth.start()).await?;
+        watch.send(&self.growth.start()).await?;
         let subject = self.subject();
         if !waits {
             return Ok(Outcome::new(format!("the split of {subject} is recorded"), json!({})));
@@ -120,17 +119,6 @@ impl<'a> Request<'a> {
             _ => format!("{count} shards have the keys of {subject}"),
         };
         Ok(Outcome::new(done, json!({ "shard": shards.first(), "shards": count })))
-    }
-}
-
-async fn send(watch: &Watch<'_>, operation: &Operation<Done>) -> Result<(), Failure> {
-    match watch.send(operation).await {
-        Ok(_) => Ok(()),
-        // The request is valid, so only an older version rejects its form.
-        Err(error) if error.has_status(400) => Err(Failure::other(
-            "the node's version does not support namespaces: upgrade all members first",
-        )),
-        Err(error) => Err(error.into()),
     }
 }
 

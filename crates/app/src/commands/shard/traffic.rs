@@ -33,15 +33,7 @@ pub(super) async fn watch(
     duration: Duration,
 ) -> Result<Response<Plan>, Failure> {
     progress::say(&format!("watching the traffic of every node for {}", show(duration)));
-    let response = match server.call_within(env, operation, duration + COLLECTION_TIMEOUT).await {
-        Err(error) if error.has_status(404) => {
-            return Err(Failure::Other(format!(
-                "{} runs a version that can't watch traffic: upgrade every node to 0.5.0 or later",
-                server.addr
-            )));
-        }
-        result => result?,
-    };
+    let response = server.call_within(env, operation, duration + COLLECTION_TIMEOUT).await?;
     require_all_nodes(&response.document.unwatched)?;
     Ok(response)
 }

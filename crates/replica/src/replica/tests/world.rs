@@ -340,7 +340,7 @@ impl ReplicaFixture {
         busy |= self.replica.apply_queued().unwrap();
         self.heed();
         busy |= self.replica.advance_tickets(cx) | self.replica.advance_users();
-        busy |= self.replica.announce_commit();
+        self.replica.announce_commit();
         busy |= self.replica.serve_reads().unwrap();
         busy |= self.replica.pass_reads(cx);
         busy |= self.replica.release_held() | self.replica.end_turn(Default::default);

@@ -89,7 +89,8 @@ pub(crate) struct PendingWrites {
 }
 
 /// Returns the maximum size of the forwarded writes queued on a leader. Each member's admission
-/// window normally keeps the queue far smaller, but members of version 0.5.0 have no window.
+/// window normally keeps the queue far smaller. However, a batch that times out on its member frees
+/// the window while the batch is still queued here.
 fn inbound_bytes_max(max_memory_bytes: u64) -> usize {
     let share = usize::try_from(max_memory_bytes / 2).unwrap_or(usize::MAX);
     share.clamp(2 * COMMAND_BYTES_MAX, PENDING_BYTES_MAX)

@@ -82,18 +82,6 @@ fn only_unconditional_writes_to_a_cache_are_divided_and_a_partial_failure_is_unk
 }
 
 #[test]
-fn a_command_that_is_newer_than_the_cluster_format_reaches_no_shard() {
-    let mut world = World::new(1, 2);
-    let mut client = world.open();
-    send(&mut client, &["JSON.GET a"]);
-    let calls = ["SET a 1", "JSON.GET a"].map(call).into();
-    client.session.transact(Transaction { calls, ..Transaction::default() });
-    let refusal = quorate_api::command::needs_upgrade("json.get");
-    assert_eq!(world.answers(&mut client), [refusal.clone(), refusal].map(Ok));
-    assert!(executed(&world).is_empty());
-}
-
-#[test]
 fn a_sort_that_can_leave_its_namespace_is_sent_only_if_every_member_checks_its_keys() {
     let mut world = after_split();
     world.machine.put(ShardId(2), Location::Local);

@@ -18,7 +18,6 @@ const CREATE_B: &str = "FT.CREATE books PREFIX 1 {b} SCHEMA g TAG";
 
 fn eight_shards(seed: u64) -> World {
     let mut world = World::new(seed, 8);
-    world.cluster.format.set(Some(5));
     world.settle();
     world
 }
