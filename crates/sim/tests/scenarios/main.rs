@@ -35,6 +35,7 @@ mod memory;
 mod moves;
 mod namespaces;
 mod older_disk;
+mod outages;
 mod overload;
 mod overtaking;
 mod pipelines;
