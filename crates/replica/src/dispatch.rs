@@ -383,7 +383,8 @@ impl Replica {
         if self.format() < FORMAT_NEWEST
             && let Some(refusal) = format_refusal(self.format(), spec, args)
         {
-            return Some(Ok(refusal));
+            // A member that is still catching up may not have applied the cluster's format yet.
+            return Some(if self.has_state() { Ok(refusal) } else { Err(Error::loading()) });
         }
         if spec.may_wait(args) {
             let keys = spec.key_positions(args).count();
