@@ -20,6 +20,24 @@ pub struct AppliedEntryId {
     pub known_in: Term,
 }
 
+/// A member's role, and for a leader, the most fragile state that a change of role would interrupt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Activity {
+    /// The member knows no leader.
+    #[default]
+    Leaderless,
+    /// The member follows a known leader.
+    Following,
+    /// The leader has no entry in progress.
+    Idle,
+    /// The leader waits for entries that it has proposed to be applied.
+    Replicating,
+    /// The leader executes its next entry speculatively, or reads the keys for that from disk.
+    Trial,
+    /// The leader holds a finished entry until its blocked clients are confirmed.
+    Draft,
+}
+
 /// Receives events from the nodes of a simulation or demo.
 ///
 /// Must not change a node's state, because it is called in the middle of an event loop iteration.
@@ -35,6 +53,8 @@ pub trait SimulationObserver: GroupObserver {
     fn applied(&self, node: NodeId, entry: AppliedEntryId, state: &Keyspace);
     /// A learner leaves the parent shard at this state, to become a member of a split's new shard.
     fn forks(&self, _: NodeId, _parent: ShardId, _: &Keyspace) {}
+    /// Reports what `node` is doing at the end of an event loop iteration.
+    fn is_doing(&self, _: NodeId, _: Activity) {}
     /// `node` has finished an event loop iteration, in which it did the work `spent`.
     fn turned(&self, node: NodeId, spent: Spent);
 }

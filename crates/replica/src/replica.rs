@@ -41,6 +41,7 @@ use crate::links::PeerLinks;
 use crate::listeners::SubscriberCounts;
 use crate::local::{MemberRemovalProgress, ReplicaContext};
 use crate::memory_share::RedisOrVersionedKeyPresence;
+use crate::observer::Activity;
 use crate::propose::draft::UnproposedEntry;
 use crate::propose::free_space::DataLimitTracker;
 use crate::read::reads::ReadQueues;
@@ -279,8 +280,20 @@ impl Replica {
         if let Some(observer) = &self.local.observer {
             spent += besides();
             observer.turned(self.local.node, spent);
+            observer.is_doing(self.local.node, self.activity());
         }
         was_spent
+    }
+
+    fn activity(&self) -> Activity {
+        match self.leader() {
+            None => Activity::Leaderless,
+            Some(_) if !self.is_elected() => Activity::Following,
+            Some(_) if self.draft.is_some() => Activity::Draft,
+            Some(_) if self.scripts.is_trying() => Activity::Trial,
+            Some(_) if !self.writes.proposed.is_empty() => Activity::Replicating,
+            Some(_) => Activity::Idle,
+        }
     }
 
     /// Fails all waiting commands: with `stopped` if they were certainly not proposed, otherwise

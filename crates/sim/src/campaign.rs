@@ -11,6 +11,7 @@ use quorate_node::Config;
 
 use crate::check::live::Healing;
 use crate::check::violation::Violation;
+use crate::client::swarm::Families;
 use crate::cluster::{Boot, NodeSpec, Sizes};
 use crate::engines::Engines;
 use crate::fault::kind::Tally;
@@ -31,6 +32,9 @@ pub struct Campaign {
     /// The name of a profile. Without one, each seed chooses its own cluster, with all kinds of
     /// faults.
     pub profile: Option<String>,
+    /// The command families of the swarm. If they are not specified, each seed of the
+    /// [`SWARM_PROFILES`] and of a campaign without a profile chooses its own.
+    pub families: Option<Families>,
     /// Whether the nodes' disks are honest.
     pub disks: Disks,
     /// Only this part of the plan and of the cluster is run.
@@ -51,6 +55,7 @@ impl Default for Campaign {
         Self {
             toy: None,
             profile: None,
+            families: None,
             disks: Disks::default(),
             cut: None,
             #[cfg(feature = "planted-bugs")]
@@ -61,6 +66,9 @@ impl Default for Campaign {
         }
     }
 }
+
+/// The profiles that use the swarm by default. The other profiles aim at one mechanism.
+pub const SWARM_PROFILES: &[&str] = &["policy", "shards", "growth"];
 
 /// How many failing seeds are shrunk; the others most likely have the same cause.
 const SHRUNK_MAX: u64 = 3;
@@ -214,7 +222,17 @@ impl Campaign {
             None => Setup::drawn(seed, boot),
         };
         let lifetimes = self.toy.map_or(Lifetimes::Kept, |_| Lifetimes::Ignored);
-        Some(Setup { disks: self.disks, lifetimes, ..drawn })
+        let setup = Setup { disks: self.disks, lifetimes, ..drawn };
+        Some(setup.with_swarm(seed, self.families_of(seed)))
+    }
+
+    fn families_of(&self, seed: u64) -> Families {
+        let swarms = self.profile.as_deref().is_none_or(|name| SWARM_PROFILES.contains(&name));
+        match &self.families {
+            Some(families) => families.clone(),
+            None if swarms && self.toy.is_none() => Families::drawn(seed),
+            None => Families::default(),
+        }
     }
 
     /// Runs `seed`; `None` when there is no such profile.
@@ -260,6 +278,7 @@ impl Campaign {
     pub fn command(&self, seed: u64) -> String {
         let mut words = vec![format!("cargo xtask sim --seed {seed}")];
         words.extend(self.profile.as_ref().map(|name| format!("--profile {name}")));
+        words.extend(self.families.as_ref().map(|families| format!("--families {families}")));
         words.extend(self.toy.map(|defect| format!("--toy {}", defect.name())));
         words.extend((self.disks == Disks::Lying).then(|| "--lying-disks".to_owned()));
         words.extend(self.twice.then(|| "--twice".to_owned()));

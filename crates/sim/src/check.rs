@@ -4,7 +4,7 @@
 //! [`completeness`] and [`machine`] check Raft's invariants, using events that the members report.
 //! [`whole`] checks the members' reports of disk corruption. [`lifetime`] applies only to runs
 //! without clock faults. [`bootstrap`], [`following`], [`ownership`], [`removals`] and [`splits`]
-//! check sharded clusters.
+//! check sharded clusters. [`tokens`] checks the command families of the swarm.
 //!
 //! [`witness`] and [`linearizable`] are the strongest checks. [`witness`] covers keys that are used
 //! throughout the run, provided that replies reveal the order of writes. [`linearizable`] searches
@@ -38,6 +38,7 @@ pub mod replies;
 pub mod splits;
 #[cfg(test)]
 mod tests;
+pub mod tokens;
 pub mod turns;
 pub mod versioned;
 pub(crate) mod violation;

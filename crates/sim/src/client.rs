@@ -9,6 +9,7 @@ pub mod connection;
 pub mod operator;
 pub mod probe;
 pub mod shards;
+pub mod swarm;
 pub mod versioned;
 pub mod web;
 pub mod workload;
@@ -18,7 +19,9 @@ use std::rc::Rc;
 
 pub use quorate_env::timeout as within;
 
+use self::swarm::Families;
 use crate::history::{Asker, Command, History, OperationId, Outcome};
+use crate::ledger::Ledger;
 use crate::shards::tags;
 use crate::world::Now;
 
@@ -50,6 +53,10 @@ pub struct Clients {
     pub now: Now,
     /// All requests and answers.
     pub history: Rc<RefCell<History>>,
+    /// The command families that the swarm uses, besides those of the history.
+    pub families: Families,
+    /// The requests of the swarm.
+    pub ledger: Rc<RefCell<Ledger>>,
     /// The sessions stop when this becomes true.
     pub stopping: Rc<Cell<bool>>,
     /// The nodes' addresses for clients.
@@ -72,6 +79,8 @@ impl Clients {
         Self {
             now,
             history: Rc::default(),
+            families: Families::default(),
+            ledger: Rc::default(),
             stopping: Rc::default(),
             in_use: Rc::new(Cell::new(nodes.len())),
             nodes: nodes.into(),
@@ -101,13 +110,17 @@ impl Clients {
         self.history.borrow_mut().call(self.now.get(), asker, commands)
     }
 
+    fn count_failure(&self, why: &str) {
+        let words: Vec<&str> = why.split_whitespace().take(REASON_WORDS).collect();
+        self.now.count(&words.join(" "));
+    }
+
     fn finish(&self, id: OperationId, outcome: Outcome) {
         let mut history = self.history.borrow_mut();
         history.finish(self.now.get(), id, outcome);
         if let Some(operation) = history.operations.get(id) {
             if let Outcome::NotApplied(why) | Outcome::Unknown(why) = &operation.outcome {
-                let words: Vec<&str> = why.split_whitespace().take(REASON_WORDS).collect();
-                self.now.count(&words.join(" "));
+                self.count_failure(why);
             }
             self.now.tell(&operation.to_string());
         }

@@ -13,6 +13,7 @@ use crate::client::operator::{Leaving, Office, Request, Vote};
 use crate::engines::Engines;
 use crate::fault::act::Order;
 use crate::observe::Watch;
+use crate::tuning::Tuning;
 use crate::world::{HostId, World};
 
 /// The port of every node, on its own host.
@@ -79,6 +80,8 @@ pub struct NodeSpec {
     pub restarts: u64,
     /// Its sizes.
     pub sizes: Sizes,
+    /// Its unusual settings.
+    pub tuning: Tuning,
     /// The kind of its engine.
     pub engine: EngineKind,
     /// How many shards a cluster has that it bootstraps.
@@ -139,6 +142,7 @@ struct Slot {
 pub struct Cluster {
     boot: Rc<Boot>,
     sizes: Sizes,
+    tuning: Tuning,
     engines: Engines,
     members: Rc<[Member]>,
     has_zones: bool,
@@ -177,6 +181,7 @@ impl Cluster {
         Self {
             boot,
             sizes,
+            tuning: Tuning::default(),
             engines,
             members,
             has_zones: false,
@@ -191,6 +196,12 @@ impl Cluster {
     #[must_use]
     pub fn with_engines(self, engines: Engines) -> Self {
         Self { engines, ..self }
+    }
+
+    /// Gives the nodes unusual settings.
+    #[must_use]
+    pub fn with_tuning(self, tuning: Tuning) -> Self {
+        Self { tuning, ..self }
     }
 
     /// Gives the cluster this many shards; 0: none.
@@ -374,7 +385,7 @@ impl Cluster {
         let known = self.members.iter().zip(&self.slots);
         let known = known.filter(|(_, slot)| matches!(slot.part, Part::Node | Part::Leaving));
         let members = known.map(|(member, _)| member.clone()).collect();
-        let boot = Rc::clone(&self.boot);
+        let (boot, tuning) = (Rc::clone(&self.boot), self.tuning.clone());
         let (sizes, shards, watch) = (self.sizes, self.shards, Rc::clone(&self.watch));
         let (engine, may_grow) = (self.engines.of(member.number), self.may_grow);
         let zone = if self.has_zones { format!("z{}", member.number % 3) } else { String::new() };
@@ -392,6 +403,7 @@ impl Cluster {
                 members,
                 restarts,
                 sizes,
+                tuning,
                 engine,
                 shards,
                 may_grow,

@@ -1,6 +1,8 @@
 //! Reports the faults and code paths that a campaign should have exercised but did not, because a
 //! passing campaign proves nothing about them.
 
+use quorate_node::observer::Activity;
+
 use crate::campaign::Summary;
 use crate::fault::{FaultKind, Moment};
 
@@ -10,6 +12,29 @@ const SEEDS_MIN: u64 = 200;
 /// A campaign with this many seeds must reach the rare things, too.
 const RARE_SEEDS_MIN: u64 = 1000;
 
+/// A change of role. A campaign must reach each change in each state of a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoleChange {
+    /// The leader tells its successor to start an election.
+    HandsOver,
+    /// The leader steps down, and knows no other leader.
+    LosesLeader,
+    /// The leader steps down and learns of the next leader in one event loop iteration.
+    Follows,
+}
+
+impl RoleChange {
+    const ALL: [Self; 3] = [Self::HandsOver, Self::LosesLeader, Self::Follows];
+    /// The states of a leader.
+    pub const LEADER_STATES: [Activity; 4] =
+        [Activity::Idle, Activity::Replicating, Activity::Trial, Activity::Draft];
+
+    /// The branch that is reached when this change meets a leader in `state`.
+    pub fn branch(self, state: Activity) -> String {
+        format!("leader in state {state:?}: {self:?}")
+    }
+}
+
 /// Messages that nodes write to their logs or to clients on unusual branches.
 const BRANCHES: &[&str] = &[
     "ambush at ChangesMembers: split",
@@ -17,7 +42,11 @@ const BRANCHES: &[&str] = &[
     "ambush at CutsLog: the power of one fails",
     "ambush at HandsOver: deafened",
     "beside the loop: engine-flush",
+    "beside the loop: long-entries",
     "beside the loop: old-entries",
+    "beside the loop: script-reads",
+    "beside the loop: scripts",
+    "beside the loop: staging",
     "beside the loop: snapshot-recv",
     "on the loop: log",
     "reads were served by a lease",
@@ -59,6 +88,15 @@ const BRANCHES: &[&str] = &[
     "a lease ran out",
     "a lock was held",
     "a lock was left to run out",
+    "BUSY",
+    "OOM",
+    "ERR Error running script: Script killed",
+    "swarm: a blocking pop received a job",
+    "swarm: a client left before its reply",
+    "swarm: a consumer group delivered an entry",
+    "swarm: a permit was held",
+    "swarm: a staged write was complete",
+    "swarm: a subscriber received messages",
 ];
 
 /// More of them, which 200 seeds reach only a few times. A change to the seeds may hide them from
@@ -107,7 +145,9 @@ pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
     let all = strictly || summary.seeds >= RARE_SEEDS_MIN;
     let branches = BRANCHES.iter().chain(RARE_BRANCHES.iter().filter(|_| all));
     let branches = branches.chain(SHARD_BRANCHES.iter().filter(|_| with_shards));
-    let reached = |branch: &&&str| summary.branches.keys().any(|said| said.starts_with(**branch));
+    let pairs = RoleChange::LEADER_STATES.map(|state| RoleChange::ALL.map(|it| it.branch(state)));
+    let branches = branches.copied().chain(pairs.iter().flatten().map(String::as_str));
+    let reached = |branch: &&str| summary.branches.keys().any(|said| said.starts_with(*branch));
     let branches = branches.filter(|branch| !reached(branch));
     let steps = missed_steps(summary).into_iter().filter(|_| grows);
     let steps = steps.map(|moment| format!("{moment:?}"));

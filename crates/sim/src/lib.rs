@@ -7,7 +7,9 @@
 //! - [`engines`] replaces the disk engine with an engine that uses simulated disks.
 //! - [`shards`] relates keys to slots and shards.
 //! - [`growth`] defines whether the cluster grows, and to which size.
-//! - [`client`] sends requests, and [`history`] records them with their replies.
+//! - [`client`] sends requests. [`history`] records the commands on registers and counters with
+//!   their replies, and [`ledger`] records those of the other command families.
+//! - [`tuning`] chooses settings and delays that make rare states common.
 //! - [`fault`] plans and injects faults.
 //! - [`check`] checks the results, with one module per property.
 //! - [`observe`] passes the members' internal events to the checks.
@@ -27,6 +29,7 @@ pub mod fault;
 pub mod growth;
 pub mod history;
 pub mod http;
+pub mod ledger;
 pub mod member;
 pub mod observe;
 pub mod resp;
@@ -35,4 +38,5 @@ pub mod setup;
 pub mod shards;
 pub mod shrink;
 pub mod toy;
+pub mod tuning;
 pub mod world;

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use quorate_sim::campaign::{Campaign, Outcome, Summary};
+use quorate_sim::client::swarm::Families;
 use quorate_sim::coverage;
 use quorate_sim::setup::Disks;
 use quorate_sim::shrink::Cut;
@@ -30,6 +31,9 @@ usage: quorate-sim [--seed N | --seeds A..B | --hours H [--from A]] [option ...]
                   With shards: shards (the seed's cluster and faults), groups, shard-members.
                   With splits and moves: growth (the seed's cluster and faults), steps,
                   nine (from 3 machines to 9, with 12 shards), thirty (to 30, with 100)
+  --families F,.. the command families besides registers and counters, instead of the seed's: all,
+                  none, or some of scripts, queues, semaphore, streams, pipelines, pubsub, large,
+                  staged, eviction, bulk, departures
   --lying-disks   syncs do nothing: the control, which must fail
   --toy DEFECT    a toy in the node's place: none, stale-reads, lazy-sync, lying-refusal,
                   torn-blocks, stays-down
@@ -77,6 +81,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--no-shrink" => campaign.shrinks = false,
             "--covered" => arguments.covered = true,
             "--profile" => campaign.profile = Some(words.next()?),
+            "--families" => campaign.families = Some(Families::parse(&words.next()?)?),
             "--lying-disks" => campaign.disks = Disks::Lying,
             "--toy" => campaign.toy = Some(Defect::named(&words.next()?)?),
             _ => return None,
@@ -143,7 +148,8 @@ fn run_many(out: &mut impl Write, arguments: &Arguments) -> io::Result<bool> {
     failed?;
     write!(out, "{summary}")?;
     writeln!(out, "in {:.0} seconds", start.elapsed().as_secs_f64())?;
-    let whole = arguments.campaign.profile.is_none() && arguments.campaign.toy.is_none();
+    let Campaign { profile, families, toy, .. } = &arguments.campaign;
+    let whole = profile.is_none() && families.is_none() && toy.is_none();
     let missed = if whole { coverage::missed(&summary, arguments.covered) } else { Vec::new() };
     if !missed.is_empty() {
         writeln!(out, "never reached: {}", missed.join(" "))?;
@@ -191,6 +197,8 @@ mod tests {
             Campaign { twice: true, ..profile("power") },
             Campaign { disks: Disks::Lying, cut: Some(cut), ..profile("lease") },
             Campaign { toy, ..Campaign::default() },
+            Campaign { families: Families::parse("scripts,bulk"), ..profile("power") },
+            Campaign { families: Families::parse("none"), ..Campaign::default() },
         ] {
             let again = read_back(&campaign.command(77));
             assert!(again.one.is_some() && again.seeds == (77..78));

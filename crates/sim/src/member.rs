@@ -72,6 +72,7 @@ fn config(spec: &NodeSpec) -> Config {
     config.entries_kept = spec.sizes.entries_kept;
     config.scrub_every = SCRUB_EVERY;
     config.history_time = HISTORY_TIME;
+    spec.tuning.adjust(&mut config);
     config.zone.clone_from(&spec.zone);
     // So every cluster has clients with the queues of an I/O thread, and others without.
     config.io_threads = usize::from(spec.number == 2);

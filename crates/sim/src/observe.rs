@@ -39,6 +39,8 @@ const TOLD_MAX: usize = 3;
 pub enum Hashing {
     /// At none: for counting what the product itself costs.
     Never,
+    /// At the multiples of a larger number, for runs with megabytes of data.
+    Rarely,
     /// At the multiples of a small number.
     #[default]
     Sometimes,
@@ -73,6 +75,8 @@ pub struct Watch {
     /// A parent that has taken slots back.
     adopted: Cell<Option<ShardId>>,
     moments: RefCell<Vec<(HostId, Moment)>>,
+    /// How often a leader in each state has met each change of role.
+    role_changes: RefCell<BTreeMap<String, u64>>,
     leased: Cell<u64>,
     most_excess: Cell<u64>,
     most_voters: Cell<usize>,
@@ -117,6 +121,11 @@ impl Watch {
     /// True when there was a moment since the last call.
     pub fn has_moments(&self) -> bool {
         !self.moments.borrow().is_empty()
+    }
+
+    /// The branches for the pairs of a leader's state and a change of role, with their counts.
+    pub fn role_changes(&self) -> BTreeMap<String, u64> {
+        self.role_changes.borrow().clone()
     }
 
     /// How many reads were served by a lease alone.

@@ -14,6 +14,7 @@ use quorate_env::tasks::Task;
 
 use crate::check::judgement::Judgement;
 use crate::check::live::Healing;
+use crate::check::tokens::{self, Incidents};
 use crate::check::versioned::{self, Clocks};
 use crate::check::violation::Violation;
 use crate::check::{judge, lifetime, live, panics, quiet, removed, votes, whole};
@@ -21,7 +22,7 @@ use crate::client::operator::{Office, Request, Reshaping, Verdict, Vote, operato
 use crate::client::probe::{Progress, Roll, probe};
 use crate::client::versioned::Versioned;
 use crate::client::workload::{TAGS_IN_GROWTH, session};
-use crate::client::{Clients, Trust, shards, web};
+use crate::client::{Clients, Trust, shards, swarm, web};
 use crate::cluster::Cluster;
 use crate::fault::kind::Tally;
 use crate::fault::{Act, Ambush, Effects, FaultKind, Moment, Plan, Step};
@@ -103,13 +104,16 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> 
     run.violations.extend(quiet::check(run.world.is_exhausted()));
     run.violations.extend(run.cluster.watch().violations());
     run.violations.extend(run.cluster.watch().adoption());
-    let leased = run.cluster.watch().leased();
+    let watch = run.cluster.watch();
+    let leased = watch.leased();
     run.effects.gather(run.world, &run.cluster.hosts());
     if let Some(clients) = run.cluster.watch().versioned.get() {
         let drifts = !setup.lease && run.effects.tally.count(FaultKind::ClockDrift) > 0;
         let clocks = if drifts { Clocks::Unbounded } else { Clocks::Bounded };
         run.violations.extend(versioned::check(&clients.record.borrow(), clocks));
     }
+    let incidents = run.incidents(setup, plan);
+    run.violations.extend(tokens::check(&run.clients.ledger.borrow(), &incidents));
     let (violations, tally, clients) = (run.violations, run.effects.tally, run.clients);
     let (mut healing, peace) = (run.healing, run.peace);
     drop(logs);
@@ -117,6 +121,7 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> 
     let took = world.now() - SimTime::ZERO;
     let steps = world.steps();
     let mut branches = world.take_branches();
+    branches.extend(watch.role_changes());
     if leased > 0 {
         branches.insert("reads were served by a lease".to_owned(), leased);
     }
@@ -172,8 +177,11 @@ impl<'a> Run<'a> {
         let boot = Rc::clone(&setup.boot);
         let mut cluster = Cluster::new(world, setup.nodes, setup.spares, boot, setup.sizes)
             .with_engines(setup.engines)
+            .with_tuning(setup.tuning.clone())
             .with_shards(setup.shards);
-        if world.chance("content").one_in(CONTENT_SEEDS) {
+        if setup.families.heavy_count() > 0 || setup.tuning.memory.is_some() {
+            cluster.watch().set_hashing(Hashing::Rarely);
+        } else if world.chance("content").one_in(CONTENT_SEEDS) {
             cluster.watch().set_hashing(Hashing::Always);
         }
         let mut tags = setup.shards;
@@ -183,6 +191,8 @@ impl<'a> Run<'a> {
         }
         let mut clients = Clients::new(world.clock(), cluster.addresses()).with_shards(tags);
         clients.names = plan.rests() < NAMES_LAST;
+        clients.families = setup.families.clone();
+        world.set_slow_lanes(setup.tuning.slow_lanes.clone());
         clients.padding = "x".repeat(setup.padding).into();
         if setup.versioned {
             let versioned = || Versioned::new(world.clock(), Rc::clone(&clients.stopping));
@@ -239,9 +249,14 @@ impl<'a> Run<'a> {
                 _ => Trust::Quorum,
             };
             let speaks_http = setup.web && number % WEB_EVERY == 0;
-            self.world.start(*host, move |env| match speaks_http {
-                true => web::session(clients, number, trust, env),
-                false => session(clients, number, trust, env),
+            self.world.start(*host, move |env| {
+                if !clients.families.is_empty() {
+                    env.tasks.spawn(swarm::session(clients.clone(), env.clone()));
+                }
+                match speaks_http {
+                    true => web::session(clients, number, trust, env),
+                    false => session(clients, number, trust, env),
+                }
             });
         }
         let host = self.world.add_host("op");
@@ -416,6 +431,7 @@ impl<'a> Run<'a> {
             self.world.resume(host);
         }
         self.world.wire().heal_all();
+        self.world.set_slow_lanes(Vec::new());
         self.hear_operator();
         self.cluster.start_all(self.world);
         self.peace = self.world.now();
@@ -470,6 +486,19 @@ impl<'a> Run<'a> {
         let running: Vec<String> = running.map(|host| self.world.name(host).to_owned()).collect();
         self.violations.extend(removed::check(running));
         self.prove_rest_of_shards(setup);
+    }
+
+    /// Collects the events of the run that allow a blocking pop to lose its elements.
+    fn incidents(&self, setup: &Setup, plan: &Plan) -> Incidents {
+        let happened = |kind| self.effects.tally.count(kind) > 0;
+        let was_full = happened(FaultKind::FullDisk) || happened(FaultKind::FullDisks);
+        let nodes = self.cluster.addresses().into_iter().zip(self.cluster.hosts());
+        Incidents {
+            affect_all: was_full || !plan.rests().is_zero(),
+            deaths: nodes.filter_map(|(addr, it)| Some((addr, self.world.died_at(it)?))).collect(),
+            has_relays: setup.may_have_shards(),
+            written: self.world.take_written(),
+        }
     }
 
     /// Waits until `done`, but at most for `limit`, and restarts nodes that have ended.

@@ -4,10 +4,12 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::client::swarm::{Families, Family};
 use crate::cluster::{Boot, Sizes};
 use crate::engines::Engines;
 use crate::fault::{Profile, Scene};
 use crate::growth::Growth;
+use crate::tuning::Tuning;
 use crate::world::Chance;
 
 /// The seeds below this one have no policy for members: planted bugs must be found among them.
@@ -25,6 +27,10 @@ pub struct Setup {
     pub spares: u64,
     /// How many sessions the clients have.
     pub sessions: u32,
+    /// The command families that each client uses besides registers and counters.
+    pub families: Families,
+    /// Unusual settings and delays.
+    pub tuning: Tuning,
     /// Some sessions use leases.
     pub lease: bool,
     /// How reads with a lease are judged.
@@ -65,7 +71,7 @@ pub enum Lifetimes {
     /// They expire, exact to the millisecond.
     #[default]
     Kept,
-    /// They stay. Toys do not know the time, so this is not judged for them.
+    /// Their time is not judged, because a toy does not know the time, or they may be evicted.
     Ignored,
 }
 
@@ -98,6 +104,8 @@ impl Setup {
             nodes: 3,
             spares: 0,
             sessions: 5,
+            families: Families::default(),
+            tuning: Tuning::default(),
             lease: false,
             leases: Leases::Judged,
             stale: false,
@@ -143,6 +151,23 @@ impl Setup {
             spares,
             ..self
         }
+    }
+
+    /// The same cluster with the swarm's `families`, a tuning for them, and faults that aim at the
+    /// leader's states. Without any family, the run is unchanged.
+    #[must_use]
+    pub fn with_swarm(self, seed: u64, families: Families) -> Self {
+        if families.is_empty() {
+            return self;
+        }
+        let mut setup = Self { tuning: Tuning::drawn(seed, &families), families, ..self };
+        if setup.families.contains(Family::Eviction) {
+            // A leader with the disk engine compares the size of its files with the memory limit.
+            // Its files exceed such a small limit permanently.
+            setup.engines = Engines::Memory;
+            setup.lifetimes = Lifetimes::Ignored;
+        }
+        Self { profile: setup.profile.with_leader_states(), ..setup }
     }
 
     /// True if the cluster has shards, or may get some.
@@ -229,6 +254,10 @@ impl fmt::Debug for Setup {
             if self.together { ", bootstrapped together" } else { "" },
             self.sizes,
             self.engines
-        )
+        )?;
+        if !self.families.is_empty() {
+            write!(f, ", families {}, {:?}", self.families, self.tuning)?;
+        }
+        Ok(())
     }
 }

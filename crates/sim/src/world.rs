@@ -89,6 +89,13 @@ impl Now {
         }
     }
 
+    /// Records the bytes that are written to `addr` from now on. See [`World::take_written`].
+    pub fn record_bytes_to(&self, addr: &str) {
+        if let Source::World(shared) = &self.0 {
+            lock(&shared.written).entry(addr.to_owned()).or_default();
+        }
+    }
+
     /// Adds a line about the running host to the trace.
     pub fn tell(&self, what: &str) {
         if let Source::World(shared) = &self.0 {
@@ -117,6 +124,8 @@ struct Machine {
     incarnations: u64,
     /// The running process.
     life: Option<Arc<Life>>,
+    /// When the last process ended.
+    died_at: Option<SimTime>,
     paused: Option<(SimTime, Pause)>,
     /// Lanes whose jobs became due during a pause.
     parked: Vec<Arc<LaneQueue>>,
@@ -168,6 +177,7 @@ impl World {
             name: name.to_owned(),
             incarnations: 0,
             life: None,
+            died_at: None,
             paused: None,
             parked: Vec::new(),
         };
@@ -198,6 +208,23 @@ impl World {
     /// True while a process runs on `host`.
     pub fn is_up(&self, host: HostId) -> bool {
         self.machines.get(&host).is_some_and(|machine| machine.life.is_some())
+    }
+
+    /// When the last process on `host` ended, if any has.
+    pub fn died_at(&self, host: HostId) -> Option<SimTime> {
+        self.machines.get(&host)?.died_at
+    }
+
+    /// Adds a random time to each job of these worker threads, on all hosts. Each name comes with
+    /// the longest such time.
+    pub fn set_slow_lanes(&self, lanes: Vec<(&'static str, Duration)>) {
+        *lock(&self.shared.slow_lanes) = lanes;
+    }
+
+    /// The bytes that were written to each address of [`Now::record_bytes_to`], even if nobody has
+    /// read them.
+    pub fn take_written(&self) -> BTreeMap<String, Vec<u8>> {
+        std::mem::take(&mut *lock(&self.shared.written))
     }
 
     /// The environment of the process on `host`, for tests that use it from outside.
@@ -267,6 +294,9 @@ impl World {
     fn tear_down(&mut self, life: &Arc<Life>, how: Kill) {
         life.end();
         let host = life.host;
+        if let Some(machine) = self.machines.get_mut(&host) {
+            machine.died_at = Some(self.shared.now());
+        }
         self.unpause(host);
         if how == Kill::Power {
             self.shared.power_failed(host);

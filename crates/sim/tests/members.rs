@@ -2,6 +2,7 @@
 //! the simulator's binary.
 
 use quorate_sim::campaign::Campaign;
+use quorate_sim::client::swarm::Family;
 use quorate_sim::engines::Engines;
 use quorate_sim::fault::{FaultKind, Plan};
 use quorate_sim::member::boot;
@@ -45,7 +46,7 @@ type Fits = dyn Fn(&Setup, &Plan) -> bool;
 
 #[test]
 fn same_seed_gives_same_bytes_whatever_it_draws() {
-    let wanted: [(&str, &Fits); 8] = [
+    let wanted: [(&str, &Fits); 9] = [
         ("one node", &|setup, _| setup.nodes == 1),
         ("five nodes, leases", &|setup, _| setup.nodes == 5 && setup.lease),
         ("seven nodes", &|setup, _| setup.nodes == 7),
@@ -63,10 +64,15 @@ fn same_seed_gives_same_bytes_whatever_it_draws() {
             let has_both = has(plan, &[FaultKind::AtSplit]) && has(plan, &[FaultKind::AtMove]);
             setup.shards == 0 && setup.nodes == 3 && has_both
         }),
+        ("scripts, queues and eviction", &|setup, plan| {
+            let families = [Family::Scripts, Family::Queues, Family::Eviction];
+            families.into_iter().all(|family| setup.families.contains(family))
+                && has(plan, &[FaultKind::AtLeaderState])
+        }),
         ("everybody rests", &|_, plan| !plan.rests().is_zero()),
     ];
     for (what, fits) in wanted {
-        let setup = |seed| Setup::drawn(seed, boot());
+        let setup = |seed| Campaign::default().setup(seed).expect("no profile is needed");
         let seed = (0..2_000).find(|seed| fits(&setup(*seed), &plan(*seed, &setup(*seed))));
         let seed = seed.unwrap_or_else(|| panic!("{what}: no seed"));
         let (setup, text) = (setup(seed), Recording::Text);

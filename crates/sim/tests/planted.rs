@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_consensus::planted::Planted;
 use quorate_sim::campaign::{CONTROL, Campaign, Outcome};
+use quorate_sim::client::swarm::Families;
 use quorate_sim::setup::Disks;
 use quorate_sim::world::Recording;
 
@@ -22,10 +23,25 @@ use quorate_sim::world::Recording;
 struct Place {
     /// A profile; `None`: all faults, on the clusters that the seeds choose.
     profile: Option<&'static str>,
+    /// The command families, as for `--families`; `None`: those that the seeds choose.
+    families: Option<&'static str>,
     /// The bug must be found within this many seeds.
     seeds: u64,
     /// At least one of these promises must be broken.
     properties: &'static [&'static str],
+}
+
+impl Place {
+    /// Searches `seeds` of `profile` with registers and counters alone, which is fastest.
+    const fn new(profile: &'static str, seeds: u64, properties: &'static [&'static str]) -> Self {
+        Self { profile: Some(profile), families: Some("none"), seeds, properties }
+    }
+
+    fn campaign(self, planted: Option<Planted>) -> Campaign {
+        let profile = self.profile.map(str::to_owned);
+        let families = self.families.map(|names| Families::parse(names).expect("known families"));
+        Campaign { planted, profile, families, failed_max: u64::MAX, ..Campaign::default() }
+    }
 }
 
 /// Bugs that only few seeds find, which takes minutes.
@@ -121,9 +137,10 @@ const PROFILES: &[&str] = &[
 const CLIENTS: &[&str] = &["linearizable", "durable", "honest", "once", "monotonic"];
 
 const fn place(bug: Planted) -> Place {
-    let everywhere = Place { profile: None, seeds: 150, properties: CLIENTS };
-    let versioned = Place { profile: Some("versioned"), seeds: 60, properties: &["watch"] };
-    let groups = Place { profile: Some("groups"), seeds: 40, properties: CLIENTS };
+    let everywhere =
+        Place { profile: None, families: Some("none"), seeds: 150, properties: CLIENTS };
+    let versioned = Place::new("versioned", 60, &["watch"]);
+    let groups = Place::new("groups", 40, CLIENTS);
     match bug {
         Planted::MisroutedWriteApplied => Place { properties: &["ownership"], ..groups },
         Planted::MisroutedReadAnswered | Planted::SetsChangePlaces | Planted::PartIsNotApplied => {
@@ -166,14 +183,12 @@ const fn place(bug: Planted) -> Place {
         }
         Planted::TornTailAccepted => {
             let properties = &["log matching", "state machine safety"];
-            Place { profile: Some("power"), seeds: 600, properties }
+            Place::new("power", 600, properties)
         }
         // The log was cut before a snapshot had its entries. So the node thinks that its disk is
         // damaged, although only the power has failed. For a single node, or when all nodes have
         // done this, acknowledged data is lost.
-        Planted::LogCutTooEarly => {
-            Place { profile: Some("cut"), seeds: 150, properties: &["whole"] }
-        }
+        Planted::LogCutTooEarly => Place::new("cut", 150, &["whole"]),
         // An unsynced write is lost only if the power fails on a majority before the sync.
         Planted::ReplyBeforeFsync => Place { profile: Some("power"), seeds: 60, ..everywhere },
         Planted::DoubtIgnored => Place { profile: Some("doubt"), ..everywhere },
@@ -192,8 +207,7 @@ const fn place(bug: Planted) -> Place {
 fn search(planted: Option<Planted>, place: Place, all: bool, mut hear: impl FnMut(&Outcome, &str)) {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
-    let profile = place.profile.map(str::to_owned);
-    let campaign = Campaign { planted, profile, failed_max: u64::MAX, ..Campaign::default() };
+    let campaign = place.campaign(planted);
     let stop = AtomicBool::new(false);
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let goes_on = |seed| seed < place.seeds && !stop.load(Ordering::Relaxed);
@@ -221,8 +235,7 @@ fn find(bugs: impl IntoIterator<Item = Planted>, all: bool) {
             Some((seed, line)) => {
                 println!("{bug:?}: seed {seed} of {}: {line}", place.seeds);
                 // The control: the seed must pass without the bug.
-                let profile = place.profile.map(str::to_owned);
-                let campaign = Campaign { profile, ..Campaign::default() };
+                let campaign = place.campaign(None);
                 let (without, _) = campaign.run(*seed, Recording::Digest).expect("a profile");
                 assert!(without.violations.is_empty(), "{seed}: {:#?}", without.violations);
                 found.iter().skip(1).for_each(|(seed, line)| println!("    seed {seed}: {line}"));
@@ -237,7 +250,7 @@ fn find(bugs: impl IntoIterator<Item = Planted>, all: bool) {
 fn pass_without_a_bug(seeds: u64) {
     for profile in PROFILES {
         let mut found = Vec::new();
-        let place = Place { profile: Some(profile), seeds, properties: &[] };
+        let place = Place { families: None, ..Place::new(profile, seeds, &[]) };
         search(None, place, false, |outcome, violation| {
             found.push(format!("seed {} of {profile}: {violation}", outcome.seed));
         });
@@ -256,8 +269,7 @@ fn a_list_that_is_not_one_state_and_a_lease_that_ends_early_are_found() {
     for (bug, properties) in
         [(Planted::SnapshotOverlays, &["list"]), (Planted::LeaseClockCountsAgain, &["lease"])]
     {
-        let (place, mut found) =
-            (Place { profile: Some("versioned"), seeds: 60, properties }, None);
+        let (place, mut found) = (Place::new("versioned", 60, properties), None);
         search(Some(bug), place, false, |outcome, _| found = Some(outcome.seed));
         println!("{properties:?}: seed {}", found.expect("not found"));
     }
@@ -265,7 +277,7 @@ fn a_list_that_is_not_one_state_and_a_lease_that_ends_early_are_found() {
 
 #[test]
 fn a_message_that_comes_before_its_write_is_found() {
-    let place = Place { profile: Some("groups"), seeds: 40, properties: &["messages"] };
+    let place = Place::new("groups", 40, &["messages"]);
     let mut found = None;
     search(Some(Planted::AnswersOvertake), place, false, |outcome, _| found = Some(outcome.seed));
     println!("messages: seed {}", found.expect("not found"));
@@ -304,8 +316,7 @@ fn every_planted_bug_is_found() {
     }
     let bug = named(&name);
     let Ok(seed) = std::env::var("SEED") else { return find([bug], true) };
-    let profile = place(bug).profile.map(str::to_owned);
-    let campaign = Campaign { planted: Some(bug), profile, ..Campaign::default() };
+    let campaign = place(bug).campaign(Some(bug));
     let ran = campaign.run(seed.parse().expect("a number"), Recording::Story);
     println!("{}", ran.expect("a profile").1.text);
 }
@@ -321,7 +332,7 @@ fn without_a_bug_many_seeds_of_every_profile_pass() {
 #[test]
 #[ignore = "minutes: cargo xtask planted"]
 fn clocks_beyond_the_bound_of_leases_are_found() {
-    let place = Place { profile: Some(CONTROL), seeds: 200, properties: CLIENTS };
+    let place = Place::new(CONTROL, 200, CLIENTS);
     let mut found = BTreeMap::new();
     search(None, place, false, |outcome, violation| {
         let line = violation.lines().next().unwrap_or_default();

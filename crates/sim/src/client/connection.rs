@@ -182,6 +182,16 @@ impl Connection {
         self.stream.write_all(&bytes).await.ok()
     }
 
+    /// Sends encoded requests that are no part of the history.
+    pub(super) async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.stream.write_all(bytes).await
+    }
+
+    /// The client's own address.
+    pub(super) fn local_addr(&self) -> String {
+        self.stream.local_addr()
+    }
+
     /// The next `count` frames, if they come in time.
     pub(super) async fn receive(&mut self, env: &Env, count: usize) -> Option<Vec<Frame>> {
         within(env, REPLY_LIMIT, self.frames(count)).await?.ok()
@@ -242,7 +252,7 @@ impl Connection {
                 clients.now.count(COMMITTED);
                 Outcome::Done(unchanged(frames.into_iter().map(reply).collect(), guarded))
             }
-            Some(Ok(Some(frame))) => outcome(&[], vec![frame]),
+            Some(Ok(Some(frame))) => outcome_for(clients, &[], vec![frame]),
             Some(Ok(None)) => Outcome::Unknown("no reply".into()),
             Some(Err(error)) => Outcome::Unknown(error.kind().to_string().into()),
             None => Outcome::Unknown("no reply in time".into()),
@@ -262,7 +272,7 @@ impl Connection {
             // A transaction has one reply for MULTI, one for each command, and one for EXEC.
             let is_divided = ids.len() > 1;
             let count = if commands.len() == ids.len() { 1 } else { commands.len() + 2 };
-            let outcome = outcome(&commands, self.frames(count + unrecorded).await?);
+            let outcome = outcome_for(clients, &commands, self.frames(count + unrecorded).await?);
             self.under_way.pop_front();
             match &outcome {
                 Outcome::Done(_) if is_divided => clients.now.count(DIVIDED),
@@ -288,7 +298,8 @@ impl Connection {
         Ok(std::mem::take(&mut self.come))
     }
 
-    async fn frame(&mut self) -> io::Result<Frame> {
+    /// Reads the next frame. The future can be dropped without losing bytes.
+    pub(super) async fn frame(&mut self) -> io::Result<Frame> {
         let mut buffer = [0; 4096];
         loop {
             let malformed = |_| io::Error::from(io::ErrorKind::InvalidData);
@@ -359,7 +370,18 @@ fn encode_operation(commands: &[Command], into: &mut Vec<u8>) {
 }
 
 /// First words of errors that say: nothing was changed and nothing will be.
-const NOT_APPLIED: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "LOADING", "OVERLOADED", "EXECABORT"];
+pub(super) const NOT_APPLIED: &[&str] =
+    &["TRYAGAIN", "CLUSTERDOWN", "LOADING", "OVERLOADED", "EXECABORT"];
+
+/// Like [`outcome`], but also accepts the refusals that the command families of `clients` cause.
+fn outcome_for(clients: &Clients, commands: &[Command], frames: Vec<Frame>) -> Outcome {
+    match frames.last() {
+        Some(Frame::Error(text)) if clients.families.cause_refusal(text) => {
+            Outcome::NotApplied(text.as_str().into())
+        }
+        _ => outcome(commands, frames),
+    }
+}
 
 /// Interprets the replies to one operation. The last of `frames` decides the outcome.
 pub fn outcome(commands: &[Command], mut frames: Vec<Frame>) -> Outcome {

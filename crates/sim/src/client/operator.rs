@@ -417,6 +417,14 @@ async fn ask_anyone(env: &Env, office: &Office, words: &[&str]) -> Answer {
     answer.flatten().unwrap_or(Answer::Unknown)
 }
 
+/// Asks the node at the operator address `addr` once to transfer leadership. Unlike an order, this
+/// request does not wait for the operator.
+pub(crate) async fn request_transfer(env: Env, addr: String) {
+    if let Some(Ok(stream)) = within(&env, CONNECT_LIMIT, env.net.connect(&addr)).await {
+        within(&env, REPLY_LIMIT, ask(stream, &["TRANSFER"])).await;
+    }
+}
+
 async fn ask(mut stream: Box<dyn Stream>, words: &[&str]) -> Option<Answer> {
     let mut bytes = Vec::new();
     encode_request(words, &mut bytes);

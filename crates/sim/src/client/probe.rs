@@ -9,7 +9,7 @@ use quorate_env::Env;
 use quorate_env::tasks::Task;
 
 use super::connection::Connection;
-use super::{Clients, Trust};
+use super::{Clients, Trust, swarm};
 use crate::history::{Command, Key, Outcome};
 use crate::world::SimTime;
 
@@ -107,6 +107,7 @@ pub fn probe(clients: Clients, roll: Roll, env: Env, progress: Rc<Cell<Progress>
         for (key, addr) in keys.iter().zip(nodes.iter().cycle()) {
             ask(&clients, &env, addr, &|| true, &mut || Command::Get(key.clone())).await;
         }
+        swarm::read_last(&clients, &env, &nodes).await;
         progress.set(Progress { done: true, ..progress.get() });
         std::future::pending::<()>().await;
     })

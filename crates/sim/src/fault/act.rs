@@ -9,8 +9,8 @@ use quorate_node::shards::directory_of;
 use super::ambush::{Ambush, Strike};
 use super::area;
 use super::partition::Link;
-use crate::client::operator::{Office, Reshaping};
-use crate::cluster::{Cluster, DATA_DIR};
+use crate::client::operator::{Office, Reshaping, request_transfer};
+use crate::cluster::{Cluster, DATA_DIR, OPERATOR_PORT};
 use crate::world::net::Label;
 use crate::world::{Chance, HostId, Kill, Pause, World};
 
@@ -81,6 +81,8 @@ pub enum Act {
     LoseShard(HostId, ShardId),
     /// A spare host becomes a node that asks to be added.
     Enlist(HostId),
+    /// The node is asked at once, from its own host, to transfer leadership.
+    Transfer(HostId),
     /// The operator gets an order.
     Order(Order),
     /// From now on, a fault waits for its moment.
@@ -128,7 +130,11 @@ impl Act {
                 | Strike::Delay(hosts, _)
                 | Strike::PowerOffAll(hosts) => hosts.clone(),
                 Strike::Cut(links) => links.iter().flat_map(|(from, to)| [*from, *to]).collect(),
-                Strike::PowerOff | Strike::PowerOffAfter(_) | Strike::FailSync => Vec::new(),
+                Strike::PowerOff
+                | Strike::PowerOffAfter(_)
+                | Strike::FailSync
+                | Strike::Pause
+                | Strike::Transfer(_) => Vec::new(),
             },
             Self::BreakBetween(one, two)
             | Self::BreakLate(one, two, _)
@@ -156,6 +162,7 @@ impl Act {
             | Self::LoseSector(host)
             | Self::LoseShard(host, _)
             | Self::Enlist(host)
+            | Self::Transfer(host)
             | Self::Order(
                 Order::Remove(host)
                 | Order::Replace(host)
@@ -220,6 +227,7 @@ impl Act {
                 cluster.start(world, host);
                 return spare;
             }
+            Self::Transfer(host) => transfer(world, host),
             it => {
                 it.prepare(world, cluster, office, waiting);
                 return false;
@@ -287,9 +295,16 @@ impl Act {
             | Self::LoseFile(_)
             | Self::LoseSector(_)
             | Self::LoseShard(..)
+            | Self::Transfer(_)
             | Self::Enlist(_) => debug_assert!(false, "carried out at once"),
         }
     }
+}
+
+fn transfer(world: &World, host: HostId) {
+    let Some(env) = world.env(host) else { return };
+    let addr = format!("{}:{OPERATOR_PORT}", world.name(host));
+    env.tasks.spawn(Box::pin(request_transfer(env.clone(), addr)));
 }
 
 /// The sector is taken from the log, unless an engine on disk exists: what is lost there was

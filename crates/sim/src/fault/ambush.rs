@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::partition::{self, Link};
 use super::{Act, Moment};
-use crate::world::{HostId, Kill, SimTime};
+use crate::world::{HostId, Kill, Pause, SimTime};
 
 /// About the time that a message takes to another host.
 const UNDER_WAY: Duration = Duration::from_millis(2);
@@ -47,6 +47,11 @@ pub enum Strike {
     PowerOffAfter(u64),
     /// Its next sync fails.
     FailSync,
+    /// Its process is paused.
+    Pause,
+    /// It is asked to transfer leadership, and its links become this many times slower, so that it
+    /// still waits for the same answers when it hands over.
+    Transfer(u32),
 }
 
 impl Strike {
@@ -61,6 +66,8 @@ impl Strike {
             Self::Isolate(_) => "cut off",
             Self::PowerOffAfter(_) => "the power fails at a disk operation",
             Self::FailSync => "a sync fails",
+            Self::Pause => "paused",
+            Self::Transfer(_) => "leadership is transferred",
         }
     }
 }
@@ -103,6 +110,14 @@ impl Ambush {
                 return vec![(begin, Act::FailPowerAfter(host, *ahead))];
             }
             Strike::FailSync => return vec![(begin, Act::FailSyncs(host, 1))],
+            Strike::Pause => return vec![(begin, Act::Pause(host, self.lasting, Pause::Process))],
+            Strike::Transfer(factor) => {
+                return vec![
+                    (begin, Act::Transfer(host)),
+                    (begin, Act::SlowLinks(host, *factor)),
+                    (end, Act::HastenLinks(host, *factor)),
+                ];
+            }
             Strike::PowerOff => return power_off(host).into(),
             Strike::PowerOffAll(hosts) => {
                 return hosts.iter().copied().flat_map(power_off).collect();

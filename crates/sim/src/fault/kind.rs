@@ -117,6 +117,8 @@ kinds! {
     PowerAtChange,
     /// The power of one machine or of all fails while a log is cut.
     PowerAtCut,
+    /// A leader is paused, cut off or replaced while it replicates, runs a trial or holds a draft.
+    AtLeaderState,
     /// With shards: links are cut for one Raft group, and work for the others.
     CutGroup,
     /// With shards: the directory of one shard disappears. Only a minority of the disks is

@@ -13,6 +13,12 @@ pub enum Moment {
     CutsLog,
     /// A leader checks with a quorum whether it still leads.
     AsksQuorum,
+    /// A leader has proposed an entry.
+    Replicates,
+    /// A leader has begun a trial that outlasts the event loop iteration.
+    RunsTrial,
+    /// A leader holds a finished entry until its blocked clients are confirmed.
+    HoldsDraft,
     /// A root has applied the plan of a split.
     Planned,
     /// The last learner of a split is added.

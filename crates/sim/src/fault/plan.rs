@@ -189,6 +189,7 @@ impl Drawing<'_> {
             | FaultKind::SplitAtChange
             | FaultKind::PowerAtChange
             | FaultKind::PowerAtCut => self.ambush(at, over, kind),
+            FaultKind::AtLeaderState => self.ambush_leader(at, lasting),
             FaultKind::AddNode
             | FaultKind::RemoveNode
             | FaultKind::ReplaceNode
@@ -470,6 +471,30 @@ impl Drawing<'_> {
         self.add(at, Act::Wait(Ambush { moment, skips: 0, after, strike, lasting, until }));
     }
 
+    fn ambush_leader(&mut self, at: SimTime, lasting: Duration) {
+        let moment = match self.chance.below(5) {
+            0 => Moment::Replicates,
+            1 | 2 => Moment::RunsTrial,
+            _ => Moment::HoldsDraft,
+        };
+        let nodes = self.scene.all_nodes();
+        let strike = match self.chance.below(10) {
+            0..=4 => Strike::Pause,
+            5 | 6 => Strike::Transfer(self.chance.pick(&[1, 10, 40]).copied().unwrap_or(1)),
+            7 => Strike::Isolate(nodes),
+            8 => Strike::Deafen(nodes),
+            _ => Strike::PowerOff,
+        };
+        // Most faults last about as long as an election, so that clients still await their replies.
+        let brief = self.chance.duration(ELECTION.0..ELECTION.1);
+        let lasting = if self.chance.one_in(4) { lasting } else { brief };
+        // A draft ends after one round trip, but a trial can last until more writes have arrived.
+        let most = self.chance.pick(&[1, 1, 100, 20_000]).copied().unwrap_or(1);
+        let after = Duration::from_micros(self.chance.below(most));
+        let (skips, until) = (self.chance.below(2), at + CHANGE);
+        self.add(at, Act::Wait(Ambush { moment, skips, after, strike, lasting, until }));
+    }
+
     fn members(&mut self, at: SimTime, host: HostId, kind: FaultKind) {
         match kind {
             FaultKind::AddNode => {
@@ -508,8 +533,10 @@ impl Drawing<'_> {
 
 /// An order to transfer leadership is carried out within this time, or not at all.
 const HAND_OVER: Duration = Duration::from_secs(3);
-/// How long a fault waits for a change of members or a log that is cut.
+/// How long a fault waits for a change of members, a log that is cut, or a state of the leader.
 const CHANGE: Duration = Duration::from_secs(8);
+/// From the shortest election timeout to well after the election.
+const ELECTION: (Duration, Duration) = (Duration::from_millis(250), Duration::from_millis(1_500));
 /// How long a fault waits for a leader's heartbeat. The next leader must not count.
 const QUESTION: Duration = Duration::from_millis(200);
 /// How often a partition is chosen again if it affects no node.
@@ -570,7 +597,7 @@ mod tests {
     fn every_kind_is_drawn_by_some_seed() {
         let scene = Scene { shards: 2, growth: Growth::Drawn, ..Scene::new(5, 2, 4, false) };
         let drawn = |seed| {
-            let profile = Profile::all().with_shards().with_growth();
+            let profile = Profile::all().with_shards().with_growth().with_leader_states();
             let plan = Plan::draw(&mut Chance::new(seed, "plan"), &profile, &scene);
             plan.faults.into_iter().map(|fault| fault.kind)
         };

@@ -69,10 +69,11 @@ impl Profile {
         profile
     }
 
-    /// All kinds that need no shards. Some seeds use nearly all of them, some two or three.
+    /// All kinds that need neither shards nor the swarm. Some seeds use nearly all of them, some two or three.
     pub fn all() -> Self {
         let mut kinds = FaultKind::ALL.to_vec();
-        kinds.retain(|kind| *kind != FaultKind::Exit && !kind.needs_shards());
+        let elsewhere = [FaultKind::Exit, FaultKind::AtLeaderState];
+        kinds.retain(|kind| !elsewhere.contains(kind) && !kind.needs_shards());
         // These lead to something rare: a follower with a full disk that is asked for entries it
         // has missed.
         let full = [FaultKind::FullDisk; 3];
@@ -283,6 +284,14 @@ impl Profile {
     pub fn with_shards(mut self) -> Self {
         self.kinds.extend([FaultKind::CutGroup; 5]);
         self.kinds.extend([FaultKind::LoseShard; 2]);
+        self
+    }
+
+    /// Adds the faults that wait for a state of the leader, unless the profile has no faults.
+    #[must_use]
+    pub fn with_leader_states(mut self) -> Self {
+        let weight = self.kinds.len().div_ceil(6);
+        self.kinds.extend(std::iter::repeat_n(FaultKind::AtLeaderState, weight));
         self
     }
 

@@ -13,7 +13,9 @@ use quorate_consensus::observer::{self, AppendedEntry, GroupObserver};
 use quorate_consensus::{Index, MembershipConfig, NodeId, Term};
 use quorate_keyspace::snapshot::export;
 use quorate_keyspace::{Keyspace, Spent};
-use quorate_node::observer::{AppliedEntryId, ReplicatedGroupMetadata, SimulationObserver};
+use quorate_node::observer::{
+    Activity, AppliedEntryId, ReplicatedGroupMetadata, SimulationObserver,
+};
 use quorate_node::shards::ShardSplitPhase;
 
 use super::standing::Standing;
@@ -22,12 +24,14 @@ use crate::check::following::Copied;
 use crate::check::machine::State;
 use crate::check::violation::Violation;
 use crate::check::{ownership, splits};
+use crate::coverage::RoleChange;
 use crate::fault::Moment;
 use crate::shards::name_of;
 use crate::world::HostId;
 use crate::world::rng::fold;
 
 const CONTENT_EVERY: u64 = 16;
+const LARGE_CONTENT_EVERY: u64 = 256;
 /// A member that is more entries behind its group only replays a step.
 const LAG_MAX: u64 = 8;
 
@@ -42,6 +46,8 @@ pub struct Seat {
     watch: Rc<Watch>,
     /// The member of a shard has started without a number, and has not got one since.
     pub(crate) lacks_number: Cell<bool>,
+    /// What the member was doing after its last event loop iteration.
+    activity: Cell<Activity>,
     standing: RefCell<Standing>,
     /// The standing before the state that is reported next, if that may have another.
     before: RefCell<Option<Standing>>,
@@ -60,9 +66,9 @@ fn content(state: &Keyspace) -> Option<u64> {
 impl Seat {
     /// That of a node without shards.
     pub fn new(host: HostId, watch: &Rc<Watch>) -> Self {
-        let (lacks_number, standing, before) = Default::default();
+        let (lacks_number, activity, standing, before) = Default::default();
         let watch = Rc::clone(watch);
-        Self { host, group: None, first_shards: 0, watch, lacks_number, standing, before }
+        Self { host, group: None, first_shards: 0, watch, lacks_number, activity, standing, before }
     }
 
     /// That of the member of a shard or of the root, in a cluster that has begun with
@@ -138,6 +144,13 @@ impl Seat {
         }
     }
 
+    /// Counts `change` if it has met this member as a leader in `state`.
+    fn count_role_change(&self, state: Activity, change: RoleChange) {
+        if RoleChange::LEADER_STATES.contains(&state) {
+            *self.watch.role_changes.borrow_mut().entry(change.branch(state)).or_default() += 1;
+        }
+    }
+
     fn note(&self, moment: Moment) {
         self.watch.moments.borrow_mut().push((self.host, moment));
     }
@@ -161,6 +174,9 @@ impl GroupObserver for Seat {
     }
 
     fn at(&self, _: NodeId, moment: observer::FaultInjectionPoint) {
+        if moment == observer::FaultInjectionPoint::HandsOver {
+            self.count_role_change(self.activity.get(), RoleChange::HandsOver);
+        }
         self.note(moment.into());
     }
 }
@@ -221,6 +237,19 @@ impl SimulationObserver for Seat {
         self.watch.leased.set(self.watch.leased.get() + 1);
     }
 
+    fn is_doing(&self, _: NodeId, activity: Activity) {
+        let before = self.activity.replace(activity);
+        match activity {
+            _ if activity == before => {}
+            Activity::Leaderless => self.count_role_change(before, RoleChange::LosesLeader),
+            Activity::Following => self.count_role_change(before, RoleChange::Follows),
+            Activity::Idle => {}
+            Activity::Replicating => self.note(Moment::Replicates),
+            Activity::Trial => self.note(Moment::RunsTrial),
+            Activity::Draft => self.note(Moment::HoldsDraft),
+        }
+    }
+
     fn turned(&self, node: NodeId, spent: Spent) {
         self.watch.most_excess.update(|most| most.max(spent.excess));
         if let Some(violation) = crate::check::turns::check(node, spent) {
@@ -235,7 +264,9 @@ impl SimulationObserver for Seat {
         let is_split = matches!(now, Some(ShardSplitPhase::Made { at, .. }) if at == index);
         let looks = match self.watch.hashing.get() {
             Hashing::Never => false,
-            Hashing::Sometimes => index.0.is_multiple_of(CONTENT_EVERY) || is_split || has_forked,
+            _ if is_split || has_forked => true,
+            Hashing::Rarely => index.0.is_multiple_of(LARGE_CONTENT_EVERY),
+            Hashing::Sometimes => index.0.is_multiple_of(CONTENT_EVERY),
             Hashing::Always => true,
         };
         let content = if looks { content(state) } else { None };

@@ -31,6 +31,10 @@ pub(crate) struct Shared {
     pub(crate) disks: Mutex<Disks>,
     pub(crate) clocks: Mutex<Clocks>,
     pub(crate) lanes: Mutex<Chance>,
+    /// The names of slow worker threads, each with the longest time that is added to its jobs.
+    pub(crate) slow_lanes: Mutex<Vec<(&'static str, Duration)>>,
+    /// The bytes that were written to each address that somebody observes.
+    pub(crate) written: Mutex<BTreeMap<String, Vec<u8>>>,
     pub(crate) timeline: Mutex<Timeline>,
     pub(crate) endings: Mutex<VecDeque<(HostId, Ending)>>,
     /// The host whose code is running.
@@ -54,6 +58,8 @@ impl Shared {
             disks: Mutex::new(Disks::new(seed)),
             clocks: Mutex::new(Clocks::new(seed)),
             lanes: Mutex::new(Chance::new(seed, "lanes")),
+            slow_lanes: Mutex::default(),
+            written: Mutex::default(),
             timeline: Mutex::default(),
             endings: Mutex::default(),
             current: Mutex::default(),

@@ -115,6 +115,8 @@ impl Shared {
         let limit = if slowness == HANGS { Duration::MAX } else { JOB_TIME_MAX };
         let delay = (Duration::from_micros(delay) * slowness).min(limit);
         let delay = delay.max(lock(&self.disks).latency(lane.life.host));
-        self.schedule(delay, Event::Job(Arc::clone(lane)));
+        let slow = lock(&self.slow_lanes).iter().copied().find(|(name, _)| *name == lane.name);
+        let added = slow.map(|(_, most)| lock(&self.lanes).duration(Duration::ZERO..most));
+        self.schedule(delay + added.unwrap_or_default(), Event::Job(Arc::clone(lane)));
     }
 }

@@ -85,7 +85,13 @@ impl AsyncWrite for SimStream {
             return Poll::Pending;
         }
         let end = (self.connection, self.side);
-        self.shared.turn(|wire, turn| wire.write(turn, end, cx.waker(), bytes))
+        let written = self.shared.turn(|wire, turn| wire.write(turn, end, cx.waker(), bytes));
+        if let Poll::Ready(Ok(count)) = written
+            && let Some(recorded) = lock(&self.shared.written).get_mut(&self.peer)
+        {
+            recorded.extend_from_slice(bytes.get(..count).unwrap_or_default());
+        }
+        written
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -1,0 +1,126 @@
+//! Checks the guarantees of `docs/start/guarantees.md` for all command families of the swarm.
+//!
+//! | property | guarantee |
+//! | --- | --- |
+//! | `honest` | A token of a refused write never appears. |
+//! | `once` | No token is stored twice, delivered twice, or both delivered and left in its queue. |
+//! | `durable` | No token of a write that was acknowledged, or whose other token appears, is lost. |
+//! | `order` | Logs, streams and messages keep the [order](order) of each connection. |
+//! | `replies` | No request receives an undocumented error. |
+
+mod losses;
+mod order;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use self::losses::Incidents;
+use super::violation::Violation;
+use crate::ledger::{Answer, Container, Effect, Ledger, Record, Shape, Token};
+
+/// The number of violations of each property that are reported. Further ones have the same cause.
+const REPORTED_MAX: usize = 3;
+
+/// The requests that have used one container.
+#[derive(Default)]
+struct Uses<'a> {
+    puts: BTreeMap<Token, &'a Record>,
+    takes: Vec<(&'a Record, Effect)>,
+    counts: Vec<&'a Record>,
+    subscriptions: Vec<&'a Record>,
+    /// The final read. Without one, the liveness check fails instead.
+    last: Option<&'a Record>,
+}
+
+impl<'a> Uses<'a> {
+    fn deliveries(&self) -> impl Iterator<Item = &'a Record> {
+        self.takes.iter().map(|(record, _)| *record)
+    }
+
+    /// All requests whose replies contain tokens.
+    fn readers(&self) -> impl Iterator<Item = &'a Record> {
+        self.deliveries().chain(self.subscriptions.iter().copied()).chain(self.last)
+    }
+}
+
+fn uses_by_container(ledger: &Ledger) -> BTreeMap<&Container, Uses<'_>> {
+    let mut all: BTreeMap<&Container, Uses<'_>> = BTreeMap::new();
+    for record in &ledger.records {
+        for (container, effect) in &record.effects {
+            let uses = all.entry(container).or_default();
+            match *effect {
+                Effect::Put(token) => drop(uses.puts.insert(token, record)),
+                Effect::Take(_) | Effect::BlockingTake(_) => uses.takes.push((record, *effect)),
+                Effect::Count => uses.counts.push(record),
+                Effect::Listen => uses.subscriptions.push(record),
+                Effect::ReadLast if record.is_done() => uses.last = Some(record),
+                Effect::ReadLast => {}
+            }
+        }
+    }
+    all
+}
+
+/// Checks every request in `ledger`. `incidents` are the events that may lose a popped element.
+pub fn check(ledger: &Ledger, incidents: &Incidents) -> Vec<Violation> {
+    let unexpected = ledger.records.iter().filter(|it| matches!(it.answer, Answer::Unexpected(_)));
+    let mut found = Vec::from_iter(unexpected.map(|it| Violation::new("replies", it.to_string())));
+    let containers = uses_by_container(ledger);
+    let readers = containers.values().flat_map(Uses::readers);
+    let seen: BTreeSet<Token> = readers.flat_map(Record::tokens).copied().collect();
+    for (container, uses) in &containers {
+        found.extend(refused_tokens(uses));
+        found.extend(duplicates(container.shape, uses));
+        found.extend(losses::check(container, uses, &seen, incidents));
+        found.extend(order::check(container.shape, uses));
+    }
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    found.retain(|violation| {
+        let count = counts.entry(violation.property).or_default();
+        *count += 1;
+        *count <= REPORTED_MAX
+    });
+    found
+}
+
+fn refused_tokens(uses: &Uses<'_>) -> Vec<Violation> {
+    let mut found = Vec::new();
+    for reader in uses.readers() {
+        for token in reader.tokens() {
+            let why = match uses.puts.get(token) {
+                None => "nobody wrote there".to_owned(),
+                Some(put) if matches!(put.answer, Answer::Refused(_)) => {
+                    format!("was refused: {put}")
+                }
+                Some(_) => continue,
+            };
+            found.push(Violation::new("honest", format!("{reader} shows {token}, which {why}")));
+        }
+    }
+    found
+}
+
+fn duplicates(shape: Shape, uses: &Uses<'_>) -> Vec<Violation> {
+    // Each group of replies may contain a token only once.
+    let groups: Vec<Vec<&Record>> = match shape {
+        Shape::Channel => uses.subscriptions.iter().map(|it| vec![*it]).collect(),
+        Shape::Stream => vec![uses.deliveries().collect(), Vec::from_iter(uses.last)],
+        Shape::Log | Shape::Queue | Shape::SortedQueue | Shape::StoredSet => {
+            vec![uses.readers().collect()]
+        }
+    };
+    let mut found = Vec::new();
+    for group in groups {
+        let mut first_readers = BTreeMap::new();
+        for reader in group {
+            for token in reader.tokens() {
+                if let Some(first) = first_readers.insert(token, reader) {
+                    let evidence = format!("{token} appears twice: in {first}, and in {reader}");
+                    found.push(Violation::new("once", evidence));
+                }
+            }
+        }
+    }
+    found
+}

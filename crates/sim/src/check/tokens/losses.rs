@@ -1,0 +1,90 @@
+//! Checks that no token is lost, except by a pop whose reply the client did not receive.
+//!
+//! A plain pop with an unknown outcome may always have consumed tokens. A blocking pop must return
+//! its tokens, except in the cases that "Blocking commands" in `docs/start/guarantees.md` lists.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Uses;
+use crate::check::violation::Violation;
+use crate::ledger::{Answer, Container, Effect, Record, Shape, Token};
+use crate::world::SimTime;
+
+/// The events of a run that allow a blocking pop to lose its elements.
+#[derive(Clone, Debug, Default)]
+pub struct Incidents {
+    /// Every interrupted pop may lose its elements: a disk was full, a node was unreachable for
+    /// more than a minute, or the run cannot observe the nodes.
+    pub affect_all: bool,
+    /// The address of each node whose process has ended, with the time of its last end.
+    pub deaths: BTreeMap<String, SimTime>,
+    /// A pop may pass through a second node, whose death also loses the element.
+    pub has_relays: bool,
+    /// The bytes that the nodes wrote to each client address, whether or not the client read them.
+    pub written: BTreeMap<String, Vec<u8>>,
+}
+
+impl Incidents {
+    /// True if the node has written a reply with `token` to the client of `pop`.
+    fn was_written(&self, pop: &Record, token: Token) -> bool {
+        let Some(bytes) = self.written.get(&*pop.route.client) else { return false };
+        let text = String::from_utf8_lossy(bytes);
+        text.contains(&format!("\n{token}\r")) || text.contains(&format!("\n{token} "))
+    }
+
+    fn has_interrupted(&self, pop: &Record) -> bool {
+        let serves = |node: &str| self.has_relays || node == &*pop.route.node;
+        self.affect_all || self.deaths.iter().any(|(node, at)| serves(node) && *at >= pop.sent.at)
+    }
+}
+
+/// True if `put` has taken effect. Its effects are atomic, so one token that was `seen` proves it.
+fn has_taken_effect(put: &Record, seen: &BTreeSet<Token>) -> bool {
+    let is_seen =
+        |(_, effect): &(_, Effect)| matches!(effect, Effect::Put(it) if seen.contains(it));
+    put.is_done() || put.effects.iter().any(is_seen)
+}
+
+/// Reports the tokens that are missing from `container`. `seen` contains the tokens of all replies.
+pub(super) fn check(
+    container: &Container,
+    uses: &Uses<'_>,
+    seen: &BTreeSet<Token>,
+    incidents: &Incidents,
+) -> Vec<Violation> {
+    let Some(last) = uses.last else { return Vec::new() };
+    let mut present: BTreeSet<&Token> = last.tokens().iter().collect();
+    let mut interrupted = Vec::new();
+    // Reading a stream does not remove its entries.
+    if container.shape != Shape::Stream {
+        present.extend(uses.deliveries().flat_map(Record::tokens));
+        interrupted
+            .extend(uses.takes.iter().filter(|it| matches!(it.0.answer, Answer::Unknown(_))));
+    }
+    let mut excuses: usize = 0;
+    for (pop, effect) in &interrupted {
+        excuses += match *effect {
+            Effect::Take(count) => count,
+            // A pop is not undone once its connection has executed a later write.
+            Effect::BlockingTake(count) if pop.precedes_write => count,
+            Effect::BlockingTake(count) if incidents.has_interrupted(pop) => count,
+            _ => 0,
+        };
+    }
+    let is_lost = |(token, put): &(&Token, &&Record)| {
+        !present.contains(token)
+            && has_taken_effect(put, seen)
+            && !interrupted.iter().any(|(pop, _)| incidents.was_written(pop, **token))
+    };
+    let lost = Vec::from_iter(uses.puts.iter().filter(is_lost));
+    if lost.len() <= excuses {
+        return Vec::new();
+    }
+    let report = |(token, put): &(&Token, &&Record)| {
+        let (name, count) = (&container.name, lost.len());
+        let evidence =
+            format!("{name} lost {count} tokens and may lose {excuses}: {token} of {put}");
+        Violation::new("durable", evidence)
+    };
+    lost.iter().map(report).collect()
+}

@@ -1,0 +1,80 @@
+//! Checks the order of the tokens in logs, streams and channels.
+//!
+//! The final contents of a log reveal the order of its writes, and a reported length places a read
+//! between two writes. No request may take effect before an acknowledged request that its
+//! connection sent earlier. Except for messages, no request may take effect before a request that
+//! was acknowledged before it was sent.
+
+use std::collections::BTreeMap;
+
+use super::Uses;
+use crate::check::violation::Violation;
+use crate::ledger::{Effect, Record, Route, Shape, Token};
+
+/// The requests whose order is guaranteed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Connection,
+    AllClients,
+}
+
+pub(super) fn check(shape: Shape, uses: &Uses<'_>) -> Vec<Violation> {
+    let mut found = Vec::new();
+    for subscription in &uses.subscriptions {
+        let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token).copied());
+        found.extend(inversion(puts.collect(), Scope::Connection));
+    }
+    let Some(last) = uses.last.filter(|_| matches!(shape, Shape::Log | Shape::Stream)) else {
+        return found;
+    };
+    // The write at index `n` has the position `2n + 1`, and a read of length `n` the position `2n`.
+    let mut sequence = Vec::new();
+    for (index, token) in last.tokens().iter().enumerate() {
+        let Some(put) = uses.puts.get(token) else { continue };
+        sequence.push((2 * index + 1, *put));
+        found.extend(wrong_length(put, *token, index + 1));
+    }
+    for count in &uses.counts {
+        let Some(length) = count.answer.number() else { continue };
+        sequence.push((2 * length, *count));
+        if length > last.tokens().len() {
+            found.push(Violation::new("durable", format!("{count} counts more than {last}")));
+        }
+    }
+    sequence.sort_by_key(|(position, record)| (*position, record.sent));
+    found.extend(inversion(
+        sequence.into_iter().map(|(_, record)| record).collect(),
+        Scope::AllClients,
+    ));
+    found
+}
+
+/// Reports `put` if its reply contradicts the `length` of the log up to its `token`.
+fn wrong_length(put: &Record, token: Token, length: usize) -> Option<Violation> {
+    let is_first = put.effects.first().is_some_and(|(_, effect)| *effect == Effect::Put(token));
+    put.answer.number().filter(|replied| is_first && *replied != length)?;
+    Some(Violation::new("order", format!("{token} is element {length} of its log, but {put}")))
+}
+
+/// Finds a request in `sequence` that took effect too early.
+fn inversion(sequence: Vec<&Record>, scope: Scope) -> Option<Violation> {
+    // Among the acknowledged requests that took effect later: the one that was answered first, and
+    // for each connection, the one that was sent first.
+    let mut answered_first: Option<&Record> = None;
+    let mut sent_first: BTreeMap<&Route, &Record> = BTreeMap::new();
+    for record in sequence.into_iter().rev() {
+        let by_time = answered_first.filter(|later| later.answered < Some(record.sent));
+        let by_connection = sent_first.get(&record.route).filter(|later| later.sent < record.sent);
+        if let Some(later) = by_connection.copied().or(by_time) {
+            return Some(Violation::new("order", format!("{record} took effect before {later}")));
+        }
+        if record.is_done() {
+            sent_first.insert(&record.route, record);
+            let is_first = answered_first.is_none_or(|later| record.answered < later.answered);
+            if is_first && scope == Scope::AllClients {
+                answered_first = Some(record);
+            }
+        }
+    }
+    None
+}

@@ -1,0 +1,157 @@
+//! Tests that the token checks accept correct ledgers and reject each kind of violation.
+
+use super::{Incidents, check};
+use crate::ledger::{Answer, Container, Effect, Ledger, Request, Route, Shape, Token};
+use crate::world::SimTime;
+
+/// A ledger of requests for one container.
+struct Case {
+    ledger: Ledger,
+    container: Container,
+    incidents: Incidents,
+}
+
+fn done(tokens: &[Token]) -> Answer {
+    Answer::Done { tokens: tokens.to_vec(), number: None }
+}
+
+fn number(number: i64) -> Answer {
+    Answer::Done { tokens: Vec::new(), number: Some(number) }
+}
+
+fn unknown() -> Answer {
+    Answer::Unknown("timeout".into())
+}
+
+impl Case {
+    fn new(shape: Shape) -> (Self, [Token; 2]) {
+        let mut ledger = Ledger::default();
+        let tokens = [ledger.token(), ledger.token()];
+        let container = Container { name: "key".into(), shape };
+        (Self { ledger, container, incidents: Incidents::default() }, tokens)
+    }
+
+    /// Sends all `requests` before the first one is answered. Each names its connection.
+    fn overlap(&mut self, requests: &[(&str, &[Effect], Answer)]) {
+        let (first, at) = (self.ledger.records.len(), SimTime::from_ms(5));
+        for (client, effects, _) in requests {
+            let with = |request: Request, effect: &Effect| request.with(&self.container, *effect);
+            let request = effects.iter().fold(Request::new(&["COMMAND"]), with);
+            self.ledger.send(at, Route { client: (*client).into(), node: "n1".into() }, request);
+        }
+        for (index, (.., answer)) in (first..).zip(requests) {
+            self.ledger.answer(at, index, answer.clone());
+        }
+    }
+
+    fn ask(&mut self, client: &str, effect: Effect, answer: Answer) {
+        self.overlap(&[(client, &[effect], answer)]);
+    }
+
+    /// Returns the violated properties if the container finally holds `tokens`.
+    fn violated(&self, tokens: &[Token]) -> Vec<&'static str> {
+        let (ledger, container) = (self.ledger.clone(), self.container.clone());
+        let mut case = Self { ledger, container, incidents: Incidents::default() };
+        case.ask("probe", Effect::ReadLast, done(tokens));
+        check(&case.ledger, &self.incidents).iter().map(|it| it.property).collect()
+    }
+}
+
+const NONE: [&str; 0] = [];
+
+#[test]
+fn a_refused_token_never_appears_and_an_unknown_token_appears_at_most_once() {
+    let (mut case, [a, b]) = Case::new(Shape::Log);
+    case.ask("c1", Effect::Put(a), Answer::Refused("TRYAGAIN".into()));
+    case.ask("c1", Effect::Put(b), unknown());
+    assert_eq!(case.violated(&[]), NONE);
+    assert_eq!(case.violated(&[b]), NONE);
+    assert_eq!(case.violated(&[a]), ["honest"]);
+    assert_eq!(case.violated(&[b, b]), ["once"]);
+}
+
+#[test]
+fn a_write_with_an_unknown_outcome_is_still_atomic() {
+    let (mut case, [a, b]) = Case::new(Shape::Log);
+    case.overlap(&[("c1", &[Effect::Put(a), Effect::Put(b)], unknown())]);
+    assert_eq!(case.violated(&[a, b]), NONE);
+    assert_eq!(case.violated(&[b]), ["durable"]);
+}
+
+#[test]
+fn only_concurrent_writes_of_different_connections_or_unknown_writes_may_swap() {
+    for (second, first_answer, expected) in
+        [("c1", done(&[]), &["order"][..]), ("c2", done(&[]), &[]), ("c1", unknown(), &[])]
+    {
+        let (mut case, [a, b]) = Case::new(Shape::Log);
+        case.overlap(&[
+            ("c1", &[Effect::Put(a)], first_answer),
+            (second, &[Effect::Put(b)], done(&[])),
+        ]);
+        assert_eq!(case.violated(&[a, b]), NONE);
+        assert_eq!(case.violated(&[b, a]), expected);
+    }
+    let (mut case, [a, b]) = Case::new(Shape::Log);
+    case.ask("c1", Effect::Put(a), done(&[]));
+    case.ask("c2", Effect::Put(b), done(&[]));
+    assert_eq!(case.violated(&[b, a]), ["order"]);
+}
+
+#[test]
+fn reported_lengths_must_match_the_final_log() {
+    for (pushed, counted, expected) in
+        [(1, 1, &[][..]), (2, 1, &["order"]), (1, 0, &["order"]), (1, 2, &["durable"])]
+    {
+        let (mut case, [a, _]) = Case::new(Shape::Log);
+        case.ask("c1", Effect::Put(a), number(pushed));
+        case.ask("c2", Effect::Count, number(counted));
+        assert_eq!(case.violated(&[a]), expected);
+    }
+}
+
+#[test]
+fn a_delivered_token_leaves_a_queue_but_stays_in_a_stream() {
+    for (shape, if_left, if_gone) in
+        [(Shape::Queue, &["once"][..], &[][..]), (Shape::Stream, &[], &["durable"])]
+    {
+        let (mut case, [a, _]) = Case::new(shape);
+        case.ask("c1", Effect::Put(a), done(&[]));
+        case.ask("c2", Effect::BlockingTake(1), done(&[a]));
+        assert_eq!(case.violated(&[a]), if_left);
+        assert_eq!(case.violated(&[]), if_gone);
+        case.ask("c3", Effect::BlockingTake(1), done(&[a]));
+        assert!(case.violated(&[a]).contains(&"once"));
+    }
+}
+
+#[test]
+fn an_interrupted_blocking_pop_loses_a_token_only_after_an_incident() {
+    let (mut case, [a, b]) = Case::new(Shape::Queue);
+    case.ask("c1", Effect::Put(a), done(&[]));
+    case.ask("c1", Effect::Put(b), done(&[]));
+    case.ask("c2", Effect::BlockingTake(1), unknown());
+    for (node, ms, expected) in
+        [("n1", 1, &["durable"][..]), ("n2", 9, &["durable"]), ("n1", 9, &[])]
+    {
+        case.incidents.deaths = [(node.to_owned(), SimTime::from_ms(ms))].into();
+        assert_eq!(case.violated(&[b]), expected);
+    }
+    assert_eq!(case.violated(&[]), ["durable"; 2], "one pop excuses one token");
+    case.incidents = Incidents::default();
+    case.incidents.written.insert("c2".to_owned(), format!("$2\r\n{a}\r\n").into_bytes());
+    assert_eq!(case.violated(&[b]), NONE);
+    assert_eq!(case.violated(&[a]), ["durable"]);
+}
+
+#[test]
+fn a_subscriber_may_miss_messages_but_receives_none_twice_or_out_of_order() {
+    let (_, [a, b]) = Case::new(Shape::Channel);
+    for (heard, expected) in [(&[b][..], &[][..]), (&[b, a], &["order"]), (&[a, a], &["once"])] {
+        let (mut case, _) = Case::new(Shape::Channel);
+        case.ask("c1", Effect::Put(a), done(&[]));
+        case.ask("c1", Effect::Put(b), done(&[]));
+        case.ask("c2", Effect::Listen, done(heard));
+        let found = check(&case.ledger, &case.incidents);
+        assert_eq!(Vec::from_iter(found.iter().map(|it| it.property)), expected);
+    }
+}

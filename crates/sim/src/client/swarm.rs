@@ -1,0 +1,169 @@
+//! Mixes a random subset of all command families into each run (Groce et al., *Swarm testing*,
+//! 2012).
+//!
+//! A family only generates requests, and declares their [effects](crate::ledger::Effect) on unique
+//! tokens. The [`Session`] sends and records the requests, and the
+//! [token checks](crate::check::tokens) judge all families alike. Requests that a family posts
+//! without waiting can share a pipeline with the requests of the next family.
+//!
+//! To add a family, write a module with a `step` function, and add a row to `families!`.
+
+mod bulk;
+mod departures;
+mod eviction;
+mod large;
+mod last_reads;
+mod pipelines;
+mod pubsub;
+mod queues;
+mod scripts;
+mod semaphore;
+mod session;
+mod staged;
+mod streams;
+
+use std::fmt;
+
+use quorate_env::Env;
+use quorate_env::tasks::Task;
+
+pub(super) use self::last_reads::read_last;
+use self::session::Session;
+use super::Clients;
+use crate::world::Chance;
+
+macro_rules! families {
+    ($($(#[doc = $doc:literal])+ $family:ident: $module:ident, $weight:literal;)+) => {
+        /// A family of commands, or a behaviour of clients.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Family {
+            $($(#[doc = $doc])+ $family,)+
+        }
+
+        impl Family {
+            /// All families.
+            pub const ALL: &[Self] = &[$(Self::$family,)+];
+
+            /// The name on the command line.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$family => stringify!($module),)+
+                }
+            }
+
+            /// How often a session chooses this family, relative to the other families.
+            fn weight(self) -> usize {
+                match self {
+                    $(Self::$family => $weight,)+
+                }
+            }
+
+            /// Sends the next few requests of this family. Returns `None` if it ended early.
+            async fn step(self, session: &mut Session) -> Option<()> {
+                match self {
+                    $(Self::$family => $module::step(session).await,)+
+                }
+            }
+        }
+    };
+}
+
+families! {
+    /// Lua scripts of every duration, and `SCRIPT KILL`.
+    Scripts: scripts, 4;
+    /// Pushes and blocking pops.
+    Queues: queues, 4;
+    /// A semaphore that is built on a list.
+    Semaphore: semaphore, 2;
+    /// Streams with a consumer group.
+    Streams: streams, 2;
+    /// Pipelines of writes and reads, which may contain the requests of other families.
+    Pipelines: pipelines, 3;
+    /// Publishers and subscribers.
+    PubSub: pubsub, 2;
+    /// Large values, and commands with thousands of arguments.
+    Large: large, 1;
+    /// Commands whose large result is written in steps.
+    Staged: staged, 1;
+    /// Cache keys that exceed the memory limit.
+    Eviction: eviction, 2;
+    /// Pipelines of thousands of writes.
+    Bulk: bulk, 1;
+    /// Clients that disconnect before they have read their replies.
+    Departures: departures, 1;
+}
+
+/// The families that a run uses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Families(Vec<Family>);
+
+impl Families {
+    /// Chooses the families of `seed`. Some seeds use nearly all families, and some only one.
+    pub fn drawn(seed: u64) -> Self {
+        let mut chance = Chance::new(seed, "families");
+        let kept_in_ten = chance.within(2..9);
+        Self(Family::ALL.iter().copied().filter(|_| chance.below(10) < kept_in_ten).collect())
+    }
+
+    /// All families.
+    pub fn all() -> Self {
+        Self(Family::ALL.to_vec())
+    }
+
+    /// Parses `all`, `none`, or names that are separated by commas.
+    pub fn parse(text: &str) -> Option<Self> {
+        let named = |name| Family::ALL.iter().copied().find(|family| family.name() == name);
+        match text {
+            "all" => Some(Self::all()),
+            "none" => Some(Self::default()),
+            _ => text.split(',').map(named).collect::<Option<_>>().map(Self),
+        }
+    }
+
+    /// True if `family` is used.
+    pub fn contains(&self, family: Family) -> bool {
+        self.0.contains(&family)
+    }
+
+    /// The number of families that each store up to a megabyte without a TTL.
+    pub fn heavy_count(&self) -> u64 {
+        let heavy = [Family::Large, Family::Staged, Family::Bulk];
+        heavy.into_iter().filter(|family| self.contains(*family)).count() as u64
+    }
+
+    /// True if no family is used.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// True if these families can cause `error` for any client, and the error means *not applied*.
+    pub(super) fn cause_refusal(&self, error: &str) -> bool {
+        (self.contains(Family::Scripts) && error.starts_with("BUSY "))
+            || (self.contains(Family::Eviction) && error.starts_with("OOM "))
+    }
+}
+
+impl fmt::Display for Families {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = Vec::from_iter(self.0.iter().map(|family| family.name())).join(",");
+        f.write_str(if self.is_empty() { "none" } else { &names })
+    }
+}
+
+/// The task of one client that uses the families of `clients`. It ends when the clients stop.
+pub fn session(clients: Clients, env: Env) -> Task {
+    Box::pin(async move {
+        let weighted = |family: &Family| std::iter::repeat_n(*family, family.weight());
+        let choices = Vec::from_iter(clients.families.0.iter().flat_map(weighted));
+        let mixes = clients.families.contains(Family::Pipelines);
+        let mut session = Session::new(clients, env);
+        while !choices.is_empty() && !session.is_stopping() {
+            session.pick(&choices).step(&mut session).await;
+            if !mixes || session.one_in(2) {
+                session.settle().await;
+                session.pause(150).await;
+            }
+        }
+        session.settle().await;
+    })
+}

@@ -1,0 +1,17 @@
+//! Sends a long pipeline of writes at once, as a bulk load does. The pipeline spans several
+//! batches, and in a sharded cluster, several shards.
+
+use super::Session;
+use crate::ledger::Shape;
+
+const WRITES_MAX: u64 = 1_500;
+
+pub(super) async fn step(session: &mut Session) -> Option<()> {
+    // A load is slow to simulate, so only one client sends a load in each round.
+    (session.one_in(4) && session.claim("bulk")).then_some(())?;
+    for _ in 0..session.below(WRITES_MAX) {
+        session.post(session.push(&session.container(&session.tag(), "load", Shape::Log)));
+    }
+    session.exchange(session.moment(400)).await;
+    Some(())
+}

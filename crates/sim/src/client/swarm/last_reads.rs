@@ -1,0 +1,37 @@
+//! Reads the final contents of every container, after all faults have ended and all other clients
+//! have stopped.
+
+use quorate_env::Env;
+
+use super::{Session, staged, streams};
+use crate::client::Clients;
+use crate::ledger::{Container, Effect, Request, Shape};
+
+/// Reads every container through any of `nodes`, and retries until each read succeeds.
+pub(in crate::client) async fn read_last(clients: &Clients, env: &Env, nodes: &[String]) {
+    let containers = clients.ledger.borrow().containers();
+    let mut session = Session::new(Clients { nodes: nodes.into(), ..clients.clone() }, env.clone());
+    for container in containers {
+        while read(&mut session, &container).await.is_none() {
+            session.disconnect("the last read failed");
+            session.pause(100).await;
+        }
+    }
+}
+
+async fn read(session: &mut Session, container: &Container) -> Option<()> {
+    let request = match container.shape {
+        Shape::Channel => return Some(()),
+        Shape::Log | Shape::Queue => Request::new(&["LRANGE", &container.name, "0", "-1"]),
+        Shape::SortedQueue => Request::new(&["ZRANGE", &container.name, "0", "-1"]),
+        Shape::StoredSet => staged::read(container),
+        // The pending entries are the whole stream, unless the consumer group has skipped an entry.
+        Shape::Stream => {
+            session.post(streams::create_group(container));
+            let rest = streams::read_group(container, &[], ">");
+            session.ask_tokens(rest.with(container, Effect::Take(usize::MAX))).await?;
+            streams::read_group(container, &[], "0")
+        }
+    };
+    session.ask_tokens(request.with(container, Effect::ReadLast)).await.map(drop)
+}

@@ -1,0 +1,48 @@
+//! Sends Lua scripts, which the leader executes in a trial. A long script keeps the trial open on
+//! a worker thread, so that other writes and faults meet the trial.
+
+use super::{Session, queues};
+use crate::ledger::{Effect, Request};
+
+/// The number of calls after which a script has exceeded its budget on the event loop.
+const LONG_CALLS: u64 = 2_200;
+/// Makes `ARGV[1]` calls that change nothing.
+const WORK: &str = "for _ = 1, ARGV[1] + 0 do redis.call('TYPE', KEYS[1]) end";
+
+const APPEND: &str = "return redis.call('RPUSH', KEYS[1], ARGV[2])";
+const APPEND_AND_PUSH: &str = "redis.call('RPUSH', KEYS[2], ARGV[3]) \
+    return redis.call('RPUSH', KEYS[1], ARGV[2])";
+const POP: &str = "return redis.call('LPOP', KEYS[1])";
+const COUNT: &str = "return redis.call('LLEN', KEYS[1])";
+
+/// Returns a call of `body`, after work of a random duration.
+fn script(session: &Session, command: &str, body: &str, keys: &[&str], args: &[&str]) -> Request {
+    let calls = match session.below(8) {
+        0 => LONG_CALLS,
+        1 => session.below(LONG_CALLS / 4),
+        _ => 0,
+    };
+    let (source, count) = (format!("{WORK} {body}"), keys.len().to_string());
+    Request::new(&[&[command, &source, &count], keys, &[&calls.to_string()], args].concat())
+}
+
+pub(super) async fn step(session: &mut Session) -> Option<()> {
+    let tag = session.tag();
+    let (log, queue) = (session.log(&tag), queues::list(session, &tag));
+    let (first, second) = (session.token(), session.token());
+    let tokens = [&*first.to_string(), &*second.to_string()];
+    let request = match session.below(16) {
+        0 => {
+            session.sibling().ask_tokens(Request::new(&["SCRIPT", "KILL"])).await?;
+            return Some(());
+        }
+        1 | 2 => script(session, "EVAL_RO", COUNT, &[&log.name], &[]).with(&log, Effect::Count),
+        3 | 4 => script(session, "EVAL", POP, &[&queue.name], &[]).with(&queue, Effect::Take(1)),
+        5..=7 => script(session, "EVAL", APPEND_AND_PUSH, &[&log.name, &queue.name], &tokens)
+            .with(&log, Effect::Put(first))
+            .with(&queue, Effect::Put(second)),
+        _ => script(session, "EVAL", APPEND, &[&log.name], &tokens).with(&log, Effect::Put(first)),
+    };
+    session.post(request);
+    Some(())
+}

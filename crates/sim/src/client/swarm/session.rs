@@ -1,0 +1,283 @@
+//! Sends the requests of one swarm client, and records their outcomes in the ledger.
+
+use std::collections::VecDeque;
+use std::io;
+use std::time::Duration;
+
+use quorate_env::{Env, Mono};
+
+use crate::client::connection::{Connection, NOT_APPLIED, REPLY_LIMIT};
+use crate::client::{Clients, Trust, within};
+use crate::ledger::{Answer, Container, Effect, Request, Route, Shape, Token};
+use crate::resp::{Frame, encode_request};
+
+/// How long a set of keys is used. New keys keep the final reads small, and replace a semaphore
+/// that has lost its permits.
+const ROUND: Duration = Duration::from_secs(4);
+/// How long some connections wait for a reply, in order to see the errors that follow an outage.
+const PATIENT_LIMIT: Duration = Duration::from_secs(12);
+/// A session moves to another node after about this many steps.
+const STEPS_PER_CONNECTION: u64 = 40;
+/// Parts of the errors with which a command of the swarm itself fails without an effect.
+const HARMLESS: &[&str] = &["BUSYGROUP ", "NOGROUP ", "NOTBUSY ", "Script killed by user"];
+
+/// A request that waits for its reply.
+struct Pending {
+    /// The index of the request in the ledger.
+    index: usize,
+    /// The number of frames that have yet to arrive.
+    frames: usize,
+}
+
+/// One client of the swarm.
+pub(super) struct Session {
+    clients: Clients,
+    env: Env,
+    since: Mono,
+    connection: Option<(Connection, Route)>,
+    reply_limit: Duration,
+    /// The requests that were posted but not sent.
+    unsent: Vec<Request>,
+    pending: VecDeque<Pending>,
+    /// The outcome of the last request that was sent.
+    last: Option<Answer>,
+}
+
+impl Session {
+    pub(super) fn new(clients: Clients, env: Env) -> Self {
+        let since = env.clock.now();
+        let (connection, unsent, pending, last) = Default::default();
+        Self { clients, env, since, connection, reply_limit: REPLY_LIMIT, unsent, pending, last }
+    }
+
+    /// Creates another session of the same client, which has its own connection.
+    pub(super) fn sibling(&self) -> Self {
+        Self { since: self.since, ..Self::new(self.clients.clone(), self.env.clone()) }
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.clients.stopping.get()
+    }
+
+    pub(super) fn below(&self, bound: u64) -> u64 {
+        self.env.rng.below(bound)
+    }
+
+    pub(super) fn one_in(&self, times: u64) -> bool {
+        self.below(times) == 0
+    }
+
+    /// Returns one of `items`, which must not be empty.
+    pub(super) fn pick<T: Clone>(&self, items: &[T]) -> T {
+        let index = usize::try_from(self.below(items.len() as u64)).unwrap_or(0);
+        items.get(index).expect("there is an item").clone()
+    }
+
+    /// Returns a duration below `ms_max`. Short durations are much more likely than long ones.
+    pub(super) fn moment(&self, ms_max: u64) -> Duration {
+        Duration::from_micros(self.below(ms_max * 1_000) >> self.below(10))
+    }
+
+    /// Sleeps for less than `ms_max`.
+    pub(super) async fn pause(&self, ms_max: u64) {
+        self.env.clock.sleep(Duration::from_millis(self.below(ms_max))).await;
+    }
+
+    /// Counts a branch that was reached.
+    pub(super) fn count(&self, branch: &str) {
+        self.clients.now.count(branch);
+    }
+
+    pub(super) fn token(&self) -> Token {
+        self.clients.ledger.borrow_mut().token()
+    }
+
+    fn round(&self) -> u128 {
+        self.env.clock.now().since(self.since).as_millis() / ROUND.as_millis()
+    }
+
+    /// Returns true for the first client that claims `task` in the current round.
+    pub(super) fn claim(&self, task: &str) -> bool {
+        self.clients.ledger.borrow_mut().claim(format!("{task} {}", self.round()))
+    }
+
+    /// Returns the hash tag of the first or the last shard.
+    pub(super) fn tag(&self) -> String {
+        let tags = &self.clients.tags;
+        self.pick(&[tags.first(), tags.last()]).cloned().unwrap_or_default()
+    }
+
+    /// Returns the container called `name` that all clients use in the current round.
+    pub(super) fn container(&self, tag: &str, name: &str, shape: Shape) -> Container {
+        Container { name: format!("{tag}{name}.{}", self.round()).into(), shape }
+    }
+
+    /// Returns the log that all families share.
+    pub(super) fn log(&self, tag: &str) -> Container {
+        self.container(tag, "log", Shape::Log)
+    }
+
+    /// Returns a request that appends a new token to `list`.
+    pub(super) fn push(&self, list: &Container) -> Request {
+        let token = self.token();
+        Request::new(&["RPUSH", &list.name, &token.to_string()]).with(list, Effect::Put(token))
+    }
+
+    /// Adds `request` to the pipeline. The next call that waits for replies sends the request.
+    pub(super) fn post(&mut self, request: Request) {
+        self.unsent.push(request);
+    }
+
+    /// Sends `request` after the posted requests, and returns its outcome.
+    pub(super) async fn ask(&mut self, request: Request) -> Answer {
+        self.post(request);
+        self.wait_for_replies().await;
+        self.last.take().unwrap_or_else(|| Answer::Refused("not sent".into()))
+    }
+
+    /// Like [`Self::ask`], but returns the tokens in the reply, or `None` after a failure.
+    pub(super) async fn ask_tokens(&mut self, request: Request) -> Option<Vec<Token>> {
+        let Answer::Done { tokens, .. } = self.ask(request).await else { return None };
+        Some(tokens)
+    }
+
+    /// Waits for all replies, and sometimes moves to another node afterwards.
+    pub(super) async fn settle(&mut self) {
+        self.wait_for_replies().await;
+        if self.one_in(STEPS_PER_CONNECTION) {
+            self.disconnect("moved");
+        }
+    }
+
+    async fn wait_for_replies(&mut self) {
+        if !self.exchange(self.reply_limit).await {
+            self.disconnect("no reply in time");
+        }
+    }
+
+    /// Sends the posted requests, and reads replies for at most `limit`. Returns false if a reply
+    /// is still outstanding.
+    pub(super) async fn exchange(&mut self, limit: Duration) -> bool {
+        let env = self.env.clone();
+        let result = match self.send().await {
+            Ok(()) => within(&env, limit, self.receive()).await,
+            failed => Some(failed),
+        };
+        if let Some(Err(error)) = result {
+            self.disconnect(&error.kind().to_string());
+        }
+        self.pending.is_empty()
+    }
+
+    /// Closes the connection. The outcome of every unanswered request is unknown.
+    pub(super) fn disconnect(&mut self, why: &str) {
+        while let Some(Pending { index, .. }) = self.pending.pop_front() {
+            self.finish(index, Answer::Unknown(why.into()));
+        }
+        self.connection = None;
+    }
+
+    /// Subscribes to `channel`, and records the messages that arrive within `duration`.
+    pub(super) async fn listen(mut self, channel: &Container, duration: Duration) -> Option<()> {
+        self.ask_tokens(Request::new(&["SUBSCRIBE", &channel.name])).await?;
+        let (mut connection, route) = self.connection.take()?;
+        let request = Request::new(&["messages of", &channel.name]).with(channel, Effect::Listen);
+        let index = self.clients.ledger.borrow_mut().send(self.clients.now.get(), route, request);
+        let mut tokens = Vec::new();
+        let receive = async {
+            while let Ok(frame) = connection.frame().await {
+                tokens.extend(Token::all_in(&frame));
+            }
+        };
+        within(&self.env, duration, receive).await;
+        let has_messages = !tokens.is_empty();
+        self.finish(index, Answer::Done { tokens, number: None });
+        has_messages.then(|| self.count("swarm: a subscriber received messages"))
+    }
+
+    /// Connects to one of `nodes`, unless the session is connected.
+    pub(super) async fn connect(&mut self, nodes: &[String]) {
+        if self.connection.is_some() {
+            return;
+        }
+        let node = self.pick(nodes);
+        let Some(connection) = Connection::open(&self.env, &node, 0, Trust::Quorum).await else {
+            return self.pause(100).await;
+        };
+        let route = Route { client: connection.local_addr().into(), node: node.into() };
+        self.clients.now.record_bytes_to(&route.client);
+        self.reply_limit = if self.one_in(4) { PATIENT_LIMIT } else { REPLY_LIMIT };
+        self.connection = Some((connection, route));
+    }
+
+    /// Sends the posted requests. Drops them if no node accepts a connection.
+    async fn send(&mut self) -> io::Result<()> {
+        if self.unsent.is_empty() {
+            return Ok(());
+        }
+        let (requests, nodes) =
+            (std::mem::take(&mut self.unsent), self.clients.addresses().to_vec());
+        self.last = None;
+        self.connect(&nodes).await;
+        let Some((connection, route)) = &mut self.connection else { return Ok(()) };
+        let mut bytes = Vec::new();
+        for request in requests {
+            for command in &request.commands {
+                encode_request(&Vec::from_iter(command.iter().map(String::as_str)), &mut bytes);
+            }
+            let (frames, now) = (request.commands.len(), self.clients.now.get());
+            let ledger = &mut *self.clients.ledger.borrow_mut();
+            if request.may_write() {
+                ledger.note_write_after(self.pending.iter().rev().map(|it| it.index));
+            }
+            let index = ledger.send(now, route.clone(), request);
+            self.pending.push_back(Pending { index, frames });
+        }
+        let written = within(&self.env, self.reply_limit, connection.write(&bytes)).await;
+        written.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+    }
+
+    /// Reads replies until none is outstanding. The future can be dropped without losing a reply.
+    async fn receive(&mut self) -> io::Result<()> {
+        while let (Some(oldest), Some((connection, _))) =
+            (self.pending.front_mut(), &mut self.connection)
+        {
+            let frame = connection.frame().await?;
+            oldest.frames -= 1;
+            if let Some(Pending { index, .. }) = self.pending.pop_front_if(|it| it.frames == 0) {
+                self.finish(index, self.interpret(&frame));
+            }
+        }
+        Ok(())
+    }
+
+    fn interpret(&self, reply: &Frame) -> Answer {
+        match reply {
+            Frame::Error(text) if text.starts_with("UNKNOWN ") => Answer::Unknown((**text).into()),
+            Frame::Error(text) if self.is_refusal(text) => Answer::Refused((**text).into()),
+            Frame::Error(text) => Answer::Unexpected((**text).into()),
+            Frame::Array(all) if all.iter().any(|it| matches!(it, Frame::Error(_))) => {
+                Answer::Unexpected(format!("{all:?}").into())
+            }
+            Frame::Int(number) => Answer::Done { tokens: Vec::new(), number: Some(*number) },
+            _ => Answer::Done { tokens: Token::all_in(reply), number: None },
+        }
+    }
+
+    fn is_refusal(&self, error: &str) -> bool {
+        NOT_APPLIED.iter().any(|code| error.starts_with(code))
+            || HARMLESS.iter().any(|words| error.contains(words))
+            || self.clients.families.cause_refusal(error)
+    }
+
+    fn finish(&mut self, index: usize, answer: Answer) {
+        if let Answer::Refused(why) | Answer::Unknown(why) = &answer {
+            self.clients.count_failure(why);
+        }
+        let now = &self.clients.now;
+        if let Some(record) = self.clients.ledger.borrow_mut().answer(now.get(), index, answer) {
+            now.tell(&record.to_string());
+            self.last = Some(record.answer.clone());
+        }
+    }
+}

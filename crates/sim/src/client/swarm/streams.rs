@@ -1,0 +1,39 @@
+//! Adds entries to a stream, and reads them through a consumer group.
+
+use super::Session;
+use crate::ledger::{Answer, Container, Effect, Request, Shape};
+
+/// Creates the consumer group, which starts at the first entry.
+pub(super) fn create_group(stream: &Container) -> Request {
+    Request::new(&["XGROUP", "CREATE", &stream.name, "group", "0", "MKSTREAM"])
+}
+
+/// Reads the entries after `id`. All clients are one consumer, and never acknowledge an entry.
+pub(super) fn read_group(stream: &Container, options: &[&str], id: &str) -> Request {
+    let command = ["XREADGROUP", "GROUP", "group", "consumer"];
+    Request::new(&[&command, options, &["STREAMS", &stream.name, id]].concat())
+}
+
+pub(super) async fn step(session: &mut Session) -> Option<()> {
+    let stream = session.container(&session.tag(), "events", Shape::Stream);
+    match session.below(8) {
+        0 => session.post(Request::new(&["XLEN", &stream.name]).with(&stream, Effect::Count)),
+        1..=4 => {
+            let token = session.token();
+            let add = Request::new(&["XADD", &stream.name, "*", "token", &token.to_string()]);
+            session.post(add.with(&stream, Effect::Put(token)));
+        }
+        _ => {
+            let options = ["COUNT", "2", "BLOCK", session.pick(&["2", "100", "500"])];
+            let read = read_group(&stream, &options, ">").with(&stream, Effect::BlockingTake(2));
+            match session.ask(read).await {
+                Answer::Refused(_) => session.post(create_group(&stream)),
+                Answer::Done { tokens, .. } if !tokens.is_empty() => {
+                    session.count("swarm: a consumer group delivered an entry");
+                }
+                Answer::Done { .. } | Answer::Unknown(_) | Answer::Unexpected(_) => {}
+            }
+        }
+    }
+    Some(())
+}

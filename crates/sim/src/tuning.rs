@@ -1,0 +1,59 @@
+//! Chooses unusual settings and delays for a seed, so that rare states of a node become common.
+//! FoundationDB's simulator calls this technique BUGGIFY.
+
+use std::time::Duration;
+
+use quorate_api::{EvictionOrder, EvictionPolicy};
+use quorate_node::Config;
+
+use crate::client::swarm::{Families, Family};
+use crate::world::Chance;
+
+/// The worker threads whose jobs keep a trial, a long entry, a staged write or a read open.
+const SLOW_LANES: &[&str] =
+    &["scripts", "script-reads", "long-entries", "long-reads", "staging", "large-values"];
+
+/// The deviations from a node's usual behaviour. The default changes nothing.
+#[derive(Clone, Debug, Default)]
+pub struct Tuning {
+    /// Worker threads, each with the longest time that is added to its jobs.
+    pub slow_lanes: Vec<(&'static str, Duration)>,
+    /// How long a script runs before the waiting writes are rejected.
+    pub busy_threshold: Option<Duration>,
+    /// How long a command waits for a leader.
+    pub patience: Option<Duration>,
+    /// The memory limit, and the policy that evicts keys with a TTL.
+    pub memory: Option<(u64, EvictionPolicy)>,
+}
+
+impl Tuning {
+    /// Chooses the tuning of `seed` for a run with `families`.
+    pub fn drawn(seed: u64, families: &Families) -> Self {
+        let mut chance = Chance::new(seed, "tuning");
+        let mut ms = |choices: &[u64]| {
+            chance.pick(choices).filter(|ms| **ms > 0).map(|ms| Duration::from_millis(*ms))
+        };
+        let slow = |lane: &&'static str| Some((*lane, ms(&[0, 20, 200, 200, 1_500])?));
+        let slow_lanes = SLOW_LANES.iter().filter_map(slow).collect();
+        let (busy_threshold, patience) = (ms(&[0, 0, 100, 700]), ms(&[0, 0, 0, 1_000]));
+        let policy = match chance.below(4) {
+            0 => EvictionPolicy::VolatileTtl,
+            1 => EvictionPolicy::Volatile(EvictionOrder::Random),
+            2 => EvictionPolicy::Volatile(EvictionOrder::Lfu),
+            _ => EvictionPolicy::Volatile(EvictionOrder::Lru),
+        };
+        // The keys without a TTL must fit, or the cluster would rightly reject the final writes.
+        let megabytes = 2 + families.heavy_count();
+        let memory = families.contains(Family::Eviction).then_some((megabytes << 20, policy));
+        Self { slow_lanes, busy_threshold, patience, memory }
+    }
+
+    /// Applies the settings to the configuration of a node.
+    pub fn adjust(&self, config: &mut Config) {
+        config.busy_reply_threshold = self.busy_threshold.unwrap_or(config.busy_reply_threshold);
+        config.patience = self.patience.unwrap_or(config.patience);
+        if let Some(memory) = self.memory {
+            (config.max_memory_bytes, config.eviction_policy) = memory;
+        }
+    }
+}
