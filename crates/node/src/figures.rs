@@ -130,7 +130,8 @@ fn gossip(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures)
     let (now, wall_ms) = (local.boottime(), local.env.clock.wall_ms());
     let heard = Vec::from_iter(replica.members().iter().filter_map(|(node, member)| {
         let ahead_ms = health.gossip.clock_ahead_ms(node, now, wall_ms)?;
-        Some(([("member", member.name.as_str())], ahead_ms, health.gossip.disk_delay(node)))
+        let delay = Duration::from_millis(health.gossip.disk(node).encode());
+        Some(([("member", member.name.as_str())], ahead_ms, delay))
     }));
     figures.begin(
         CLOCK_AHEAD,

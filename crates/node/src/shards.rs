@@ -22,6 +22,7 @@ use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::{AdminReply, AdminRequest, Api as _, Consistency, Error, Status};
 use quorate_consensus::NodeId;
 use quorate_env::Env;
+use quorate_replica::disk_state::DiskState;
 use quorate_replica::members::DesiredRole;
 use quorate_replica::shards::GroupShardingRole;
 use quorate_replica::{FatalError, Replica};
@@ -31,7 +32,6 @@ use crate::backup::barrier;
 use crate::cluster_settings::LimitVersions;
 use crate::config::{Config, JoinMode};
 use crate::driver::Driver;
-use crate::health::gossip::SLOW;
 use crate::membership::votes::has_caught_up;
 use crate::node::Node;
 use crate::start::{FirstState, bootstrap_cluster};
@@ -273,7 +273,7 @@ impl Node {
         let is_fit = |node, _| {
             replica.is_leading()
                 && health.gossip.successor_that(replica, |it| it == node).is_some()
-                && health.gossip.disk_delay(node) < SLOW
+                && replica.disk_state_of(node) == DiskState::Healthy
                 && has_caught_up(replica, node)
                 && !health.isolation.catching_up.has(replica, node)
         };

@@ -7,6 +7,7 @@ use quorate_api::alarm::{AlarmKind, AlarmKinds};
 use quorate_api::status::Role;
 use quorate_consensus::{Group, GroupRole};
 
+use crate::disk_state::DiskState;
 use crate::replica::Replica;
 use crate::snapshots::PersistenceMode;
 use crate::timings::CommitApplyHistograms;
@@ -72,9 +73,9 @@ impl Replica {
         let (now, patience, log) = (self.now(), self.settings.patience, self.log.borrow());
         let is_over_memory = (self.is_over_memory() && !self.can_free_memory())
             || self.eviction.has_failed_lately(self);
-        let is_full = self.lacks_space() || self.is_short_of_space() || self.takes_no_entries();
-        let is_stalled = self.apply_queue.stalled_for(self).is_some()
-            || (log.in_flight() > 0 && log.delay() > patience);
+        let is_full = self.disk_state() >= DiskState::LowOnSpace;
+        let is_stalled =
+            self.apply_queue.stalled_for(self).is_some() || self.is_log_write_overdue();
         // Without a busy reply threshold, writes wait behind a slow script instead of being
         // refused. Raise the alarm in that case too.
         let threshold = self.script_wait_limit().unwrap_or(patience);
@@ -129,11 +130,7 @@ impl Replica {
         status.log_segments = stats.segments;
         status.fsyncs = stats.fsyncs;
         status.fsync_p99_us = u64::try_from(stats.fsync_p99.as_micros()).unwrap_or(u64::MAX);
-        if stats.disk_full || self.lacks_space() {
-            status.read_only = Some("the disk is full".to_owned());
-        } else if self.is_short_of_space() {
-            let why =
-                "the disk is too small for more data: the next snapshot and the log would fill it";
+        if let Some(why) = self.explain_lack_of_space() {
             status.read_only = Some(why.to_owned());
         } else if let Some(waited) = self.apply_queue.stalled_for(self) {
             let waited = waited.as_secs();

@@ -16,6 +16,7 @@ mod catalog;
 mod cross_slot;
 mod defragmentation;
 pub mod describe;
+pub mod disk_state;
 mod dispatch;
 pub mod divergence;
 pub mod effects;

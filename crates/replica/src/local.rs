@@ -24,6 +24,7 @@ use quorate_keyspace::{Counters, Keyspace, Spent};
 
 use crate::apply::machine::{HELD_BYTES_MAX, StateMachine};
 use crate::availability::ServingReadinessState;
+use crate::disk_state::DiskState;
 use crate::effects::NodeEffectQueue;
 use crate::frames::Frame;
 use crate::jobs::{BackgroundJobResult, JobRunner};
@@ -268,7 +269,7 @@ impl ReplicaContext {
             "this shard has not been split off yet".into()
         } else if self.other_leader().is_some_and(|it| self.is_reachable(it)) && !self.has_state() {
             "this node is still catching up with the leader".into()
-        } else if self.is_elected_without_space() {
+        } else if self.majority_disk_state() == DiskState::Full {
             "a majority of the voters is unreachable or has a full disk; free disk space, or \
              restart the missing voters"
                 .into()
@@ -486,9 +487,9 @@ impl ReplicaContext {
     /// Returns whether this node can send commands to a leader, and can apply their entries.
     pub(crate) fn is_served(&self) -> bool {
         !self.is_empty()
-            && !self.lacks_space()
+            && self.disk_state() < DiskState::Full
             && self.is_connected_to_leader()
-            && !self.is_elected_without_space()
+            && self.majority_disk_state() < DiskState::Full
     }
 
     /// Delivers `answer` to `waiter`. If later commands of the session were waiting for this

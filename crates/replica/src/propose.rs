@@ -52,6 +52,7 @@ use self::free_space::{DataGrowthAllowance, EntryGrowthBounds};
 use self::trial::{BlockedClientsView, BuiltEntry, ServedBlockedClients};
 use self::trying::{TrialEntryInput, TrialResult};
 use crate::apply::machine::ReplyDestination;
+use crate::disk_state::DiskState;
 use crate::effects::FatalError;
 use crate::entry::{self, ApplyDurationClass, WorkEstimate};
 use crate::frames::ForwardRefusal;
@@ -153,7 +154,7 @@ impl Replica {
         }
         // Check this before any wait, so that while one entry waits for disk space, later writes
         // are refused at once.
-        if self.takes_no_entries() {
+        if self.disk_state() == DiskState::Unwritable {
             return Ok(self.writes.refuse_full(&mut self.local));
         }
         match self.writes.refuse_growth(&mut self.local) {

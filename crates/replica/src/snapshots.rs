@@ -7,7 +7,6 @@ pub(crate) mod catching_up;
 pub(crate) mod disk_share;
 pub(crate) mod file;
 mod flushes;
-pub(crate) mod full_disks;
 mod making;
 mod pace;
 mod planted;
@@ -131,9 +130,11 @@ impl PersistenceMode {
         if let Self::Engine(flushes) = self { flushes.engine_worked(on) } else { Ok(()) }
     }
 
-    /// False while the disk engine has not yet flushed the state up to `index`.
-    pub(crate) fn is_flushed(&self, index: Index) -> bool {
+    /// False while the disk engine has not yet flushed the state up to `index`, and has the
+    /// space to do so.
+    pub(crate) fn is_flushed(&self, on: &ReplicaContext, index: Index) -> bool {
         !matches!(self, Self::Engine(flushes) if flushes.durable < index)
+            || on.keyspace().engine().stats().disk_full
     }
 
     /// Resets the flush progress after the leader's snapshot has replaced this replica's state.

@@ -41,6 +41,7 @@ use self::clients::BlockedClients;
 use self::message::BlockedCommandMessage;
 use self::queue::BlockedCommandQueue;
 use crate::apply::machine::is_nothing;
+use crate::disk_state::DiskState;
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
 use crate::session::{JobQueueConsumerTracker, ReplyHandle};
@@ -84,7 +85,8 @@ impl BlockedCommandTracker {
             BlockedCommandMessage::Forgotten { ticket, index } => self.forgotten(on, ticket, index),
             // A follower with a full disk could not apply the pop and deliver its element. Without
             // an answer, the leader serves another client.
-            BlockedCommandMessage::Probe { .. } if from != on.node && on.lacks_space() => {}
+            BlockedCommandMessage::Probe { .. }
+                if from != on.node && on.disk_state() >= DiskState::Full => {}
             BlockedCommandMessage::Probe { epoch, ticket } => {
                 self.answer_probe(on, from, epoch, ticket);
             }

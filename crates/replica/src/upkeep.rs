@@ -35,8 +35,8 @@ impl Replica {
         let ran = self.scripts.on_tick(on, writes);
         writes.refuse_if_busy(on, ran);
         self.staging.on_tick(on, writes);
+        on.watch_disks();
         writes.tick_renewals(on);
-        on.watch_commits();
         // Also fail the writes that wait for admission control. Otherwise they would be admitted
         // and time out only a few at a time, or wait behind the writes of job queue consumers,
         // which do not time out during an outage.

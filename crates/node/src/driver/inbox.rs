@@ -11,6 +11,7 @@ use quorate_replica::frames::Frame;
 
 use crate::config::GROUP;
 use crate::driver::Driver;
+use crate::health::disk::report::DiskReport;
 use crate::health::gossip::HealthReport;
 use crate::requests::codec::decode_request;
 
@@ -83,8 +84,8 @@ impl Driver {
                 if let Err(error) = self.health.gossip.machines.hear(&self.replica, from, more) {
                     tracing::warn!(from = from.0, %error, "malformed end of a health report");
                 }
-                let report =
-                    HealthReport { wall_ms, max_memory_bytes, lagging, disk_delay_ms, alarms };
+                let disk = DiskReport::decode(disk_delay_ms);
+                let report = HealthReport { wall_ms, max_memory_bytes, lagging, disk, alarms };
                 self.health.gossip.heard(from, report, self.local.boottime());
                 self.health.gossip.update_replica(&mut self.replica);
                 self.replica.compare_digest(from, checkpoint);

@@ -154,7 +154,7 @@ impl Driver {
             &self.local,
             &mut self.replica,
             &self.health.gossip_interval,
-            |replica| self.health.disk.reported_disk_delay(replica),
+            |replica| self.health.disk.report(replica),
         );
         self.handle_effects()
     }

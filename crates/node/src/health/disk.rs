@@ -6,10 +6,11 @@
 //! disk never completes a write. A slow leader transfers leadership to a voter with a much faster
 //! disk. If all disks are slow, or the voters share one device, the leader does not change.
 //!
-//! A latency of [`SLOW`] causes a transfer almost immediately. A lower latency must persist for
+//! A stalled or full disk causes a transfer almost immediately. A lower latency must persist for
 //! several seconds (see [`degradation`]).
 
 mod degradation;
+pub(crate) mod report;
 
 use std::time::Duration;
 
@@ -17,21 +18,17 @@ use quorate_api::{EventKind, duration};
 use quorate_consensus::Index;
 use quorate_env::Mono;
 use quorate_replica::Replica;
+use quorate_replica::disk_state::{DiskState, HANDOVER_INTERVAL};
 
 use self::degradation::Degradation;
+use self::report::DiskReport;
 use crate::events::Events;
-use crate::health::gossip::{Gossip, NO_SPACE, SLOW};
+use crate::health::gossip::Gossip;
 use crate::local::LocalNode;
 use crate::membership::votes::has_caught_up;
 
-/// A sentinel for the disk latency in health reports, which means that the disk was recently full.
-const RECENTLY_FULL: Duration = Duration::from_secs(3599);
-
 /// Another voter's disk must be this many times faster to justify a leadership transfer.
 const SPEEDUP_MIN: u32 = 4;
-
-/// The minimum interval between leadership transfers that are caused by a slow disk.
-const TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a leader with a slow disk waits before transferring leadership. During this time,
 /// health reports show whether the other voters' disks have become slow as well.
@@ -44,25 +41,24 @@ const EVENT_INTERVAL: Duration = Duration::from_secs(60);
 /// windows.
 const WINDOW: Duration = Duration::from_secs(5);
 
-/// The highest log write latency in the current and the previous [`WINDOW`].
+/// The worst measurement in the current and the previous [`WINDOW`].
 #[derive(Debug, Default)]
-struct WorstDelay {
+struct WorstReport {
     window_start: Mono,
-    current: Duration,
-    previous: Duration,
+    current: DiskReport,
+    previous: DiskReport,
 }
 
-impl WorstDelay {
-    fn record(&mut self, delay: Duration, now: Mono) {
+impl WorstReport {
+    fn record(&mut self, report: DiskReport, now: Mono) {
         if now.since(self.window_start) > WINDOW {
             self.window_start = now;
-            self.previous = self.current;
-            self.current = Duration::ZERO;
+            self.previous = std::mem::take(&mut self.current);
         }
-        self.current = self.current.max(delay);
+        self.current = self.current.max(report);
     }
 
-    fn get(&self) -> Duration {
+    fn get(&self) -> DiskReport {
         self.current.max(self.previous)
     }
 }
@@ -75,26 +71,15 @@ pub(crate) struct DiskWatch {
     slow_since: Option<Mono>,
     /// When this node last emitted a `DiskSlow` event.
     last_event_at: Option<Mono>,
-    worst: WorstDelay,
-    /// The latency was at least [`SLOW`] on the previous tick.
+    worst: WorstReport,
+    /// The disk was stalled or lacked space on the previous tick.
     was_urgent: bool,
     degradation: Degradation,
 }
 
-/// The latency of recent log writes, or the sentinel [`NO_SPACE`] if disk space is insufficient.
-fn disk_delay(replica: &Replica) -> Duration {
-    if replica.lacks_space() || replica.is_short_of_space() {
-        NO_SPACE
-    } else {
-        // Cap the latency below the sentinel values. Otherwise a host that was suspended during a
-        // write would report a full disk.
-        replica.log_delay().min(RECENTLY_FULL / 2)
-    }
-}
-
 /// The lowest disk latency among the other reachable voters. Returns `None` on a learner, whose
 /// disk delays no commit.
-fn fastest_voter(replica: &Replica, gossip: &Gossip) -> Option<Duration> {
+fn fastest_voter(replica: &Replica, gossip: &Gossip) -> Option<DiskReport> {
     let configuration = replica.configuration();
     if !configuration.is_voter(replica.node()) {
         return None;
@@ -102,50 +87,48 @@ fn fastest_voter(replica: &Replica, gossip: &Gossip) -> Option<Duration> {
     let others = configuration.voters.iter().copied().filter(|node| {
         *node != replica.node() && replica.is_reachable(*node) && gossip.has_reported(*node)
     });
-    others.map(|node| gossip.disk_delay(node)).min()
+    others.map(|node| gossip.disk(node)).min()
 }
 
 /// Returns whether this node reaches a majority, but every such majority includes a voter whose
 /// disk has recently stalled. A vote must be durable, so an election then waits for those disks.
-fn is_majority_stalled(replica: &Replica, gossip: &Gossip, own_delay: Duration) -> bool {
+fn is_majority_stalled(replica: &Replica, gossip: &Gossip, own: DiskReport) -> bool {
     let Some(group) = replica.group() else { return false };
-    let delay = |node| if node == replica.node() { own_delay } else { gossip.disk_delay(node) };
-    let can_vote = |node| {
-        (node == replica.node() || replica.is_reachable(node)) && delay(node) < RECENTLY_FULL
+    let has_majority_within = |worst: DiskReport| {
+        group.configuration().has_quorum(|node| match node {
+            _ if node == replica.node() => own <= worst,
+            _ => replica.is_reachable(node) && gossip.disk(node) <= worst,
+        })
     };
-    let configuration = group.configuration();
-    // A disk that is only degraded reports exactly `SLOW`.
-    configuration.has_quorum(can_vote)
-        && !configuration.has_quorum(|node| can_vote(node) && delay(node) <= SLOW)
+    has_majority_within(DiskReport::Stalled(Duration::MAX))
+        && !has_majority_within(DiskReport::Degraded)
 }
 
 impl DiskWatch {
     /// Describes the problem if this node's disk is slow or full, or was in the last few seconds.
     pub(crate) fn disk_trouble(&self, replica: &Replica) -> Option<String> {
-        let delay = self.worst_disk_delay(replica);
-        if delay >= RECENTLY_FULL {
-            return Some(
-                "the disk is full or too small for more data, or was a moment ago".to_owned(),
-            );
-        }
-        if delay >= SLOW {
-            return Some(format!("writes to the Raft log take up to {}", duration::rounded(delay)));
-        }
-        let latency = duration::rounded(self.degradation.latency()?);
-        Some(format!("writes to the Raft log take {latency}, much longer than on another voter"))
+        Some(match self.report(replica) {
+            DiskReport::Fast(_) => return None,
+            DiskReport::Degraded => {
+                let latency = duration::rounded(self.degradation.latency()?);
+                format!("writes to the Raft log take {latency}, much longer than on another voter")
+            }
+            DiskReport::Stalled(latency) => {
+                format!("writes to the Raft log take up to {}", duration::rounded(latency))
+            }
+            DiskReport::RecentlyFull | DiskReport::NoSpace => {
+                "the disk is full or too small for more data, or was a moment ago".to_owned()
+            }
+        })
     }
 
-    /// The disk latency for health reports. A degraded disk reports at least [`SLOW`], so that
-    /// neither leader balancing nor the member policy moves leadership back to this node.
-    pub(crate) fn reported_disk_delay(&self, replica: &Replica) -> Duration {
-        let least = if self.degradation.latency().is_some() { SLOW } else { Duration::ZERO };
-        self.worst_disk_delay(replica).max(least)
-    }
-
-    /// The highest log write latency of the last few seconds.
-    fn worst_disk_delay(&self, replica: &Replica) -> Duration {
-        let current = disk_delay(replica);
-        if current >= NO_SPACE { current } else { self.worst.get() }
+    /// Returns what this member's health reports say about its disk.
+    pub(crate) fn report(&self, replica: &Replica) -> DiskReport {
+        match replica.disk_state() {
+            DiskState::LowOnSpace | DiskState::Full | DiskState::Unwritable => DiskReport::NoSpace,
+            DiskState::Degraded | DiskState::Stalled => self.worst.get().max(DiskReport::Degraded),
+            DiskState::Healthy => self.worst.get(),
+        }
     }
 
     /// Records the disk latency on each tick. If this node is the leader and its disk is too slow,
@@ -158,19 +141,26 @@ impl DiskWatch {
         events: &mut Events,
     ) {
         let now = replica.now();
-        let delay = disk_delay(replica);
-        self.worst.record(delay.min(RECENTLY_FULL), now);
+        // The measurement, and the worst disk that would justify a leadership transfer.
+        let (measured, target_worst) = match replica.log_delay() {
+            _ if replica.disk_state() >= DiskState::LowOnSpace => {
+                (DiskReport::RecentlyFull, DiskReport::Stalled(Duration::MAX))
+            }
+            delay => (DiskReport::of(delay), DiskReport::of(delay / SPEEDUP_MIN)),
+        };
+        self.worst.record(measured, now);
         self.degradation.record(replica.last_log_write(), || fastest_voter(replica, gossip), now);
+        replica.set_disk_degraded(self.degradation.latency().is_some());
         let lacks_leader = !replica.is_connected_to_leader();
         let is_stalled = lacks_leader && is_majority_stalled(replica, gossip, self.worst.get());
         replica.set_disks_stalled(is_stalled);
-        let is_urgent = delay >= SLOW;
+        let is_urgent = replica.disk_state() >= DiskState::Stalled;
         if std::mem::replace(&mut self.was_urgent, is_urgent) != is_urgent {
             // Report immediately even if the disk is already degraded, because the leader tracks
             // whether a majority has disk space.
             gossip.hurry(now);
         }
-        let is_slow = is_urgent || self.degradation.latency().is_some();
+        let is_slow = replica.disk_state() != DiskState::Healthy;
         let trouble = if is_slow { self.disk_trouble(replica) } else { None };
         let Some(trouble) = trouble else {
             self.slow_since = None;
@@ -190,17 +180,15 @@ impl DiskWatch {
             return;
         };
         let is_leader = replica.is_elected();
-        let is_recent = |at: Mono| now.since(at) < TRANSFER_INTERVAL;
+        let is_recent = |at: Mono| now.since(at) < HANDOVER_INTERVAL;
         let must_wait = now.since(since) < GRACE_PERIOD
             || self.last_transfer_at.is_some_and(is_recent)
             || (!is_urgent && self.degradation.is_cooling_down(now));
         if !is_leader || must_wait {
             return;
         }
-        let target_delay_max = delay / SPEEDUP_MIN;
         let target = gossip.successor_that(replica, |node| {
-            gossip.disk_delay(node) <= target_delay_max
-                && (is_urgent || has_caught_up(replica, node))
+            gossip.disk(node) <= target_worst && (is_urgent || has_caught_up(replica, node))
         });
         if let Some(target) = target {
             let member = replica.name_of(target);

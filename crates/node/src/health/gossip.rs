@@ -6,27 +6,22 @@
 //! timestamps would irreversibly expire keys. A node therefore campaigns only after it has compared
 //! its clock with the other voters' clocks. [`quorate_replica::divergence`] compares the digests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_api::alarm::{AlarmKind, AlarmKinds};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, Index, NodeId};
 use quorate_env::Mono;
+use quorate_replica::disk_state::DiskState;
 use quorate_replica::divergence::FRESH;
 use quorate_replica::frames::Frame;
 use quorate_replica::{NodeMemoryUsage, PeerClockAgreement, Replica};
 
 use super::gossip_interval::GossipInterval;
+use crate::health::disk::report::DiskReport;
 use crate::health::machines::Machines;
 use crate::local::LocalNode;
-
-/// The write latency at which a disk is too slow for a leader. Clients begin to notice this
-/// latency, and an election would delay them for about as long.
-pub(crate) const SLOW: Duration = Duration::from_millis(500);
-
-/// A sentinel for the disk latency in health reports, which means that the disk is full.
-pub(crate) const NO_SPACE: Duration = Duration::from_secs(3600);
 
 /// In a sharded cluster, nodes count as equally full if their available memory differs by at most
 /// the memory limit divided by this number.
@@ -47,8 +42,7 @@ pub(crate) struct HealthReport {
     /// True if the sender must not become leader, because its wall clock is skewed or not verified
     /// yet.
     pub(crate) lagging: bool,
-    /// The sender's highest log write latency in the last few seconds.
-    pub(crate) disk_delay_ms: u64,
+    pub(crate) disk: DiskReport,
     /// The sender's active alarms, as an [`AlarmKinds`] bit set.
     pub(crate) alarms: u64,
 }
@@ -117,8 +111,8 @@ pub(crate) struct Gossip {
     alarms: AlarmKinds,
     /// The memory limit and the alarms in this node's last periodic health report.
     last_sent: (u64, AlarmKinds),
-    /// The disk latency in this node's last health report.
-    disk_delay_ms: u64,
+    /// The disk in this node's last health report.
+    own_disk: DiskReport,
     pub(crate) machines: Machines,
 }
 
@@ -152,11 +146,9 @@ impl Gossip {
         self.last_reports.iter().filter(has_raised).map(|(node, _)| *node).collect()
     }
 
-    /// The disk latency in the latest health report from `node`, or zero if there is no report.
-    pub(crate) fn disk_delay(&self, node: NodeId) -> Duration {
-        self.last_reports
-            .get(&node)
-            .map_or(Duration::ZERO, |last| Duration::from_millis(last.report.disk_delay_ms))
+    /// The disk in the latest health report from `node`, or a fast disk if there is no report.
+    pub(crate) fn disk(&self, node: NodeId) -> DiskReport {
+        self.last_reports.get(&node).map(|last| last.report.disk).unwrap_or_default()
     }
 
     /// How many milliseconds the wall clock of `node` is ahead of `wall_ms`. Returns `None` if
@@ -164,11 +156,6 @@ impl Gossip {
     pub(crate) fn clock_ahead_ms(&self, node: NodeId, now: Mono, wall_ms: u64) -> Option<i64> {
         let last = self.last_reports.get(&node).filter(|last| now.since(last.at) < FRESH)?;
         last.wall_ms_at(now).checked_signed_diff(wall_ms)
-    }
-
-    /// The other members whose reported disk latency is at least `delay`.
-    pub(crate) fn slower_than(&self, delay: Duration) -> BTreeSet<NodeId> {
-        self.last_reports.keys().copied().filter(|node| self.disk_delay(*node) >= delay).collect()
     }
 
     /// The lowest memory limit of all members, including this node's limit `own`. The lowest limit
@@ -260,7 +247,7 @@ impl Gossip {
         local: &LocalNode,
         replica: &mut Replica,
         gossip_interval: &GossipInterval,
-        disk_delay: impl FnOnce(&Replica) -> Duration,
+        own_disk: impl FnOnce(&Replica) -> DiskReport,
     ) {
         let now = replica.now();
         let Some(group) = replica.group() else { return };
@@ -270,11 +257,11 @@ impl Gossip {
         let configuration = group.configuration();
         let is_leader = group.role() == GroupRole::Leader;
         self.next_report = now + REPORT_INTERVAL;
-        // A shard member that is shutting down reports a slow disk, which makes it the last choice
-        // for leadership. Otherwise leader balancing would transfer leadership back to this node.
-        let least = if local.is_shard() && replica.is_ending() { SLOW } else { Duration::ZERO };
-        let disk_delay = disk_delay(replica).max(least);
-        self.disk_delay_ms = u64::try_from(disk_delay.as_millis()).unwrap_or(u64::MAX);
+        self.own_disk = own_disk(replica);
+        // Leader balancing must not transfer leadership back to a member that is shutting down.
+        if local.is_shard() && replica.is_ending() {
+            self.own_disk = self.own_disk.max(DiskReport::Degraded);
+        }
         let checkpoint = replica.checkpoint_to_tell();
         let report = self.report(local, replica, checkpoint);
         let members = configuration.members();
@@ -320,7 +307,7 @@ impl Gossip {
             checkpoint,
             max_memory_bytes: replica.own_memory_limit(),
             lagging: !self.clock_status.may_lead(),
-            disk_delay_ms: self.disk_delay_ms,
+            disk_delay_ms: self.own_disk.encode(),
             alarms: self.alarms.0,
             more: self.machines.encode(local, replica),
         }
@@ -430,7 +417,7 @@ impl Gossip {
                 && fits(node)
         };
         let progress = group.progress().into_iter().filter(|p| p.active && fits(p.node));
-        let has_fast_disk = |node| self.disk_delay(node) < SLOW;
+        let has_fast_disk = |node| self.disk(node).state() == DiskState::Healthy;
         let best = progress.max_by_key(|progress| (has_fast_disk(progress.node), progress.matched));
         best.map(|progress| progress.node)
     }
@@ -443,7 +430,7 @@ impl Gossip {
     }
 
     /// Updates `replica` with the lowest memory limit of all members, the other nodes' memory
-    /// pressure, and the set of members whose disks are full.
+    /// pressure, and the states of their disks.
     pub(crate) fn update_replica(&self, replica: &mut Replica) {
         let memory_limit = self.smallest_memory(replica.own_memory_limit());
         // Only the leader uses the other nodes' memory usage. A follower receives updates too late
@@ -458,7 +445,9 @@ impl Gossip {
             if is_frozen { load.after_eviction() } else { load }
         }));
         replica.set_other_machines(loads.into_iter());
-        replica.set_cluster_limits(memory_limit, self.slower_than(NO_SPACE));
+        let disks = self.last_reports.iter().map(|(node, last)| (*node, last.report.disk.state()));
+        let unhealthy = disks.filter(|(_, state)| *state != DiskState::Healthy);
+        replica.set_cluster_limits(memory_limit, unhealthy.collect());
     }
 
     /// Explains why `node` can't become leader, as a suffix for an error message that starts with a
@@ -472,7 +461,7 @@ impl Gossip {
                 ": the clock of {name} differs too much from the other members' clocks, or has not \
                  been compared with enough of them yet"
             )
-        } else if self.disk_delay(node) >= SLOW {
+        } else if self.disk(node).state() != DiskState::Healthy {
             format!(": the disk of {name} is slow or full")
         } else {
             String::new()

@@ -11,6 +11,7 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{ConfigurationChange, Index, MemberChange, NodeId, Term};
 use quorate_env::Mono;
 use quorate_replica::Replica;
+use quorate_replica::disk_state::DiskState;
 use quorate_replica::frames::Frame;
 use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
 
@@ -18,7 +19,6 @@ use super::policy::{Failure, ObservedMember, REBALANCE_INTERVAL, Role, Situation
 use super::stalls::Stalls;
 use crate::events::Events;
 use crate::health::Health;
-use crate::health::gossip::SLOW;
 use crate::local::LocalNode;
 use crate::shards::has_placement;
 
@@ -214,7 +214,7 @@ impl Healing {
                 && is_reliable
                 && !is_stalled
                 && !gossip.has_untrusted_clock(node)
-                && gossip.disk_delay(node) < SLOW;
+                && gossip.disk(node).state() == DiskState::Healthy;
             let timers = HealthTimers {
                 unreachable_for: (!is_own && !responds).then(|| advance(previous.unreachable_for)),
                 caught_up_for: keeps_up.then(|| advance(previous.caught_up_for)),

@@ -7,12 +7,11 @@ use std::time::Duration;
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
+use quorate_replica::disk_state::{DiskState, MEMBER_STALLED_AFTER};
 
-use crate::health::gossip::{Gossip, NO_SPACE};
+use crate::health::disk::report::DiskReport;
+use crate::health::gossip::Gossip;
 
-/// A member that is missing committed entries counts as stalled if it acknowledges no entry for
-/// this long.
-const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// After this many consecutive failures, a snapshot transfer no longer counts as progress.
 const FAILED_TRANSFERS_MAX: u64 = 3;
 
@@ -49,16 +48,11 @@ impl Stalls {
             if !is_own && !replica.is_reachable(node) {
                 continue;
             }
-            let is_full = if is_own {
-                replica.lacks_space() || replica.is_short_of_space()
-            } else {
-                gossip.disk_delay(node) >= NO_SPACE
-            };
             // A snapshot transfer can be slow, so a member that needs a snapshot counts as
             // progressing unless its disk hangs or its transfers keep failing.
             let needs_snapshot = progress.snapshot || !group.reaches_back_to(progress.needs_after);
             let is_excused = needs_snapshot
-                && gossip.disk_delay(node) < STALLED_AFTER
+                && gossip.disk(node) < DiskReport::of(MEMBER_STALLED_AFTER)
                 && replica.failed_snapshot_transfers(node) < FAILED_TRANSFERS_MAX;
             let mut waited = Duration::ZERO;
             if progress.matched < replica.applied() && !is_excused {
@@ -69,7 +63,9 @@ impl Stalls {
                 }
                 self.waiting.insert(node, (progress.matched, waited));
             }
-            if is_full || waited >= STALLED_AFTER {
+            if replica.disk_state_of(node) >= DiskState::LowOnSpace
+                || waited >= MEMBER_STALLED_AFTER
+            {
                 self.stalled.insert(node);
             } else if progress.active || progress.snapshot {
                 healthy.push(node);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_consensus::Pace;
 use quorate_env::Mono;
 use quorate_replica::Replica;
+use quorate_replica::disk_state::DiskState;
 
 /// How long the leader can be unreachable before watchers are told of an outage. A normal election
 /// must not count, because etcd's Go client ends a watch permanently on a "no leader" error.
@@ -31,8 +32,8 @@ impl Outage {
     /// Updates the time without leader contact. Returns true if an outage starts on this tick.
     pub(super) fn on_tick(&mut self, replica: &Replica, pace: Pace) -> bool {
         let last_contact = replica.leader_heard_at();
-        let is_stuck =
-            replica.is_closed_to_clients() || (!replica.is_leading() && replica.lacks_space());
+        let is_stuck = replica.is_closed_to_clients()
+            || (!replica.is_leading() && replica.disk_state() >= DiskState::Full);
         if last_contact > self.last_contact && !is_stuck {
             self.last_contact = last_contact;
             self.unreachable_for = Duration::ZERO;

@@ -16,13 +16,10 @@ use quorate_env::Mono;
 
 use crate::apply::machine::{ApplyOutput, ReplyDestination};
 use crate::apply::prefetch::ReadSet;
+use crate::disk_state::{DiskState, ENGINE_STALLED_AFTER};
 use crate::local::ReplicaContext;
 use crate::write::batch::PendingWrites;
 use crate::write::cleaning::ExpiryCleanupScheduler;
-
-/// The engine counts as stalled after its write buffer has been full for this long. A flush, and
-/// the compaction step that it may wait for, take seconds on a slow disk.
-const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// While the queue holds more than this many bytes, the Raft group takes no new entries: appends
 /// are dropped, and proposals wait.
@@ -146,7 +143,7 @@ impl ApplyQueue {
         let has_time = step_bytes < STEP_BYTES && !on.is_turn_spent();
         // On a full disk no flush completes, but reads must see committed entries, so apply them
         // anyway. There are few such entries, because no new entries are accepted.
-        let has_space = || on.machine.has_space() || on.is_engine_full();
+        let has_space = || on.machine.has_space() || on.disk_state() == DiskState::Unwritable;
         let is_ready =
             (has_time || is_forced) && has_space() && self.is_next_known(on, writes, cleanup);
         let EntryAwaitingApply { entry, .. } =
@@ -190,9 +187,9 @@ impl ApplyQueue {
     }
 
     /// Returns how long the engine's write buffer has been full, if that is at least
-    /// `STALLED_AFTER`.
+    /// `ENGINE_STALLED_AFTER`.
     pub(crate) fn stalled_for(&self, on: &ReplicaContext) -> Option<Duration> {
-        Some(on.now().since(self.no_space_since?)).filter(|waited| *waited >= STALLED_AFTER)
+        Some(on.now().since(self.no_space_since?)).filter(|waited| *waited >= ENGINE_STALLED_AFTER)
     }
 }
 

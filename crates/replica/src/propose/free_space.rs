@@ -17,6 +17,7 @@ use quorate_api::{CommandId, Spec, command};
 use quorate_env::Mono;
 use quorate_keyspace::{Keyspace, Sizes};
 
+use crate::disk_state::DiskState;
 use crate::entry::{ApplyDurationClass, PartDecoder, WorkEstimate};
 use crate::local::{self, RESERVE_BYTES_MIN, ReplicaContext};
 use crate::memory_share::{ReplicaMemoryBudget, UsageAndLimit};
@@ -185,7 +186,8 @@ impl DataLimitTracker {
     fn note(&mut self, on: &ReplicaContext, level: UsageAndLimit, quota: Option<UsageAndLimit>) {
         self.memory = reserve_start(self.memory, level, on.memory_reserve);
         self.quota = quota.and_then(|it| reserve_start(self.quota, it, local::reserve(it.limit)));
-        self.disk = on.is_disk_full().then(|| lowest(self.disk, level.used));
+        let is_low = on.limiting_disk_state() >= DiskState::LowOnSpace;
+        self.disk = is_low.then(|| lowest(self.disk, level.used));
     }
 
     /// Lowers `space` to what `quota` permits once the unapplied entries have added `proposed`

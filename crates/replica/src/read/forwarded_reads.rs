@@ -20,6 +20,7 @@ use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::reply_codec;
 
+use crate::disk_state::DiskState;
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
 use crate::read::reads::{ReadBatch, ReadQueues};
@@ -80,7 +81,7 @@ pub(crate) struct ForwardedReads {
 impl ForwardedReads {
     /// On each tick: sends lost reads again, and fails those that are overdue.
     pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
-        self.told &= on.lacks_space();
+        self.told &= on.disk_state() >= DiskState::Full;
         let (now, leader) = (on.now(), on.leader());
         // This timeout is long enough for a large reply, and leaves time for two more attempts.
         let limit = on.settings.patience / 3;
@@ -165,12 +166,12 @@ impl ReadQueues {
 
     /// Queues for forwarding the reads that wait for entries which this node can't store.
     fn pass_unreachable(&mut self, on: &ReplicaContext) {
-        if self.indexed.is_empty() || on.is_leading() || !on.lacks_space() {
+        if self.indexed.is_empty() || on.is_leading() || on.disk_state() < DiskState::Full {
             return;
         }
         let applied = on.applied();
         let last = match &on.group {
-            Some(group) if !on.is_engine_full() => group.last().0.max(applied),
+            Some(group) if on.disk_state() < DiskState::Unwritable => group.last().0.max(applied),
             _ => applied,
         };
         for batch in self.take_indexed(|one| one.index > last) {
@@ -188,7 +189,7 @@ impl ReadQueues {
         if self.forwarded.waiting.is_empty() {
             return false;
         }
-        if on.is_leading() || !on.lacks_space() {
+        if on.is_leading() || on.disk_state() < DiskState::Full {
             let waiting = self.forwarded.take_waiting();
             self.put_back(waiting);
             return true;

@@ -1,6 +1,6 @@
 //! Provides the methods through which the node notifies and controls a replica.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::task::{Context, Waker};
 
@@ -15,6 +15,7 @@ use quorate_consensus::{
 use quorate_env::Mono;
 
 use super::Replica;
+use crate::disk_state::DiskState;
 use crate::effects::FatalError;
 use crate::links::Transport;
 use crate::memory_share::{
@@ -124,11 +125,16 @@ impl Replica {
         self.local.group.iter_mut().for_each(|group| group.reported(from, last));
     }
 
-    /// Records the smallest memory limit of all members, and the members whose disks are full, from
+    /// Records the smallest memory limit of all members, and the disks that are not healthy, from
     /// the members' health reports.
-    pub fn set_cluster_limits(&mut self, memory_limit: u64, full_disks: BTreeSet<NodeId>) {
+    pub fn set_cluster_limits(&mut self, memory_limit: u64, disks: BTreeMap<NodeId, DiskState>) {
         self.local.take_smallest_limit(memory_limit);
-        self.local.disk_share.full_disks.members = full_disks;
+        self.local.disk_share.disks.reported = disks;
+    }
+
+    /// Sets whether this member's disk is persistently much slower than another voter's.
+    pub fn set_disk_degraded(&mut self, is_degraded: bool) {
+        self.local.disk_share.disks.is_degraded = is_degraded;
     }
 
     /// Sets whether a majority is reachable, but would have to wait for its disks in an election.
@@ -361,7 +367,7 @@ impl Replica {
     /// True when shutdown need not wait for a flush up to `index`: the flush is complete, is not
     /// needed, or can't complete because the disk is full.
     pub fn is_flushed(&self, index: Index) -> bool {
-        self.durability.is_flushed(index) || self.keyspace().engine().stats().disk_full
+        self.durability.is_flushed(&self.local, index)
     }
 
     /// Records data corruption that a backup has found. The node stops once all other voters are

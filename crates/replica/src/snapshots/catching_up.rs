@@ -28,13 +28,11 @@ use quorate_env::Mono;
 
 use super::PersistenceMode;
 use super::sending::SnapshotSender;
+use crate::disk_state::{CATCH_UP_STALLED_AFTER, DiskState};
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
 use crate::snapshots::disk_share::snapshot_bytes;
 
-/// The log is no longer kept for a member that has made no progress for this long. A restart or a
-/// brief partition takes less time.
-const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// The minimum interval over which a member's replication rate is compared with the write rate.
 const COMPARED_OVER: Duration = Duration::from_secs(10);
 /// A member counts as too slow once its replication lag has grown by this many bytes. A smaller
@@ -133,7 +131,7 @@ impl CatchUpTracker {
             member.follow(on, group, progress, sender);
             reasons.extend(member.reason(on, node, sender, durability).map(|why| (node, why)));
         }
-        let is_recent = |at: Mono| now.since(at) < STALLED_AFTER;
+        let is_recent = |at: Mono| now.since(at) < CATCH_UP_STALLED_AFTER;
         let may_miss_replies = |member: &MemberProgress| {
             self.popped_at.is_some_and(is_recent)
                 && is_recent(member.present_at)
@@ -205,7 +203,7 @@ impl MemberProgress {
         let has_moved = needs_after > self.needs_after || sender.is_sending_to(node);
         let has_caught_up = group.has_caught_up(progress);
         self.needs_after = needs_after;
-        let is_stalled = now.since(self.moved_at) >= STALLED_AFTER;
+        let is_stalled = now.since(self.moved_at) >= CATCH_UP_STALLED_AFTER;
         self.is_catching_up = !has_caught_up && (has_moved || (self.is_catching_up && !is_stalled));
         // The stall timeout of an unreachable member starts when the member is reachable again.
         let is_there = active && on.is_reachable(node);
@@ -216,7 +214,8 @@ impl MemberProgress {
         if has_moved || is_away || progress.matched == group.last().0 {
             self.moved_at = now;
         }
-        self.is_awaited = is_in_log && !is_away && now.since(self.moved_at) < STALLED_AFTER;
+        self.is_awaited =
+            is_in_log && !is_away && now.since(self.moved_at) < CATCH_UP_STALLED_AFTER;
         if has_caught_up {
             sender.failures.remove(&node);
         }
@@ -287,10 +286,10 @@ impl MemberProgress {
                  disk"
             )
         });
-        let is_full = on.disk_share.full_disks.members.contains(&node);
+        let is_full = on.disk_state_of(node) >= DiskState::LowOnSpace;
         // A member with a full disk also looks slow, but a faster network would not help.
-        let is_stalled =
-            on.now().since(self.moved_at) >= STALLED_AFTER || (is_full && self.too_slow.is_some());
+        let is_stalled = on.now().since(self.moved_at) >= CATCH_UP_STALLED_AFTER
+            || (is_full && self.too_slow.is_some());
         let stalled = (is_there && is_stalled).then(|| {
             if is_full {
                 "its disk is full. Free disk space on that node".to_owned()
@@ -312,7 +311,7 @@ impl MemberProgress {
 /// the disk as full as before.
 pub(crate) fn ask_for_smaller_snapshot(on: &ReplicaContext) {
     let (Some(leader), Some(group)) = (on.other_leader(), on.group()) else { return };
-    if on.lacks_space() {
+    if on.disk_state() >= DiskState::Full {
         let own_bytes = snapshot_bytes(&on.keyspace().engine().stats());
         let bytes_max = on.disk_share.free_bytes().min(own_bytes / 4 * 3);
         let frame = Frame::SnapshotAsk { last: group.last().0, bytes_max };

@@ -19,10 +19,10 @@ use quorate_consensus::{Group, Index, SnapshotMetadata};
 use quorate_engine::EngineStats;
 use quorate_env::Mono;
 
+use crate::disk_state::{DiskState, Disks};
 use crate::effects::FatalError;
 use crate::local::{ReplicaContext, reserve};
 use crate::memory_share::ReplicaMemoryBudget;
-use crate::snapshots::full_disks::FullDisks;
 
 /// The pause before a snapshot or flush is retried after a failure, such as a full disk.
 pub(super) const RETRY: Duration = Duration::from_secs(5);
@@ -175,7 +175,7 @@ pub(crate) struct DiskSpaceAllocator {
     /// The last index of a member that needs a snapshot instead of the later entries. The log is
     /// compacted beyond this index, which makes Raft send the snapshot.
     pub(super) cut_beyond: Option<Index>,
-    pub(crate) full_disks: FullDisks,
+    pub(crate) disks: Disks,
 }
 
 impl DiskSpaceAllocator {
@@ -204,13 +204,13 @@ impl DiskSpaceAllocator {
 
     /// True when the state leaves too little disk space for the log, or for the snapshot that log
     /// compaction requires.
-    pub(crate) fn is_short(&self) -> bool {
+    pub(super) fn is_short(&self) -> bool {
         self.is_stuck || (self.takes_too_much() && !self.is_sparing)
     }
 
     /// True when the state leaves too little disk space for the log, perhaps only because of
     /// deleted data that is not reclaimed yet.
-    pub(crate) fn takes_too_much(&self) -> bool {
+    pub(super) fn takes_too_much(&self) -> bool {
         self.division.is_some_and(|division| division.is_short)
     }
 
@@ -283,39 +283,41 @@ impl ReplicaContext {
         self.disk_share.log_bytes()
     }
 
-    /// True when this node's disk has no space for another entry, whether from its own clients or
-    /// from the leader, or for the leader's snapshot.
-    pub fn lacks_space(&self) -> bool {
-        self.is_engine_full()
-            || self.group().is_some_and(Group::lacks_space)
-            || (!self.is_leading()
-                && (self.disk_share.has_refused_snapshot(self.now()) || self.is_stopped_by_limit()))
+    /// The state of this member's disk, according to its free space alone.
+    #[inline]
+    pub(crate) fn space_state(&self) -> DiskState {
+        let (log, share, group) = (self.log.borrow(), &self.disk_share, self.group());
+        let is_engine_full = || self.keyspace().engine().stats().disk_full;
+        // A log that has reached its size limit attempts no allocation, so it never learns that the
+        // disk is full.
+        let is_stopped_by_limit = group.is_some_and(Group::is_starved)
+            && log.is_limited()
+            && (share.is_stuck || is_engine_full());
+        let has_refused_snapshot =
+            share.no_space_at.is_some() && share.has_refused_snapshot(self.now());
+        if log.is_stuck() || (!self.machine.has_space() && is_engine_full()) {
+            DiskState::Unwritable
+        } else if (is_stopped_by_limit || has_refused_snapshot) && !self.is_leading() {
+            DiskState::Full
+        } else if let Some(group) = group.filter(|group| log.is_disk_full() && group.is_short()) {
+            if group.lacks_space() { DiskState::Full } else { DiskState::LowOnSpace }
+        } else if share.is_short() {
+            DiskState::LowOnSpace
+        } else {
+            DiskState::Healthy
+        }
     }
 
-    /// True when entries no longer fit within the log's size limit, and no snapshot or flush can
-    /// compact the log. The log then attempts no allocation, so it never learns that the disk is
-    /// full.
-    fn is_stopped_by_limit(&self) -> bool {
-        let cannot_compact =
-            || self.disk_share.is_stuck || self.keyspace().engine().stats().disk_full;
-        self.group().is_some_and(Group::is_starved)
-            && self.log.borrow().is_limited()
-            && cannot_compact()
-    }
-
-    /// True when a leader can propose nothing until space is freed.
-    pub(crate) fn takes_no_entries(&self) -> bool {
-        self.is_engine_full() || self.log.borrow().is_stuck()
-    }
-
-    /// True when the engine accepts no more writes because the disk is full.
-    pub(crate) fn is_engine_full(&self) -> bool {
-        !self.machine.has_space() && self.keyspace().engine().stats().disk_full
-    }
-
-    /// True when the remaining disk space should be reserved for writes that delete data.
-    pub fn is_short_of_space(&self) -> bool {
-        self.disk_share.is_short() || self.group.as_ref().is_some_and(Group::is_short)
+    /// Explains a lack of space for the node's status. A segment that could not be created is
+    /// reported even while the log still accepts every write.
+    pub(crate) fn explain_lack_of_space(&self) -> Option<&'static str> {
+        let state = self.space_state();
+        if state >= DiskState::Full || self.log.borrow().is_disk_full() {
+            return Some("the disk is full");
+        }
+        let why =
+            "the disk is too small for more data: the next snapshot and the log would fill it";
+        (state == DiskState::LowOnSpace).then_some(why)
     }
 
     /// Returns the limits, in bytes and in entries, on the log retained for a member or the

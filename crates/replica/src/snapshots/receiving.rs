@@ -33,8 +33,8 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(90);
 /// How often the receiver tells the sender that it is still processing a long transfer.
 const REPORTED_EVERY: Duration = Duration::from_secs(10);
 
-const NO_SPACE: &str = "it does not fit on the disk together with this node's own state. Delete \
-    data, enlarge the volume, or replace this member by an empty one";
+const DOES_NOT_FIT: &str = "it does not fit on the disk together with this node's own state. \
+    Delete data, enlarge the volume, or replace this member by an empty one";
 
 fn lock(receiver: &Mutex<Receiver<SnapshotSink>>) -> MutexGuard<'_, Receiver<SnapshotSink>> {
     // Ignore lock poisoning: the worker thread runs one job at a time, and a panic in a job stops
@@ -213,9 +213,9 @@ impl SnapshotReceiver {
                     member,
                     from = from.0,
                     error = why,
-                    "a snapshot was not taken: {NO_SPACE}"
+                    "a snapshot was not taken: {DOES_NOT_FIT}"
                 );
-                report(on, (from, transfer), NO_SPACE.replace("this node's", "the member's"));
+                report(on, (from, transfer), DOES_NOT_FIT.replace("this node's", "the member's"));
             }
             Err(ReceiveError { why, .. }) => {
                 let member = on.name_of(from);

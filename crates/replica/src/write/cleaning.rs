@@ -16,6 +16,7 @@ use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::Indexing;
 
+use crate::disk_state::DiskState;
 use crate::entry::ExpiryCleanupLimits;
 use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
@@ -125,7 +126,8 @@ pub(crate) fn indexing_step(on: &ReplicaContext, records_max: usize) -> Option<I
 
 fn indexing_limits(on: &ReplicaContext, records_max: usize) -> Indexing {
     let is_over_limit = on.is_over_memory() || on.is_over_quota();
-    let is_full = on.is_disk_full() || (is_over_limit && !on.can_free_memory());
+    let is_full = on.limiting_disk_state() >= DiskState::LowOnSpace
+        || (is_over_limit && !on.can_free_memory());
     let mut levels = std::iter::once(on.level()).chain(on.quota_level());
     // Members that run an older version could not decode the flag.
     let pauses_upgrades = on.keyspace().format() >= INDEX_UPGRADE_FORMAT

@@ -17,6 +17,7 @@ use quorate_consensus::peers::LinkKind;
 use quorate_env::Mono;
 use quorate_keyspace::{Usage, Victims};
 
+use crate::disk_state::DiskState;
 use crate::entry;
 use crate::frames::Frame;
 use crate::jobs::BackgroundJobResult;
@@ -109,7 +110,7 @@ impl EvictionCoordinator {
             // The replicated eviction policy, from a restored backup or a removed flag, is about to
             // be replaced.
             || policy_to_store(on).is_some()
-            || on.takes_no_entries()
+            || on.disk_state() == DiskState::Unwritable
         {
             self.behind_since = None;
             return None;

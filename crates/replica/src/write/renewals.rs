@@ -1,4 +1,4 @@
-//! Relays lease renewals to the leader while this follower's disk is stalled or full.
+//! Relays lease renewals to the leader while this follower's disk is stalled or lacks space.
 //!
 //! A node normally replies to a write by applying it, which requires the entry to be on the node's
 //! own disk. A client whose renewals wait for that disk would lose its lease, although the cluster
@@ -11,7 +11,6 @@
 
 use std::collections::BTreeMap;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Error;
@@ -19,6 +18,7 @@ use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
+use crate::disk_state::DiskState;
 use crate::entry;
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
@@ -27,9 +27,6 @@ use crate::session::{ReplyHandle, SharedSessionState};
 use crate::write::batch::PendingWrites;
 use crate::write::own::write_in;
 
-/// The duration of a log write from which a follower relays renewals. A client renews the shortest
-/// lease more than a second before it expires.
-const STALL_MIN: Duration = Duration::from_millis(300);
 /// The most renewals that a follower has in flight. Further renewals wait on the follower, where
 /// they keep their admission permits.
 const SENT_MAX: usize = 1024;
@@ -47,8 +44,6 @@ struct RelayedRenewal {
 /// The renewals that this node relays as a follower, or executes for followers as the leader.
 #[derive(Debug, Default)]
 pub(crate) struct RenewalRelay {
-    /// True if the disk was stalled or full on the last tick.
-    pub(super) is_disk_stalled: bool,
     /// The renewals of local clients, by their sequence numbers.
     relayed: BTreeMap<u64, RelayedRenewal>,
     last_number: u64,
@@ -60,9 +55,7 @@ impl PendingWrites {
     /// On each tick: relays the renewals that wait for a stalled disk, and fails the relayed
     /// renewals that have waited too long.
     pub(crate) fn tick_renewals(&mut self, on: &mut ReplicaContext) {
-        let is_stalled = on.log_delay() >= STALL_MIN || on.lacks_space();
-        self.renewals.is_disk_stalled = is_stalled;
-        if is_stalled && can_relay(on) {
+        if on.disk_state() >= DiskState::Stalled && can_relay(on) {
             let mut taken = self.take_submitted_renewals();
             taken.extend(self.take_unsent_renewals());
             self.renewals.push(taken, on.now());

@@ -9,6 +9,7 @@ use quorate_api::{Error, Transaction};
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 
+use crate::disk_state::DiskState;
 use crate::entry;
 use crate::local::ReplicaContext;
 use crate::session::ReplyHandle;
@@ -127,7 +128,7 @@ fn expire_partly(
 
 /// Returns the error for a write that has timed out before it was proposed or forwarded.
 pub(crate) fn unsent_error(on: &ReplicaContext) -> Error {
-    if !on.is_leading() || on.is_elected_without_space() {
+    if !on.is_leading() || on.majority_disk_state() == DiskState::Full {
         on.no_leader()
     } else if on.log.borrow().is_short_of_files() {
         Error::not_applied(

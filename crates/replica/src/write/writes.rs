@@ -10,6 +10,7 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{NodeId, Term};
 use quorate_env::Mono;
 
+use crate::disk_state::DiskState;
 use crate::entry;
 use crate::frames::{ForwardRefusal, Frame};
 use crate::local::ReplicaContext;
@@ -83,7 +84,7 @@ impl PendingWrites {
     /// growth is rejected early, and the remaining space is reserved for deletions, expiry and
     /// FLUSHALL.
     pub(crate) fn refuse_growth(&mut self, on: &mut ReplicaContext) -> GrowthCheck {
-        if !on.is_disk_full() {
+        if on.limiting_disk_state() < DiskState::LowOnSpace {
             return GrowthCheck::Passed;
         }
         if on.awaits_handover() {
@@ -151,16 +152,16 @@ impl PendingWrites {
         let Some(leader) = on.other_leader() else {
             return false;
         };
-        let lacks_space = on.lacks_space();
-        if (lacks_space || self.renewals.is_disk_stalled) && self.relay_unsent_renewals(on) {
+        let disk = on.disk_state();
+        if disk >= DiskState::Stalled && self.relay_unsent_renewals(on) {
             return true;
         }
-        if lacks_space {
+        if disk >= DiskState::Full {
             // A write gets its reply when this node applies it, which a full disk prevents.
             let error = on.no_space("the node can't apply writes or report their results");
             return self.refuse_open(on, &error);
         }
-        if on.is_short_of_space() {
+        if disk == DiskState::LowOnSpace {
             let growing = self.take_growing();
             if !growing.is_empty() {
                 let error = on.no_space("the node rejects writes that may increase the data size");

@@ -6,11 +6,10 @@
 use std::time::Duration;
 
 use quorate_env::Mono;
+use quorate_replica::disk_state::DEGRADED_ABOVE;
 
 use super::SPEEDUP_MIN;
-
-/// A write of at most this duration is never slow, however fast the other disks are.
-const LATENCY_MIN: Duration = Duration::from_millis(50);
+use super::report::DiskReport;
 
 /// How long slow writes must predominate until a disk is degraded, and fast writes until the disk
 /// has recovered.
@@ -42,7 +41,7 @@ impl Degradation {
     pub(super) fn record(
         &mut self,
         (writes, latency): (u64, Duration),
-        fastest_voter: impl FnOnce() -> Option<Duration>,
+        fastest_voter: impl FnOnce() -> Option<DiskReport>,
         now: Mono,
     ) {
         if std::mem::replace(&mut self.writes, writes) == writes {
@@ -51,7 +50,8 @@ impl Degradation {
         let elapsed = now.since(std::mem::replace(&mut self.sampled_at, now)).min(SAMPLE_MAX);
         // The threshold for recovery is lower, so that a disk near the limit does not flap.
         let factor = if self.latency.is_some() { SPEEDUP_MIN / 2 } else { SPEEDUP_MIN };
-        if latency > LATENCY_MIN && fastest_voter().is_some_and(|other| other <= latency / factor) {
+        let is_faster = |other| other <= DiskReport::of(latency / factor);
+        if latency > DEGRADED_ABOVE && fastest_voter().is_some_and(is_faster) {
             self.slow_time = (self.slow_time + elapsed).min(PERIOD);
             if self.slow_time == PERIOD {
                 self.latency = Some(latency);

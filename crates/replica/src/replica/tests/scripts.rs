@@ -5,7 +5,7 @@
 //! [`ScriptRunner::act`] and [`setups`] define the other commands. The output shows the leader, the
 //! entries that leaders append, completed background jobs, and the replies to clients.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::IoSlice;
 use std::path::Path;
@@ -142,7 +142,7 @@ impl ScriptRunner {
             // Sets the cluster's memory limit.
             ["limit", bytes] => {
                 for ReplicaFixture { replica, .. } in &mut cluster.nodes {
-                    replica.set_cluster_limits(bytes.parse().unwrap(), BTreeSet::new());
+                    replica.set_cluster_limits(bytes.parse().unwrap(), BTreeMap::new());
                 }
             }
             ["damage", node, text] => damage_log(&cluster.nodes[position(node)], text),

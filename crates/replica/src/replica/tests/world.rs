@@ -4,7 +4,7 @@
 //! It is driven only through the methods that the node calls, and in the same order.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -276,7 +276,7 @@ impl ReplicaFixture {
             verdict: None,
         };
         let mut replica = Replica::new(&env, start, jobs);
-        replica.set_cluster_limits(u64::MAX, BTreeSet::new());
+        replica.set_cluster_limits(u64::MAX, BTreeMap::new());
         if hard_state.is_none() {
             replica.bootstrap(&members, FORMAT_NEWEST, shards, None).unwrap();
         }
