@@ -42,12 +42,14 @@
 //!    responses of a submission with several parts. [`read_pipeline`] delays a response briefly
 //!    if the other reads of its pipeline are still unanswered.
 //!
-//! A shard rejects a part whose slots it no longer owns. [`retry`] then sends the part to the new
-//! owner, and preserves the order of the client's requests within each slot.
+//! A shard rejects a part whose slots it no longer owns. The client's parts for that shard then
+//! wait in its [`backlog`], until [`retry`] has collected the outstanding responses and sends the
+//! parts to their new owners in order.
 
 mod admin;
 mod adoption;
 mod alarms;
+mod backlog;
 mod blocked;
 mod client;
 mod client_table;
@@ -80,7 +82,6 @@ mod session;
 mod shard_access;
 mod shared;
 mod shared_state;
-mod slot_set;
 mod submission;
 mod sums;
 #[cfg(test)]

@@ -11,7 +11,8 @@ use quorate_api::scope::{Request, Resubmission, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Error};
 
-use super::client::Client;
+use super::backlog::Phase;
+use super::client::{Client, position_of};
 use super::exchange::Caller;
 use super::part::State;
 use super::routes::{ROOT_UPSTREAM, Routes};
@@ -23,6 +24,7 @@ impl Client {
     /// last outstanding request, if that request is a blocking command.
     pub(super) fn adopt(
         &mut self,
+        routes: &Routes,
         mut root: Box<dyn ScopedSession>,
         mut blocking: Option<SavedRequest>,
     ) {
@@ -35,9 +37,15 @@ impl Client {
             {
                 submission = Submission::new(saved, submission.parts);
             }
-            let part_id = (self.first_sequence + self.queue.len() as u64, 0);
+            let part_id = (self.next_sequence(), 0);
             self.sessions.find_or_insert(ROOT_UPSTREAM, ShardId::ROOT).sent.push_back(part_id);
             self.queue.push_back(submission);
+        }
+        // The first split may have taken effect since these requests were submitted.
+        if !self.queue.is_empty() && routes.layout.has_shards() {
+            for group in routes.shards().chain([ShardId::ROOT]) {
+                self.backlog.enter(group, Phase::KeysMoved);
+            }
         }
         // Wake the front-end task so that it polls again and registers its waker with the router.
         // Otherwise responses from shards would not wake the task.
@@ -51,7 +59,7 @@ impl Client {
         let Some(kept) = self.sessions.root.as_mut().and_then(|it| it.take_resubmission()) else {
             return;
         };
-        let position = usize::try_from(sequence - self.first_sequence).unwrap_or(usize::MAX);
+        let position = position_of(sequence, self.first_sequence);
         let has_copy = self.queue.get(position).is_none_or(|it| it.saved.is_some());
         if has_copy || !answer.as_ref().is_err_and(Error::is_moved) {
             return;

@@ -3,8 +3,8 @@
 //!
 //! Normally the router sends each request immediately, without waiting for responses from other
 //! shards. Commands for the same slot stay in order because they use the same session on the same
-//! member. While a split or a move could break that order, the client leaves [`Mode::Direct`], and
-//! the [`retry`](super::retry) module decides when each request is sent.
+//! member. While a split or a move could break that order, the requests for the affected shards
+//! wait in the client's [`Backlog`].
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
@@ -14,13 +14,12 @@ use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedArgs, Reply};
 use quorate_node::planted::{self, Planted};
 
+use super::backlog::{Backlog, Phase};
 use super::exchange::{BoxedRequest, Response, SessionId, Waiting};
-use super::part::{Part, PartScope, State};
+use super::part::{Part, PartScope, Side, State};
 use super::planted::misroute;
 use super::read_pipeline::ReadPipeline;
-use super::retry::Mode;
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
-use super::saved_request::SavedRequest;
 use super::submission::{Kind, Parts, Submission};
 use super::tracker::Tracking;
 use super::upstream_sessions::{PartId, UpstreamSession, UpstreamSessions};
@@ -34,12 +33,7 @@ pub(super) struct Client {
     pub(super) queue: VecDeque<Submission>,
     /// The sequence number of the submission at the front of `queue`.
     pub(super) first_sequence: u64,
-    /// The last routing table version that this client has seen. If the version changes while
-    /// requests are outstanding, new requests must be checked for ordering conflicts.
-    pub(super) routes_version: u64,
-    pub(super) mode: Mode,
-    /// The estimated size of this client's requests that wait in the router to be sent or retried.
-    pub(super) held_bytes: usize,
+    pub(super) backlog: Backlog,
     pub(super) tracking: Option<Box<Tracking>>,
     /// The keys that the client's next request reads, to be tracked for client-side caching.
     pub(super) tracked: Option<Box<OwnedArgs>>,
@@ -49,15 +43,20 @@ pub(super) struct Client {
     waker: Option<Waker>,
 }
 
+/// Returns the index of the request `sequence` in a client's queue that starts at `first_sequence`.
+/// The index is out of range if the request has left the queue.
+#[inline]
+pub(super) fn position_of(sequence: u64, first_sequence: u64) -> usize {
+    usize::try_from(sequence.wrapping_sub(first_sequence)).unwrap_or(usize::MAX)
+}
+
 impl Client {
     pub(super) fn new(id: SessionId) -> Self {
         Self {
             sessions: UpstreamSessions::new(id),
             queue: VecDeque::new(),
             first_sequence: 0,
-            routes_version: 0,
-            mode: Mode::Direct,
-            held_bytes: 0,
+            backlog: Backlog::default(),
             tracking: None,
             tracked: None,
             round: None,
@@ -80,43 +79,40 @@ impl Client {
         self.wake();
     }
 
-    /// Queues a client's request and sends it immediately. Holds the request instead if one of its
-    /// shards is not connected, or if it could overtake an earlier request.
+    /// Returns the sequence number that the client's next request gets.
+    #[inline]
+    pub(super) fn next_sequence(&self) -> u64 {
+        self.first_sequence + self.queue.len() as u64
+    }
+
+    /// Queues a client's request and sends its parts immediately. Holds a part instead if its shard
+    /// is not connected, or has a queue in the backlog.
     #[inline]
     pub(super) fn submit(&mut self, routes: &mut Routes, mut submission: Submission) {
-        if self.routes_version != routes.version {
-            self.routes_version = routes.version;
-            if !self.queue.is_empty() {
-                self.mode.enforce_order();
-            }
-        }
-        let parts = submission.parts.all();
-        let is_held = self.mode != Mode::Direct
-            || parts.iter().any(|part| routes.upstream_for(part.shard).is_none());
-        if is_held {
-            let weight = submission.saved.as_ref().map_or(0, SavedRequest::weight);
-            self.held_bytes += weight;
-            routes.held_bytes += weight;
-            self.mode = Mode::RecheckPending;
-            return self.queue.push_back(submission);
-        }
-        let sequence = self.first_sequence + self.queue.len() as u64;
+        let sequence = self.next_sequence();
         let is_plain_write = submission.kind == Kind::Write && submission.blocked().is_none();
         let is_plain_read = submission.kind == Kind::Read
             && submission.blocked().is_none()
             && matches!(submission.parts, Parts::One(_));
         let mut is_misrouted = false;
-        if let Parts::One(Part { shard, target: PartScope::One(_), .. }) = &mut submission.parts {
+        if let Parts::One(Part { shard, target: PartScope::One(_), .. }) = &mut submission.parts
+            && self.backlog.queues.is_empty()
+        {
             let other = misroute(routes, *shard);
             is_misrouted = std::mem::replace(shard, other) != other;
         }
         for index in 0..submission.parts.all().len() {
             let Some(part) = submission.parts.all().get(index) else { break };
-            let Some(upstream) = routes.upstream_for(part.shard) else { break };
-            // The part was just routed, so only a planned split can make it unsafe to follow.
-            if routes.layout.split.is_some() && !is_misrouted && !routes.may_follow(part, upstream)
-            {
-                self.mode.enforce_order();
+            let upstream = match routes.upstream_for(part.shard) {
+                Some(upstream) if !self.backlog.has_queue(part.shard) => upstream,
+                _ => {
+                    self.backlog.enter(part.shard, Phase::Open).held.insert((sequence, index));
+                    submission.retry_timer.start(self.backlog.clock.read(routes.env.clock.now()));
+                    continue;
+                }
+            };
+            if part.side == Side::Both {
+                self.backlog.enter(part.shard, Phase::Draining);
             }
             if is_plain_write && part.shard != ShardId::ROOT {
                 routes.rounds.allow_wait();
@@ -152,10 +148,15 @@ impl Client {
         upstream: UpstreamId,
         mut response: Response,
     ) {
-        let Some((sequence, index)) = self.sessions.pop_sent_part(upstream, &response.answer)
+        let Some(part_id @ (sequence, index)) =
+            self.sessions.pop_sent_part(upstream, &response.answer)
         else {
             return;
         };
+        self.backlog.schedule();
+        if response.reservation.is_some() {
+            self.on_large_response(upstream, part_id, &mut response);
+        }
         if let Some(upstream) = routes.upstream(upstream) {
             upstream.unanswered -= 1;
         }
@@ -165,7 +166,7 @@ impl Client {
         if self.read_pipeline.on_response(sequence, &response) {
             self.wake();
         }
-        let position = usize::try_from(sequence - self.first_sequence).unwrap_or(usize::MAX);
+        let position = position_of(sequence, self.first_sequence);
         let Some(submission) = self.queue.get_mut(position) else { return };
         let is_rejected = match &response.answer {
             Ok(Reply::NilArray) => submission.blocked().is_some_and(|blocked| blocked.is_recalled),
@@ -185,7 +186,7 @@ impl Client {
         if is_rejected {
             let now = routes.env.clock.now();
             routes.on_rejection(part.shard, now);
-            if retry_timer.on_rejection(now, routes.request_timeout) {
+            if retry_timer.on_rejection(self.backlog.clock.read(now), routes.request_timeout) {
                 if response.answer.is_ok() {
                     // The router itself withdrew this blocking command, so the retry may go to the
                     // same member.
@@ -201,10 +202,7 @@ impl Client {
                     part.allow_same_route();
                 }
                 part.hold_for_retry();
-                if !self.expects_more_rejections(upstream) {
-                    self.mode = Mode::RecheckPending;
-                }
-                return;
+                return self.backlog.hold_rejected(part.shard, part_id);
             }
             response = Err(Error::moved()).into();
         }
@@ -212,12 +210,13 @@ impl Client {
         if let Parts::Many(scatter) = parts
             && scatter.widen(routes)
         {
-            self.mode = Mode::RecheckPending;
+            for (index, part) in scatter.parts.iter().enumerate() {
+                self.backlog.enter(part.shard, Phase::Rejected).held.insert((sequence, index));
+            }
             return;
         }
-        if self.mode != Mode::Direct {
-            self.mode = Mode::RecheckPending;
-        } else if submission.is_answered() {
+        // A replay needs the copy in order to repeat the request.
+        if self.backlog.queues.is_empty() && submission.is_answered() {
             routes.buffer_pool.recycle(submission.saved.take());
         }
         if position == 0 {
@@ -225,17 +224,17 @@ impl Client {
         }
     }
 
-    /// Returns whether the recheck after a rejection on `upstream` can wait for a later response.
-    ///
-    /// A recheck visits the whole queue, and a busy member rejects a long pipeline only a few
-    /// requests at a time, so a recheck after each rejection would take quadratic time. Waiting is
-    /// safe, because no later response is delivered before the held request has been retried. The
-    /// last request in flight does not count, because that request may be a blocking command. Held
-    /// bytes guarantee the periodic recheck, even if the member stops responding.
-    fn expects_more_rejections(&mut self, upstream: UpstreamId) -> bool {
-        self.mode != Mode::Direct
-            && self.held_bytes > 0
-            && self.sessions.find(upstream).is_some_and(|it| it.sent.len() > 1)
+    /// Handles a response that pauses the later responses on `upstream` until the client reads it.
+    #[inline(never)]
+    fn on_large_response(&mut self, upstream: UpstreamId, id: PartId, response: &mut Response) {
+        let next = self.sessions.find(upstream).and_then(|session| session.sent.front());
+        // The client cannot read one part of a response without the other parts.
+        if next.is_some_and(|next| next.0 == id.0)
+            && let Some(reservation) = &mut response.reservation
+        {
+            reservation.release_session_budget();
+        }
+        self.backlog.record_large_response(id, self.first_sequence);
     }
 
     /// Handles this client's outstanding requests on an upstream that has closed. Reads are
@@ -250,9 +249,7 @@ impl Client {
         while let Some(session) = self.sessions.find(upstream)
             && let Some(&(sequence, _)) = session.sent.front()
         {
-            let submission = usize::try_from(sequence - self.first_sequence)
-                .ok()
-                .and_then(|position| self.queue.get(position));
+            let submission = self.queue.get(position_of(sequence, self.first_sequence));
             let can_retry = session.sent.len() <= unsent
                 || submission.is_some_and(|submission| submission.kind == Kind::Read);
             let error = if can_retry {
@@ -304,15 +301,14 @@ impl Client {
     }
 
     /// Asks the member to unblock the client's blocking command if the command was cancelled or
-    /// must be sent again, for example because its upstream was retired. Schedules a recheck
-    /// instead if the command is held in the router.
+    /// must be sent again, for example because its upstream was retired. Schedules the
+    /// backlog instead if the command is held in the router.
     pub(super) fn end_wait(&mut self, routes: &mut Routes) {
         let Some(submission) = self.blocking() else { return };
         let Some(&Part { state: State::Sent(upstream), shard, .. }) =
             submission.parts.all().first()
         else {
-            self.mode = Mode::RecheckPending;
-            return;
+            return self.backlog.schedule();
         };
         let Some(blocked) = submission.blocked() else { return };
         blocked.is_recalled |= routes.upstream_for(shard) != Some(upstream);
@@ -364,11 +360,8 @@ impl Client {
             self.poll_root(routes, cx);
         }
         self.swap_responses_if_planted();
-        // Deliver nothing while a retry check is pending, because that check may discard a response
-        // and execute the request again.
         let is_answered = || self.queue.front().is_some_and(Submission::is_answered);
-        let may_deliver = !self.read_pipeline.must_wait(is_answered, &*routes.env.clock, cx)
-            && self.mode != Mode::RecheckPending;
+        let may_deliver = !self.read_pipeline.must_wait(is_answered, &*routes.env.clock, cx);
         let Some(Submission { saved, parts, kind, changes_shared_state, .. }) =
             self.queue.pop_front_if(|first| may_deliver && first.is_answered())
         else {
@@ -393,26 +386,14 @@ impl Client {
 
     /// Collects responses from the client's session on the root group. A response counts against
     /// the root group's memory limit only until it is collected, so normally only the response to
-    /// the client's oldest request is collected. The exception is the creation of the first shard,
-    /// when the root group starts to reject requests for Redis keys. Those responses are collected
-    /// immediately, so that the router can retry the requests on the shard in their original order.
+    /// the client's oldest request is collected. The exception is a drain of the root group, as at
+    /// the creation of the first shard, because a drain needs all outstanding responses.
     #[inline(never)]
     fn poll_root(&mut self, routes: &mut Routes, cx: &mut Context<'_>) {
         while let Some(UpstreamSession { sent, .. }) = self.sessions.find(ROOT_UPSTREAM)
             && let Some(&(next, _)) = sent.front()
         {
-            let is_unscoped = |&(sequence, index): &PartId| {
-                let position =
-                    usize::try_from(sequence - self.first_sequence).unwrap_or(usize::MAX);
-                let part = self
-                    .queue
-                    .get(position)
-                    .and_then(|submission| submission.parts.all().get(index));
-                part.is_some_and(|part| matches!(part.target, PartScope::Unscoped { .. }))
-            };
-            if next > self.first_sequence
-                && !(self.mode != Mode::Direct && sent.iter().any(is_unscoped))
-            {
+            if next > self.first_sequence && !self.backlog.is_draining(ShardId::ROOT) {
                 return;
             }
             self.poll_root_wait_status(routes);
@@ -473,8 +454,6 @@ impl Client {
 
     /// Closes the client's sessions on all members, and discards its unread responses.
     pub(super) fn close(self, routes: &mut Routes) {
-        assert!(self.held_bytes <= routes.held_bytes, "the router's total includes every client");
-        routes.held_bytes -= self.held_bytes;
         for session in self.sessions.all {
             routes.queue_boxed(session.upstream, self.sessions.id, BoxedRequest::Close);
             // A blocked command must be withdrawn immediately.

@@ -1,28 +1,23 @@
 //! The router's table of client sessions. Dispatches events from shard members to their sessions,
 //! and notifies all sessions when an upstream or the shard layout changes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use quorate_api::limits::PIPELINE_COMMANDS_MAX;
 use quorate_api::shards::ShardId;
 
+use super::backlog::Phase;
 use super::client::{Client, discard};
 use super::exchange::{Batch, BoxedRequest, Event, Exchange, Request, SessionId, Waiting};
 use super::layout::Layout;
-use super::retry::Mode;
+use super::planted::forget_new_namespace;
 use super::routes::{Routes, Upstream, UpstreamId};
 
 /// A request batch that reaches this size is sent immediately, instead of at the end of the event
 /// loop iteration.
 pub(super) const BATCH_BYTES: usize = 256 * 1024;
-
-/// An event loop iteration starts no further recheck once its rechecks have visited this many
-/// requests. A split schedules a recheck for every client at once, so without this limit, the event
-/// loop would block for a time that grows with the number of pipelining clients.
-const RECHECKED_REQUESTS_MAX: usize = PIPELINE_COMMANDS_MAX / 4;
 
 pub(super) struct ClientTable {
     pub(super) routes: Routes,
@@ -30,10 +25,12 @@ pub(super) struct ClientTable {
     /// The indexes of the unused entries in `clients`.
     free: Vec<usize>,
     last_generation: u64,
-    /// The clients whose held requests must be rechecked, in the order of their turns.
-    pub(super) recheck_queue: VecDeque<SessionId>,
+    /// The clients whose backlogs must advance at the end of this event loop iteration.
+    due: Vec<SessionId>,
+    /// Some client may have held requests, which must time out eventually.
+    has_held_requests: bool,
     /// Disconnected clients that stay in the table because their writes may still need a retry.
-    draining: Vec<SessionId>,
+    disconnected: Vec<SessionId>,
     /// A scratch buffer for received events, kept to avoid allocations.
     events: Vec<(SessionId, Event)>,
 }
@@ -45,8 +42,9 @@ impl ClientTable {
             clients: Vec::new(),
             free: Vec::new(),
             last_generation: 0,
-            recheck_queue: VecDeque::new(),
-            draining: Vec::new(),
+            due: Vec::new(),
+            has_held_requests: false,
+            disconnected: Vec::new(),
             events: Vec::new(),
         }
     }
@@ -65,8 +63,8 @@ impl ClientTable {
         id
     }
 
-    /// Calls `act` with the client `id`, and queues the client for a recheck of its held requests
-    /// if `act` asks for one. Returns `None` if the client is closed.
+    /// Calls `act` with the client `id`, and schedules the client's backlog if `act` has made the
+    /// backlog due. Returns `None` if the client is closed.
     #[inline]
     pub(super) fn with<T>(
         &mut self,
@@ -75,13 +73,18 @@ impl ClientTable {
     ) -> Option<T> {
         let client =
             self.clients.get_mut(id.index)?.as_mut().filter(|client| client.sessions.id == id)?;
-        let was_queued = client.mode == Mode::RecheckPending;
+        let was_due = client.backlog.is_due;
         let result = act(client, &mut self.routes);
-        if client.mode == Mode::RecheckPending && !was_queued {
-            self.recheck_queue.push_back(id);
+        if client.backlog.is_due && !was_due {
+            self.due.push(id);
             self.routes.schedule_flush();
         }
         Some(result)
+    }
+
+    #[cfg(test)]
+    pub(super) fn backlogs(&self) -> impl Iterator<Item = &super::backlog::Backlog> {
+        self.clients.iter().flatten().map(|client| &client.backlog)
     }
 
     fn with_all(&mut self, mut act: impl FnMut(&mut Client, &mut Routes)) {
@@ -93,7 +96,7 @@ impl ClientTable {
     /// Handles the end of a client's session. The client stays in the table until its pending
     /// writes have completed.
     pub(super) fn disconnect(&mut self, id: SessionId) {
-        let must_drain = self.with(id, |client, routes| {
+        let must_stay = self.with(id, |client, routes| {
             if !client.has_pending_writes() {
                 return false;
             }
@@ -101,7 +104,7 @@ impl ClientTable {
             routes.schedule_flush();
             true
         });
-        if must_drain == Some(true) { self.draining.push(id) } else { self.close(id) }
+        if must_stay == Some(true) { self.disconnected.push(id) } else { self.close(id) }
     }
 
     fn close(&mut self, id: SessionId) {
@@ -111,54 +114,45 @@ impl ClientTable {
         }
     }
 
-    /// Runs at the end of an event loop iteration: rechecks held requests, closes disconnected
+    /// Runs at the end of an event loop iteration: advances the backlogs, closes disconnected
     /// clients whose writes have completed, and sends all batches. Wakes `cx` when there is more
     /// work.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
         // Clear the waker so that requests queued below do not wake this task again: this call
-        // sends them. Only a remaining recheck needs another iteration.
+        // sends them. Only a backlog that becomes due again needs another iteration.
         self.routes.flush_waker = None;
-        self.run_rechecks();
-        for id in std::mem::take(&mut self.draining) {
-            let must_drain = self.with(id, |client, routes| {
+        for id in std::mem::take(&mut self.due) {
+            let has_held = self.with(id, |client, routes| {
+                client.advance_backlog(routes);
+                client.backlog.queues.values().any(|queue| !queue.held.is_empty())
+            });
+            self.has_held_requests |= has_held == Some(true);
+        }
+        for id in std::mem::take(&mut self.disconnected) {
+            let must_stay = self.with(id, |client, routes| {
                 while let Poll::Ready((response, _)) = client.poll(routes, cx) {
                     discard(routes, response);
                 }
                 client.has_pending_writes()
             });
-            if must_drain == Some(true) { self.draining.push(id) } else { self.close(id) }
+            if must_stay == Some(true) { self.disconnected.push(id) } else { self.close(id) }
         }
         self.routes.flush(cx);
         self.routes.flush_waker = Some(cx.waker().clone());
-        if !self.recheck_queue.is_empty() {
+        if !self.due.is_empty() {
             self.routes.schedule_flush();
         }
     }
 
-    /// Rechecks the queued clients in order, up to [`RECHECKED_REQUESTS_MAX`]. Postponing a recheck
-    /// is safe, because the client neither sends requests nor receives responses until then.
-    fn run_rechecks(&mut self) {
-        let mut visited = 0;
-        while visited < RECHECKED_REQUESTS_MAX
-            && let Some(id) = self.recheck_queue.pop_front()
-        {
-            self.with(id, |client, routes| {
-                visited += client.queue.len();
-                client.recheck(routes);
-            });
+    /// Schedules the backlog of every client, so that held requests time out.
+    pub(super) fn schedule_backlogs(&mut self) {
+        if std::mem::take(&mut self.has_held_requests) {
+            self.with_all(|client, _| client.backlog.schedule());
         }
     }
 
-    /// Schedules a recheck for every client with held requests, which sends those requests or times
-    /// them out.
-    pub(super) fn recheck_held_requests(&mut self) {
-        if self.routes.held_bytes > 0 {
-            self.with_all(|client, _| client.mode.schedule_recheck());
-        }
-    }
-
-    /// Switches to a new shard layout, and schedules held requests for rerouting. Invalidates all
-    /// client-side caches if the shard map has changed.
+    /// Switches to a new shard layout, and drains the groups whose keys have changed. Invalidates
+    /// all client-side caches if the shard map has changed.
     pub(super) fn set_layout(&mut self, layout: Layout) {
         let now = self.routes.env.clock.now();
         let routes = &mut self.routes;
@@ -170,10 +164,17 @@ impl ClientTable {
         }
         routes.version += 1;
         routes.reconnect.send_replace(());
+        let mut changed = routes.layout.groups_changed_since(&before);
+        forget_new_namespace(&mut changed, &before);
         if before.map != routes.layout.map {
             self.with_all(|client, _| client.invalidate_all());
         }
-        self.with_all(|client, _| client.mode.schedule_recheck());
+        self.with_all(|client, _| {
+            if !client.queue.is_empty() {
+                changed.iter().for_each(|shard| _ = client.backlog.enter(*shard, Phase::KeysMoved));
+                client.backlog.schedule();
+            }
+        });
     }
 
     /// Makes `exchange` the upstream for new requests to `shard`. The caller must start a task that
@@ -211,7 +212,7 @@ impl ClientTable {
             // cache, so that every read after the invalidation is tracked.
             client.track_on(routes, id);
             client.invalidate_all();
-            client.mode.schedule_recheck();
+            client.backlog.schedule();
         });
         id
     }
@@ -230,6 +231,7 @@ impl ClientTable {
         }
         self.with_all(|client, routes| {
             if client.sessions.find(upstream).is_some_and(|session| !session.sent.is_empty()) {
+                client.backlog.enter(shard, Phase::Draining);
                 client.end_wait(routes);
             }
         });

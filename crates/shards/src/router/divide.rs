@@ -10,9 +10,8 @@ use quorate_api::scope::{FullScope, Scope};
 use quorate_api::{Args, Call, OwnedArgs, OwnedCall, Reply, Spec, Transaction};
 
 use super::layout::Layout;
-use super::part::{Part, PartScope, Side};
+use super::part::{Part, PartScope, Side, first_slot_of};
 use super::saved_request::Work;
-use super::slot_set::slots_of;
 
 /// A key of a request.
 pub(super) struct Key<'a> {
@@ -46,7 +45,7 @@ pub(super) fn parts(layout: &Rc<Layout>, keys: &[Key<'_>]) -> Vec<Part> {
         let own = layout.map.namespaces().scope_of_key(db, name);
         let first_slot = match own.scope {
             Scope::Slots { first, .. } => layout.range_at(own.namespace, first).first,
-            other => *slots_of(other).start(),
+            other => first_slot_of(other),
         };
         let new_namespace = layout.new_namespace.as_ref();
         let moves = new_namespace.is_some_and(|new| new.namespaces.of_key(db, name) == new.id);

@@ -396,16 +396,23 @@ impl Reservation {
     pub(super) fn release_node_budget(&mut self) {
         self.charge = None;
     }
+
+    /// Stops counting the bytes against their session's limit, so that the member sends the
+    /// session's next responses. Returns the number of bytes that were still counted.
+    pub(super) fn release_session_budget(&mut self) -> usize {
+        let bytes = std::mem::take(&mut self.bytes);
+        self.signal.unread_bytes.fetch_sub(bytes, Ordering::SeqCst);
+        if self.signal.is_paused.swap(false, Ordering::SeqCst) {
+            self.signal.wake_by_ref();
+        }
+        bytes
+    }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.release_node_budget();
-        let Self { signal, bytes, .. } = self;
-        signal.unread_bytes.fetch_sub(*bytes, Ordering::SeqCst);
-        if signal.is_paused.swap(false, Ordering::SeqCst) {
-            signal.wake_by_ref();
-        }
+        self.release_session_budget();
     }
 }
 

@@ -22,3 +22,11 @@ impl GroupSet {
         }
     }
 }
+
+impl FromIterator<ShardId> for GroupSet {
+    fn from_iter<I: IntoIterator<Item = ShardId>>(shards: I) -> Self {
+        let mut set = Self::default();
+        shards.into_iter().for_each(|shard| set.add(shard));
+        set
+    }
+}

@@ -16,10 +16,8 @@ pub(super) struct SlotRange {
 }
 
 /// The namespace that the planned split creates.
-#[derive(PartialEq, Eq)]
 pub(super) struct NewNamespace {
     pub(super) id: NamespaceId,
-    pub(super) parent: ShardId,
     /// The parent's version after the split.
     pub(super) version: u32,
     /// The table after the split.
@@ -32,12 +30,7 @@ impl NewNamespace {
             return None;
         }
         let (parent, child) = split.divide(map.owner(split.parent)?)?;
-        Some(Self {
-            id: child.namespace,
-            parent: parent.shard,
-            version: parent.version,
-            namespaces: child.namespaces,
-        })
+        Some(Self { id: child.namespace, version: parent.version, namespaces: child.namespaces })
     }
 }
 
@@ -48,8 +41,8 @@ pub(super) struct Layout {
     /// without the router's knowledge.
     pub(super) split: Option<Split>,
     pub(super) new_namespace: Option<NewNamespace>,
-    /// False if keys are assigned by hash slots only, both before and after the planned split.
-    pub(super) has_namespaces: bool,
+    /// True if keys are assigned by hash slots only, and no split is planned.
+    pub(super) is_plain: bool,
     /// Ranges that cover all slots of all namespaces, in ascending order. Empty if the cluster is
     /// unsharded.
     ranges: Vec<SlotRange>,
@@ -76,8 +69,8 @@ impl Layout {
         }
         ranges.sort_by_key(|range| (range.namespace, range.first));
         let new_namespace = split.as_ref().and_then(|split| NewNamespace::of(&map, split));
-        let has_namespaces = new_namespace.is_some() || !map.namespaces().is_slots_only();
-        Self { map, split, new_namespace, has_namespaces, ranges }
+        let is_plain = split.is_none() && map.namespaces().is_slots_only();
+        Self { map, split, new_namespace, is_plain, ranges }
     }
 
     /// Returns false before the cluster's first split, while the root group still stores all keys.
@@ -86,22 +79,28 @@ impl Layout {
         !self.ranges.is_empty()
     }
 
-    /// Returns the new shard that the planned split creates, if `shard` is the one being split.
-    pub(super) fn child_of(&self, shard: ShardId) -> Option<ShardId> {
-        self.split.as_ref().filter(|split| split.parent == shard).map(|split| split.child)
+    /// Returns the planned split, if `shard` is the one being split.
+    pub(super) fn split_of(&self, shard: ShardId) -> Option<&Split> {
+        self.split.as_ref().filter(|split| split.parent == shard)
     }
 
-    /// Returns the table that includes the planned namespace, if any.
-    pub(super) fn future_namespaces(&self) -> &Namespaces {
-        self.new_namespace.as_ref().map_or(self.map.namespaces(), |new| &new.namespaces)
+    /// Returns true if both layouts have the same namespaces and the same planned split.
+    pub(super) fn has_same_plan(&self, other: &Self) -> bool {
+        let number = |layout: &Self| layout.split.as_ref().map(|split| split.number);
+        number(self) == number(other) && self.map.namespaces() == other.map.namespaces()
     }
 
-    /// Returns true if both layouts give every request the same namespace and version.
-    #[inline]
-    pub(super) fn has_same_namespaces(&self, other: &Self) -> bool {
-        std::ptr::eq(self, other)
-            || (self.map.namespaces() == other.map.namespaces()
-                && self.new_namespace == other.new_namespace)
+    /// Returns the groups that have other keys or another planned split in the layout `before`.
+    pub(super) fn groups_changed_since(&self, before: &Self) -> Vec<ShardId> {
+        let describe = |layout: &Self, shard| {
+            let owner = layout.map.owner(shard)?;
+            let split = layout.split_of(shard).map(|split| split.number);
+            Some((owner.slots.clone(), owner.namespace, owner.version, split))
+        };
+        let shards = (1..=self.map.count().max(before.map.count())).map(ShardId);
+        let root = (self.has_shards() != before.has_shards()).then_some(ShardId::ROOT);
+        let changed = shards.filter(|shard| describe(self, *shard) != describe(before, *shard));
+        changed.chain(root).collect()
     }
 
     /// Returns the range that contains `slot` of `namespace`.

@@ -6,9 +6,11 @@ use std::rc::Rc;
 use quorate_api::Answer;
 use quorate_api::namespace::NamespaceId;
 use quorate_api::scope::{FullScope, Scope};
-use quorate_api::shards::ShardId;
+use quorate_api::shards::{ShardId, Split};
+use quorate_api::slot::SLOTS;
 
 use super::exchange::Response;
+use super::group_set::GroupSet;
 use super::layout::{Layout, NewNamespace};
 use super::routes::UpstreamId;
 
@@ -23,15 +25,15 @@ pub(super) enum PartScope {
     /// All data that the part's shard owns in the given layout.
     Shard(Rc<Layout>),
     /// The cluster has no shards yet, so the root group receives the request without a scope.
-    Unscoped { has_keys: bool },
+    Unscoped,
 }
 
-/// Which shard owns a part's keys once the planned namespace exists.
+/// Which shard owns a part's keys after the planned split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
     /// The keys stay in their shard, which accepts the part before and after the split.
     Parent,
-    /// The keys move to the new namespace. After the split, the parent rejects the part.
+    /// The keys move to the new shard. After the split, the parent rejects the part.
     Child,
     /// The parent also rejects this part after the split, but would accept later requests for the
     /// keys that stay. Those requests must therefore wait for the response.
@@ -46,7 +48,7 @@ pub(super) enum Side {
 /// | `Held` | the part times out, or can no longer be retried in order | `Answered` |
 /// | `Sent` | the member responds | `Answered` |
 /// | `Sent` | the member rejects the part, or the upstream closes and a retry is safe | `Held` |
-/// | `Answered` | the part modified nothing, and an earlier part for its slots is held | `Held` |
+/// | `Answered` | the part modified nothing, and its shard has rejected an earlier part | `Held` |
 pub(super) enum State {
     /// The part waits in the router, for its first attempt or for a retry.
     Held,
@@ -60,13 +62,9 @@ pub(super) enum State {
 pub(super) struct Part {
     pub(super) shard: ShardId,
     pub(super) target: PartScope,
-    /// The layout from which the part was made, if that layout has namespaces.
+    /// The layout from which the part was made, unless that layout is plain.
     pub(super) routed_with: Option<Rc<Layout>>,
     pub(super) side: Side,
-    /// If the part replaces a part of the default namespace: the scope of the first such part. A
-    /// new namespace can widen a request's scope, but later requests outside the original scope may
-    /// already have run, and must not count as having overtaken this part.
-    pub(super) original_scope: Option<Scope>,
     pub(super) state: State,
     /// The routing table version when the part was last sent. A rejected part is retried only after
     /// the version has changed.
@@ -74,8 +72,19 @@ pub(super) struct Part {
     /// Upgrades a stale read to a linearizable read. Set after a rejection by a member that may
     /// merely be lagging.
     pub(super) forbids_stale_read: bool,
-    /// The part waits for a retry while a later request for the same slots is still in flight.
-    pub(super) is_overtaken: bool,
+    /// A shard that has rejected the part and then executed a later write. That shard must not
+    /// receive the part again, because an adoption may have returned the part's keys to the shard
+    /// before that write.
+    pub(super) overtaken_on: Option<ShardId>,
+}
+
+/// Returns the first slot of `scope`. The databases 1 to 15 count as one slot after all others.
+pub(super) fn first_slot_of(scope: Scope) -> u16 {
+    match scope {
+        Scope::Slots { first, .. } => first,
+        Scope::Databases => SLOTS,
+        Scope::Shard { .. } | Scope::Whole | Scope::Root => 0,
+    }
 }
 
 impl Part {
@@ -86,11 +95,10 @@ impl Part {
             target,
             routed_with: None,
             side: Side::Parent,
-            original_scope: None,
             state: State::Held,
             routes_version: 0,
             forbids_stale_read: false,
-            is_overtaken: false,
+            overtaken_on: None,
         }
     }
 
@@ -100,14 +108,14 @@ impl Part {
     }
 
     /// Creates a part for the root group of a cluster that has no shards yet.
-    pub(super) fn unscoped(has_keys: bool) -> Self {
-        Self::new(ShardId::ROOT, PartScope::Unscoped { has_keys })
+    pub(super) fn unscoped() -> Self {
+        Self::new(ShardId::ROOT, PartScope::Unscoped)
     }
 
     /// Creates a part for all data of `shard`.
     pub(super) fn for_shard(layout: &Rc<Layout>, shard: ShardId) -> Self {
         let mut part = Self::new(shard, PartScope::Shard(Rc::clone(layout)));
-        if layout.has_namespaces {
+        if !layout.is_plain {
             part.qualify(layout, |_| Side::Both);
         }
         part
@@ -127,7 +135,7 @@ impl Part {
         side: impl FnOnce(&NewNamespace) -> Side,
     ) -> Self {
         let mut part = Self::new(layout.map.shard_of_scope(scope), PartScope::One(scope));
-        if layout.has_namespaces {
+        if !layout.is_plain {
             part.qualify(layout, side);
         }
         part
@@ -138,16 +146,33 @@ impl Part {
     fn qualify(&mut self, layout: &Rc<Layout>, side: impl FnOnce(&NewNamespace) -> Side) {
         self.routed_with = Some(Rc::clone(layout));
         let mut version = layout.map.version_of(self.shard);
-        if let Some(new) = &layout.new_namespace
-            && new.parent == self.shard
-        {
-            self.side = side(new);
-            if self.side == Side::Parent {
-                version = new.version;
+        match (layout.split_of(self.shard), &layout.new_namespace) {
+            (None, _) => {}
+            (Some(split), None) => self.side = self.side_by_slots(layout, split),
+            (Some(_), Some(new)) => {
+                self.side = side(new);
+                if self.side == Side::Parent {
+                    version = new.version;
+                }
             }
         }
         if let PartScope::One(scope) = &mut self.target {
             scope.version = version;
+        }
+    }
+
+    /// Returns the part's side in `split`, which divides the part's shard by slots.
+    #[cold]
+    fn side_by_slots(&self, layout: &Layout, split: &Split) -> Side {
+        let Some(FullScope { scope, namespace, .. }) = self.scope() else { return Side::Parent };
+        match scope {
+            Scope::Shard { .. } => Side::Both,
+            Scope::Slots { first, last } if layout.range_at(namespace, first).last < last => {
+                Side::Both
+            }
+            Scope::Slots { first, .. } if split.slots.contains(first) => Side::Child,
+            // A whole namespace loses slots, so its shard rejects all later requests as well.
+            Scope::Slots { .. } | Scope::Whole | Scope::Databases | Scope::Root => Side::Parent,
         }
     }
 
@@ -161,8 +186,7 @@ impl Part {
     pub(super) fn inherit(&mut self, outdated: &Self) {
         self.routes_version = outdated.routes_version;
         self.forbids_stale_read = outdated.forbids_stale_read;
-        let replaced = outdated.scope().filter(|full| full.namespace == NamespaceId::DEFAULT);
-        self.original_scope = outdated.original_scope.or(replaced.map(|full| full.scope));
+        self.overtaken_on = outdated.overtaken_on;
     }
 
     /// Changes the state from `Held` to `Sent`.
@@ -200,6 +224,26 @@ impl Part {
         self.routes_version = 0;
     }
 
+    /// Returns whether the part was rejected, and a split can have caused that rejection only by
+    /// moving all keys of the part.
+    pub(super) fn has_moved_entirely(&self) -> bool {
+        let is_indivisible = match self.scope().map(|full| full.scope) {
+            Some(Scope::Slots { first, last }) => first == last,
+            Some(_) => false,
+            None => true,
+        };
+        self.routes_version != 0 && (is_indivisible || self.side == Side::Child)
+    }
+
+    /// Stops the part's unread response from pausing the shard's later responses. Returns the size
+    /// that counted towards such a pause.
+    pub(super) fn unpause_shard(&mut self) -> usize {
+        match &mut self.state {
+            State::Answered(Response { reservation: Some(it), .. }) => it.release_session_budget(),
+            State::Answered(_) | State::Held | State::Sent(_) => 0,
+        }
+    }
+
     /// The upstream on which the part is in flight.
     pub(super) fn upstream(&self) -> Option<UpstreamId> {
         if let State::Sent(upstream) = self.state { Some(upstream) } else { None }
@@ -221,7 +265,7 @@ impl Part {
         match &self.target {
             PartScope::One(scope) | PartScope::Keys(scope, _) => Some(*scope),
             PartScope::Shard(layout) => Some(layout.scope_of(self.shard)),
-            PartScope::Unscoped { .. } => None,
+            PartScope::Unscoped => None,
         }
     }
 
@@ -230,30 +274,30 @@ impl Part {
         self.scope().map_or(NamespaceId::DEFAULT, |scope| scope.namespace)
     }
 
-    /// Returns whether the part was routed with the current and planned namespaces of `layout`.
-    #[inline]
-    pub(super) fn has_namespaces_of(&self, layout: &Layout) -> bool {
-        match &self.routed_with {
-            None => !layout.has_namespaces,
-            Some(original) => original.has_same_namespaces(layout),
-        }
+    /// Returns whether the part was routed with the namespaces and the planned split of `layout`.
+    fn has_plan_of(&self, layout: &Layout) -> bool {
+        self.routed_with.as_ref().map_or(layout.is_plain, |original| original.has_same_plan(layout))
+    }
+
+    /// Returns whether the part is held for one of `shards`, and is outdated under `layout`.
+    pub(super) fn needs_reroute(&self, layout: &Layout, shards: GroupSet) -> bool {
+        self.is_held() && shards.contains(self.shard) && !self.is_valid_in(layout)
     }
 
     /// Returns whether the part's target group, slots and version are still valid under `layout`.
-    #[inline]
-    pub(super) fn is_valid_in(&self, layout: &Layout) -> bool {
+    fn is_valid_in(&self, layout: &Layout) -> bool {
         match &self.target {
             PartScope::One(full) | PartScope::Keys(full, _) => {
-                (self.has_namespaces_of(layout) || full.scope == Scope::Root)
+                (self.has_plan_of(layout) || full.scope == Scope::Root)
                     && layout.map.shard_of_scope(*full) == self.shard
                     && !matches!(full.scope, Scope::Slots { first, last }
                         if first != last && layout.range_at(full.namespace, first).last < last)
             }
             PartScope::Shard(original) => {
-                self.has_namespaces_of(layout)
+                self.has_plan_of(layout)
                     && original.map.slots(self.shard) == layout.map.slots(self.shard)
             }
-            PartScope::Unscoped { .. } => !layout.has_shards(),
+            PartScope::Unscoped => !layout.has_shards(),
         }
     }
 }

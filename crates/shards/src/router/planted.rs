@@ -6,6 +6,7 @@ use quorate_api::shards::ShardId;
 use quorate_node::planted::{Planted, is};
 
 use super::exchange::{Request, SessionId};
+use super::layout::Layout;
 use super::routes::Routes;
 
 /// While a deliberate misrouting bug is enabled, one in this many commands goes to the wrong shard.
@@ -26,6 +27,15 @@ pub(super) fn misroute(routes: &Routes, shard: ShardId) -> ShardId {
             .unwrap_or(shard);
     }
     shard
+}
+
+/// A deliberate bug that the simulator must detect. When enabled, the shard of a new namespace does
+/// not wait for the drain of its parent.
+#[inline(always)]
+pub(super) fn forget_new_namespace(changed: &mut Vec<ShardId>, before: &Layout) {
+    if is(Planted::RetryOvertakesInNamespace) && before.new_namespace.is_some() {
+        changed.retain(|shard| before.map.owner(*shard).is_some());
+    }
 }
 
 /// A deliberate bug that the simulator must detect. When enabled, swaps the last two requests if

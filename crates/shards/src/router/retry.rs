@@ -1,278 +1,268 @@
-//! Retries requests that a shard has rejected or could not receive, and preserves the order of a
-//! client's requests within each slot. A request in a whole namespace has all of its slots.
+//! Retries the requests that a shard has rejected or could not receive, in request order.
 //!
-//! A split or a move can reject one request of a pipeline while later requests are in flight. The
-//! router then holds the rejected part (see [`State`]), and the client leaves [`Mode::Direct`].
-//! A held part is sent only when both of these conditions are true for its slots:
+//! When a shard's route changes or the shard rejects a request, the client stops sending to that
+//! shard, and at a split also to the shard's child. The router then takes three steps:
 //!
-//! 1. No earlier part is held, or in flight on a route that has changed since the part was sent.
-//! 2. No later part is in flight.
+//! 1. **Drain.** Wait for the client's outstanding responses from those shards. Rejected parts and
+//!    new parts join the shards' queues in the [`backlog`](super::backlog).
+//! 2. **Replay.** In one pass, fail the held parts that a later write has overtaken, hold the reads
+//!    that followed a rejection again, and route all held parts with the current layout.
+//! 3. **Release.** Send the parts of each queue in order.
 //!
-//! Requests for other slots do not wait. A member responds in request order, so when a response
-//! arrives, the router has seen all earlier rejections from that member.
+//! Invariant: all parts that a client has in flight on a shard use the same upstream, were routed
+//! for the same keys of that shard, and were sent in request order. A part that the shard rejects
+//! because its keys have moved is therefore followed only by rejections for those keys.
 
+use std::collections::VecDeque;
+
+use quorate_api::limits::PIPELINE_BYTES_MAX;
 use quorate_api::{Error, Reply};
 use quorate_node::planted::{self, Planted};
 
-use super::client::{Client, discard};
-use super::part::{Part, State};
-use super::routes::{Routes, UpstreamId};
-use super::saved_request::SavedRequest;
-use super::slot_set::SlotSet;
-use super::submission::Submission;
+use super::backlog::Phase;
+use super::client::{Client, discard, position_of};
+use super::group_set::GroupSet;
+use super::part::{Part, Side};
+use super::routes::Routes;
+use super::submission::{Kind, Submission};
 
-/// Whether the router can send a client's new requests immediately.
-///
-/// | from | event | to |
-/// | --- | --- | --- |
-/// | `Direct` | a part is in flight on a route that has changed or is being split | `Ordered` |
-/// | any | a part is held, except amid the rejections of a pipeline | `RecheckPending` |
-/// | `Ordered` | a response, a route change, or the periodic timeout check | `RecheckPending` |
-/// | `RecheckPending` | the recheck leaves a part that later parts must wait for | `Ordered` |
-/// | `RecheckPending` | the recheck leaves no such part | `Direct` |
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
-    /// No part is held, and new requests are sent immediately.
-    Direct,
-    /// A new request could overtake a retry, so it is held until the next recheck.
-    Ordered,
-    /// [`Client::recheck`] runs at the end of this event loop iteration, or of a later iteration if
-    /// other clients have long queues. No response is delivered to the client before then, because
-    /// the recheck may discard responses.
-    RecheckPending,
-}
+/// The size of the responses that a drain may collect beyond the limits of the client's sessions.
+/// The router discards the large responses to further reads, and repeats those reads.
+pub(super) const UNPAUSED_BYTES_MAX: usize = 2 * PIPELINE_BYTES_MAX;
 
-impl Mode {
-    /// Stops sending new requests immediately.
-    pub(super) fn enforce_order(&mut self) {
-        if *self == Self::Direct {
-            *self = Self::Ordered;
-        }
-    }
-
-    /// Schedules a recheck, unless the client has nothing to retry.
-    pub(super) fn schedule_recheck(&mut self) {
-        if *self == Self::Ordered {
-            *self = Self::RecheckPending;
-        }
-    }
-}
-
-/// What a recheck does with one held part.
-enum Action {
-    /// Reply with nil, because the blocking command has timed out or was cancelled.
-    Expire,
-    /// Wait for the response to another part. The router's timeout is suspended, because the
-    /// member that is executing the other part enforces its own timeout.
-    AwaitResponse,
-    /// Send the part on this upstream.
-    Send(UpstreamId),
-    /// Keep holding the part, or fail it if the router's timeout has expired.
-    Hold,
-}
-
-/// The state of one pass over a client's parts, from the oldest to the newest.
-struct Pass {
-    /// The slots of earlier parts that remain held.
-    held: SlotSet,
-    /// The slots of earlier parts that are in flight on a changed route, or wait for such a part.
-    unsettled: SlotSet,
-    /// The upstream on which the client's blocking command is waiting.
-    blocked_upstream: Option<UpstreamId>,
-    /// A retry needs `blocked_upstream`. A member executes nothing after a blocked command, so the
-    /// router must withdraw that command first.
-    must_recall: bool,
-    /// The client's mode after the pass.
-    next_mode: Mode,
-}
-
-impl Pass {
-    /// Chooses the action for a held part.
-    fn decide(&mut self, routes: &Routes, part: &Part, has_expired: bool) -> Action {
-        let keeps_order = !planted::is(Planted::RepeatOvertakes);
-        // The member that rejected the part would reject it again until the routes change.
-        let awaits_new_route = part.routes_version == routes.version;
-        let upstream = if awaits_new_route || (keeps_order && self.held.overlaps(part)) {
-            None
-        } else {
-            routes.upstream_for(part.shard)
-        };
-        let is_upstream_blocked = upstream.is_some() && upstream == self.blocked_upstream;
-        self.must_recall |= is_upstream_blocked;
-
-        if has_expired {
-            return Action::Expire;
-        }
-        if keeps_order && self.unsettled.overlaps(part) {
-            return Action::AwaitResponse;
-        }
-        // A busy member can take long to reject the rest of a pipeline. Only a blocking command may
-        // never be answered.
-        if part.is_overtaken && self.blocked_upstream.is_none() {
-            return Action::AwaitResponse;
-        }
-        match upstream {
-            Some(upstream) if !part.is_overtaken && !is_upstream_blocked => Action::Send(upstream),
-            _ => Action::Hold,
-        }
-    }
-
-    /// Records whether later parts must wait for `part`, once the pass has processed it.
-    fn observe(&mut self, routes: &Routes, part: &Part) {
-        match part.state {
-            State::Held => self.next_mode = Mode::Ordered,
-            State::Sent(upstream) if !routes.may_follow(part, upstream) => {
-                self.unsettled.add(part);
-                self.next_mode = Mode::Ordered;
-            }
-            State::Sent(_) | State::Answered(_) => {}
-        }
-    }
+/// The shards on which some requests may have modified data.
+#[derive(Clone, Copy, Default)]
+struct Writes {
+    all: GroupSet,
+    /// The shards on which one of those requests has an unknown outcome.
+    unknown: GroupSet,
 }
 
 impl Client {
-    /// Routes the held parts with the current layout, and sends or fails as many as possible.
-    pub(super) fn recheck(&mut self, routes: &mut Routes) {
-        assert_eq!(self.mode, Mode::RecheckPending, "a recheck must be scheduled exactly once");
-        let keeps_order = !planted::is(Planted::RepeatOvertakes);
-        if keeps_order {
-            self.discard_premature_responses(routes);
-        }
-        for submission in &mut self.queue {
-            submission.reroute(routes);
-        }
-        if keeps_order {
-            self.mark_overtaken_parts(routes);
-        }
-        self.mode = self.send_held_parts(routes);
-        self.routes_version = routes.version;
-        self.recount_held_bytes(routes);
-        if keeps_order {
-            self.assert_order(routes);
-        }
+    /// Advances each queue of the backlog as far as possible. Only a replay visits parts that stay
+    /// in their queue, so the router can call this function after every response.
+    pub(super) fn advance_backlog(&mut self, routes: &mut Routes) {
+        self.expire_blocked_command(routes);
+        self.recall_blocked_command(routes);
+        self.unpause_drains(routes);
+
+        // A member limits the duration of every request except a blocking command, so the router's
+        // timeout need not run while a queue waits for other requests.
+        let blocking = self.blocking().is_some().then(|| self.next_sequence() - 1);
+        let timed_by_members = self.draining_shards(blocking);
+        self.fail_expired_parts(routes, timed_by_members);
+
+        self.end_drains(routes);
+        self.release(routes);
+
+        let is_paused = self.backlog.oldest_waiting_for(self.sessions.busy(blocking)).is_some();
+        self.backlog.clock.set_paused(is_paused, routes.env.clock.now());
+        self.backlog.queues.retain(|_, queue| queue.phase != Phase::Open || !queue.held.is_empty());
+        self.backlog.is_due = false;
         self.wake();
     }
 
-    /// Holds a part again if it was executed while an earlier part for the same slots is held,
-    /// because its response is missing the effect of the earlier part. This is only safe for parts
-    /// that have modified nothing.
-    fn discard_premature_responses(&mut self, routes: &Routes) {
-        let mut held = SlotSet::new(&routes.layout);
-        for Submission { saved, parts, kind, .. } in &mut self.queue {
-            for part in parts.all_mut() {
-                let is_repeatable = saved.is_some()
-                    && part.answer().is_some_and(|it| it.is_ok() && !kind.has_effect(it));
-                if is_repeatable && held.overlaps(part) {
-                    discard(routes, part.revoke_response());
-                }
-                if part.is_held() {
-                    held.add(part);
-                }
-            }
+    /// Returns the shards whose queues wait for the response to any request except `ignored`.
+    fn draining_shards(&self, ignored: Option<u64>) -> GroupSet {
+        if planted::is(Planted::RepeatOvertakes) {
+            return GroupSet::default();
         }
+        self.backlog.waiting_for(self.sessions.busy(ignored)).map(|(shard, _)| shard).collect()
     }
 
-    /// Marks each held part for whose slots a later part is in flight. If a later part may already
-    /// have written to those slots, a retry would reorder the two, so the held part fails.
-    fn mark_overtaken_parts(&mut self, routes: &Routes) {
-        let mut written = SlotSet::new(&routes.layout);
-        let mut in_flight = SlotSet::new(&routes.layout);
-        for Submission { parts, kind, .. } in self.queue.iter_mut().rev() {
-            for part in parts.all_mut() {
-                match &part.state {
-                    State::Held if written.overlaps(part) => {
-                        let reason = "its shard has changed, or the way to it, and a later write \
-                                      of this connection may have passed it; send it again";
-                        part.complete(Err(Error::not_applied(reason)).into());
-                    }
-                    State::Held => part.is_overtaken = in_flight.overlaps(part),
-                    State::Sent(_) => in_flight.add(part),
-                    State::Answered(it) if kind.has_effect(&it.answer) => written.add(part),
-                    State::Answered(_) => {}
-                }
-            }
-        }
-    }
-
-    /// Applies an [`Action`] to every held part, and returns the client's next mode.
-    fn send_held_parts(&mut self, routes: &mut Routes) -> Mode {
+    /// Replies with nil to a held blocking command that has timed out or was cancelled.
+    fn expire_blocked_command(&mut self, routes: &Routes) {
         let now = routes.env.clock.now();
-        let mut pass = Pass {
-            held: SlotSet::new(&routes.layout),
-            unsettled: SlotSet::new(&routes.layout),
-            blocked_upstream: self.blocking().and_then(|it| it.parts.all().first()?.upstream()),
-            must_recall: false,
-            next_mode: Mode::Direct,
-        };
-        for (sequence, submission) in (self.first_sequence..).zip(&mut self.queue) {
-            let has_expired = submission.blocked().is_some_and(|blocked| blocked.has_expired(now));
-            for index in 0..submission.parts.all().len() {
-                let part = submission.parts.at(index);
-                if !part.is_held() {
-                    pass.observe(routes, part);
-                    continue;
-                }
-                match pass.decide(routes, part, has_expired) {
-                    Action::Expire => part.complete(Ok(Reply::NilArray).into()),
-                    Action::AwaitResponse => {
-                        pass.unsettled.add(part);
-                        submission.retry_timer.stop();
-                    }
-                    Action::Send(upstream) => {
-                        submission.retry_timer.on_send(now);
-                        self.sessions.send(routes, upstream, submission, (sequence, index));
-                    }
-                    Action::Hold => {
-                        let since = submission.retry_timer.start(now);
-                        match routes.timeout_error(part.shard, since, now) {
-                            Some(error) => part.complete(Err(error).into()),
-                            None => pass.held.add(part),
-                        }
-                    }
-                }
-                pass.observe(routes, submission.parts.at(index));
+        if !self.blocking().and_then(Submission::blocked).is_some_and(|it| it.has_expired(now)) {
+            return;
+        }
+        let sequence = self.next_sequence() - 1;
+        let Some(submission) = self.queue.back_mut() else { return };
+        for queue in self.backlog.queues.values_mut() {
+            for (_, index) in queue.held.split_off(&(sequence, 0)) {
+                submission.parts.at(index).complete(Ok(Reply::NilArray).into());
             }
         }
-        if pass.must_recall
+    }
+
+    /// Withdraws the client's blocking command from its member if an earlier request waits for the
+    /// drain of that shard. The drain might never end otherwise.
+    fn recall_blocked_command(&mut self, routes: &mut Routes) {
+        let parts = self.blocking().map_or(&[][..], |submission| submission.parts.all());
+        let shards = parts.iter().filter(|part| part.upstream().is_some()).map(|part| part.shard);
+        let shards = shards.collect();
+        if self.backlog.oldest_waiting_for(shards).is_some()
             && let Some(blocked) = self.blocking().and_then(Submission::blocked)
             && !blocked.is_recalled
         {
             blocked.is_recalled = true;
             self.end_wait(routes);
         }
-        pass.next_mode
     }
 
-    /// Frees the saved copies of completed requests, and updates the memory count of held requests.
-    fn recount_held_bytes(&mut self, routes: &mut Routes) {
-        let mut held_bytes = 0;
-        for submission in &mut self.queue {
-            if submission.is_answered() {
-                routes.buffer_pool.recycle(submission.saved.take());
-            } else if submission.parts.all().iter().any(Part::is_held) {
-                assert_eq!(self.mode, Mode::Ordered, "new requests would overtake a held part");
-                let weight = submission.saved.as_ref().map(SavedRequest::weight);
-                held_bytes += weight.expect("a held part needs its request for the retry");
+    /// Lets the shards continue whose drain the client's oldest request waits for. A shard pauses
+    /// until the client has read its large responses, but the client can read nothing before the
+    /// response to that request.
+    fn unpause_drains(&mut self, routes: &Routes) {
+        for part_id @ (sequence, index) in std::mem::take(&mut self.backlog.large_responses) {
+            let submission = self.queue.get_mut(position_of(sequence, self.first_sequence));
+            let Some(Submission { saved, parts, kind, .. }) = submission else { continue };
+            let Some(part) = parts.all_mut().get_mut(index) else { continue };
+            let shard = GroupSet::from_iter([part.shard]);
+            if self.backlog.oldest_waiting_for(shard) != Some(self.first_sequence) {
+                self.backlog.large_responses.push_back(part_id);
+                continue;
+            }
+            self.backlog.unpaused_bytes += part.unpause_shard();
+            let is_repeatable = *kind == Kind::Read && saved.is_some() && part.answer().is_some();
+            if is_repeatable && self.backlog.unpaused_bytes > UNPAUSED_BYTES_MAX {
+                discard(routes, part.revoke_response());
+                self.backlog.hold_rejected(part.shard, part_id);
             }
         }
-        assert!(self.held_bytes <= routes.held_bytes, "the router's total includes every client");
-        routes.held_bytes = routes.held_bytes - self.held_bytes + held_bytes;
-        self.held_bytes = held_bytes;
     }
 
-    /// Asserts that the recheck has sent no request ahead of a held request for the same slots.
-    fn assert_order(&self, routes: &Routes) {
-        let mut held = SlotSet::new(&routes.layout);
-        for submission in &self.queue {
-            for part in submission.parts.all() {
-                let overtakes = part.upstream().is_some() && held.overlaps(part);
-                assert!(!overtakes, "a part was sent ahead of a held part for the same slots");
+    /// Fails the parts at the front of each queue that have waited too long, except in the queues
+    /// of the `exempt` shards.
+    fn fail_expired_parts(&mut self, routes: &Routes, exempt: GroupSet) {
+        let draining = self.draining_shards(None);
+        let now = routes.env.clock.now();
+        let retry_time = self.backlog.clock.read(now);
+        for (&shard, queue) in self.backlog.queues.iter_mut().filter(|it| !exempt.contains(*it.0)) {
+            while let Some(&(sequence, index)) = queue.held.first() {
+                let submission = submission_at(&mut self.queue, sequence, self.first_sequence);
+                let part = submission.parts.at(index);
+                if !draining.contains(shard) && routes.upstream_for_held(part).is_some() {
+                    break;
+                }
+                let waited = retry_time.since(submission.retry_timer.start(retry_time));
+                let Some(error) = routes.timeout_error(shard, waited, now) else { break };
+                part.complete(Err(error).into());
+                queue.held.pop_first();
             }
-            for part in submission.parts.all() {
-                if part.is_held() && !part.is_overtaken {
-                    held.add(part);
+        }
+    }
+
+    /// Opens the queues whose drains have ended, after one replay for all that need it.
+    fn end_drains(&mut self, routes: &Routes) {
+        let draining = self.draining_shards(None);
+        let mut replayed = GroupSet::default();
+        let mut oldest = None;
+        for (&shard, queue) in &mut self.backlog.queues {
+            if draining.contains(shard) {
+                continue;
+            }
+            if queue.phase >= Phase::Rejected
+                && let Some(&(sequence, index)) = queue.held.first()
+            {
+                // Postpone the replay until it can achieve something, so that one is enough.
+                let submission = submission_at(&mut self.queue, sequence, self.first_sequence);
+                if routes.awaits_change(submission.parts.at(index)) {
+                    continue;
+                }
+                replayed.add(shard);
+                oldest = Some(oldest.map_or(sequence, |oldest| sequence.min(oldest)));
+                queue.held.clear();
+            }
+            queue.phase = Phase::Open;
+        }
+        if let Some(oldest) = oldest {
+            self.replay(routes, replayed, oldest);
+        }
+        for queue in self.backlog.queues.values_mut().filter(|queue| queue.phase == Phase::Open) {
+            queue.first_rejected = None;
+        }
+        if self.backlog.queues.values().all(|queue| queue.phase == Phase::Open) {
+            self.backlog.unpaused_bytes = 0;
+        }
+    }
+
+    /// Refills the emptied queues of the drained `shards`. Visits the requests from the newest back
+    /// to the request `oldest`, so that the later writes of each request are known.
+    fn replay(&mut self, routes: &Routes, shards: GroupSet, oldest: u64) {
+        let retry_time = self.backlog.clock.read(routes.env.clock.now());
+        let mut writes = Writes::default();
+        for sequence in (oldest..self.next_sequence()).rev() {
+            #[cfg(test)]
+            (self.backlog.visits += 1);
+            let submission = submission_at(&mut self.queue, sequence, self.first_sequence);
+            let later_writes = writes;
+            for part in submission.parts.all_mut().iter_mut().filter(|it| shards.contains(it.shard))
+            {
+                let is_overtaken = later_writes.all.contains(part.shard);
+                // The replayed parts must not wait for the client to read this later response.
+                part.unpause_shard();
+                match part.answer() {
+                    None if is_overtaken => fail_unless_moved(part, later_writes),
+                    Some(answer) if submission.kind.has_effect(answer) => {
+                        writes.all.add(part.shard);
+                        if answer.is_err() {
+                            writes.unknown.add(part.shard);
+                        }
+                    }
+                    // The reply may lack the effect of a rejected write.
+                    Some(Ok(_))
+                        if !is_overtaken
+                            && submission.saved.is_some()
+                            && self.backlog.follows_rejection(part.shard, sequence) =>
+                    {
+                        discard(routes, part.revoke_response());
+                    }
+                    None | Some(_) => {}
+                }
+            }
+            submission.reroute(routes, shards);
+            for (index, part) in submission.parts.all().iter().enumerate() {
+                if part.is_held() {
+                    submission.retry_timer.start(retry_time);
+                    self.backlog.enter(part.shard, Phase::Open).held.insert((sequence, index));
                 }
             }
         }
     }
+
+    /// Sends the parts of each open queue in order, up to the first part that has no route.
+    fn release(&mut self, routes: &mut Routes) {
+        let retry_time = self.backlog.clock.read(routes.env.clock.now());
+        for queue in self.backlog.queues.values_mut() {
+            while queue.phase == Phase::Open
+                && let Some(&part_id @ (sequence, index)) = queue.held.first()
+            {
+                let submission = submission_at(&mut self.queue, sequence, self.first_sequence);
+                let part = submission.parts.at(index);
+                let Some(upstream) = routes.upstream_for_held(part) else { break };
+                #[cfg(test)]
+                (self.backlog.visits += 1);
+                queue.held.pop_first();
+                if part.side == Side::Both {
+                    queue.phase = Phase::Draining;
+                }
+                submission.retry_timer.on_send(retry_time);
+                self.sessions.send(routes, upstream, submission, part_id);
+            }
+        }
+    }
+}
+
+/// Handles a held part on whose shard a later write may have taken effect. A retry could reorder
+/// the two, unless the shard has rejected the part because all of its keys have moved. The later
+/// write then has other keys, and only the shard itself must never receive the part again.
+fn fail_unless_moved(part: &mut Part, later_writes: Writes) {
+    // A lost connection also looks like a rejection, but leaves the later writes unknown.
+    if part.has_moved_entirely() && !later_writes.unknown.contains(part.shard) {
+        part.overtaken_on = Some(part.shard);
+        return;
+    }
+    let reason = "its shard has changed, or the way to it, and a later write of this connection \
+                  may have passed it; send it again";
+    part.complete(Err(Error::not_applied(reason)).into());
+}
+
+/// Returns the submission of a held part.
+fn submission_at(
+    queue: &mut VecDeque<Submission>,
+    sequence: u64,
+    first_sequence: u64,
+) -> &mut Submission {
+    queue.get_mut(position_of(sequence, first_sequence)).expect("a held request stays queued")
 }

@@ -9,6 +9,26 @@ use quorate_env::Mono;
 /// after that. Attempts still count for something, so that their number is bounded.
 const SLOW_ATTEMPTS_MAX: u32 = 16;
 
+/// The clock of one client's [`RetryTimer`]s. The clock stands still while held requests wait for a
+/// drain, which can take much longer than the timeout on a busy member.
+#[derive(Default)]
+pub(super) struct RetryClock {
+    /// The total duration of the completed pauses.
+    behind: Duration,
+    paused_at: Option<Mono>,
+}
+
+impl RetryClock {
+    pub(super) fn read(&self, now: Mono) -> Mono {
+        Mono(self.paused_at.unwrap_or(now).0.saturating_sub(self.behind))
+    }
+
+    pub(super) fn set_paused(&mut self, is_paused: bool, now: Mono) {
+        self.behind += self.paused_at.map_or(Duration::ZERO, |at| now.since(at));
+        self.paused_at = is_paused.then_some(now);
+    }
+}
+
 /// The default timer is stopped.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RetryTimer {

@@ -19,7 +19,7 @@ use super::exchange::{
 };
 use super::group::{Report, RootServices};
 use super::layout::Layout;
-use super::part::{Part, PartScope, Side};
+use super::part::Part;
 use super::planted::swap_sets;
 use super::saved_request::{BufferPool, Command, append};
 use super::shared::NodeWide;
@@ -113,8 +113,6 @@ pub(super) struct Routes {
     /// The upstreams whose batches have not been sent yet.
     unflushed: Vec<UpstreamId>,
     pub(super) rounds: WriteRounds,
-    /// The estimated size of all requests that wait in the router to be sent or retried.
-    pub(super) held_bytes: usize,
     /// How long a request may wait in the router before it fails.
     pub(super) request_timeout: Duration,
     /// This node's default read consistency. The router sends it explicitly, because a member on
@@ -152,7 +150,6 @@ impl Routes {
             upstreams: Vec::new(),
             unflushed: Vec::new(),
             rounds: WriteRounds::new(Arc::clone(&node_wide.rounds)),
-            held_bytes: 0,
             tracked_keys_max: None,
             node_wide,
             root_route: Route::default(),
@@ -200,27 +197,32 @@ impl Routes {
         self.routes.iter().filter_map(|route| route.upstream).collect()
     }
 
-    /// Returns whether later requests for the same slots may be pipelined behind `part`, which is
-    /// in flight on `upstream`. That is safe if the later requests use the same upstream, and if
-    /// the shard would reject them too whenever it rejects `part`.
-    #[inline]
-    pub(super) fn may_follow(&self, part: &Part, upstream: UpstreamId) -> bool {
-        self.upstream_for(part.shard) == Some(upstream)
-            && part.is_valid_in(&self.layout)
-            && part.side != Side::Both
-            && !(matches!(part.target, PartScope::Shard(_))
-                && self.layout.child_of(part.shard).is_some())
+    /// Returns whether `part` was rejected on the current routes, and would be rejected again.
+    pub(super) fn awaits_change(&self, part: &Part) -> bool {
+        part.routes_version == self.version
     }
 
-    /// Returns an error if a request that has waited for `shard` since `since` has timed out. If
-    /// the shard became unreachable earlier, the timeout counts from that time instead, so that a
-    /// pipeline does not wait a full timeout for each command.
-    pub(super) fn timeout_error(&self, shard: ShardId, since: Mono, now: Mono) -> Option<Error> {
+    /// Returns the upstream for a held part, or `None` if the part must wait for another route.
+    pub(super) fn upstream_for_held(&self, part: &Part) -> Option<UpstreamId> {
+        if self.awaits_change(part) || part.overtaken_on == Some(part.shard) {
+            return None;
+        }
+        self.upstream_for(part.shard)
+    }
+
+    /// Returns an error if a request that has `waited` for `shard` has timed out. If the shard
+    /// became unreachable earlier, the timeout counts from that time instead, so that a pipeline
+    /// does not wait a full timeout for each command.
+    pub(super) fn timeout_error(
+        &self,
+        shard: ShardId,
+        waited: Duration,
+        now: Mono,
+    ) -> Option<Error> {
         let disconnected =
             self.routes.get(shard_index(shard)).filter(|route| route.upstream.is_none());
-        if now.since(disconnected.map_or(since, |route| route.lost_at.min(since)))
-            < self.request_timeout
-        {
+        let unreachable_for = disconnected.map_or(Duration::ZERO, |route| now.since(route.lost_at));
+        if waited.max(unreachable_for) < self.request_timeout {
             return None;
         }
         let Some(route) = disconnected else { return Some(Error::moved()) };
@@ -232,7 +234,8 @@ impl Routes {
     /// probably about to serve, so the router retries connecting to the new shard immediately.
     pub(super) fn on_rejection(&mut self, shard: ShardId, now: Mono) {
         let request_timeout = self.request_timeout;
-        if let Some(route) = self.layout.child_of(shard).and_then(|child| self.route(child))
+        let child = self.layout.split_of(shard).map(|split| split.child);
+        if let Some(route) = child.and_then(|child| self.route(child))
             && route.parent_rejected_at.is_none_or(|at| now.since(at) > request_timeout)
         {
             route.parent_rejected_at = Some(now);

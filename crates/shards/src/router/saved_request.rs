@@ -8,8 +8,7 @@ use quorate_api::scope::ClientRequest;
 use quorate_api::{Args, Call, Consistency, Idempotency, OwnedArgs, Span, Spec, Transaction};
 
 use super::blocked::Blocked;
-use super::exchange::{Caller, weight_of, weight_of_transaction};
-use super::submission::Submission;
+use super::exchange::Caller;
 
 /// The maximum number of command buffers that the pool keeps for reuse.
 const POOLED_BUFFERS_MAX: usize = 4096;
@@ -155,17 +154,5 @@ impl Work {
             Self::Command(command) => command.spec.family == Family::Scripting,
             Self::Transaction(_) => self.any_call(|call| call.spec.family == Family::Scripting),
         }
-    }
-}
-
-impl SavedRequest {
-    /// Estimates the memory usage of the request while it waits in the router, in bytes.
-    pub(super) fn weight(&self) -> usize {
-        let tracked = self.tracked.as_ref().map_or(0, |keys| weight_of(keys.as_args()));
-        let work = match &self.work {
-            Work::Command(command) => size_of::<Command>() + weight_of(command.as_call().args),
-            Work::Transaction(transaction) => weight_of_transaction(transaction),
-        };
-        size_of::<Submission>() + tracked + work
     }
 }

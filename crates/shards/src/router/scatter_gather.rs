@@ -16,6 +16,7 @@ use quorate_node::planted::{self, Planted};
 
 use super::divide::{self, CommandStarts};
 use super::exchange::Response;
+use super::group_set::GroupSet;
 use super::layout::Layout;
 use super::listing::Listing;
 use super::part::{Part, PartScope, State};
@@ -124,13 +125,12 @@ impl ScatterGather {
         lookup.widen(&mut self.parts, routes)
     }
 
-    /// Divides each held part again if it is no longer valid under `layout`. If the layout has lost
-    /// a shard, whole-shard parts are left unchanged and eventually fail, because other parts may
-    /// already have been answered without that shard's slots.
-    pub(super) fn reroute(&mut self, layout: &Rc<Layout>, work: &Work) {
+    /// Divides each held part for `shards` again if it is no longer valid under `layout`. If the
+    /// layout has lost a shard, whole-shard parts are left unchanged and eventually fail, because
+    /// other parts may already have been answered without that shard's slots.
+    pub(super) fn reroute(&mut self, layout: &Rc<Layout>, work: &Work, shards: GroupSet) {
         let mut more = Vec::new();
-        for part in self.parts.iter_mut().filter(|part| part.is_held() && !part.is_valid_in(layout))
-        {
+        for part in self.parts.iter_mut().filter(|part| part.needs_reroute(layout, shards)) {
             let mut new = match &part.target {
                 _ if !layout.has_shards() => continue,
                 PartScope::Keys(_, positions) => {
@@ -140,7 +140,7 @@ impl ScatterGather {
                 }
                 PartScope::Shard(before) if before.map.count() > layout.map.count() => continue,
                 PartScope::Shard(before) => parts_for_descendants(layout, before, part.shard),
-                PartScope::One(_) | PartScope::Unscoped { .. } => {
+                PartScope::One(_) | PartScope::Unscoped => {
                     let Work::Command(scan) = work else {
                         unreachable!("only SCAN has such parts")
                     };

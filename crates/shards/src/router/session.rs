@@ -91,7 +91,7 @@ impl RoutedSession {
         if let Some(root) = self.direct.take() {
             self.register();
             let blocking = self.blocking.take().map(|saved| *saved);
-            self.with(|client, _| client.adopt(root, blocking));
+            self.with(|client, routes| client.adopt(routes, root, blocking));
         }
     }
 

@@ -124,7 +124,7 @@ impl Shared {
                 first(notified, clock.sleep(RECHECK_INTERVAL)).await;
                 let Some(shared) = weak.upgrade() else { return };
                 shared.refresh_routes();
-                shared.table.borrow_mut().recheck_held_requests();
+                shared.table.borrow_mut().schedule_backlogs();
             }
         }));
     }

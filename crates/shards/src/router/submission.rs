@@ -12,6 +12,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply};
 
 use super::blocked::Blocked;
+use super::group_set::GroupSet;
 use super::layout::{Layout, NewNamespace};
 use super::part::{Part, PartScope, Side, State};
 use super::retry_timer::RetryTimer;
@@ -54,7 +55,7 @@ impl Parts {
     pub(super) fn route(work: &Work, routes: &Routes) -> Result<Self, Reply> {
         let layout = &routes.layout;
         if !layout.has_shards() {
-            return Ok(Self::One(unsharded_part(work, layout)));
+            return Ok(Self::One(unsharded_part(work)));
         }
         match decide(layout.map.namespaces(), || routes.root.caches(), work.as_request()) {
             Decision::One(scope) => Ok(Self::for_scope(work, layout, scope)),
@@ -136,19 +137,14 @@ fn check_one_shard(full: FullScope, layout: &Layout) -> Result<(), Reply> {
 /// Routes `work` to the root group while the cluster has no shards. Cross-slot restrictions are not
 /// checked here: they apply only once the root group rejects the request after the first split.
 #[inline(never)]
-fn unsharded_part(work: &Work, layout: &Layout) -> Part {
+fn unsharded_part(work: &Work) -> Part {
     let need = |call: Call<'_>| Need::of(call.db, call.spec, call.args);
     let has_watches =
         matches!(work, Work::Transaction(transaction) if !transaction.watches.is_empty());
     let has_keys = has_watches
         || work.any_call(|call| !matches!(need(call), Ok(Need::Nothing | Need::One(Scope::Root))));
     let is_root_only = !has_keys && !work.any_call(|call| need(call) == Ok(Need::Nothing));
-    if is_root_only {
-        return Part::for_root();
-    }
-    // In a whole default namespace, a script that declares no keys can still access any key.
-    let stays_whole = layout.split.as_ref().is_some_and(|split| !split.is_slots_only());
-    Part::unscoped(has_keys || stays_whole)
+    if is_root_only { Part::for_root() } else { Part::unscoped() }
 }
 
 /// Whether a client's request can modify data, which determines when a retry is safe.
@@ -204,7 +200,7 @@ impl Submission {
 
     /// Creates a submission without a saved copy of the request, so it cannot be retried.
     pub(super) fn without_request(state: State) -> Self {
-        let part = Part { state, ..Part::unscoped(true) };
+        let part = Part { state, ..Part::unscoped() };
         let parts = Parts::One(part);
         let attached_scripts = Vec::new();
         Self {
@@ -233,17 +229,16 @@ impl Submission {
         self.saved.as_mut()?.blocked.as_deref_mut()
     }
 
-    /// Recomputes the target group and slots of each held part that is no longer valid under
-    /// the current layout.
-    pub(super) fn reroute(&mut self, routes: &Routes) {
+    /// Recomputes the target group and slots of each held part for `shards` that is no longer valid
+    /// under the current layout.
+    pub(super) fn reroute(&mut self, routes: &Routes, shards: GroupSet) {
         let layout = &routes.layout;
-        let needs_reroute = |part: &Part| part.is_held() && !part.is_valid_in(layout);
         let Some(saved) = &self.saved else { return };
-        if !self.parts.all().iter().any(needs_reroute) {
+        if !self.parts.all().iter().any(|part| part.needs_reroute(layout, shards)) {
             return;
         }
         let outdated = match &mut self.parts {
-            Parts::Many(scatter) => return scatter.reroute(layout, &saved.work),
+            Parts::Many(scatter) => return scatter.reroute(layout, &saved.work, shards),
             Parts::One(part) => part,
         };
         let routed = match outdated.target {

@@ -2,6 +2,7 @@
 //! tasks.
 
 mod changes;
+mod drains;
 mod members;
 mod namespaces;
 mod random;

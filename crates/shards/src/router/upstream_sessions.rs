@@ -18,11 +18,10 @@ use quorate_api::{
 use super::divide::{reduce_command, reduce_transaction};
 use super::exchange::{BoxedRequest, Caller, SessionId, Waiting};
 use super::group_set::GroupSet;
-use super::part::{Part, PartScope};
+use super::part::{Part, PartScope, first_slot_of};
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::saved_request::{SavedRequest, Work};
 use super::script_cache::{Sha, SharedScripts};
-use super::slot_set::slots_of;
 use super::submission::Submission;
 
 /// The capacity to which a session's oversized queue of in-flight requests shrinks when it becomes
@@ -36,6 +35,7 @@ pub(super) type PartId = (u64, usize);
 /// The router's record of one client's session on one member.
 pub(super) struct UpstreamSession {
     pub(super) upstream: UpstreamId,
+    shard: ShardId,
     /// The request parts that the member has not answered yet, oldest first.
     pub(super) sent: VecDeque<PartId>,
     /// The session settings that were last sent to the member. They are resent only when they
@@ -66,7 +66,7 @@ type Destination = (ShardId, u32, u16);
 
 fn destination_of(part: &Part) -> Option<Destination> {
     let FullScope { scope, version, .. } = part.scope()?;
-    Some((part.shard, version, *slots_of(scope).start()))
+    Some((part.shard, version, first_slot_of(scope)))
 }
 
 /// The request that the router sends to a member in place of the client's original request.
@@ -109,6 +109,7 @@ impl UpstreamSessions {
                     index,
                     UpstreamSession {
                         upstream,
+                        shard,
                         sent: VecDeque::new(),
                         sent_settings: None,
                         may_lag,
@@ -117,6 +118,14 @@ impl UpstreamSessions {
                 index
             });
         self.all.get_mut(index).expect("it is there")
+    }
+
+    /// Returns the groups that owe the client a response, except to its last request `ignored`.
+    pub(super) fn busy(&self, ignored: Option<u64>) -> GroupSet {
+        let is_busy = |session: &&UpstreamSession| {
+            session.sent.front().is_some_and(|(sequence, _)| Some(*sequence) != ignored)
+        };
+        self.all.iter().filter(is_busy).map(|session| session.shard).collect()
     }
 
     /// Assumes that the client has seen newer data of every shard through another router.

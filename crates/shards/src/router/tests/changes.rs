@@ -1,9 +1,8 @@
 //! Tests how the router behaves at specific stages of shard splits and moves.
 
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 
-use quorate_api::limits::PIPELINE_COMMANDS_MAX;
 use quorate_api::scope::several_slots;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_api::slot::slot;
@@ -18,7 +17,7 @@ const ONE: ShardId = ShardId::FIRST;
 
 /// Builds a split that moves the slot of the key `a` to a new shard. In an unsharded cluster, the
 /// split moves all slots to the first shard.
-fn split(world: &World) -> Split {
+pub(super) fn split(world: &World) -> Split {
     let map = world.cluster.map.borrow();
     let slot = slot(b"a");
     let slots =
@@ -28,7 +27,7 @@ fn split(world: &World) -> Split {
 
 /// Plans and applies a split that moves the key `a`, and puts the new shard at `location`. The
 /// published layout still shows the split as planned.
-fn split_now(world: &mut World, location: Location) {
+pub(super) fn split_now(world: &mut World, location: Location) {
     let split = split(world);
     world.plan(&split);
     world.settle();
@@ -59,7 +58,7 @@ fn wait(world: &mut World, client: &mut Client, ms: u64) {
 }
 
 #[test]
-fn other_slots_of_a_connection_go_on_while_one_waits_for_the_child_and_then_fails() {
+fn only_the_moved_keys_of_a_connection_fail_if_the_child_never_serves() {
     let mut world = World::new(1, 1);
     let mut client = world.open();
     split_now(&mut world, Location::Unavailable);
@@ -67,34 +66,14 @@ fn other_slots_of_a_connection_go_on_while_one_waits_for_the_child_and_then_fail
     world.settle();
     send(&mut client, &["GET a", "SET b 1"]);
     world.settle();
-    assert_eq!(executed(&world), ["1: SET b 1"]);
     world.run_for(5000);
     assert!(world.machine.attempts.get() < 60, "{}", world.machine.attempts.get());
-    world.advance(REQUEST_TIMEOUT);
-    world.settle();
     world.advance(REQUEST_TIMEOUT);
     assert_eq!(
         world.answers(&mut client),
         [Err(Error::moved()), Err(Error::moved()), Ok(Reply::Ok)]
     );
-    assert!(executed(&world).is_empty());
-}
-
-#[test]
-fn long_pipelines_are_rechecked_in_separate_event_loop_iterations() {
-    let mut world = World::new(1, 1);
-    let mut clients = [world.open(), world.open(), world.open()];
-    split_now(&mut world, Location::Unavailable);
-    world.end_plan();
-    world.settle();
-    for client in &mut clients {
-        send(client, &vec!["SET a 1"; PIPELINE_COMMANDS_MAX / 4]);
-    }
-    for remaining in [2, 1, 0] {
-        let mut table = world.shared.table.borrow_mut();
-        table.flush(&mut Context::from_waker(Waker::noop()));
-        assert_eq!(table.recheck_queue.len(), remaining);
-    }
+    assert_eq!(executed(&world), ["1: SET b 1"]);
 }
 
 #[test]
@@ -208,12 +187,15 @@ fn when_a_link_breaks_only_the_writes_that_it_has_sent_are_unknown() {
     let mut client = world.open();
     world.machine.put(ONE, Location::Remote);
     world.run_for(200);
-    send(&mut client, &["EXISTS b", "SET a 1"]);
+    send(&mut client, &["EXISTS b", "SET a 1", "EXISTS b"]);
     while world.run_task() {}
     world.machine.break_upstreams(ONE);
     send(&mut client, &["SET a 2"]);
     let answers = world.answers(&mut client);
-    assert!(matches!(answers[..], [Ok(Reply::Int(0)), Err(Error::Unknown { .. }), Ok(Reply::Ok)]));
+    let [overtaken, sent, read, unsent] = &answers[..] else { panic!("{answers:?}") };
+    assert!(matches!(overtaken, Err(Error::NotApplied { .. })), "{overtaken:?}");
+    assert!(matches!(sent, Err(Error::Unknown { .. })), "{sent:?}");
+    assert_eq!([read, unsent], [&Ok(Reply::Int(0)), &Ok(Reply::Ok)]);
     assert_eq!(executed(&world).last().unwrap(), "1: SET a 2");
 }
 

@@ -299,6 +299,7 @@ fn run(seed: u64, has_namespaces: bool) -> usize {
         clients.iter_mut().for_each(ModelClient::unblock);
     }
     assert!(clients.iter().all(|client| client.expected.is_empty()), "a wake-up was lost");
+    assert!(world.shared.table.borrow().backlogs().all(|backlog| backlog.queues.is_empty()));
     left.extend(clients.into_iter().map(|client| (client.name, client.model)));
     world.settle();
     check_final_state(&world, if rules.breaks { &[] } else { &left });
@@ -314,7 +315,6 @@ fn check_final_state(world: &World, models: &[(u64, Data)]) {
         assert!(own == model.0, "the keys of {name} differ");
     }
     assert!(world.cluster.is_idle());
-    assert_eq!(world.shared.table.borrow().routes.held_bytes, 0);
     let shards = world.cluster.map.borrow().count();
     assert_eq!(world.machine.relays(), usize::from(shards));
     for shard in (1..=shards).map(ShardId) {
