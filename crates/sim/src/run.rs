@@ -488,7 +488,7 @@ impl<'a> Run<'a> {
         self.prove_rest_of_shards(setup);
     }
 
-    /// Collects the events of the run that allow a blocking pop to lose its elements.
+    /// Collects the events of the run that limit a guarantee of the swarm.
     fn incidents(&self, setup: &Setup, plan: &Plan) -> Incidents {
         let happened = |kind| self.effects.tally.count(kind) > 0;
         let was_full = happened(FaultKind::FullDisk) || happened(FaultKind::FullDisks);
@@ -496,6 +496,7 @@ impl<'a> Run<'a> {
         Incidents {
             affect_all: was_full || !plan.rests().is_zero(),
             deaths: nodes.filter_map(|(addr, it)| Some((addr, self.world.died_at(it)?))).collect(),
+            repeats_frames: happened(FaultKind::DoubleFrames),
             has_relays: setup.may_have_shards(),
             written: self.world.take_written(),
         }

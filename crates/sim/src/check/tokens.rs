@@ -5,7 +5,7 @@
 //! | `honest` | A token of a refused write never appears. |
 //! | `once` | No token is stored twice, delivered twice, or both delivered and left in its queue. |
 //! | `durable` | No token of a write that was acknowledged, or whose other token appears, is lost. |
-//! | `order` | Logs, streams and messages keep the [order](order) of each connection. |
+//! | `order` | Logs, streams and messages keep the order of each connection. |
 //! | `replies` | No request receives an undocumented error. |
 
 mod losses;
@@ -62,7 +62,7 @@ fn uses_by_container(ledger: &Ledger) -> BTreeMap<&Container, Uses<'_>> {
     all
 }
 
-/// Checks every request in `ledger`. `incidents` are the events that may lose a popped element.
+/// Checks every request in `ledger`. `incidents` are the events that limit a guarantee.
 pub fn check(ledger: &Ledger, incidents: &Incidents) -> Vec<Violation> {
     let unexpected = ledger.records.iter().filter(|it| matches!(it.answer, Answer::Unexpected(_)));
     let mut found = Vec::from_iter(unexpected.map(|it| Violation::new("replies", it.to_string())));
@@ -71,6 +71,9 @@ pub fn check(ledger: &Ledger, incidents: &Incidents) -> Vec<Violation> {
     let seen: BTreeSet<Token> = readers.flat_map(Record::tokens).copied().collect();
     for (container, uses) in &containers {
         found.extend(refused_tokens(uses));
+        if container.shape == Shape::Channel && incidents.repeats_frames {
+            continue;
+        }
         found.extend(duplicates(container.shape, uses));
         found.extend(losses::check(container, uses, &seen, incidents));
         found.extend(order::check(container.shape, uses));

@@ -136,9 +136,12 @@ impl Families {
         self.0.is_empty()
     }
 
-    /// True if these families can cause `error` for any client, and the error means *not applied*.
+    /// True if these families can cause `error`, and the error means *not applied*.
     pub(super) fn cause_refusal(&self, error: &str) -> bool {
-        (self.contains(Family::Scripts) && error.starts_with("BUSY "))
+        // Every family can cause a long trial. A script that starts while the disk is nearly full
+        // fails with OOM at its first write.
+        let is_disk_full = error.starts_with("OOM the disk of") && error.contains(" script: ");
+        (!self.is_empty() && (error.starts_with("BUSY ") || is_disk_full))
             || (self.contains(Family::Eviction) && error.starts_with("OOM "))
     }
 }

@@ -478,11 +478,11 @@ impl Drawing<'_> {
             _ => Moment::HoldsDraft,
         };
         let nodes = self.scene.all_nodes();
-        let strike = match self.chance.below(10) {
+        let strike = match self.chance.below(12) {
             0..=4 => Strike::Pause,
-            5 | 6 => Strike::Transfer(self.chance.pick(&[1, 10, 40]).copied().unwrap_or(1)),
-            7 => Strike::Isolate(nodes),
-            8 => Strike::Deafen(nodes),
+            5..=8 => Strike::Transfer(self.chance.pick(&[1, 5, 10, 20]).copied().unwrap_or(1)),
+            9 => Strike::Isolate(nodes),
+            10 => Strike::Deafen(nodes),
             _ => Strike::PowerOff,
         };
         // Most faults last about as long as an election, so that clients still await their replies.
@@ -536,7 +536,7 @@ const HAND_OVER: Duration = Duration::from_secs(3);
 /// How long a fault waits for a change of members, a log that is cut, or a state of the leader.
 const CHANGE: Duration = Duration::from_secs(8);
 /// From the shortest election timeout to well after the election.
-const ELECTION: (Duration, Duration) = (Duration::from_millis(250), Duration::from_millis(1_500));
+const ELECTION: (Duration, Duration) = (Duration::from_millis(300), Duration::from_millis(1_500));
 /// How long a fault waits for a leader's heartbeat. The next leader must not count.
 const QUESTION: Duration = Duration::from_millis(200);
 /// How often a partition is chosen again if it affects no node.

@@ -69,7 +69,8 @@ impl Profile {
         profile
     }
 
-    /// All kinds that need neither shards nor the swarm. Some seeds use nearly all of them, some two or three.
+    /// All kinds that need neither shards nor the swarm. Some seeds use nearly all of them, some
+    /// two or three.
     pub fn all() -> Self {
         let mut kinds = FaultKind::ALL.to_vec();
         let elsewhere = [FaultKind::Exit, FaultKind::AtLeaderState];
@@ -287,10 +288,11 @@ impl Profile {
         self
     }
 
-    /// Adds the faults that wait for a state of the leader, unless the profile has no faults.
+    /// Adds the faults that wait for a state of the leader, unless the profile has no faults. No
+    /// seed leaves them out.
     #[must_use]
     pub fn with_leader_states(mut self) -> Self {
-        let weight = self.kinds.len().div_ceil(6);
+        let weight = self.kinds.len().div_ceil(10);
         self.kinds.extend(std::iter::repeat_n(FaultKind::AtLeaderState, weight));
         self
     }
@@ -325,8 +327,9 @@ impl Profile {
         let mut all = self.kinds.clone();
         all.dedup();
         let left_out = chance.within(self.left_out_in_ten.clone());
-        let kept: Vec<FaultKind> =
-            all.iter().copied().filter(|_| chance.below(10) >= left_out).collect();
+        let is_kept =
+            |kind: &FaultKind| *kind == FaultKind::AtLeaderState || chance.below(10) >= left_out;
+        let kept: Vec<FaultKind> = all.iter().copied().filter(is_kept).collect();
         let mut kept = if kept.is_empty() { all } else { kept };
         // If a profile has only kinds that damage disks, every seed uses them.
         let damage = chance.one_in(2) || kept.iter().all(|kind| kind.is_damage());

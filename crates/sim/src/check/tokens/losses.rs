@@ -10,7 +10,7 @@ use crate::check::violation::Violation;
 use crate::ledger::{Answer, Container, Effect, Record, Shape, Token};
 use crate::world::SimTime;
 
-/// The events of a run that allow a blocking pop to lose its elements.
+/// The events of a run that limit a guarantee. Most allow a blocking pop to lose its elements.
 #[derive(Clone, Debug, Default)]
 pub struct Incidents {
     /// Every interrupted pop may lose its elements: a disk was full, a node was unreachable for
@@ -20,6 +20,9 @@ pub struct Incidents {
     pub deaths: BTreeMap<String, SimTime>,
     /// A pop may pass through a second node, whose death also loses the element.
     pub has_relays: bool,
+    /// The network has repeated frames between members, which TCP never does. Pub/sub messages
+    /// have no sequence numbers, so subscribers then receive messages again.
+    pub repeats_frames: bool,
     /// The bytes that the nodes wrote to each client address, whether or not the client read them.
     pub written: BTreeMap<String, Vec<u8>>,
 }

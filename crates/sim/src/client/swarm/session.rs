@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_env::{Env, Mono};
 
-use crate::client::connection::{Connection, NOT_APPLIED, REPLY_LIMIT};
+use crate::client::connection::{CONNECT_LIMIT, Connection, NOT_APPLIED, REPLY_LIMIT};
 use crate::client::{Clients, Trust, within};
 use crate::ledger::{Answer, Container, Effect, Request, Route, Shape, Token};
 use crate::resp::{Frame, encode_request};
@@ -17,7 +17,7 @@ const ROUND: Duration = Duration::from_secs(4);
 /// How long some connections wait for a reply, in order to see the errors that follow an outage.
 const PATIENT_LIMIT: Duration = Duration::from_secs(12);
 /// A session moves to another node after about this many steps.
-const STEPS_PER_CONNECTION: u64 = 40;
+const STEPS_PER_CONNECTION: u64 = 20;
 /// Parts of the errors with which a command of the swarm itself fails without an effect.
 const HARMLESS: &[&str] = &["BUSYGROUP ", "NOGROUP ", "NOTBUSY ", "Script killed by user"];
 
@@ -34,6 +34,9 @@ pub(super) struct Session {
     clients: Clients,
     env: Env,
     since: Mono,
+    /// The client connects to the leader, as a Sentinel client does. Only the leader's own clients
+    /// meet the bugs of a leader that steps down.
+    seeks_leader: bool,
     connection: Option<(Connection, Route)>,
     reply_limit: Duration,
     /// The requests that were posted but not sent.
@@ -45,9 +48,19 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(clients: Clients, env: Env) -> Self {
-        let since = env.clock.now();
+        let (since, seeks_leader) = (env.clock.now(), env.rng.below(2) == 0);
         let (connection, unsent, pending, last) = Default::default();
-        Self { clients, env, since, connection, reply_limit: REPLY_LIMIT, unsent, pending, last }
+        Self {
+            clients,
+            env,
+            since,
+            seeks_leader,
+            connection,
+            reply_limit: REPLY_LIMIT,
+            unsent,
+            pending,
+            last,
+        }
     }
 
     /// Creates another session of the same client, which has its own connection.
@@ -195,12 +208,29 @@ impl Session {
         has_messages.then(|| self.count("swarm: a subscriber received messages"))
     }
 
-    /// Connects to one of `nodes`, unless the session is connected.
-    pub(super) async fn connect(&mut self, nodes: &[String]) {
+    /// Asks `node` for the address of the leader. Returns `None` if `node` names no other node.
+    async fn leader_of(&self, node: &str) -> Option<String> {
+        let mut connection = Connection::open(&self.env, node, 0, Trust::Quorum).await?;
+        connection.send(&[&["ROLE"]]).await?;
+        let Frame::Array(role) =
+            within(&self.env, CONNECT_LIMIT, connection.frame()).await?.ok()?
+        else {
+            return None;
+        };
+        let [_, Frame::Bulk(host), Frame::Int(port), ..] = &*role else { return None };
+        let leader = format!("{host}:{port}");
+        self.clients.addresses().contains(&leader).then_some(leader)
+    }
+
+    /// Connects to a node, unless the session is connected.
+    async fn connect(&mut self) {
         if self.connection.is_some() {
             return;
         }
-        let node = self.pick(nodes);
+        let mut node = self.pick(self.clients.addresses());
+        if self.seeks_leader {
+            node = self.leader_of(&node).await.unwrap_or(node);
+        }
         let Some(connection) = Connection::open(&self.env, &node, 0, Trust::Quorum).await else {
             return self.pause(100).await;
         };
@@ -215,10 +245,9 @@ impl Session {
         if self.unsent.is_empty() {
             return Ok(());
         }
-        let (requests, nodes) =
-            (std::mem::take(&mut self.unsent), self.clients.addresses().to_vec());
+        let requests = std::mem::take(&mut self.unsent);
         self.last = None;
-        self.connect(&nodes).await;
+        self.connect().await;
         let Some((connection, route)) = &mut self.connection else { return Ok(()) };
         let mut bytes = Vec::new();
         for request in requests {
