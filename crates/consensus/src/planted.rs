@@ -60,6 +60,9 @@ bugs! {
     DoubtIgnored,
     /// A node that loses leadership tells its clients that nothing was applied.
     LostLeadIsNotApplied,
+    /// A deposed leader forwards newer writes before the writes of its unproposed entry, and
+    /// considers those older writes lost when the newer writes are applied.
+    DeposedLeaderForwardsFirst,
     /// The timestamps of a new leader are ahead of its clock.
     TimestampsAhead,
     /// A client that waited too long is told that nothing was applied.

@@ -28,7 +28,7 @@ use self::window::AdmissionWindow;
 use crate::local::ReplicaContext;
 use crate::replica::Replica;
 use crate::rights::has_moved;
-use crate::session::SharedSessionState;
+use crate::session::{JobQueueConsumerTracker, SharedSessionState};
 
 /// The write cost that one waiting session may start before the next session is served.
 const TURN_COST: u64 = 16 * 1024;
@@ -48,6 +48,8 @@ pub(crate) struct UserCostCounter {
 #[derive(Default)]
 pub(crate) struct AdmissionControl {
     pub(crate) window: Rc<AdmissionWindow>,
+    /// The clients that have popped an element from a job queue and are processing it.
+    pub(crate) workers: Rc<JobQueueConsumerTracker>,
     sizing: WindowSizer,
     turns: AdmissionQueue<SharedSessionState>,
     users: BTreeMap<Bytes, Rc<UserCostCounter>>,

@@ -52,7 +52,9 @@ impl Replica {
         if self.clients > 0 || self.is_needed_for_quorum || self.local.links.commits.is_asking() {
             group.keep_loop_free();
         }
-        if !group.advance(&mut self.out).map_err(|failed| stop_for_log(&failed))? {
+        let has_advanced = group.advance(&mut self.out).map_err(|failed| stop_for_log(&failed))?;
+        self.update_role();
+        if !has_advanced {
             return Ok(false);
         }
         self.carry_out()?;
@@ -83,7 +85,7 @@ impl Replica {
             self.install(&mark)?;
         }
         if !self.local.effects.are_pausing() && std::mem::take(&mut self.out.role_changed) {
-            self.role_changed();
+            self.announce_role();
         }
         if self.local.effects.are_pausing() {
             return Ok(());
@@ -214,7 +216,7 @@ impl Replica {
         entry: &CommittedEntry,
         by: impl FnOnce(&mut StateMachine, ReplySink<'_>) -> Result<(), ApplyError>,
     ) -> Result<(), FatalError> {
-        let was_leading = self.is_leading();
+        let was_leading = self.role.leader(&self.local).is_some();
         if entry.term != self.local.machine.applied_term() {
             self.writes.resolve_earlier_terms(&mut self.local, entry.term);
         }
@@ -275,7 +277,7 @@ impl Replica {
         addressees.messages.into_iter().for_each(|it| effects.push(NodeEffect::Publish(it)));
         self.writes.origins.add(self.local.leader(), addressees.direct_writes);
         self.writes.refuse_overtaken(&mut self.local, addressees.overtaken);
-        self.tickets.entry_applied(&mut self.local, entry, attempted, waiting);
+        self.tickets().entry_applied(entry, attempted, waiting);
         self.spread_changes(addressees.authors);
         self.local.effects.push_flushes(addressees.flushes, self.told_to);
         self.users.spread(&mut self.local, entry.index, changes);
@@ -284,7 +286,7 @@ impl Replica {
             self.show_applied(&**observer, entry, before.as_ref());
         }
         self.scrub.begin_if_due(&self.local, before_ms);
-        self.hand_back(entry, before, !was_leading && self.is_leading())
+        self.hand_back(entry, before, was_leading)
     }
 
     /// Keeps the write counter at zero while the log is replayed after a restart. Monitoring would
@@ -323,8 +325,10 @@ impl Replica {
         if changes.is_empty() {
             return;
         }
-        self.tickets.queue.stir(&changes);
-        self.tickets.clients.followers.ring(&changes);
+        if let Some(queue) = self.tickets().queue {
+            queue.stir(&changes);
+        }
+        self.blocked.followers.ring(&changes);
         // Entries replayed after a restart must not repeat their keyspace events.
         let is_news = self.applied() > self.told_to;
         let wants_all = self.keyspace().listens_to_all();
@@ -356,8 +360,12 @@ impl Replica {
         }
         if let Some((answers, since)) = answered.filter(|(answers, _)| *answers > 0) {
             self.timings.commit.add(now.since(since), 1);
-            self.tickets.queue.record_commit_time(now.since(since));
-            self.writes.expect_more(answers, since, now);
+            let mut expected = answers;
+            if let Some(leader) = self.role.leader(&self.local) {
+                leader.blocked.record_commit_time(now.since(since));
+                expected += leader.inbound.writes();
+            }
+            self.writes.expect_more(expected, since, now);
         }
     }
 
@@ -366,8 +374,9 @@ impl Replica {
         &mut self,
         entry: &CommittedEntry,
         before: Option<ClusterState>,
-        leads: bool,
+        was_leading: bool,
     ) -> Result<(), FatalError> {
+        let leads = !was_leading && self.role.leader(&self.local).is_some();
         if before.is_some() || planted::is(Planted::ForkOneEntryLate) {
             self.follow_split(self.has_just_split())?;
         }
@@ -409,19 +418,11 @@ impl Replica {
         self.durability.state_replaced(&self.local);
         self.local.start_engine_work();
         self.writes.skipped_by_snapshot(&mut self.local);
-        self.tickets.snapshot_installed(&mut self.local);
+        self.tickets().snapshot_installed();
         self.follow_split(self.catalog().split().is_some())?;
         self.spread_changes(Vec::new());
         self.local.effects.pause_for(NodeEffect::Installed(Box::new((before, mark.clone()))));
         Ok(())
-    }
-
-    /// Starts acting as leader, once the first entry of this node's own term is applied.
-    pub fn begin_to_lead(&mut self) {
-        self.local.dispel_doubts();
-        let highest_ms = self.keyspace().timestamp_ms();
-        self.local.timestamp.lead_from(highest_ms, &*self.local.env.clock);
-        self.tickets.call_for_all_tickets(&mut self.local);
     }
 
     /// Resumes commands that were waiting for admission or for earlier commands of their session.

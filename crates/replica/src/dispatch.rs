@@ -388,7 +388,7 @@ impl Replica {
         }
         if spec.may_wait(args) {
             let keys = spec.key_positions(args).count();
-            let refusal = self.tickets.clients.refusal(args.payload_bytes(), keys);
+            let refusal = self.blocked.refusal(args.payload_bytes(), keys);
             if refusal.is_some() {
                 return refusal;
             }

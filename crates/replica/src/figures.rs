@@ -79,7 +79,7 @@ impl Replica {
         // Without a busy reply threshold, writes wait behind a slow script instead of being
         // refused. Raise the alarm in that case too.
         let threshold = self.script_wait_limit().unwrap_or(patience);
-        let is_busy = self.scripts.running_for(now) > Some(threshold);
+        let is_busy = self.next_entry().and_then(|it| it.script_running_for(now)) > Some(threshold);
         let mut kinds = AlarmKinds::default();
         kinds.add_if(AlarmKind::NotServing, self.trouble().is_some());
         kinds.add_if(AlarmKind::MemoryFull, is_over_memory && !self.is_limit_a_quota());

@@ -97,9 +97,11 @@ impl Replica {
     /// Advances a split after a configuration change or a snapshot was applied.
     pub(crate) fn follow_split(&mut self, may_have_split: bool) -> Result<(), FatalError> {
         if may_have_split {
-            self.tickets.end_foreign_waits(&mut self.local);
+            self.tickets().end_foreign_waits();
         }
-        self.fork_if_due()
+        self.fork_if_due()?;
+        self.update_role();
+        Ok(())
     }
 
     /// In a split learner: appends the FORK entry once SPLIT is applied, and completes the fork

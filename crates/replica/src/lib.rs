@@ -41,6 +41,7 @@ mod read;
 mod replica;
 mod reports;
 mod rights;
+mod role;
 mod scale;
 mod scripts;
 mod scrub;

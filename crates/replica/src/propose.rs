@@ -7,10 +7,8 @@
 //! later entry. An entry that pops for blocked clients remains a [`draft`] until those clients are
 //! confirmed to be still waiting.
 //!
-//! The leader builds one entry at a time, and is in one of three states: *trial* while a
-//! [`trying::PendingTrialExecution`] exists, *draft* while a [`draft::UnproposedEntry`] exists, and
-//! otherwise *idle*. An entry passes through a state without stopping if it has nothing to wait
-//! for.
+//! The leader builds one entry at a time, whose state is a [`NextEntry`]. An entry passes through a
+//! state without stopping if it has nothing to wait for.
 //!
 //! | from | event | to |
 //! | --- | --- | --- |
@@ -24,8 +22,6 @@
 //! | draft | all blocked clients are confirmed, and the log accepts the entry | idle, proposed |
 //! | draft | a client leaves or is not confirmed in time, or the log is busy | idle, requeued |
 //! | trial, draft | the log changes, or the node loses leadership or stops | idle, requeued |
-//!
-//! Invariant: a trial and a draft never exist together, and no entry is proposed during a trial.
 
 pub(crate) mod carried;
 mod decision;
@@ -47,24 +43,89 @@ use self::decision::{
     PredictedEntryEffects, ProposalReadiness, QueuedCommands, SelectedBlockedRetries,
     TrialExecutionReason,
 };
-use self::draft::EntryBuildMethod;
-use self::free_space::{DataGrowthAllowance, EntryGrowthBounds};
+use self::draft::{Draft, EntryBuildMethod};
+use self::free_space::{DataGrowthAllowance, DataLimitTracker, EntryGrowthBounds};
 use self::trial::{BlockedClientsView, BuiltEntry, ServedBlockedClients};
-use self::trying::{TrialEntryInput, TrialResult};
+use self::trying::{Trial, TrialEntryInput};
 use crate::apply::machine::ReplyDestination;
+use crate::apply::queue::ApplyQueue;
 use crate::disk_state::DiskState;
 use crate::effects::FatalError;
 use crate::entry::{self, ApplyDurationClass, WorkEstimate};
 use crate::frames::ForwardRefusal;
 use crate::local::ReplicaContext;
-use crate::replica::Replica;
+use crate::scripts::ScriptRuntime;
+use crate::tickets::Tickets;
+use crate::tickets::clients::BlockedClients;
 use crate::tickets::queue::{ATTEMPTS_MAX, BlockedCommandQueue, BlockedRetryBatch};
 use crate::tickets::waiting::BlockedCommandIndex;
-use crate::write::batch::PendingWrites;
 use crate::write::batch::lifecycle::BatchTimeoutState;
 use crate::write::batch::{BatchKeptForRetry, LostBatchWaiters, NextEntryBatches, ProposedEntry};
-use crate::write::cleaning::{indexing_step, indexing_with_writes};
+use crate::write::cleaning::{ExpiryCleanupScheduler, indexing_step, indexing_with_writes};
+use crate::write::eviction::EvictionCoordinator;
+use crate::write::inbound::LeaderQueue;
 use crate::write::writes::{GrowthCheck, answer_lost, refuse};
+
+/// The state of the entry that the leader is building.
+pub(crate) enum NextEntry {
+    /// No entry has been started. `needs_trial` is true if the queued writes may exceed the free
+    /// memory or unblock clients unpredictably, so that the leader is waiting to execute them
+    /// speculatively.
+    Idle {
+        needs_trial: bool,
+    },
+    Trial(Box<Trial>),
+    Draft(Box<Draft>),
+}
+
+impl Default for NextEntry {
+    fn default() -> Self {
+        Self::Idle { needs_trial: false }
+    }
+}
+
+impl NextEntry {
+    pub(crate) fn is_idle(&self) -> bool {
+        matches!(self, Self::Idle { .. })
+    }
+
+    pub(crate) fn is_trial(&self) -> bool {
+        matches!(self, Self::Trial(_))
+    }
+
+    /// Requeues the entry's writes and retries of blocked commands, which were not proposed.
+    pub(crate) fn abandon(
+        self,
+        on: &mut ReplicaContext,
+        writes: &mut LeaderQueue<'_>,
+        queue: &mut BlockedCommandQueue,
+    ) {
+        let (taken, is_killed) = match self {
+            Self::Idle { .. } => return,
+            Self::Trial(trial) => trial.cancel(queue),
+            Self::Draft(draft) => draft.cancel(queue),
+        };
+        writes.restore(taken);
+        // A killed script must not restart, here or on the next leader.
+        if is_killed {
+            writes.refuse_as_busy(on);
+        }
+    }
+}
+
+/// The leader's state, and the components of the replica with which the leader builds an entry.
+pub(crate) struct Proposer<'a> {
+    pub(crate) on: &'a mut ReplicaContext,
+    pub(crate) next_entry: &'a mut NextEntry,
+    pub(crate) writes: LeaderQueue<'a>,
+    pub(crate) queue: &'a mut BlockedCommandQueue,
+    pub(crate) clients: &'a mut BlockedClients,
+    pub(crate) scripts: &'a mut ScriptRuntime,
+    pub(crate) cleanup: &'a mut ExpiryCleanupScheduler,
+    pub(crate) limit: &'a mut DataLimitTracker,
+    pub(crate) eviction: &'a mut EvictionCoordinator,
+    pub(crate) apply_queue: &'a mut ApplyQueue,
+}
 
 /// The result of the eviction check that precedes each entry.
 enum EvictionCheckOutcome {
@@ -78,7 +139,7 @@ enum EvictionCheckOutcome {
 
 /// Supplies the leader's current status to [`decision::readiness`].
 struct ReplicaLeaderStatus<'a> {
-    replica: &'a Replica,
+    proposer: &'a Proposer<'a>,
     group: &'a Group,
     is_applied: bool,
 }
@@ -86,12 +147,12 @@ struct ReplicaLeaderStatus<'a> {
 impl LeaderStatus for ReplicaLeaderStatus<'_> {
     #[inline]
     fn awaits_disk_space(&self) -> bool {
-        self.replica.local.disk_share.is_sparing()
+        self.proposer.on.disk_share.is_sparing()
     }
 
     #[inline]
     fn is_trial_running(&self) -> bool {
-        self.replica.scripts.is_trying()
+        self.proposer.next_entry.is_trial()
     }
 
     #[inline]
@@ -101,11 +162,12 @@ impl LeaderStatus for ReplicaLeaderStatus<'_> {
 
     #[inline]
     fn needs_applied_state(&self, commands: QueuedCommands) -> bool {
-        let (queue, writes) = (&self.replica.tickets.queue, &self.replica.writes);
+        let (queue, writes) = (&*self.proposer.queue, &self.proposer.writes);
         let needs_trial = match commands {
             QueuedCommands::Retries => queue.needs_trial,
             QueuedCommands::Writes | QueuedCommands::None => {
-                writes.needs_trial || writes.next_has_scripts()
+                matches!(self.proposer.next_entry, NextEntry::Idle { needs_trial: true })
+                    || writes.next_has_scripts()
             }
         };
         needs_trial || queue.has_left_clients
@@ -113,8 +175,8 @@ impl LeaderStatus for ReplicaLeaderStatus<'_> {
 
     #[inline]
     fn exceeds_work_budget(&self) -> bool {
-        self.replica.is_turn_spent()
-            && self.replica.writes.next_work().cost == ApplyDurationClass::Long
+        self.proposer.on.is_turn_spent()
+            && self.proposer.writes.next_work().cost == ApplyDurationClass::Long
     }
 
     #[inline]
@@ -123,25 +185,31 @@ impl LeaderStatus for ReplicaLeaderStatus<'_> {
     }
 }
 
-impl Replica {
-    /// Proposes or forwards the waiting writes, if possible.
-    pub fn send_writes(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
-        if !self.staging.is_idle() {
-            self.staging.advance(&mut self.local, &mut self.writes, cx);
+impl Proposer<'_> {
+    pub(crate) fn tickets(&mut self) -> Tickets<'_> {
+        Tickets { on: self.on, clients: self.clients, queue: Some(self.queue) }
+    }
+
+    /// Performs the leader's periodic work.
+    pub(crate) fn on_tick(&mut self) -> Result<(), FatalError> {
+        self.watch_trial();
+        self.queue.pass_over_silent(self.on);
+        self.expire_probes();
+        if self.queue.awaits_idle() {
+            let now_ms = self.on.now_ms();
+            self.queue.check_idle(self.on.keyspace(), now_ms);
         }
-        if self.is_elected() {
-            return self.propose(cx);
-        }
-        Ok(self.writes.has_open() && self.writes.forward(&mut self.local, cx))
+        self.limit.size_tables(self.on, self.writes.own);
+        self.eviction.store_policy(self.on, self.writes.own);
+        Ok(self.cleanup.on_tick(self.on)?)
     }
 
     /// Advances the leader's next entry by one step. Returns false if nothing can be done now.
-    fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
-        if self.draft.is_some() {
-            debug_assert!(!self.scripts.is_trying(), "a trial and a draft need the same log index");
+    pub(crate) fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
+        if let NextEntry::Draft(_) = self.next_entry {
             return Ok(self.poll_draft(cx));
         }
-        if self.keyspace().eviction_policy().evicts() {
+        if self.on.keyspace().eviction_policy().evicts() {
             match self.evict_before_writes() {
                 EvictionCheckOutcome::Proceed => {}
                 EvictionCheckOutcome::Wait => return Ok(false),
@@ -149,38 +217,40 @@ impl Replica {
             }
         }
         let demand = self.entry_demand();
-        if demand.is_empty() || !self.is_leading() {
+        if demand.is_empty() {
             return Ok(false);
         }
         // Check this before any wait, so that while one entry waits for disk space, later writes
         // are refused at once.
-        if self.disk_state() == DiskState::Unwritable {
-            return Ok(self.writes.refuse_full(&mut self.local));
+        if self.on.disk_state() == DiskState::Unwritable {
+            return Ok(self.writes.refuse_full(self.on));
         }
-        match self.writes.refuse_growth(&mut self.local) {
+        match self.writes.refuse_growth(self.on) {
             GrowthCheck::Passed => {}
             GrowthCheck::Rejected => return Ok(true),
             GrowthCheck::AwaitsHandover => return Ok(false),
         }
-        let Some(group) = &self.local.group else { return Ok(false) };
-        let is_applied = group.last().0 == self.applied();
-        let leader = ReplicaLeaderStatus { replica: self, group, is_applied };
+        let Some(group) = &self.on.group else { return Ok(false) };
+        let is_applied = group.last().0 == self.on.applied();
+        let leader = ReplicaLeaderStatus { proposer: self, group, is_applied };
         let must_wait = match decision::readiness(demand, &leader) {
             ProposalReadiness::AwaitDiskSpace
             | ProposalReadiness::AwaitTrial
             | ProposalReadiness::AwaitApply
             | ProposalReadiness::AwaitNextIteration
             | ProposalReadiness::AwaitLogWrite => true,
-            ProposalReadiness::GroupCommit => self.writes.waits_for_group_commit(&self.local, cx),
+            ProposalReadiness::GroupCommit => {
+                self.writes.own.waits_for_group_commit(self.on, self.writes.inbound.writes(), cx)
+            }
             ProposalReadiness::Immediate => false,
         };
         if must_wait {
             return Ok(false);
         }
-        let Some(group) = &mut self.local.group else { return Ok(false) };
+        let Some(group) = &mut self.on.group else { return Ok(false) };
         match group.accepts(self.writes.next_bytes()) {
             Ok(()) => {}
-            Err(ProposeError::Full) => return Ok(self.writes.refuse_full(&mut self.local)),
+            Err(ProposeError::Full) => return Ok(self.writes.refuse_full(self.on)),
             Err(ProposeError::Busy | ProposeError::NotLeader | ProposeError::TooLarge) => {
                 return Ok(false);
             }
@@ -192,10 +262,9 @@ impl Replica {
     /// the leader needs another entry.
     #[inline]
     fn entry_demand(&mut self) -> NextEntryReasons {
-        let timestamp = self.is_timestamp_wanted();
-        let has_retries = self.is_leading()
-            && self.tickets.queue.is_ready(self.local.keyspace())
-            && !self.do_writes_precede_retries();
+        let timestamp = self.on.is_timestamp_wanted();
+        let has_retries =
+            self.queue.is_ready(self.on.keyspace()) && !self.do_writes_precede_retries();
         let commands = if has_retries {
             QueuedCommands::Retries
         } else if self.writes.has_any() {
@@ -205,35 +274,31 @@ impl Replica {
         };
         // An entry for housekeeping alone would only delay the clients that were just answered and
         // are about to write again.
-        let housekeeping = self.cleanup.is_wanted(&*self.local.env.clock)
+        let housekeeping = self.cleanup.is_wanted(&*self.on.env.clock)
             && (commands != QueuedCommands::None
-                || !self.writes.group_commit.expects_more_writes(&*self.local.env.clock));
+                || !self.writes.own.group_commit.expects_more_writes(&*self.on.env.clock));
         NextEntryReasons { commands, housekeeping, timestamp }
     }
 
     /// Returns true if the queued writes get the next entry, because the previous entry rejected a
     /// blocked client for lack of memory and the writes may free some.
     fn do_writes_precede_retries(&self) -> bool {
-        self.tickets.queue.gives_way && self.writes.has_any()
+        self.queue.gives_way && self.writes.has_any()
     }
 
     /// Builds the next entry, or starts executing it speculatively. Returns false if it must wait.
     fn build_entry(&mut self, is_applied: bool, housekeeping: bool) -> Result<bool, FatalError> {
-        debug_assert!(
-            self.draft.is_none() && !self.scripts.is_trying(),
-            "the leader builds one entry at a time"
-        );
         // Check again: the log may just have found its disk short of space, and a speculative
         // execution would report that as `OOM`.
-        match self.writes.refuse_growth(&mut self.local) {
+        match self.writes.refuse_growth(self.on) {
             GrowthCheck::Passed => {}
             GrowthCheck::Rejected => return Ok(true),
             GrowthCheck::AwaitsHandover => return Ok(false),
         }
-        let (on, writes) = (&self.local, &self.writes);
-        let space = self.limit.free_space(on, writes, self.eviction.admits_at.is_some());
+        let (on, writes) = (&*self.on, &self.writes);
+        let space = self.limit.free_space(on, writes.own, self.eviction.admits_at.is_some());
         let attempts_max = if self.do_writes_precede_retries() { 0 } else { ATTEMPTS_MAX };
-        let queue = &mut self.tickets.queue;
+        let queue = &mut *self.queue;
         let mut attempts = queue.take_ready(attempts_max);
         let waiting = Some(&*queue.waiting)
             .filter(|waiting| !waiting.places.is_empty() && on.format() >= CARRIED_FORMAT);
@@ -246,15 +311,17 @@ impl Replica {
         // for the earlier entries instead of repeating the prediction in every event loop
         // iteration.
         let deferred = match &plan {
-            EntryBuildStrategy::Trial(reason) if !is_applied || self.is_turn_spent() => {
+            EntryBuildStrategy::Trial(reason) if !is_applied || self.on.is_turn_spent() => {
                 Some(reason)
             }
             EntryBuildStrategy::Trial(_) | EntryBuildStrategy::Direct(..) => None,
         };
-        let queue = &mut self.tickets.queue;
+        let queue = &mut *self.queue;
         queue.needs_trial = matches!(deferred, Some(TrialExecutionReason::UnpredictableRetries));
-        self.writes.needs_trial =
-            matches!(deferred, Some(TrialExecutionReason::UnpredictableWrites));
+        let NextEntry::Idle { needs_trial } = self.next_entry else {
+            unreachable!("the leader builds one entry at a time")
+        };
+        *needs_trial = matches!(deferred, Some(TrialExecutionReason::UnpredictableWrites));
         if matches!(plan, EntryBuildStrategy::Trial(_)) {
             debug_assert_eq!(
                 attempts.is_empty(),
@@ -271,7 +338,7 @@ impl Replica {
         }
         queue.gives_way = false;
         self.eviction.note_entry();
-        self.local.count_arguments(self.writes.next_work().args + attempts.work.args);
+        self.on.count_arguments(self.writes.next_work().args + attempts.work.args);
         let batches = match scope {
             EntryCommandSelection::WithWrites => self.writes.take_next(),
             EntryCommandSelection::RetriesOnly => None,
@@ -302,7 +369,7 @@ impl Replica {
         if taken.attempts.is_empty() && carried.tickets.is_empty() {
             let mut entry = taken.encode_in_place(carried.work.cost);
             self.seal(&mut entry);
-            self.tickets.queue.has_left_clients = false;
+            self.queue.has_left_clients = false;
             self.propose_entry(
                 taken,
                 BuiltEntry { entry, bounds, ..BuiltEntry::default() },
@@ -336,54 +403,21 @@ impl Replica {
             ApplyDurationClass::Short
         });
         self.seal(&mut entry);
-        let queue = &self.tickets.queue;
+        let queue = &*self.queue;
         let clients = has_clients.then(|| BlockedClientsView {
             waiting: Arc::clone(&queue.waiting),
             supplied: if taken.attempts.is_empty() { Vec::new() } else { queue.supplied() },
             may_carry: !queue.carries_none,
         });
         let plan = TrialEntryInput { bytes: entry.into(), space, known, clients };
-        let tried = self.scripts.try_entry(&mut self.local, taken, plan);
-        tried.map_or(Ok(true), |outcome| self.end_trial(outcome))
-    }
-
-    /// Submits the entry that a speculative execution has built. If there is none, requeues the
-    /// batches and returns false.
-    pub(crate) fn end_trial(&mut self, outcome: TrialResult) -> Result<bool, FatalError> {
-        let TrialResult { taken, made, is_killed } = outcome;
-        if let Ok(Some(made)) = made {
-            return Ok(self.submit_draft(taken, made, EntryBuildMethod::Trial { is_killed }));
-        }
-        self.requeue_unproposed(taken, is_killed);
-        made.map(|_| false).map_err(|error| FatalError(error.to_string()))
-    }
-
-    /// Abandons the entry that is being executed speculatively or is waiting to be proposed,
-    /// because this node has lost leadership or is stopping.
-    pub(crate) fn give_up_trial(&mut self) {
-        if let Some(draft) = self.draft.take() {
-            self.discard_draft(draft);
-        }
-        if let Some(TrialResult { taken, is_killed, .. }) = self.scripts.give_up() {
-            self.requeue_unproposed(taken, is_killed);
-        }
-    }
-
-    /// Requeues batches that were certainly not proposed. If one of their scripts was killed,
-    /// rejects the writes instead, because the script would restart here or on the next leader.
-    fn requeue_unproposed(&mut self, taken: NextEntryBatches, is_killed: bool) {
-        self.tickets.queue.give_back(&taken.attempts);
-        self.writes.restore_batches(taken);
-        if is_killed {
-            self.writes.refuse_as_busy(&mut self.local);
-        }
+        self.try_entry(taken, plan)
     }
 
     /// Proposes an eviction entry if keys were selected for eviction, and decides whether the
     /// queued writes must wait. Runs before each entry, unless the policy is `noeviction`.
     fn evict_before_writes(&mut self) -> EvictionCheckOutcome {
-        let (on, is_busy) = (&self.local, self.apply_queue.is_busy());
-        let Some(holds) = self.eviction.holds_writes(on, &self.writes, &mut self.cleanup, is_busy)
+        let (on, is_busy) = (&*self.on, self.apply_queue.is_busy());
+        let Some(holds) = self.eviction.holds_writes(on, &self.writes, self.cleanup, is_busy)
         else {
             return EvictionCheckOutcome::Proceed;
         };
@@ -393,15 +427,15 @@ impl Replica {
         if !(self.eviction.has_victims() || (holds && (housekeeping || on.is_timestamp_wanted()))) {
             return if holds { EvictionCheckOutcome::Wait } else { EvictionCheckOutcome::Proceed };
         }
-        let Some(group) = self.local.group.as_mut() else { return EvictionCheckOutcome::Proceed };
+        let Some(group) = self.on.group.as_mut() else { return EvictionCheckOutcome::Proceed };
         match group.accepts(0) {
             // The disk is full, so the caller rejects the writes instead of making them wait.
             Err(ProposeError::Full) => EvictionCheckOutcome::Proceed,
             // Never propose during a speculative execution, because its entry must get the next
             // index.
-            Ok(()) if !group.is_writing() && !self.scripts.is_trying() => {
+            Ok(()) if !group.is_writing() && self.next_entry.is_idle() => {
                 let next = group.last().0.next();
-                let mut entry = self.eviction.entry_of_victims(&self.local, next);
+                let mut entry = self.eviction.entry_of_victims(self.on, next);
                 self.seal(&mut entry);
                 self.propose_entry(
                     NextEntryBatches::default(),
@@ -416,7 +450,7 @@ impl Replica {
 
     /// Writes the timestamp and the random seed into the header of `entry`.
     fn seal(&mut self, entry: &mut [u8]) {
-        let ReplicaContext { timestamp, timestamp_wanted_ms, env, .. } = &mut self.local;
+        let ReplicaContext { timestamp, timestamp_wanted_ms, env, .. } = &mut *self.on;
         let timestamp_ms = timestamp.now_ms(&*env.clock).max(std::mem::take(timestamp_wanted_ms));
         entry::seal(entry, timestamp_ms, env.rng.next_u64());
     }
@@ -428,12 +462,12 @@ impl Replica {
         made: BuiltEntry,
         source: EntryBuildMethod,
     ) {
-        assert!(!self.scripts.is_trying(), "an entry would change what the trial has read");
+        assert!(self.next_entry.is_idle(), "a trial or draft needs this log index");
         let BuiltEntry { entry: mut bytes, messages, bounds, .. } = made;
         let NextEntryBatches { attempts, mut batch, inbound } = taken;
         let waiters = std::mem::take(&mut batch.waiters);
         let placed = batch.placed.take();
-        let Self { local: on, writes, cleanup, .. } = self;
+        let Self { on, writes, cleanup, .. } = self;
         let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
         let since = on.now();
         let for_writes = indexing_with_writes(on, bytes.len(), cleanup.have_left_some());
@@ -448,7 +482,7 @@ impl Replica {
         }
         let answers = waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
         if answers > 0 {
-            writes.group_commit.reset();
+            writes.own.group_commit.reset();
         }
         let ours = placed.clone().map(|placed| (ReplyDestination::Proposer, placed));
         self.apply_queue.fetch_early(on, next, &bytes, ours.as_slice());
@@ -469,11 +503,11 @@ impl Replica {
                     since,
                     wait: BatchTimeoutState::Waiting,
                 };
-                writes.proposed.push_back(proposed);
+                writes.own.proposed.push_back(proposed);
             }
             Err(error) => {
                 cleanup.forget();
-                self.tickets.queue.give_back(&attempts);
+                self.queue.give_back(&attempts);
                 let (reason, why) = match error {
                     ProposeError::Full => (DISK_FULL.into(), ForwardRefusal::Full),
                     ProposeError::TooLarge => (error.to_string(), ForwardRefusal::TooLarge),
@@ -489,7 +523,7 @@ impl Replica {
                 refuse(on, inbound, why);
                 // A follower applies a rejection to its whole forwarded batch, so any remainder of
                 // that batch that is still queued here must not execute.
-                refuse(on, writes.take_inbound(), why);
+                refuse(on, writes.inbound.take_all(), why);
             }
         }
     }
@@ -516,7 +550,7 @@ fn selected_retries(
 /// `None` if only a speculative execution can tell. The entry begins with `attempts`, which are
 /// retries of blocked commands.
 fn predict(
-    (on, writes): (&ReplicaContext, &PendingWrites),
+    (on, writes): (&ReplicaContext, &LeaderQueue<'_>),
     waiting: Option<&BlockedCommandIndex>,
     space: DataGrowthAllowance,
     attempts: &BlockedRetryBatch,

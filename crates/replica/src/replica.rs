@@ -41,10 +41,9 @@ use crate::links::PeerLinks;
 use crate::listeners::SubscriberCounts;
 use crate::local::{MemberRemovalProgress, ReplicaContext};
 use crate::memory_share::RedisOrVersionedKeyPresence;
-use crate::observer::Activity;
-use crate::propose::draft::UnproposedEntry;
 use crate::propose::free_space::DataLimitTracker;
 use crate::read::reads::ReadQueues;
+use crate::role::Role;
 use crate::scripts::ScriptRuntime;
 use crate::scrub::Scrubber;
 use crate::settings::Settings;
@@ -53,7 +52,7 @@ use crate::snapshots::catching_up::CatchUpTracker;
 use crate::snapshots::disk_share::{DiskSpaceAllocator, DiskUsage};
 use crate::snapshots::receiving::SnapshotReceiver;
 use crate::snapshots::sending::SnapshotSender;
-use crate::tickets::BlockedCommandTracker;
+use crate::tickets::clients::BlockedClients;
 use crate::timestamp::TimestampClock;
 use crate::timings::CommitApplyHistograms;
 use crate::users::AclChangeTracker;
@@ -66,16 +65,14 @@ use crate::write::staging::MultiStepWriteQueue;
 /// that move commands between them.
 pub struct Replica {
     pub(crate) local: ReplicaContext,
+    pub(crate) role: Role,
     pub(crate) admission: AdmissionControl,
     pub(crate) writes: PendingWrites,
     pub(crate) reads: ReadQueues,
     pub(crate) apply_queue: ApplyQueue,
     pub(crate) scripts: ScriptRuntime,
     pub(crate) staging: MultiStepWriteQueue,
-    pub(crate) tickets: BlockedCommandTracker,
-    /// The next entry, which the leader proposes once it has confirmed that the blocked clients
-    /// served by that entry are still connected.
-    pub(crate) draft: Option<UnproposedEntry>,
+    pub(crate) blocked: BlockedClients,
     pub(crate) cleanup: ExpiryCleanupScheduler,
     pub(crate) freeing: BackgroundWorkBudget,
     pub(crate) defragmentation: DefragmentationScheduler,
@@ -209,12 +206,13 @@ impl Replica {
         Self {
             admission: AdmissionControl::default(),
             writes: PendingWrites::default(),
-            draft: None,
+            role: Role::Leaderless,
             reads: ReadQueues::default(),
             apply_queue: ApplyQueue::new(local.settings.share),
             scripts: ScriptRuntime::default(),
             staging: MultiStepWriteQueue::default(),
-            tickets: BlockedCommandTracker::new(&local.settings.buffers),
+            blocked: BlockedClients::new(&local.settings.buffers),
+
             cleanup: ExpiryCleanupScheduler::new(local.keyspace().may_be_cold()),
             freeing: BackgroundWorkBudget::for_freeing(),
             defragmentation: DefragmentationScheduler::default(),
@@ -262,12 +260,12 @@ impl Replica {
 
     /// True when no client waits for a write or is blocked.
     pub fn is_idle(&self) -> bool {
-        !self.writes.has_any()
+        !self.writes.has_open()
             && self.admission.is_idle()
-            && self.draft.is_none()
+            && !self.has_leader_work()
             && self.writes.proposed.is_empty()
             && !self.writes.any_sent(|_| true)
-            && self.tickets.clients.is_empty()
+            && self.blocked.is_empty()
             && self.staging.is_idle()
     }
 
@@ -285,26 +283,15 @@ impl Replica {
         was_spent
     }
 
-    fn activity(&self) -> Activity {
-        match self.leader() {
-            None => Activity::Leaderless,
-            Some(_) if !self.is_elected() => Activity::Following,
-            Some(_) if self.draft.is_some() => Activity::Draft,
-            Some(_) if self.scripts.is_trying() => Activity::Trial,
-            Some(_) if !self.writes.proposed.is_empty() => Activity::Replicating,
-            Some(_) => Activity::Idle,
-        }
-    }
-
     /// Fails all waiting commands: with `stopped` if they were certainly not proposed, otherwise
     /// with `unknown`.
     pub fn end(&mut self, reason: String, stopped: &Error, unknown: &Error) {
-        self.give_up_trial();
+        self.change_role(Role::Leaderless);
+        self.tickets().fail_all(stopped, unknown);
         let on = &mut self.local;
-        self.tickets.workers.fail_all(stopped);
+        self.admission.workers.fail_all(stopped);
         self.admission.refuse_all(stopped);
         self.writes.fail_all(on, stopped, unknown);
-        self.tickets.fail_all(on, stopped, unknown);
         self.staging.fail_all(on, stopped, unknown);
         self.users.end(on);
         // An unfinished read has changed nothing, so its outcome is never unknown.

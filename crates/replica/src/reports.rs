@@ -27,6 +27,7 @@ impl Replica {
             }
             BackgroundJobResult::Received { from, transfer, restored } => {
                 self.receiver.received(on, durability, (from, transfer), restored);
+                self.update_role();
             }
             BackgroundJobResult::EngineWorked => self.engine_worked()?,
             BackgroundJobResult::KeysRead(index, fetched, purpose) => {
@@ -41,14 +42,14 @@ impl Replica {
             }
             BackgroundJobResult::FetchedForTrial { number, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
-                if let Some(outcome) = self.scripts.fetched(on, number) {
-                    self.end_trial(outcome)?;
+                if let Some(mut proposer) = self.proposer() {
+                    proposer.trial_fetched(number)?;
                 }
             }
             BackgroundJobResult::Tried { number, made, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
-                if let Some(outcome) = self.scripts.tried(on, number, *made) {
-                    self.end_trial(outcome)?;
+                if let Some(mut proposer) = self.proposer() {
+                    proposer.trial_ended(number, *made)?;
                 }
             }
             BackgroundJobResult::ColdnessSampled(profile) => on.coldness_sampled(profile?),

@@ -22,19 +22,18 @@ use std::cell::Cell;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_script::{Interpreter, Limits};
 
-use crate::propose::trying::PendingTrialExecution;
 use crate::scripts::node::SharedScriptState;
 use crate::settings::Settings;
 
 pub(crate) use self::node::is_read_only;
 
-/// A replica's Lua VM, and the leader's speculative execution of scripts that is in progress.
+/// A replica's Lua VM, and the counters of its scripts.
 #[derive(Default)]
 pub(crate) struct ScriptRuntime {
     /// The event loop's Lua VM, created on first use.
     pub(crate) lua: Option<Interpreter>,
     pub(crate) shared: SharedScriptState,
-    pub(crate) trying: Option<PendingTrialExecution>,
+    /// The number of the latest trial, which identifies its result from a worker thread.
     pub(crate) next_number: u64,
     /// The number of the leader's speculative executions that were moved to a worker thread.
     pub(crate) on_lane: u64,
@@ -57,12 +56,4 @@ pub(crate) fn limited(place: &mut Option<Interpreter>, limits: Limits) -> &mut I
     let lua = place.get_or_insert_with(|| Interpreter::new(limits));
     lua.set_limits(limits);
     lua
-}
-
-impl ScriptRuntime {
-    /// True while the leader's speculative execution of an entry runs on a worker thread or waits
-    /// for keys from the disk. No other entry may be proposed meanwhile.
-    pub(crate) fn is_trying(&self) -> bool {
-        self.trying.is_some()
-    }
 }

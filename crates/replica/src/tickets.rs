@@ -31,10 +31,8 @@ mod tests;
 pub(crate) mod waiting;
 
 use std::ops::Range;
-use std::rc::Rc;
 
 use quorate_api::Answer;
-use quorate_api::buffers::{Consumer, Pool};
 use quorate_consensus::{CommittedEntry, EntryBody, Index, NodeId};
 
 use self::clients::BlockedClients;
@@ -44,78 +42,59 @@ use crate::apply::machine::is_nothing;
 use crate::disk_state::DiskState;
 use crate::frames::Frame;
 use crate::local::ReplicaContext;
-use crate::session::{JobQueueConsumerTracker, ReplyHandle};
+use crate::session::ReplyHandle;
 
-/// The state of blocked commands, both on the client's node and on the leader.
-#[derive(Debug, Default)]
-pub(crate) struct BlockedCommandTracker {
-    /// The blocked clients of this node.
-    pub(crate) clients: BlockedClients,
-    /// On the leader: the blocked commands of all nodes.
-    pub(crate) queue: BlockedCommandQueue,
-    /// Tracks this node's clients that have popped an element from a job queue and are processing
-    /// it.
-    pub(crate) workers: Rc<JobQueueConsumerTracker>,
+/// The blocked commands of this node's clients, and on the leader those of all members. A leader
+/// is also the node of its own clients, so each side may send messages to the other.
+pub(crate) struct Tickets<'a> {
+    pub(crate) on: &'a mut ReplicaContext,
+    pub(crate) clients: &'a mut BlockedClients,
+    /// The leader's queue, or `None` on any other member.
+    pub(crate) queue: Option<&'a mut BlockedCommandQueue>,
 }
 
-impl BlockedCommandTracker {
-    /// Creates a tracker that charges the memory of blocked commands to `pool`.
-    pub(crate) fn new(pool: &Pool) -> Self {
-        let mut tickets = Self::default();
-        tickets.clients.account = pool.account_of(Consumer::BlockedCommands);
-        tickets
-    }
-
+impl Tickets<'_> {
     /// Handles a message about blocked commands from member `from`.
-    pub(crate) fn hear(
-        &mut self,
-        on: &mut ReplicaContext,
-        from: NodeId,
-        message: BlockedCommandMessage,
-    ) {
+    pub(crate) fn hear(&mut self, from: NodeId, message: BlockedCommandMessage) {
         match message {
-            BlockedCommandMessage::Ask => self.call_for_tickets(on, from),
-            BlockedCommandMessage::Call { epoch, index } => self.called(on, from, epoch, index),
+            BlockedCommandMessage::Ask => self.call_for_tickets(from),
+            BlockedCommandMessage::Call { epoch, index } => self.called(from, epoch, index),
             BlockedCommandMessage::HandIn { epoch, tickets } => {
-                self.tickets_handed_in(on, from, epoch, tickets);
+                self.tickets_handed_in(from, epoch, tickets);
             }
             BlockedCommandMessage::Back { epoch, ticket } => {
-                self.forget_ticket(on, from, epoch, ticket);
+                self.forget_ticket(from, epoch, ticket);
             }
-            BlockedCommandMessage::Forgotten { ticket, index } => self.forgotten(on, ticket, index),
+            BlockedCommandMessage::Forgotten { ticket, index } => self.forgotten(ticket, index),
             // A follower with a full disk could not apply the pop and deliver its element. Without
             // an answer, the leader serves another client.
             BlockedCommandMessage::Probe { .. }
-                if from != on.node && on.disk_state() >= DiskState::Full => {}
+                if from != self.on.node && self.on.disk_state() >= DiskState::Full => {}
             BlockedCommandMessage::Probe { epoch, ticket } => {
-                self.answer_probe(on, from, epoch, ticket);
+                self.answer_probe(from, epoch, ticket);
             }
             BlockedCommandMessage::Present { epoch, ticket } => {
-                self.confirm(on, from, epoch, ticket);
+                if let Some(queue) = &mut self.queue {
+                    queue.confirm(self.on, from, epoch, ticket);
+                }
             }
         }
     }
 
     /// Sends `message` to a member, which may be this node. Returns false if the link is down.
-    fn say(&mut self, on: &mut ReplicaContext, to: NodeId, message: BlockedCommandMessage) -> bool {
-        if to == on.node {
-            self.hear(on, to, message);
+    pub(crate) fn say(&mut self, to: NodeId, message: BlockedCommandMessage) -> bool {
+        if to == self.on.node {
+            self.hear(to, message);
             return true;
         }
-        on.send_frame(to, message.link(), &Frame::Tickets { message })
+        self.on.send_frame(to, message.link(), &Frame::Tickets { message })
     }
 
     /// Like `say`, for a message that makes the member wait for the entry at `index`. The member is
     /// told as soon as that entry is committed.
-    fn say_about(
-        &mut self,
-        on: &mut ReplicaContext,
-        to: NodeId,
-        index: Index,
-        message: BlockedCommandMessage,
-    ) {
-        if self.say(on, to, message) && to != on.node {
-            on.links.owe_commit(to, index);
+    fn say_about(&mut self, to: NodeId, index: Index, message: BlockedCommandMessage) {
+        if self.say(to, message) && to != self.on.node {
+            self.on.links.owe_commit(to, index);
         }
     }
 
@@ -123,31 +102,30 @@ impl BlockedCommandTracker {
     /// blocked commands, each with its ID (ticket) and its byte range in the entry.
     pub(crate) fn entry_applied(
         &mut self,
-        on: &mut ReplicaContext,
         entry: &CommittedEntry,
         attempted: Vec<(u64, Answer)>,
         waiting: Vec<(ReplyHandle, u64, Range<usize>)>,
     ) {
         for (ticket, answer) in attempted {
-            self.attempted(on, ticket, answer);
+            self.attempted(ticket, answer);
         }
         if let EntryBody::Normal(bytes) = &entry.body {
             for (waiter, ticket, part) in waiting {
-                self.begin_to_wait(on, waiter, ticket, bytes.get(part).unwrap_or_default());
+                self.begin_to_wait(waiter, ticket, bytes.get(part).unwrap_or_default());
             }
         }
     }
 
-    fn attempted(&mut self, on: &mut ReplicaContext, ticket: u64, answer: Answer) {
+    fn attempted(&mut self, ticket: u64, answer: Answer) {
         let has_found = !matches!(&answer, Ok(reply) if is_nothing(reply));
-        let keyspace = on.machine.keyspace_mut();
-        if let Some(node) = self.queue.attempted(ticket, has_found, keyspace)
-            && node != on.node
+        if let Some(queue) = &mut self.queue
+            && let Some(node) = queue.attempted(ticket, has_found, self.on.machine.keyspace_mut())
+            && node != self.on.node
         {
-            on.links.owe_commit(node, on.applied());
+            self.on.links.owe_commit(node, self.on.applied());
         }
         if has_found {
-            self.settle_wait(on, ticket, answer);
+            self.settle_wait(ticket, answer);
         }
     }
 }

@@ -6,13 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_consensus::codec::WireReader;
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{GroupRole, NodeId};
+use quorate_consensus::{Group, NodeId};
 use quorate_env::Mono;
 
 use crate::effects::{FatalError, NodeEffect};
 use crate::frames::Frame;
+use crate::propose::NextEntry;
 use crate::read::reads::ReceivedReadIndexRequest;
 use crate::replica::Replica;
+use crate::role::Role;
 use crate::snapshots::catching_up::{ask_for_smaller_snapshot, snapshot_asked};
 use crate::write::timeouts::unsent_error;
 
@@ -20,9 +22,10 @@ impl Replica {
     /// On each tick: advances Raft's timers, retries or expires commands, and updates memory
     /// limits.
     pub fn tick_commands(&mut self) -> Result<(), FatalError> {
-        let Self { local: on, writes, .. } = self;
-        if let Some(group) = &mut on.group {
-            group.tick();
+        self.local.group.iter_mut().for_each(Group::tick);
+        self.update_role();
+        let on = &mut self.local;
+        if let Some(group) = &on.group {
             let is_linked = |node| node == on.node || on.links.is_up(node, LinkKind::Control);
             on.availability.on_tick(group, is_linked, on.env.clock.now());
             let is_another = |node| node != on.node && is_linked(node);
@@ -30,31 +33,31 @@ impl Replica {
         }
         let wait_ticks = on.wait_max().as_micros() / on.settings.pace.tick.as_micros().max(1);
         on.availability.count_tick(on.is_served(), wait_ticks.try_into().unwrap_or(u32::MAX));
-        let resumed = self.tickets.workers.on_tick(on);
+        let resumed = self.admission.workers.on_tick(on);
         on.released.extend(resumed);
-        let ran = self.scripts.on_tick(on, writes);
-        writes.refuse_if_busy(on, ran);
+        if let Some(mut proposer) = self.proposer() {
+            proposer.on_tick()?;
+        }
+        if let Role::Follower(follower) = &mut self.role {
+            follower.is_leader_deposed = false;
+        }
+        self.tickets().on_tick();
+        let is_trying = self.next_entry().is_some_and(NextEntry::is_trial);
+        let Self { local: on, writes, .. } = self;
         self.staging.on_tick(on, writes);
         on.watch_disks();
         writes.tick_renewals(on);
         // Also fail the writes that wait for admission control. Otherwise they would be admitted
         // and time out only a few at a time, or wait behind the writes of job queue consumers,
         // which do not time out during an outage.
-        let has_expired = writes.expire(on, self.scripts.is_trying());
+        let has_expired = writes.expire(on, is_trying);
         if !self.admission.is_idle() && (has_expired || on.unserved_for() > on.settings.patience) {
             self.admission.refuse_all(&unsent_error(on));
         }
         self.admission.on_tick(on);
         self.reads.on_tick(on);
-        self.tickets.pass_over_silent(on);
-        self.tickets.expire_probes(on);
-        if self.tickets.queue.awaits_idle() {
-            let now_ms = on.now_ms();
-            self.tickets.queue.check_idle(on.keyspace(), now_ms);
-        }
-        self.tickets.on_tick(on);
         on.links.commits.on_tick(on.env.clock.now());
-        if !self.tickets.clients.followers.is_empty() {
+        if !self.blocked.followers.is_empty() {
             on.ask_for_commits();
         }
         on.count_arriving(self.receiver.arriving.map_or(0, |(bytes, _)| bytes));
@@ -67,9 +70,8 @@ impl Replica {
         // may use all of it.
         let factor = if on.keyspace().may_be_cold() { 2 } else { 1 };
         on.settings.buffers.set_spare_memory(on.spare_bytes().saturating_mul(factor));
-        self.limit.size_tables(on, writes);
-        self.eviction.on_tick(on, writes);
-        Ok(self.cleanup.on_tick(on)?)
+        self.eviction.on_tick(on);
+        Ok(())
     }
 
     /// On each tick: maintains the state, the snapshots and the log.
@@ -79,7 +81,7 @@ impl Replica {
         self.receiver.on_tick(on);
         self.catching_up.on_tick(on, &mut self.sender, &self.durability);
         // A snapshot would skip the replies that clients await, such as a popped element.
-        if self.tickets.clients.is_empty() && self.writes.in_flight() == 0 {
+        if self.blocked.is_empty() && self.writes.in_flight() == 0 {
             ask_for_smaller_snapshot(on);
         }
         self.durability.on_tick(on, &self.sender, &self.apply_queue)?;
@@ -90,8 +92,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Handles a change of the Raft role, term or leader.
-    pub(crate) fn role_changed(&mut self) {
+    /// Reports a change of the Raft role, term or leader to the log and the node, and requeues the
+    /// reads that waited for the old leader.
+    pub(crate) fn announce_role(&mut self) {
         let Some(group) = &self.local.group else { return };
         let (role, term, leader) = (group.role(), group.term(), group.leader());
         tracing::info!(
@@ -105,27 +108,13 @@ impl Replica {
         self.local.effects.pause_for(NodeEffect::RoleChanged);
         self.reads.drop_rounds();
         self.reads.repeat_question(&self.local);
-        if role != GroupRole::Leader {
-            // Abandon the unproposed entry, which may still be executing, first. That requeues its
-            // forwarded batches, so that they return to their senders with the other batches.
-            self.give_up_trial();
-            self.writes.refuse_inbound(&mut self.local);
-            self.writes.renewals.stop_leading();
-            self.tickets.stop_leading(&mut self.local);
-            assert!(self.writes.inbound.is_empty(), "only a leader keeps forwarded batches");
-            self.local.timestamp_wanted_ms = 0;
-            self.cleanup.is_due = false;
-            self.cleanup.forget();
-            self.eviction.give_up();
-            self.sender.stop();
-        }
     }
 
     /// When this node last received a message from the known leader, or now if it is the leader.
     /// Knowing a leader does not prove that the leader is alive: a learner remembers a dead leader
     /// forever.
     pub fn leader_heard_at(&self) -> Option<Mono> {
-        if self.is_elected() {
+        if let Role::Leader(_) = self.role {
             return Some(self.now());
         }
         self.writes.heard_at.get(&self.leader()?).copied()
@@ -146,18 +135,19 @@ impl Replica {
         if let Err(error) = group.step(from, reader.rest(), now) {
             tracing::warn!(from = from.0, %error, "malformed message from a member");
         }
+        self.update_role();
     }
 
     /// Handles the loss of a link to member `node`.
     pub fn link_down(&mut self, node: NodeId, link: LinkKind) {
-        let on = &mut self.local;
         if link == LinkKind::Bulk {
+            let on = &mut self.local;
             on.links.lose(node, &*on.env.clock, &mut on.group);
             self.sender.link_down(on, node);
-            self.tickets.member_lost(on, node);
+            self.tickets().member_lost(node);
         }
         if link == LinkKind::Control {
-            self.receiver.doubt_answer(on, node);
+            self.receiver.doubt_answer(&self.local, node);
             self.users.member_lost(node);
         }
         if let Some(group) = &mut self.local.group {
@@ -168,14 +158,14 @@ impl Replica {
     /// Handles a non-Raft message from this group's replica on member `from`.
     pub fn hear(&mut self, from: NodeId, frame: Frame) {
         let Self { local: on, writes, reads, .. } = self;
-        if on.is_leading() && frame.is_for_clients() {
+        if self.role.leader(on).is_some() && frame.is_for_clients() {
             on.links.hurry(from, on.env.clock.now(), &mut on.group);
         }
         match frame {
             Frame::Forward { term, number, parts } => {
-                writes.receive_forwarded(on, from, term, number, parts);
+                self.receive_forwarded(from, term, number, parts);
             }
-            Frame::Refused { number, why } => writes.refused(on, number, why),
+            Frame::Refused { number, why } => writes.refused(on, &mut self.role, number, why),
             Frame::ReadAsk { number, lease, term } => {
                 reads.read_asked(on, ReceivedReadIndexRequest { node: from, number }, lease, term);
             }
@@ -199,7 +189,7 @@ impl Replica {
             Frame::Renewed { number, index, answer } => writes.renewed(on, number, index, answer),
             Frame::Scrubbed { index, hash } => self.scrubbed_there(from, (index, hash)),
             Frame::TimestampRequest { timestamp_ms } => self.timestamp_request(from, timestamp_ms),
-            Frame::Tickets { message } => self.tickets.hear(on, from, message),
+            Frame::Tickets { message } => self.tickets().hear(from, message),
             Frame::Trying { number } => writes.restart_timeout(number, on.now()),
             Frame::Executed { number, us } => writes.executed(number, Duration::from_micros(us)),
             Frame::UsersAsk { index } => self.users.asked(from, index),
@@ -242,7 +232,7 @@ impl Replica {
     /// for a waiting read. The request is ignored until the leader's own clock has reached that
     /// time.
     fn timestamp_request(&mut self, from: NodeId, timestamp_ms: u64) {
-        if !self.is_leading() || timestamp_ms > self.local.now_ms() {
+        if self.role.leader(&self.local).is_none() || timestamp_ms > self.local.now_ms() {
             return;
         }
         if timestamp_ms > self.keyspace().timestamp_ms() {

@@ -6,6 +6,7 @@ pub(crate) mod bundles;
 pub(crate) mod cleaning;
 pub(crate) mod eviction;
 pub(crate) mod group_commit;
+pub(crate) mod inbound;
 pub(crate) mod origins;
 
 mod own;

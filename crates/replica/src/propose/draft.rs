@@ -12,7 +12,8 @@ use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 
 use super::trial::{BuiltEntry, ServedBlockedClients};
-use crate::replica::Replica;
+use super::{NextEntry, Proposer};
+use crate::tickets::queue::BlockedCommandQueue;
 use crate::write::batch::NextEntryBatches;
 
 /// How the leader determined the contents of a log entry.
@@ -27,7 +28,7 @@ pub(super) enum EntryBuildMethod {
 }
 
 /// An entry that is complete but not proposed.
-pub(crate) struct UnproposedEntry {
+pub(crate) struct Draft {
     taken: NextEntryBatches,
     made: BuiltEntry,
     source: EntryBuildMethod,
@@ -40,7 +41,16 @@ pub(crate) struct UnproposedEntry {
     timer: Option<Sleep>,
 }
 
-impl Replica {
+impl Draft {
+    /// Returns the draft's batches, and whether one of their scripts was killed.
+    pub(super) fn cancel(self, queue: &mut BlockedCommandQueue) -> (NextEntryBatches, bool) {
+        queue.give_back(&self.taken.attempts);
+        queue.reserve_unconfirmed(&self.tickets);
+        (self.taken, self.source == EntryBuildMethod::Trial { is_killed: true })
+    }
+}
+
+impl Proposer<'_> {
     /// Proposes `made` as soon as the blocked clients that it serves are confirmed to be connected.
     /// Returns false if the log cannot accept the entry yet.
     pub(super) fn submit_draft(
@@ -50,72 +60,65 @@ impl Replica {
         source: EntryBuildMethod,
     ) -> bool {
         let tickets = [&taken.attempts.tickets[..], &made.served.carried].concat();
-        let last = self.group().map(Group::last);
-        let deadline = self.tickets.probe(&mut self.local, &tickets);
-        let draft = UnproposedEntry { taken, made, source, tickets, last, deadline, timer: None };
+        let last = self.on.group().map(Group::last);
+        let deadline = self.probe(&tickets);
+        let draft = Draft { taken, made, source, tickets, last, deadline, timer: None };
         // An entry that waits for confirmations needs another iteration of the event loop, which
         // starts its timer.
-        self.resolve_draft(draft) || self.draft.is_some()
+        self.resolve_draft(draft) || !self.next_entry.is_idle()
     }
 
     /// Checks again whether the entry that waits for confirmations from blocked clients can be
     /// proposed. Returns true if the leader can build the next entry.
     pub(super) fn poll_draft(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(mut draft) = self.draft.take() else { return false };
-        let timer = draft.timer.get_or_insert_with(|| self.env.clock.sleep_until(draft.deadline));
+        let NextEntry::Draft(mut draft) = std::mem::take(self.next_entry) else {
+            unreachable!("only a draft waits for confirmations")
+        };
+        let timer =
+            draft.timer.get_or_insert_with(|| self.on.env.clock.sleep_until(draft.deadline));
         if timer.as_mut().poll(cx).is_ready() {
             draft.deadline = Mono::default();
         }
-        self.resolve_draft(draft)
+        self.resolve_draft(*draft)
     }
 
     /// Proposes or discards the entry `draft`, or keeps it until its blocked clients are confirmed
     /// to be connected. Returns true if the leader can build the next entry.
-    fn resolve_draft(&mut self, draft: UnproposedEntry) -> bool {
-        let queue = &mut self.tickets.queue;
+    fn resolve_draft(&mut self, draft: Draft) -> bool {
+        let queue = &mut *self.queue;
         let may_carry = queue.may_carry(&draft.made.served.carried);
         if matches!(draft.source, EntryBuildMethod::Trial { .. }) {
             queue.carries_none = !may_carry;
         }
         let is_wanted = may_carry && queue.still_wants(&draft.taken.attempts);
         let is_confirmed = draft.tickets.iter().all(|ticket| queue.is_confirmed(*ticket));
-        if is_wanted && !is_confirmed && self.now() < draft.deadline {
-            self.draft = Some(draft);
+        if is_wanted && !is_confirmed && self.on.now() < draft.deadline {
+            *self.next_entry = NextEntry::Draft(Box::new(draft));
             return false;
         }
         // A full disk may stay full, so propose anyway: that fails, and refuses the clients.
-        let is_accepted = self.group().is_some_and(|group| {
+        let is_accepted = self.on.group().is_some_and(|group| {
             matches!(group.accepts(draft.made.entry.len()), Ok(()) | Err(ProposeError::Full))
         });
-        let is_current = self.group().map(Group::last) == draft.last;
+        let is_current = self.on.group().map(Group::last) == draft.last;
         if is_wanted && is_confirmed && is_accepted && is_current {
             self.propose_draft(draft);
         } else {
-            self.discard_draft(draft);
+            NextEntry::Draft(Box::new(draft)).abandon(self.on, &mut self.writes, self.queue);
         }
         is_accepted
     }
 
-    fn propose_draft(&mut self, UnproposedEntry { mut taken, made, source, .. }: UnproposedEntry) {
+    fn propose_draft(&mut self, Draft { mut taken, made, source, .. }: Draft) {
         if let Some(kept) = made.kept.filter(|_| taken.attempts.is_empty()) {
-            self.writes.restore_after(&mut taken, kept, self.local.now());
+            self.writes.restore_after(&mut taken, kept, self.on.now());
         }
         let ServedBlockedClients { carried, has_left, unfit, has_refused } = &made.served;
-        let queue = &mut self.tickets.queue;
+        let queue = &mut *self.queue;
         queue.carry(carried, &mut taken.attempts);
         queue.has_left_clients = *has_left && !planted::is(Planted::LeftClientsOvertaken);
         queue.gives_way = *has_refused;
         unfit.iter().for_each(|ticket| queue.let_go_first(*ticket));
         self.propose_entry(taken, made, source);
-    }
-
-    /// Discards an unproposed entry, and requeues its writes and blocked commands for the next
-    /// entry.
-    pub(super) fn discard_draft(&mut self, draft: UnproposedEntry) {
-        self.requeue_unproposed(
-            draft.taken,
-            draft.source == EntryBuildMethod::Trial { is_killed: true },
-        );
-        self.tickets.queue.reserve_unconfirmed(&draft.tickets);
     }
 }

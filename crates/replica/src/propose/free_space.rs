@@ -24,6 +24,7 @@ use crate::memory_share::{ReplicaMemoryBudget, UsageAndLimit};
 use crate::propose::carried::BlockedCommandRetries;
 use crate::tickets::queue::BlockedRetryBatch;
 use crate::write::batch::PendingWrites;
+use crate::write::inbound::LeaderQueue;
 
 /// Redis's error text for a write that would grow the data at the memory limit.
 const OVER_MEMORY: &str = "command not allowed when used memory > 'maxmemory'.";
@@ -103,7 +104,7 @@ impl DataGrowthAllowance {
     pub(crate) fn bounds(
         &self,
         on: &ReplicaContext,
-        writes: &PendingWrites,
+        writes: &LeaderQueue<'_>,
         attempts: &BlockedRetryBatch,
         carried: Option<&BlockedCommandRetries>,
     ) -> Option<EntryGrowthBounds> {
@@ -124,7 +125,7 @@ impl DataGrowthAllowance {
             let batches = writes.next_parts().filter(|_| !alone);
             let carried = carried.map(|carried| &*carried.parts);
             let batches = &mut std::iter::once(&*attempts.parts).chain(batches).chain(carried);
-            bounds.add_by_state(on.keyspace(), writes, batches, self.memory)?;
+            bounds.add_by_state(on.keyspace(), writes.own, batches, self.memory)?;
         }
         (bounds.growth <= self.below_limit).then_some(bounds)
     }

@@ -18,29 +18,23 @@ use quorate_env::Mono;
 
 use crate::apply::error::ApplyError;
 use crate::apply::prefetch::fetch_named;
+use crate::effects::FatalError;
 use crate::entry;
 use crate::frames::Frame;
 use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
+use crate::propose::draft::EntryBuildMethod;
 use crate::propose::free_space::{self, DataGrowthAllowance};
 use crate::propose::trial::BlockedClientsView;
 use crate::propose::trial::{self, BuiltEntry, TrialExecutionContext};
+use crate::propose::{NextEntry, Proposer};
 use crate::scripts::node::ScriptNodeInfo;
-use crate::scripts::{ScriptRuntime, limited, limits};
-use crate::write::batch::{NextEntryBatches, PendingWrites};
+use crate::scripts::{limited, limits};
+use crate::tickets::queue::BlockedCommandQueue;
+use crate::write::batch::NextEntryBatches;
 
 /// How often the leader tells followers that their forwarded batches are waiting for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
-
-/// The result of a speculative execution, and the write batches that it used.
-pub(crate) struct TrialResult {
-    pub(crate) taken: NextEntryBatches,
-    /// The entry to propose; `None` if the speculative execution must be repeated.
-    pub(crate) made: Result<Option<BuiltEntry>, ApplyError>,
-    /// SCRIPT KILL was acknowledged during the speculative execution, so the execution must not be
-    /// repeated.
-    pub(crate) is_killed: bool,
-}
 
 /// The input from which a speculative execution builds an entry.
 pub(crate) struct TrialEntryInput {
@@ -56,7 +50,7 @@ pub(crate) struct TrialEntryInput {
 
 /// A speculative execution that runs on a worker thread, or waits for its keys to be read from
 /// disk.
-pub(crate) struct PendingTrialExecution {
+pub(crate) struct Trial {
     number: u64,
     taken: NextEntryBatches,
     /// The input of the speculative execution. Set only while its keys are being read from disk.
@@ -74,14 +68,31 @@ pub(crate) struct PendingTrialExecution {
     is_given_up: Arc<AtomicBool>,
 }
 
-impl PendingTrialExecution {
-    /// Returns whether the result is still usable: this node is leader and the log has not grown.
-    fn is_current(&self, on: &ReplicaContext) -> bool {
-        on.is_leading() && on.group().map(Group::last) == Some(self.last)
+impl Trial {
+    /// Stops the worker thread. Returns the trial's batches, and whether a script was killed.
+    pub(super) fn cancel(self, queue: &mut BlockedCommandQueue) -> (NextEntryBatches, bool) {
+        self.is_given_up.store(true, Ordering::Relaxed);
+        queue.give_back(&self.taken.attempts);
+        (self.taken, self.is_killed)
+    }
+}
+
+impl NextEntry {
+    /// Kills the script that is blocking writes. Returns false if no script is running.
+    pub(crate) fn kill_script(&mut self) -> bool {
+        let Self::Trial(trial) = self else { return false };
+        let is_running = trial.waiting.is_none();
+        if is_running {
+            trial.killed.store(true, Ordering::Relaxed);
+            trial.is_killed = true;
+        }
+        is_running
     }
 
-    fn end(self, made: Result<Option<BuiltEntry>, ApplyError>) -> TrialResult {
-        TrialResult { taken: self.taken, made, is_killed: self.is_killed }
+    /// How long the script that keeps writes waiting has run.
+    pub(crate) fn script_running_for(&self, now: Mono) -> Option<Duration> {
+        let Self::Trial(trial) = self else { return None };
+        trial.waiting.is_none().then(|| now.since(trial.since))
     }
 }
 
@@ -109,61 +120,104 @@ fn tell_time(on: &ReplicaContext, taken: &NextEntryBatches, nth: usize, took: Du
     }
 }
 
-impl ScriptRuntime {
-    /// Starts the speculative execution of the batches `taken`. Returns `None` if it continues
-    /// later, after a disk read or on a worker thread.
-    pub(crate) fn try_entry(
+impl Proposer<'_> {
+    /// Starts the speculative execution of the batches `taken`, which may continue later, after a
+    /// disk read or on a worker thread. Returns false if the log cannot accept the entry yet.
+    pub(super) fn try_entry(
         &mut self,
-        on: &mut ReplicaContext,
         taken: NextEntryBatches,
         plan: TrialEntryInput,
-    ) -> Option<TrialResult> {
+    ) -> Result<bool, FatalError> {
         // Fetch keys from disk first. Otherwise the first cache miss would abort the speculative
         // execution on the event loop, and all its scripts would run again.
-        let Some(fetch) = fetch_named(on, &plan.bytes) else {
-            return self.try_here(on, taken, plan);
+        let Some(fetch) = fetch_named(self.on, &plan.bytes) else {
+            return self.try_here(taken, plan);
         };
-        let number = self.begin(on, taken, Some(plan)).number;
-        on.read_elsewhere(move || BackgroundJobResult::FetchedForTrial {
+        let trial = self.begin_trial(taken, Some(plan));
+        let number = trial.number;
+        *self.next_entry = NextEntry::Trial(trial);
+        self.on.read_elsewhere(move || BackgroundJobResult::FetchedForTrial {
             number,
             fetched: fetch.run().into(),
         });
+        Ok(true)
+    }
+
+    /// Removes the trial `number`, unless it was abandoned earlier. Abandons the trial if the log
+    /// has grown meanwhile, because its entry would find another state.
+    fn take_trial(&mut self, number: u64) -> Option<Box<Trial>> {
+        let last = self.on.group().map(Group::last);
+        match std::mem::take(self.next_entry) {
+            NextEntry::Trial(trial) if trial.number == number => {
+                if last == Some(trial.last) {
+                    return Some(trial);
+                }
+                NextEntry::Trial(trial).abandon(self.on, &mut self.writes, self.queue);
+            }
+            other => *self.next_entry = other,
+        }
         None
     }
 
-    /// Resumes the speculative execution `number` after its keys were read from disk. Returns
-    /// `None` if it moves to a worker thread or was abandoned.
-    pub(crate) fn fetched(&mut self, on: &mut ReplicaContext, number: u64) -> Option<TrialResult> {
-        let mut trying = self.trying.take_if(|trying| trying.number == number)?;
-        let is_current = trying.is_current(on);
-        match trying.waiting.take().filter(|_| is_current) {
-            Some(plan) => self.try_here(on, trying.taken, plan),
-            None => Some(trying.end(Ok(None))),
+    /// Resumes the speculative execution `number` after its keys were read from disk.
+    pub(crate) fn trial_fetched(&mut self, number: u64) -> Result<(), FatalError> {
+        let Some(trial) = self.take_trial(number) else { return Ok(()) };
+        let plan = trial.waiting.expect("a trial keeps its input while its keys are read");
+        self.try_here(trial.taken, plan).map(drop)
+    }
+
+    /// Handles the worker thread's result for the speculative execution `number`.
+    pub(crate) fn trial_ended(
+        &mut self,
+        number: u64,
+        made: Result<BuiltEntry, ApplyError>,
+    ) -> Result<(), FatalError> {
+        let Some(trial) = self.take_trial(number) else { return Ok(()) };
+        self.end_trial(trial.taken, made, trial.is_killed).map(drop)
+    }
+
+    /// Submits the entry that a speculative execution has built.
+    fn end_trial(
+        &mut self,
+        taken: NextEntryBatches,
+        made: Result<BuiltEntry, ApplyError>,
+        is_killed: bool,
+    ) -> Result<bool, FatalError> {
+        match made {
+            Ok(made) => {
+                report_times(self.on, &taken, &made);
+                Ok(self.submit_draft(taken, made, EntryBuildMethod::Trial { is_killed }))
+            }
+            Err(error) => {
+                // The node stops, and then fails the requeued writes as not applied.
+                self.queue.give_back(&taken.attempts);
+                self.writes.restore(taken);
+                Err(FatalError(error.to_string()))
+            }
         }
     }
 
-    /// Executes the entry speculatively on the event loop. Returns `None` if the execution has
-    /// moved to a worker thread.
+    /// Executes the entry speculatively on the event loop, or moves it to a worker thread.
     fn try_here(
         &mut self,
-        on: &mut ReplicaContext,
         taken: NextEntryBatches,
         plan: TrialEntryInput,
-    ) -> Option<TrialResult> {
+    ) -> Result<bool, FatalError> {
+        let Self { on, scripts, .. } = self;
         let last = on.group().map(Group::last).unwrap_or_default();
         assert_eq!(last.0, on.applied(), "a trial runs on the state that its entry will find");
         // Each argument costs work that no budget limits, so a very large entry goes straight to a
         // worker thread.
         if entry::is_long(&plan.bytes) {
-            self.try_elsewhere(on, taken, plan);
-            return None;
+            self.try_elsewhere(taken, plan);
+            return Ok(true);
         }
         let limits = limits(&on.settings);
-        let node = ScriptNodeInfo::of(on, &self.shared);
-        let (format, ReplicaContext { env, machine, .. }) = (on.format(), &mut *on);
-        let time_us = env.clock.wall_us().max(self.time_us.get());
-        self.time_us.set(time_us);
-        let lua = limited(&mut self.lua, limits);
+        let node = ScriptNodeInfo::of(on, &scripts.shared);
+        let (format, ReplicaContext { env, machine, .. }) = (on.format(), &mut **on);
+        let time_us = env.clock.wall_us().max(scripts.time_us.get());
+        scripts.time_us.set(time_us);
+        let lua = limited(&mut scripts.lua, limits);
         let (keyspace, catalog) = machine.keyspace_and_catalog();
         let inputs = TrialExecutionContext {
             loop_since: Some((&*env.clock, env.clock.now())),
@@ -171,7 +225,7 @@ impl ScriptRuntime {
             has_ended_script: &AtomicBool::new(false),
             killed: &AtomicBool::new(false),
             is_given_up: &AtomicBool::new(false),
-            time_us: &self.time_us,
+            time_us: &scripts.time_us,
             space: plan.space,
             known: plan.known,
             clients: plan.clients.as_ref(),
@@ -182,60 +236,48 @@ impl ScriptRuntime {
         let (bytes, count) = (plan.bytes.clone(), taken.scripts());
         let made = trial::make_entry(keyspace, lua, &bytes, count, &inputs);
         if made.as_ref().is_err_and(ApplyError::is_deferred) {
-            self.try_elsewhere(on, taken, plan);
-            return None;
+            self.try_elsewhere(taken, plan);
+            return Ok(true);
         }
         machine.tried_on_loop = last.0.next();
-        if let Ok(made) = &made {
-            report_times(on, &taken, made);
-        }
-        Some(TrialResult { taken, made: made.map(Some), is_killed: false })
+        self.end_trial(taken, made, false)
     }
 
-    /// Records that a speculative execution has begun. Nothing else may enter the log until it
-    /// ends.
-    fn begin(
+    fn begin_trial(
         &mut self,
-        on: &ReplicaContext,
         taken: NextEntryBatches,
         waiting: Option<TrialEntryInput>,
-    ) -> &PendingTrialExecution {
-        self.next_number += 1;
-        let (number, since) = (self.next_number, on.now());
-        let last = on.group().map(Group::last).unwrap_or_default();
-        let (killed, is_given_up) = Default::default();
-        self.trying.insert(PendingTrialExecution {
-            number,
+    ) -> Box<Trial> {
+        self.scripts.next_number += 1;
+        let since = self.on.now();
+        Box::new(Trial {
+            number: self.scripts.next_number,
             taken,
             waiting,
-            last,
+            last: self.on.group().map(Group::last).unwrap_or_default(),
             since,
             has_ended_script: Arc::default(),
             told_at: since,
-            killed,
+            killed: Arc::default(),
             is_killed: false,
-            is_given_up,
+            is_given_up: Arc::default(),
         })
     }
 
     /// Executes the entry speculatively on a worker thread, from the beginning.
-    fn try_elsewhere(
-        &mut self,
-        on: &ReplicaContext,
-        taken: NextEntryBatches,
-        plan: TrialEntryInput,
-    ) {
+    fn try_elsewhere(&mut self, taken: NextEntryBatches, plan: TrialEntryInput) {
         let count = taken.scripts();
-        self.on_lane += u64::from(count > 0);
-        let PendingTrialExecution { number, killed, is_given_up, has_ended_script, .. } =
-            self.begin(on, taken, None);
-        let has_ended_script = Arc::clone(has_ended_script);
-        let (number, asked, dropped) = (*number, Arc::clone(killed), Arc::clone(is_given_up));
+        let trial = self.begin_trial(taken, None);
+        let (number, has_ended_script) = (trial.number, Arc::clone(&trial.has_ended_script));
+        let (asked, dropped) = (Arc::clone(&trial.killed), Arc::clone(&trial.is_given_up));
+        *self.next_entry = NextEntry::Trial(trial);
+        let Self { on, scripts, .. } = self;
+        scripts.on_lane += u64::from(count > 0);
         let (dry_run, format) = (on.keyspace().dry_run(), on.format());
-        let time_us = self.time_us.get() + 1;
+        let time_us = scripts.time_us.get() + 1;
         // Reserve one microsecond for each script, so that no two get the same time.
-        self.time_us.set(time_us + count as u64);
-        let (node, limits) = (ScriptNodeInfo::of(on, &self.shared), limits(&on.settings));
+        scripts.time_us.set(time_us + count as u64);
+        let (node, limits) = (ScriptNodeInfo::of(on, &scripts.shared), limits(&on.settings));
         let (clock, catalog) = (Arc::clone(&on.env.clock), on.machine.catalog().clone());
         on.jobs.run(&*on.lanes.scripts, move || {
             let TrialEntryInput { bytes, space, known, clients } = plan;
@@ -262,63 +304,22 @@ impl ScriptRuntime {
         });
     }
 
-    /// Handles the worker thread's result for the speculative execution `number`. Returns `None` if
-    /// that execution was abandoned.
-    pub(crate) fn tried(
-        &mut self,
-        on: &ReplicaContext,
-        number: u64,
-        made: Result<BuiltEntry, ApplyError>,
-    ) -> Option<TrialResult> {
-        let trying = self.trying.take_if(|trying| trying.number == number)?;
-        let is_current = trying.is_current(on);
-        let is_deferred = made.as_ref().is_err_and(ApplyError::is_deferred);
-        debug_assert!(!is_deferred, "a trial that is deferred on its lane starts again for ever");
-        if let Ok(made) = &made {
-            report_times(on, &trying.taken, made);
+    /// On each tick: notifies the members whose batches wait for a slow script, and rejects the
+    /// waiting writes once the script has exceeded the busy threshold.
+    pub(super) fn watch_trial(&mut self) {
+        let (NextEntry::Trial(trial), now) = (&mut *self.next_entry, self.on.now()) else { return };
+        if trial.has_ended_script.swap(false, Ordering::Relaxed) {
+            trial.since = now;
         }
-        let made = if is_deferred { Ok(None) } else { made.map(|it| is_current.then_some(it)) };
-        Some(trying.end(made))
-    }
-
-    /// Abandons the speculative execution in progress, and returns its batches unchanged.
-    pub(crate) fn give_up(&mut self) -> Option<TrialResult> {
-        let trying = self.trying.take()?;
-        trying.is_given_up.store(true, Ordering::Relaxed);
-        Some(trying.end(Ok(None)))
-    }
-
-    /// Kills the script that is blocking writes. Returns false if no script is running.
-    pub(crate) fn kill(&mut self) -> bool {
-        let Some(running) = self.trying.as_mut().filter(|it| it.waiting.is_none()) else {
-            return false;
-        };
-        running.killed.store(true, Ordering::Relaxed);
-        running.is_killed = true;
-        true
-    }
-
-    /// Notifies the members whose batches wait for a slow script, and returns its running time.
-    pub(crate) fn on_tick(
-        &mut self,
-        on: &ReplicaContext,
-        writes: &PendingWrites,
-    ) -> Option<Duration> {
-        let (trying, now) = (self.trying.as_mut()?, on.now());
-        if trying.has_ended_script.swap(false, Ordering::Relaxed) {
-            trying.since = now;
-        }
-        if now.since(trying.told_at) >= TELLING_EVERY {
-            trying.told_at = now;
-            for (node, number) in trying.taken.forwarded().chain(writes.waiting_inbound()) {
-                on.send_frame(node, LinkKind::Control, &Frame::Trying { number });
+        if now.since(trial.told_at) >= TELLING_EVERY {
+            trial.told_at = now;
+            for (node, number) in trial.taken.forwarded().chain(self.writes.inbound.numbers()) {
+                self.on.send_frame(node, LinkKind::Control, &Frame::Trying { number });
             }
         }
-        self.running_for(now)
-    }
-
-    /// How long the script that keeps writes waiting has run.
-    pub(crate) fn running_for(&self, now: Mono) -> Option<Duration> {
-        self.trying.as_ref().filter(|it| it.waiting.is_none()).map(|it| now.since(it.since))
+        let ran = self.next_entry.script_running_for(now);
+        if self.on.script_wait_limit().is_some_and(|limit| ran > Some(limit)) {
+            self.writes.refuse_as_busy(self.on);
+        }
     }
 }

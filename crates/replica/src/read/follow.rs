@@ -63,7 +63,7 @@ impl BlockingStreamRead {
     ) -> Option<Self> {
         let read = RepeatedRead::of(call)?;
         let keys = read.keys();
-        if replica.tickets.clients.refusal(call.args.payload_bytes(), keys.len()).is_some() {
+        if replica.blocked.refusal(call.args.payload_bytes(), keys.len()).is_some() {
             return None;
         }
         let until = read.patience.ends(replica.now().0).map(Mono);
@@ -75,7 +75,7 @@ impl BlockingStreamRead {
             replica.submit_transaction(pipeline, &Transaction { calls, ..Transaction::default() });
             BlockingReadStage::Asking
         };
-        let (bell, clients) = (Rc::<BlockedReadWaker>::default(), &mut replica.tickets.clients);
+        let (bell, clients) = (Rc::<BlockedReadWaker>::default(), &mut replica.blocked);
         let _load = clients.put(read.call.args.as_args().payload_bytes(), keys.len());
         let follower = BlockedRead { keys, bell: Rc::clone(&bell), _load };
         let number = clients.followers.enter(follower, replica.local.machine.keyspace_mut());
@@ -189,6 +189,6 @@ impl BlockingStreamRead {
 
     /// Unregisters the read, when nobody waits for it any more.
     pub fn end(&self, replica: &mut Replica) {
-        replica.tickets.clients.followers.leave(self.number, replica.local.machine.keyspace_mut());
+        replica.blocked.followers.leave(self.number, replica.local.machine.keyspace_mut());
     }
 }

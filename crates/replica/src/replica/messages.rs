@@ -38,14 +38,4 @@ impl Replica {
     pub fn send_all_bundles(&mut self) {
         self.local.links.send_all_bundles(&*self.local.env.clock, &mut self.local.group);
     }
-
-    /// On a leader, temporarily stops delaying appends for batching, for all members.
-    pub fn hurry_all(&mut self) {
-        let (now, on) = (self.local.now(), &mut self.local);
-        if on.is_elected() {
-            for node in on.others().collect::<Vec<_>>() {
-                on.links.hurry(node, now, &mut on.group);
-            }
-        }
-    }
 }

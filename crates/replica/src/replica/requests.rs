@@ -168,41 +168,41 @@ impl Replica {
     /// Begins a shutdown: ends the waits of blocked clients, so that they can move to other nodes.
     pub fn begin_to_drain(&mut self) {
         self.local.availability.is_draining = true;
-        self.tickets.send_clients_away(&mut self.local);
+        self.tickets().send_clients_away();
     }
 
     /// Records that the client of `pipeline` has disconnected, and ends its blocking commands.
     pub fn session_left(&mut self, pipeline: &SharedSessionState) {
         self.clients = self.clients.saturating_sub(1);
-        self.tickets.session_left(&mut self.local, pipeline);
+        self.tickets().session_left(pipeline);
     }
 
     /// Ends the blocking commands of the session `pipeline` as if they had timed out.
     pub fn cut_short(&mut self, pipeline: &SharedSessionState) {
-        self.tickets.cut_short(&mut self.local, pipeline);
+        self.tickets().cut_short(pipeline);
     }
 
     /// True if a leader may pop, or may have popped, an element for a blocked command of the
     /// session `pipeline`.
     pub fn may_be_served(&self, pipeline: &SharedSessionState) -> bool {
-        self.tickets.may_be_served(pipeline)
+        self.blocked.may_be_served(pipeline)
     }
 
     /// On a leader, asks `node` to register its blocked commands. Call this when the bulk link to
     /// `node` comes up.
     pub fn call_for_tickets(&mut self, node: NodeId) {
-        self.tickets.call_for_tickets(&mut self.local, node);
+        self.tickets().call_for_tickets(node);
     }
 
     /// Continues the registrations and cancellations of blocked commands that waited for a log
     /// index to be applied. Call this after applying entries.
     pub fn advance_tickets(&mut self, cx: &mut Context<'_>) -> bool {
-        !self.tickets.clients.is_empty() && self.tickets.advance(&mut self.local, cx)
+        !self.blocked.is_empty() && self.tickets().advance(cx)
     }
 
     /// Kills the script that is blocking writes. Returns false if there is none.
     pub fn kill_script(&mut self) -> bool {
-        self.scripts.kill()
+        self.proposer().is_some_and(|it| it.next_entry.kill_script())
     }
 
     /// Starts request numbers at `epoch`, which differs for each start of the process.
@@ -231,7 +231,7 @@ impl Replica {
         self.clients += 1;
         let pipeline = self.open_session();
         pipeline.set_window(Rc::clone(&self.admission.window));
-        pipeline.set_workers(Rc::clone(&self.tickets.workers));
+        pipeline.set_workers(Rc::clone(&self.admission.workers));
         pipeline
     }
 

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_api::buffers::{Account, Charge};
+use quorate_api::buffers::{Account, Charge, Consumer, Pool};
 use quorate_api::delivery::{Presence, RemoteAnswer};
 use quorate_api::{Answer, Error, Reply};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
 use crate::read::followers::BlockedReads;
-use crate::session::ReplyHandle;
+use crate::session::{ReplyHandle, SharedSessionState};
 use crate::tickets::message::BlockedClientRegistrationEpoch;
 
 /// The memory limit for one node's blocked commands. The leader stores the commands of all nodes.
@@ -130,6 +130,17 @@ pub(crate) struct BlockedClients {
 }
 
 impl BlockedClients {
+    /// Creates an empty set of clients, whose commands are charged to `pool`.
+    pub(crate) fn new(pool: &Pool) -> Self {
+        Self { account: pool.account_of(Consumer::BlockedCommands), ..Self::default() }
+    }
+
+    /// True if a leader may pop, or may have popped, an element for a blocked command of the
+    /// session `pipeline`.
+    pub(crate) fn may_be_served(&self, pipeline: &SharedSessionState) -> bool {
+        pipeline.tickets().into_iter().any(|ticket| self.is_registered(ticket))
+    }
+
     /// True when no client of this node waits in a blocking write, such as BLPOP.
     pub(crate) fn is_empty(&self) -> bool {
         self.all.is_empty()

@@ -4,9 +4,10 @@ use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, WireReader};
 use quorate_consensus::{NodeId, ReplicationProgress};
 
-use super::BlockedCommandTracker;
-use super::clients::LeaderRegistrationState;
+use super::Tickets;
+use super::clients::{BlockedClients, LeaderRegistrationState};
 use super::message::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
+use super::queue::BlockedCommandQueue;
 use crate::local::ReplicaContext;
 
 /// Decodes a list of blocked commands, each preceded by its ID: `(ticket | command)*`.
@@ -19,91 +20,104 @@ fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
     Ok(all)
 }
 
-impl BlockedCommandTracker {
+impl Tickets<'_> {
     /// Asks `node` to register its blocked commands under a new epoch, which cancels its earlier
     /// registrations.
-    pub(crate) fn call_for_tickets(&mut self, on: &mut ReplicaContext, node: NodeId) {
-        // In a cluster format without blocking commands no client is blocked.
-        if !on.keyspace().has_blocking_commands() || !on.is_leading() {
-            return;
-        }
-        let Some(group) = on.group() else { return };
+    pub(crate) fn call_for_tickets(&mut self, node: NodeId) {
+        let (Some(queue), Some(group)) = (&mut self.queue, self.on.group()) else { return };
         let (term, index) = (group.term(), group.last().0);
-        let epoch = self.queue.begin_epoch(node, term, on.machine.keyspace_mut());
-        self.say_about(on, node, index, BlockedCommandMessage::Call { epoch, index });
+        let epoch = queue.begin_epoch(node, term, self.on.machine.keyspace_mut());
+        self.say_about(node, index, BlockedCommandMessage::Call { epoch, index });
     }
 
     /// Asks all members to register their blocked commands, because a new leader's queue is empty.
-    pub(crate) fn call_for_all_tickets(&mut self, on: &mut ReplicaContext) {
-        let members: Vec<_> = on.members().iter().map(|(node, _)| node).collect();
-        members.into_iter().for_each(|node| self.call_for_tickets(on, node));
+    pub(crate) fn call_for_all_tickets(&mut self) {
+        let members: Vec<_> = self.on.members().iter().map(|(node, _)| node).collect();
+        members.into_iter().for_each(|node| self.call_for_tickets(node));
     }
 
     /// Adds the blocked commands that the node `from` registers to the leader's queue, unless
     /// `epoch` is outdated.
     pub(super) fn tickets_handed_in(
         &mut self,
-        on: &mut ReplicaContext,
         from: NodeId,
         epoch: BlockedClientRegistrationEpoch,
         tickets: Bytes,
     ) {
-        if !on.is_leading() || !self.queue.is_current(from, epoch) {
+        let Some(queue) = self.queue.as_mut().filter(|it| it.is_current(from, epoch)) else {
             return;
-        }
+        };
         let tickets = match read_tickets(tickets) {
             Ok(tickets) => tickets,
             Err(error) => {
-                let member = on.name_of(from);
+                let member = self.on.name_of(from);
                 return tracing::warn!(member, from = from.0, %error, "malformed tickets");
             }
         };
         for (ticket, part) in tickets {
-            if let Err(error) = self.queue.enter(ticket, from, &part, on.machine.keyspace_mut()) {
-                let (member, from) = (on.name_of(from), from.0);
+            if let Err(error) = queue.enter(ticket, from, &part, self.on.machine.keyspace_mut()) {
+                let (member, from) = (self.on.name_of(from), from.0);
                 tracing::warn!(member, from, %error, "a malformed command of a blocked client");
             }
         }
-        on.wake();
+        self.on.wake();
     }
 
     /// Drops the blocked command `ticket`, whose client no longer waits, and tells the client's
     /// node the log index after which no entry retries the command.
     pub(super) fn forget_ticket(
         &mut self,
-        on: &mut ReplicaContext,
         from: NodeId,
         epoch: BlockedClientRegistrationEpoch,
         ticket: u64,
     ) {
-        if !on.is_leading() || !self.queue.is_current(from, epoch) {
+        let Some(queue) = self.queue.as_mut().filter(|it| it.is_current(from, epoch)) else {
             return;
-        }
+        };
         // A retry in progress can be as late as the end of the log. Otherwise, all retries of the
         // command are in entries that this leader has already applied.
-        let index = match on.group() {
-            Some(group) if self.queue.is_attempted(ticket) => group.last().0,
-            _ => on.applied(),
+        let index = match self.on.group() {
+            Some(group) if queue.is_attempted(ticket) => group.last().0,
+            _ => self.on.applied(),
         };
-        self.queue.leave(ticket, on.machine.keyspace_mut());
-        self.say_about(on, from, index, BlockedCommandMessage::Forgotten { ticket, index });
+        queue.leave(ticket, self.on.machine.keyspace_mut());
+        self.say_about(from, index, BlockedCommandMessage::Forgotten { ticket, index });
     }
 
-    /// Clears the queue when this node loses leadership. Only this node could retry its own
+    /// Drops the blocked commands of a member that is unreachable or dead, so that nothing is
+    /// popped for its clients until it registers them again. If that member was the leader, this
+    /// node must register its own blocked commands again.
+    pub(crate) fn member_lost(&mut self, node: NodeId) {
+        if let Some(queue) = &mut self.queue {
+            queue.forget_node(node, self.on.machine.keyspace_mut());
+        }
+        if let LeaderRegistrationState::Called { leader, .. }
+        | LeaderRegistrationState::With { leader, .. } = self.clients.stage
+            && leader == node
+        {
+            self.clients.stage = LeaderRegistrationState::Away;
+        }
+    }
+}
+
+impl BlockedClients {
+    /// Ends the queue of a node that has lost leadership. Only that node could retry its own
     /// clients' blocked commands, so their waits can end without a message from the next leader,
     /// which a partitioned node would never get.
-    pub(crate) fn stop_leading(&mut self, on: &mut ReplicaContext) {
-        for ticket in self.queue.unattempted(on.node) {
-            self.clients.unregister(ticket);
+    pub(crate) fn stop_leading(&mut self, on: &mut ReplicaContext, queue: BlockedCommandQueue) {
+        for ticket in queue.unattempted(on.node) {
+            self.unregister(ticket);
         }
-        self.queue.clear(on.machine.keyspace_mut());
+        queue.close(on.machine.keyspace_mut());
     }
+}
 
+impl BlockedCommandQueue {
     /// On each tick: suspends retries for the blocked clients of a member that is unreachable or
     /// needs a snapshot, because a snapshot would hide a retry's outcome from the member. The
     /// commands keep their position in the queue.
     pub(crate) fn pass_over_silent(&mut self, on: &ReplicaContext) {
-        let group = on.group().filter(|_| !self.queue.waiting.places.is_empty());
+        let group = on.group().filter(|_| !self.waiting.places.is_empty());
         let silent = group.into_iter().flat_map(|group| {
             let is_away = |it: &ReplicationProgress| {
                 group.is_silent(it.node) || it.snapshot || !group.reaches_back_to(it.needs_after)
@@ -111,19 +125,6 @@ impl BlockedCommandTracker {
             let others = group.progress().into_iter().filter(|it| it.node != on.node);
             others.filter(is_away).map(|it| it.node)
         });
-        self.queue.pass_over(silent.collect());
-    }
-
-    /// Drops the blocked commands of a member that is unreachable or dead, so that nothing is
-    /// popped for its clients until it registers them again. If that member was the leader, this
-    /// node must register its own blocked commands again.
-    pub(crate) fn member_lost(&mut self, on: &mut ReplicaContext, node: NodeId) {
-        self.queue.forget_node(node, on.machine.keyspace_mut());
-        if let LeaderRegistrationState::Called { leader, .. }
-        | LeaderRegistrationState::With { leader, .. } = self.clients.stage
-            && leader == node
-        {
-            self.clients.stage = LeaderRegistrationState::Away;
-        }
+        self.pass_over(silent.collect());
     }
 }

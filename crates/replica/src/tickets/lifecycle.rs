@@ -13,7 +13,7 @@ use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::{awaited_keys, blocked_on};
 
-use super::BlockedCommandTracker;
+use super::Tickets;
 use super::clients::{
     BlockedClientState, BlockedRequest, LeaderRegistrationState, RelayedLivenessProbe,
     UnblockReason,
@@ -44,18 +44,12 @@ pub(crate) fn awaits_outcome(on: &ReplicaContext, waiter: &ReplyHandle, since: M
     waiter.disconnect_client() && waited <= OUTCOME_TIMEOUT
 }
 
-impl BlockedCommandTracker {
+impl Tickets<'_> {
     /// Blocks the client of `waiter`, whose command has found no element. `part` is the command's
     /// encoding in the log.
-    pub(super) fn begin_to_wait(
-        &mut self,
-        on: &mut ReplicaContext,
-        waiter: ReplyHandle,
-        ticket: u64,
-        part: &[u8],
-    ) {
-        if on.availability.is_draining {
-            return on.answer(waiter, Err(shutting_down()));
+    pub(super) fn begin_to_wait(&mut self, waiter: ReplyHandle, ticket: u64, part: &[u8]) {
+        if self.on.availability.is_draining {
+            return self.on.answer(waiter, Err(shutting_down()));
         }
         let blocked_on = entry::check_waiting(part).ok().and_then(|(parts, command)| {
             let (spec, args) = (command.spec, parts.args(&command));
@@ -63,33 +57,33 @@ impl BlockedCommandTracker {
             Some((blocked_on(spec, args)?.patience, args.payload_bytes(), keys))
         });
         let Some((patience, bytes, keys)) = blocked_on else {
-            return on.answer(waiter, Ok(Reply::NilArray));
+            return self.on.answer(waiter, Ok(Reply::NilArray));
         };
         // Check the memory limit for blocked commands again: commands that arrived together all
         // passed the check before any of them was counted.
         if let Some(refusal) = self.clients.refusal(bytes, keys) {
-            return on.answer(waiter, refusal);
+            return self.on.answer(waiter, refusal);
         }
-        let until = patience.ends(on.now().0).map(Mono);
+        let until = patience.ends(self.on.now().0).map(Mono);
         // If the client has disconnected, the waiter is simply dropped.
         if !waiter.wait_under(ticket) {
             return;
         }
         self.clients.enter(ticket, waiter, BlockedRequest { part, keys, until });
         match self.clients.stage {
-            LeaderRegistrationState::Away => self.ask_for_call(on),
+            LeaderRegistrationState::Away => self.ask_for_call(),
             LeaderRegistrationState::Called { .. } => {}
-            LeaderRegistrationState::With { .. } => self.hand_in(on, vec![ticket]),
+            LeaderRegistrationState::With { .. } => self.hand_in(vec![ticket]),
         }
     }
 
     /// Asks the leader to start the registration of this node's blocked commands, unless the leader
     /// has already done so or was asked a moment ago.
-    fn ask_for_call(&mut self, on: &mut ReplicaContext) {
-        if self.clients.asks_again(on.now())
-            && let Some(leader) = on.leader()
+    fn ask_for_call(&mut self) {
+        if self.clients.asks_again(self.on.now())
+            && let Some(leader) = self.on.leader()
         {
-            self.say(on, leader, BlockedCommandMessage::Ask);
+            self.say(leader, BlockedCommandMessage::Ask);
         }
     }
 
@@ -97,15 +91,14 @@ impl BlockedCommandTracker {
     /// node's earlier registrations, and all retries of those commands are at or before `index`.
     pub(super) fn called(
         &mut self,
-        on: &mut ReplicaContext,
         leader: NodeId,
         epoch: BlockedClientRegistrationEpoch,
         index: Index,
     ) {
         // Accept a later term too, because this node may not have learned of that term yet.
-        if epoch.term >= on.term() {
+        if epoch.term >= self.on.term() {
             self.clients.stage = LeaderRegistrationState::Called { leader, epoch, index };
-            on.wake();
+            self.on.wake();
         }
     }
 
@@ -113,13 +106,12 @@ impl BlockedCommandTracker {
     /// about to pop an element for that client.
     pub(super) fn answer_probe(
         &mut self,
-        on: &mut ReplicaContext,
         leader: NodeId,
         epoch: BlockedClientRegistrationEpoch,
         ticket: u64,
     ) {
         match self.clients.presence(ticket) {
-            Presence::Known(is_present) => self.report(on, (leader, epoch), ticket, is_present),
+            Presence::Known(is_present) => self.report((leader, epoch), ticket, is_present),
             Presence::Asked(answer) => {
                 self.clients
                     .remote_checks
@@ -132,7 +124,6 @@ impl BlockedCommandTracker {
     /// client has disconnected, this node responds by withdrawing the command.
     fn report(
         &mut self,
-        on: &mut ReplicaContext,
         (leader, epoch): (NodeId, BlockedClientRegistrationEpoch),
         ticket: u64,
         is_present: bool,
@@ -142,7 +133,7 @@ impl BlockedCommandTracker {
                 BlockedCommandMessage::Present { epoch, ticket }
             }
             Some(BlockedClientState::Registered) => {
-                return self.end_wait(on, ticket, UnblockReason::Disconnected);
+                return self.end_wait(ticket, UnblockReason::Disconnected);
             }
             // This node has given up on the command, for example after installing a snapshot.
             None => BlockedCommandMessage::Back { epoch, ticket },
@@ -151,13 +142,13 @@ impl BlockedCommandTracker {
             }
         };
         // If the link is down, the leader's check for this client times out.
-        self.say(on, leader, message);
+        self.say(leader, message);
     }
 
     /// Continues the registrations and withdrawals of blocked commands that waited for a log index,
     /// and the client connection checks that waited for another node's router. Runs after each
     /// event loop iteration has applied its entries.
-    pub(crate) fn advance(&mut self, on: &mut ReplicaContext, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> bool {
         let mut answered = Vec::new();
         self.clients.remote_checks.retain(|ticket, check| {
             let Poll::Ready(answer) = Pin::new(&mut check.answer).poll(cx) else { return true };
@@ -165,13 +156,13 @@ impl BlockedCommandTracker {
             false
         });
         for &(asker, ticket, is_present) in &answered {
-            self.report(on, asker, ticket, is_present);
+            self.report(asker, ticket, is_present);
         }
-        self.advance_stage(on) || !answered.is_empty()
+        self.advance_stage() || !answered.is_empty()
     }
 
-    fn advance_stage(&mut self, on: &mut ReplicaContext) -> bool {
-        let (applied, term) = (on.applied(), on.term());
+    fn advance_stage(&mut self) -> bool {
+        let (applied, term) = (self.on.applied(), self.on.term());
         match self.clients.stage {
             LeaderRegistrationState::Called { leader, epoch, index } if epoch.term >= term => {
                 let is_early = applied < index;
@@ -183,10 +174,10 @@ impl BlockedCommandTracker {
                 // All retries under the earlier registration are applied, so reply to the commands
                 // whose waits have ended instead of registering them again.
                 for (ticket, how) in self.clients.unregister_all() {
-                    self.release(on, ticket, how);
+                    self.release(ticket, how);
                 }
                 let all = self.clients.all();
-                self.hand_in(on, all);
+                self.hand_in(all);
                 true
             }
             LeaderRegistrationState::Called { epoch, .. }
@@ -201,14 +192,14 @@ impl BlockedCommandTracker {
             | LeaderRegistrationState::Away => {
                 let over = self.clients.withdrawn(applied);
                 let any = !over.is_empty();
-                over.into_iter().for_each(|(ticket, how)| self.release(on, ticket, how));
+                over.into_iter().for_each(|(ticket, how)| self.release(ticket, how));
                 any
             }
         }
     }
 
     /// Registers the blocked commands `tickets` with the leader that has asked for them.
-    fn hand_in(&mut self, on: &mut ReplicaContext, tickets: Vec<u64>) {
+    fn hand_in(&mut self, tickets: Vec<u64>) {
         let mut tickets = tickets.into_iter().peekable();
         while tickets.peek().is_some() {
             let LeaderRegistrationState::With { leader, epoch } = self.clients.stage else {
@@ -223,8 +214,7 @@ impl BlockedCommandTracker {
                     put_bytes(&mut bytes, part);
                 }
             }
-            if !self.say(on, leader, BlockedCommandMessage::HandIn { epoch, tickets: bytes.into() })
-            {
+            if !self.say(leader, BlockedCommandMessage::HandIn { epoch, tickets: bytes.into() }) {
                 self.clients.stage = LeaderRegistrationState::Away;
             }
         }
@@ -232,92 +222,90 @@ impl BlockedCommandTracker {
 
     /// On each tick: ends the waits that have timed out. Fails a blocked command with an unknown
     /// outcome if its wait has ended and no leader has confirmed its withdrawal in time.
-    pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
+    pub(crate) fn on_tick(&mut self) {
         if self.clients.is_empty() {
             return;
         }
-        let now = on.now();
+        let now = self.on.now();
         for ticket in self.clients.take_overdue(now) {
-            self.end_wait(on, ticket, UnblockReason::TimeOut);
+            self.end_wait(ticket, UnblockReason::TimeOut);
         }
-        for ticket in self.clients.undecided(|waiter, since| !awaits_outcome(on, waiter, since)) {
+        for ticket in
+            self.clients.undecided(|waiter, since| !awaits_outcome(self.on, waiter, since))
+        {
             let unknown =
                 "no leader confirmed in time whether this blocking command consumed an element";
-            self.settle_wait(on, ticket, Err(Error::unknown(unknown)));
+            self.settle_wait(ticket, Err(Error::unknown(unknown)));
         }
-        self.ask_for_call(on);
+        self.ask_for_call();
     }
 
     /// Ends the blocking commands of the session `pipeline`, whose client has disconnected.
-    pub(crate) fn session_left(&mut self, on: &mut ReplicaContext, pipeline: &SharedSessionState) {
+    pub(crate) fn session_left(&mut self, pipeline: &SharedSessionState) {
         for ticket in pipeline.tickets() {
-            self.end_wait(on, ticket, UnblockReason::Disconnected);
+            self.end_wait(ticket, UnblockReason::Disconnected);
         }
     }
 
-    /// True if a leader may pop, or may have popped, an element for a blocked command of the
-    /// session `pipeline`.
-    pub(crate) fn may_be_served(&self, pipeline: &SharedSessionState) -> bool {
-        pipeline.tickets().into_iter().any(|ticket| self.clients.is_registered(ticket))
-    }
-
     /// Ends the blocking commands of the session `pipeline` as if they had timed out.
-    pub(crate) fn cut_short(&mut self, on: &mut ReplicaContext, pipeline: &SharedSessionState) {
+    pub(crate) fn cut_short(&mut self, pipeline: &SharedSessionState) {
         for ticket in pipeline.tickets() {
-            self.end_wait(on, ticket, UnblockReason::TimeOut);
+            self.end_wait(ticket, UnblockReason::TimeOut);
         }
     }
 
     /// This node is shutting down: ends all waits, so that the clients can move to other nodes.
-    pub(crate) fn send_clients_away(&mut self, on: &mut ReplicaContext) {
+    pub(crate) fn send_clients_away(&mut self) {
         for ticket in self.clients.all() {
-            self.end_wait(on, ticket, UnblockReason::Stopping);
+            self.end_wait(ticket, UnblockReason::Stopping);
         }
         self.clients.followers.ring_all();
     }
 
     /// Ends the waits for keys that this group no longer owns. Blocked stream reads are woken, and
     /// detect the move when they run again.
-    pub(crate) fn end_foreign_waits(&mut self, on: &mut ReplicaContext) {
+    pub(crate) fn end_foreign_waits(&mut self) {
         let is_foreign = |part: &[u8]| {
             entry::check_waiting(part).is_ok_and(|(parts, command)| {
-                rights::check_ownership(on.catalog(), &parts, &Part::Command(command)).is_err()
+                rights::check_ownership(self.on.catalog(), &parts, &Part::Command(command)).is_err()
             })
         };
         for ticket in self.clients.with_command(is_foreign) {
-            self.end_wait(on, ticket, UnblockReason::Moved);
+            self.end_wait(ticket, UnblockReason::Moved);
         }
         self.clients.followers.ring_all();
     }
 
     /// Ends a client's wait. If the leader may be retrying the command, the client gets its reply
     /// only once the retry's outcome is known, and receives any element that the retry has popped.
-    fn end_wait(&mut self, on: &mut ReplicaContext, ticket: u64, how: UnblockReason) {
+    fn end_wait(&mut self, ticket: u64, how: UnblockReason) {
         match self.clients.state(ticket) {
-            Some(BlockedClientState::Unregistered) => return self.release(on, ticket, how),
-            Some(BlockedClientState::Registered) => self.clients.withdraw(ticket, how, on.now()),
+            Some(BlockedClientState::Unregistered) => return self.release(ticket, how),
+            Some(BlockedClientState::Registered) => {
+                self.clients.withdraw(ticket, how, self.on.now());
+            }
             Some(BlockedClientState::Withdrawing { .. }) | None => return,
         }
         if let LeaderRegistrationState::With { leader, epoch } = self.clients.stage
-            && !self.say(on, leader, BlockedCommandMessage::Back { epoch, ticket })
+            && !self.say(leader, BlockedCommandMessage::Back { epoch, ticket })
         {
             self.clients.stage = LeaderRegistrationState::Away;
         }
-        on.wake();
+        self.on.wake();
     }
 
     /// Records the leader's promise that no entry after `index` retries the blocked command
     /// `ticket`.
-    pub(super) fn forgotten(&mut self, on: &mut ReplicaContext, ticket: u64, index: Index) {
+    pub(super) fn forgotten(&mut self, ticket: u64, index: Index) {
         self.clients.set_last_attempt(ticket, index);
-        on.wake();
+        self.on.wake();
     }
 
     /// Replies to a client whose wait has ended without an element. Call this only when nothing was
     /// popped for the client, and nothing will be.
-    fn release(&mut self, on: &mut ReplicaContext, ticket: u64, how: UnblockReason) {
+    fn release(&mut self, ticket: u64, how: UnblockReason) {
         assert!(
-            self.clients.is_final(ticket, on.applied()),
+            self.clients.is_final(ticket, self.on.applied()),
             "a client is released only when no attempt can follow, or its element would be lost"
         );
         let answer = match how {
@@ -328,32 +316,32 @@ impl BlockedCommandTracker {
             UnblockReason::Stopping => Err(shutting_down()),
             UnblockReason::Moved => Err(Error::moved()),
         };
-        self.settle_wait(on, ticket, answer);
+        self.settle_wait(ticket, answer);
     }
 
-    pub(super) fn settle_wait(&mut self, on: &mut ReplicaContext, ticket: u64, answer: Answer) {
+    pub(super) fn settle_wait(&mut self, ticket: u64, answer: Answer) {
         if let Some(waiter) = self.clients.leave(ticket) {
             waiter.wait_no_more(ticket);
-            on.answer(waiter, answer);
+            self.on.answer(waiter, answer);
         }
     }
 
     /// Fails all blocked commands that are registered with a leader, because the installed snapshot
     /// has skipped entries that may have popped elements for them.
-    pub(crate) fn snapshot_installed(&mut self, on: &mut ReplicaContext) {
+    pub(crate) fn snapshot_installed(&mut self) {
         for ticket in self.clients.registered() {
             let unknown = "this node fell behind and caught up from a snapshot, so it can't \
                 tell whether this blocking command consumed an element";
-            self.settle_wait(on, ticket, Err(Error::unknown(unknown)));
+            self.settle_wait(ticket, Err(Error::unknown(unknown)));
         }
     }
 
     /// Fails all blocked commands when this node stops. Those that are registered with a leader get
     /// the `unknown` error, because an element may have been popped for them.
-    pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, stopped: &Error, unknown: &Error) {
+    pub(crate) fn fail_all(&mut self, stopped: &Error, unknown: &Error) {
         for ticket in self.clients.all() {
             let error = if self.clients.is_registered(ticket) { unknown } else { stopped };
-            self.settle_wait(on, ticket, Err(error.clone()));
+            self.settle_wait(ticket, Err(error.clone()));
         }
         self.clients.followers.ring_all();
     }

@@ -16,11 +16,11 @@ use quorate_consensus::NodeId;
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 
-use super::BlockedCommandTracker;
 use super::message::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
 use super::queue::BlockedCommandQueue;
 use super::waiting::BlockedCommandRetryState;
 use crate::local::ReplicaContext;
+use crate::propose::Proposer;
 
 /// How long the leader may delay an entry until a nearby node confirms that its blocked client is
 /// connected. The limit is higher if commits are slow.
@@ -97,15 +97,15 @@ impl BlockedClientLivenessProbes {
     }
 }
 
-impl BlockedCommandTracker {
+impl Proposer<'_> {
     /// Checks that the clients for which an unproposed entry pops elements are still connected.
     /// Returns the deadline for their nodes' answers.
-    pub(crate) fn probe(&mut self, on: &mut ReplicaContext, tickets: &[u64]) -> Mono {
-        let now = on.now();
+    pub(crate) fn probe(&mut self, tickets: &[u64]) -> Mono {
+        let now = self.on.now();
         let mut awaited = BTreeSet::new();
         let mut is_starving = false;
         for &ticket in tickets {
-            let BlockedCommandQueue { waiting, epochs, probes, .. } = &mut self.queue;
+            let BlockedCommandQueue { waiting, epochs, probes, .. } = &mut *self.queue;
             let Some(of_ticket) = waiting.tickets.get(&ticket) else { continue };
             let (node, reservations) = (of_ticket.node, of_ticket.reservations);
             let Some(&epoch) = epochs.get(&node) else { continue };
@@ -115,9 +115,9 @@ impl BlockedCommandTracker {
             if probes.confirmed.contains(&ticket) {
                 continue;
             }
-            self.say(on, node, BlockedCommandMessage::Probe { epoch, ticket });
+            self.tickets().say(node, BlockedCommandMessage::Probe { epoch, ticket });
             // This node answers for its own clients before `say` returns.
-            let BlockedCommandQueue { waiting, probes, .. } = &mut self.queue;
+            let BlockedCommandQueue { waiting, probes, .. } = &mut *self.queue;
             if waiting.tickets.contains_key(&ticket) && !probes.confirmed.contains(&ticket) {
                 probes.unanswered.insert(ticket, (node, now));
                 awaited.insert(node);
@@ -126,28 +126,30 @@ impl BlockedCommandTracker {
         }
         let awaited = awaited.iter().filter(|_| !is_starving);
         let deadlines = awaited.map(|node| self.queue.probes.deadline_for(*node, now));
-        deadlines.fold(now + on.election_timeout(), Mono::min)
+        deadlines.fold(now + self.on.election_timeout(), Mono::min)
     }
 
     /// On each tick: offers elements that have been reserved for an election timeout to newer
     /// blocked commands. If a probe was lost, its node must register its blocked commands again
     /// under a new epoch, so that a late answer cannot be mistaken for the answer to a new probe.
-    pub(crate) fn expire_probes(&mut self, on: &mut ReplicaContext) {
+    pub(crate) fn expire_probes(&mut self) {
         let mut nodes = BTreeSet::new();
         for (ticket, (node, sent_at)) in self.queue.probes.unanswered.clone() {
-            let age = on.now().since(sent_at);
+            let age = self.on.now().since(sent_at);
             let turn = self.queue.waiting.tickets.get(&ticket).map(|it| it.turn);
-            if age >= LOST_PROBE_TIMEOUTS * on.election_timeout() {
+            if age >= LOST_PROBE_TIMEOUTS * self.on.election_timeout() {
                 nodes.insert(node);
-            } else if age >= on.election_timeout()
+            } else if age >= self.on.election_timeout()
                 && turn == Some(BlockedCommandRetryState::Reserved)
             {
                 self.queue.set_turn(ticket, BlockedCommandRetryState::Unreachable);
             }
         }
-        nodes.into_iter().for_each(|node| self.call_for_tickets(on, node));
+        nodes.into_iter().for_each(|node| self.tickets().call_for_tickets(node));
     }
+}
 
+impl BlockedCommandQueue {
     /// Handles a node's answer that the client of the blocked command `ticket` is connected.
     pub(super) fn confirm(
         &mut self,
@@ -156,28 +158,25 @@ impl BlockedCommandTracker {
         epoch: BlockedClientRegistrationEpoch,
         ticket: u64,
     ) {
-        let queue = &mut self.queue;
-        let turn = queue.waiting.tickets.get(&ticket).map(|it| it.turn);
-        let Some(turn) = turn.filter(|_| queue.is_current(from, epoch)) else { return };
-        if let Some((_, sent_at)) = queue.probes.unanswered.remove(&ticket) {
-            queue.probes.record_delay(from, sent_at, on.now());
+        let turn = self.waiting.tickets.get(&ticket).map(|it| it.turn);
+        let Some(turn) = turn.filter(|_| self.is_current(from, epoch)) else { return };
+        if let Some((_, sent_at)) = self.probes.unanswered.remove(&ticket) {
+            self.probes.record_delay(from, sent_at, on.now());
         }
         if matches!(
             turn,
             BlockedCommandRetryState::Reserved | BlockedCommandRetryState::Unreachable
         ) {
-            queue.set_turn(ticket, BlockedCommandRetryState::Free);
-            if queue.waiting.heard(ticket).is_none() {
+            self.set_turn(ticket, BlockedCommandRetryState::Free);
+            if self.waiting.heard(ticket).is_none() {
                 return;
             }
             // The retry begins the next entry, so it precedes all pushes that arrive from now on.
-            queue.ready.insert(ticket);
+            self.ready.insert(ticket);
         }
-        queue.probes.confirmed.insert(ticket);
+        self.probes.confirmed.insert(ticket);
     }
-}
 
-impl BlockedCommandQueue {
     pub(crate) fn record_commit_time(&mut self, commit_time: Duration) {
         let previous = self.probes.latest_commit_time.replace(commit_time);
         self.probes.commit_time = commit_time.min(previous.unwrap_or(commit_time));

@@ -127,12 +127,11 @@ impl BlockedCommandQueue {
         Arc::make_mut(&mut self.waiting).silent = silent;
     }
 
-    /// Empties the queue when this node loses leadership.
-    pub(crate) fn clear(&mut self, keyspace: &mut Keyspace) {
+    /// Stops watching all keys, because this node has lost leadership.
+    pub(crate) fn close(mut self, keyspace: &mut Keyspace) {
         for ticket in self.waiting.tickets.keys().copied().collect::<Vec<_>>() {
             self.leave(ticket, keyspace);
         }
-        *self = Self { last_epoch: self.last_epoch, ..Self::default() };
     }
 
     /// Adds the blocked command `part` of a client of `node`, and starts watching its keys.

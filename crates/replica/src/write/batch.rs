@@ -37,7 +37,7 @@ pub(crate) struct LocalWriteBatch {
     /// The number of commands in `parts`, including the commands inside transactions.
     commands: usize,
     /// The estimated work of executing the writes.
-    work: WorkEstimate,
+    pub(super) work: WorkEstimate,
     /// How many keys of the batch's reads are not in memory and must be fetched from disk.
     cold_keys: usize,
     /// The keys that the writes load from disk, so that later reads need not fetch them.
@@ -109,7 +109,7 @@ impl LocalWriteBatch {
     }
 
     /// Splits off everything after the first `kept` writes; `None` if there is nothing.
-    fn split_off(&mut self, kept: usize) -> Option<Self> {
+    pub(super) fn split_off(&mut self, kept: usize) -> Option<Self> {
         let position = self.position + kept as u64;
         let has_rest = (1..self.writes()).contains(&kept);
         has_rest.then(|| Self { position, ..self.split(|nth, _| nth >= kept, true) })
@@ -148,7 +148,7 @@ pub(crate) struct BatchFromFollower {
 
 impl BatchFromFollower {
     /// Splits off everything after the first `kept` writes.
-    fn split_off(&mut self, kept: usize) -> Self {
+    pub(super) fn split_off(&mut self, kept: usize) -> Self {
         let bytes = entry::requests(&self.parts).take(kept).map(|(bytes, _)| bytes.len()).sum();
         let parts = self.parts.split_off(bytes);
         let (answers, work) = entry::check_forwarded(&parts).expect("the whole was checked");

@@ -236,10 +236,10 @@ impl ExpiryCleanupScheduler {
         self.is_due || self.go_on(clock)
     }
 
-    /// Called on each tick. On the leader, checks whether a cleanup round is due. A round is also
+    /// Called on each tick of the leader. Checks whether a cleanup round is due. A round is also
     /// due when a scrub (a background consistency check) needs an entry in order to start.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) -> Result<(), EngineError> {
-        if self.is_due || self.are_on() || !on.is_leading() {
+        if self.is_due || self.are_on() {
             return Ok(());
         }
         let (now_ms, now) = (on.now_ms(), on.now());
@@ -270,7 +270,7 @@ impl ExpiryCleanupScheduler {
     /// Records the result of a worker thread's check whether a round is due.
     pub(crate) fn told(&mut self, on: &ReplicaContext, is_due: bool) {
         self.ask_at = Some(if is_due { on.now() } else { on.now() + ASKING_EVERY });
-        self.is_due |= is_due && on.is_leading();
+        self.is_due |= is_due;
     }
 
     /// Returns whether a round should be attached to the next entry, whose size is `bytes`, even if

@@ -24,6 +24,7 @@ use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::write::batch::PendingWrites;
 use crate::write::cleaning::{ExpiryCleanupScheduler, indexing_step};
+use crate::write::inbound::LeaderQueue;
 use crate::write::own::{own_rights, put_own};
 
 /// A round evicts an extra 1/`SLACK_SHARE` of the limit, so that not every write needs a round.
@@ -100,13 +101,12 @@ impl EvictionCoordinator {
     pub(crate) fn holds_writes(
         &mut self,
         on: &ReplicaContext,
-        writes: &PendingWrites,
+        writes: &LeaderQueue<'_>,
         cleanup: &mut ExpiryCleanupScheduler,
         is_busy: bool,
     ) -> Option<bool> {
         self.admits_at = None;
-        if !on.is_leading()
-            || !on.can_free_memory()
+        if !on.can_free_memory()
             // The replicated eviction policy, from a restored backup or a removed flag, is about to
             // be replaced.
             || policy_to_store(on).is_some()
@@ -135,6 +135,15 @@ impl EvictionCoordinator {
         Some(self.is_behind(on, writes, bytes) && (work.grows || work.scripts > 0))
     }
 
+    /// On each tick: makes the policy in the leader's own settings the cluster's policy, unless the
+    /// last leader's settings had the same one. So a policy chosen with CONFIG SET outlasts restarts
+    /// and elections.
+    pub(crate) fn store_policy(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
+        if let Some(pairs) = policy_to_store(on) {
+            writes.push_setting(on, &mut self.configured_at, CommandId::EvictionSet, &pairs);
+        }
+    }
+
     fn told_lately(&self, now: Mono) -> Option<ReportedDataSize> {
         self.told.filter(|told| now.since(told.heard_at) < SIZE_LIFETIME)
     }
@@ -159,9 +168,7 @@ impl EvictionCoordinator {
 
     /// Resets eviction, because this node is not the leader or the policy no longer evicts.
     pub(crate) fn give_up(&mut self) {
-        if !matches!(self.step, EvictionRoundState::Choosing) {
-            self.step = EvictionRoundState::None;
-        }
+        self.step = EvictionRoundState::None;
         (self.lowest, self.admits_at, self.behind_since) = (None, None, None);
         self.jumped_at = None;
     }
@@ -251,8 +258,10 @@ impl EvictionCoordinator {
 
     /// Stores the keys that the worker thread has selected for eviction.
     pub(crate) fn victims_chosen(&mut self, on: &ReplicaContext, victims: Victims) {
-        let is_wanted = on.is_leading() && on.keyspace().can_evict();
-        self.step = if is_wanted && !victims.keys.is_empty() {
+        if !matches!(self.step, EvictionRoundState::Choosing) {
+            return;
+        }
+        self.step = if on.keyspace().can_evict() && !victims.keys.is_empty() {
             EvictionRoundState::Chosen(victims)
         } else {
             EvictionRoundState::Failed
@@ -261,11 +270,16 @@ impl EvictionCoordinator {
 
     /// True while writes that grow the data should wait for eviction. If eviction makes no
     /// progress, they stop waiting and are refused as they would be without eviction.
-    fn is_behind(&mut self, on: &ReplicaContext, writes: &PendingWrites, live_bytes: u64) -> bool {
+    fn is_behind(
+        &mut self,
+        on: &ReplicaContext,
+        writes: &LeaderQueue<'_>,
+        live_bytes: u64,
+    ) -> bool {
         let (limit, reserve, now) = (on.memory_limit, on.memory_reserve, on.now());
         // Evicted values stay in memory while a snapshot is made of an older state.
         let held = on.keyspace().engine().stats().held_bytes.saturating_sub(reserve);
-        let taken = live_bytes.saturating_add(held).saturating_add(writes.proposed_bytes());
+        let taken = live_bytes.saturating_add(held).saturating_add(writes.own.proposed_bytes());
 
         // After the limit is lowered, usage may be far above it. An entry of writes may then
         // proceed whenever usage has reached a new low.
@@ -299,20 +313,10 @@ impl EvictionCoordinator {
 
 /// Methods that every member uses.
 impl EvictionCoordinator {
-    /// Called on each tick. Replicates the leader's eviction policy, and reports and ages the key
-    /// access statistics.
-    pub(crate) fn on_tick(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
-        // The leader makes the policy in its own settings the cluster's policy, unless the last
-        // leader's settings had the same one. So a policy chosen with CONFIG SET outlasts restarts
-        // and elections.
-        if let Some(pairs) = policy_to_store(on) {
-            writes.push_setting(on, &mut self.configured_at, CommandId::EvictionSet, &pairs);
-        }
-        let evicts = on.keyspace().eviction_policy().evicts();
-        if !evicts || !on.is_leading() {
+    /// Called on each tick. Reports and ages the key access statistics.
+    pub(crate) fn on_tick(&mut self, on: &ReplicaContext) {
+        if !on.keyspace().eviction_policy().evicts() {
             self.give_up();
-        }
-        if !evicts {
             self.ticked_at = None;
             return;
         }

@@ -54,7 +54,7 @@ impl PendingWrites {
         args: &[&str],
     ) {
         let is_pending = proposed_at.is_some_and(|at| on.now().since(at) < on.settings.patience);
-        if on.is_leading() && on.format() >= command::spec(id).format && !is_pending {
+        if on.format() >= command::spec(id).format && !is_pending {
             *proposed_at = Some(on.now());
             self.push_own(on, id, args);
         }

@@ -22,7 +22,6 @@ use crate::write::writes::answer_lost;
 impl PendingWrites {
     /// On each tick: fails the writes that have waited too long. Returns whether there were any.
     pub(crate) fn expire(&mut self, on: &mut ReplicaContext, is_trying: bool) -> bool {
-        self.deposed_in = None;
         let now = on.now();
         let brief = on.patience();
         let mut lost = Vec::new();

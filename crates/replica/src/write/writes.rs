@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use quorate_api::Error;
 use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{NodeId, Term};
 use quorate_env::Mono;
 
 use crate::disk_state::DiskState;
-use crate::entry;
 use crate::frames::{ForwardRefusal, Frame};
 use crate::local::ReplicaContext;
+use crate::role::{Follower, Role};
 use crate::session::ReplyHandle;
 use crate::write::batch::lifecycle::{self, INTERRUPTED, LeaderChangeAction, RejectionAction};
 use crate::write::batch::{
     BatchFromFollower, BatchSentToLeader, LocalWriteBatch, LostBatchWaiters, PendingWrites,
 };
+use crate::write::inbound::LeaderQueue;
 
 const SILENT: &str = quorate_api::error::LEADER_SILENT;
 
-/// The result of [`PendingWrites::refuse_growth`].
+/// The result of [`LeaderQueue::refuse_growth`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GrowthCheck {
     /// The leader may propose all queued writes.
@@ -40,40 +40,22 @@ impl ReplicaContext {
     }
 }
 
-impl PendingWrites {
-    /// Called on each tick. Rejects the writes that wait for a script, if the script's running time
-    /// `ran` exceeds the busy threshold.
-    pub(crate) fn refuse_if_busy(&mut self, on: &mut ReplicaContext, ran: Option<Duration>) {
-        if on.script_wait_limit().is_some_and(|limit| ran > Some(limit)) {
-            self.refuse_as_busy(on);
-        }
-    }
-
+impl LeaderQueue<'_> {
     /// Rejects all writes that are not proposed yet, because a slow script is blocking them.
     pub(crate) fn refuse_as_busy(&mut self, on: &mut ReplicaContext) {
-        self.refuse_open(on, &Error::busy());
-        refuse(on, self.take_inbound(), ForwardRefusal::Script);
+        self.own.refuse_open(on, &Error::busy());
+        refuse(on, self.inbound.take_all(), ForwardRefusal::Script);
     }
 
-    /// Returns whether the next batch should wait for more commands before it is sent.
-    pub(crate) fn waits_for_group_commit(
-        &mut self,
-        on: &ReplicaContext,
-        cx: &mut Context<'_>,
-    ) -> bool {
-        let (accumulated, in_flight) = (self.accumulated(), self.in_flight());
-        let clock = &*on.env.clock;
-        !self.is_sealed() && self.group_commit.should_wait(accumulated, in_flight, clock, cx)
-    }
-
-    /// Rejects all writes that are not proposed or forwarded yet, because the disk is full. Reads
-    /// are still served. Returns whether any write was rejected.
+    /// Rejects all writes that are not proposed yet, because the disk is full. Reads are still
+    /// served. Returns whether any write was rejected.
     pub(crate) fn refuse_full(&mut self, on: &mut ReplicaContext) -> bool {
         if on.awaits_handover() {
             return false;
         }
-        let any = self.refuse_open(on, &on.disk_full_cause().error()) | !self.inbound.is_empty();
-        refuse(on, self.take_inbound(), ForwardRefusal::Full);
+        let any = self.has_any();
+        self.own.refuse_open(on, &on.disk_full_cause().error());
+        refuse(on, self.inbound.take_all(), ForwardRefusal::Full);
         any
     }
 
@@ -90,11 +72,26 @@ impl PendingWrites {
         if on.awaits_handover() {
             return GrowthCheck::AwaitsHandover;
         }
-        let (refused, inbound) = (self.take_growing(), self.take_growing_inbound());
+        let (refused, inbound) = (self.own.take_growing(), self.inbound.take_growing());
         let any = !refused.is_empty() || !inbound.is_empty();
         answer_lost(on, refused, &on.disk_full_cause().error());
         refuse(on, inbound, ForwardRefusal::Full);
         if any { GrowthCheck::Rejected } else { GrowthCheck::Passed }
+    }
+}
+
+impl PendingWrites {
+    /// Returns whether the next batch should wait for more commands before it is sent. `inbound` is
+    /// the number of writes from followers that would join the batch.
+    pub(crate) fn waits_for_group_commit(
+        &mut self,
+        on: &ReplicaContext,
+        inbound: usize,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let (accumulated, in_flight) = (self.accumulated() + inbound, self.in_flight());
+        let clock = &*on.env.clock;
+        !self.is_sealed() && self.group_commit.should_wait(accumulated, in_flight, clock, cx)
     }
 
     /// Fails the unsent writes; false if there are none.
@@ -148,10 +145,12 @@ impl PendingWrites {
 
     /// Sends the queued batches to the leader, if possible. Returns true if any batch was sent or
     /// rejected.
-    pub(crate) fn forward(&mut self, on: &mut ReplicaContext, cx: &mut Context<'_>) -> bool {
-        let Some(leader) = on.other_leader() else {
-            return false;
-        };
+    pub(crate) fn forward(
+        &mut self,
+        on: &mut ReplicaContext,
+        to: &Follower,
+        cx: &mut Context<'_>,
+    ) -> bool {
         let disk = on.disk_state();
         if disk >= DiskState::Stalled && self.relay_unsent_renewals(on) {
             return true;
@@ -169,18 +168,20 @@ impl PendingWrites {
                 return true;
             }
         }
-        let term = on.term();
+        !self.waits_for_group_commit(on, 0, cx) && self.forward_now(on, to)
+    }
+
+    /// Sends the queued batches to the leader without waiting for more commands.
+    pub(crate) fn forward_now(&mut self, on: &ReplicaContext, to: &Follower) -> bool {
+        let Follower { leader, term, is_leader_deposed } = *to;
         // Batches sent to an earlier leader may need resending, and must precede newer batches.
         // Wait until a rejection or the new leader's first entry decides their outcome.
-        if self.any_sent(|sent| sent.term != term) || self.deposed_in == Some(term) {
+        if self.any_sent(|sent| sent.term != term) || is_leader_deposed {
             return false;
         }
         // Batches that this node proposed as leader may also need resending before newer batches,
         // so wait for their outcome.
         if self.proposed.iter().any(|proposed| !proposed.waiters.is_empty()) {
-            return false;
-        }
-        if self.waits_for_group_commit(on, cx) {
             return false;
         }
         self.group_commit.reset();
@@ -204,44 +205,20 @@ impl PendingWrites {
         any
     }
 
-    /// Queues the batch that member `from` has forwarded to this node, or sends back a rejection.
-    pub(crate) fn receive_forwarded(
-        &mut self,
-        on: &ReplicaContext,
-        from: NodeId,
-        term: Term,
-        number: u64,
-        parts: bytes::Bytes,
-    ) {
-        let leads = on.is_elected() && on.term() == term;
-        let why = match entry::check_forwarded(&parts) {
-            Err(error) => {
-                tracing::warn!(from = from.0, %error, "malformed batch from a member");
-                ForwardRefusal::Unusable
-            }
-            Ok(_) if !leads => ForwardRefusal::NotLeader,
-            Ok(_) if self.inbound_is_full(on.settings.live.max_memory_bytes) => {
-                ForwardRefusal::Busy
-            }
-            Ok((answers, work)) => {
-                on.count_arguments(work.args);
-                let forwarded =
-                    BatchFromFollower { from, number, answers, work, parts, starts_entry: false };
-                if self.accept_inbound(forwarded) {
-                    return;
-                }
-                ForwardRefusal::Unusable
-            }
-        };
-        on.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
-    }
-
     /// Handles the leader's rejection of batch `number`, which was certainly not proposed.
-    pub(crate) fn refused(&mut self, on: &mut ReplicaContext, number: u64, why: ForwardRefusal) {
+    pub(crate) fn refused(
+        &mut self,
+        on: &mut ReplicaContext,
+        role: &mut Role,
+        number: u64,
+        why: ForwardRefusal,
+    ) {
         let Some(mut sent) = self.remove_sent(number) else { return };
         let error = match lifecycle::after_rejection(why, sent.wait) {
             RejectionAction::RetryOnNextLeader => {
-                self.deposed_in = Some(sent.term);
+                if let Role::Follower(follower) = role {
+                    follower.is_leader_deposed |= follower.term == sent.term;
+                }
                 return self.requeue_for_retry(sent.batch);
             }
             RejectionAction::RetryWithoutGrowth => {
@@ -308,17 +285,10 @@ impl PendingWrites {
         })
     }
 
-    /// After losing leadership, rejects the unproposed forwarded batches, so that their senders
-    /// retry.
-    pub(crate) fn refuse_inbound(&mut self, on: &mut ReplicaContext) {
-        if planted::is(Planted::LostLeadIsNotApplied) {
-            let mut lost = Vec::new();
-            for proposed in &mut self.proposed {
-                lost.append(&mut proposed.waiters);
-            }
-            on.answer_all(lost, &Error::not_applied("leadership moved to another node"));
-        }
-        refuse(on, self.take_inbound(), ForwardRefusal::NotLeader);
+    /// Implements the planted bug `LostLeadIsNotApplied`.
+    pub(crate) fn refuse_proposed(&mut self, on: &mut ReplicaContext) {
+        let lost = self.proposed.iter_mut().flat_map(|proposed| proposed.waiters.drain(..));
+        on.answer_all(lost.collect(), &Error::not_applied("leadership moved to another node"));
     }
 }
 
@@ -358,6 +328,11 @@ pub(crate) fn answer_lost(
 /// Tells members that their batches were certainly not proposed.
 pub(crate) fn refuse(on: &ReplicaContext, batches: Vec<BatchFromFollower>, why: ForwardRefusal) {
     for BatchFromFollower { from, number, .. } in batches {
-        on.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
+        send_refusal(on, from, number, why);
     }
+}
+
+/// Tells the member `to` that its batch `number` was certainly not proposed.
+pub(crate) fn send_refusal(on: &ReplicaContext, to: NodeId, number: u64, why: ForwardRefusal) {
+    on.send_frame(to, LinkKind::Control, &Frame::Refused { number, why });
 }

@@ -5,10 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::limits::{
-    COMMAND_BYTES_MAX, ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX, PENDING_BYTES_MAX,
-    TRANSACTION_COMMANDS_MAX,
-};
+use quorate_api::limits::ENTRY_COMMANDS_MAX;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
@@ -16,59 +13,25 @@ use quorate_keyspace::Keyspace;
 
 use super::lifecycle::FirstAttemptOrRetry;
 use super::{
-    BatchFromFollower, BatchSentToLeader, LocalWriteBatch, LostBatchWaiters, NextEntryBatches,
-    PipelinedReadOrder, ProposedEntry, SPARE_BYTES_MAX, insert_read, take_renewals,
+    BatchSentToLeader, LocalWriteBatch, LostBatchWaiters, PipelinedReadOrder, ProposedEntry,
+    SPARE_BYTES_MAX, insert_read, take_renewals,
 };
 use crate::apply::machine::ReplyDestination;
-use crate::entry::{self, WorkEstimate};
 use crate::session::ReplyHandle;
-use crate::tickets::queue::{ATTEMPTS_MAX, BlockedRetryBatch};
 use crate::write::group_commit::GroupCommit;
 use crate::write::origins::WritesPerMember;
 use crate::write::placed::{BatchInterleavedReads, InterleavedReads};
 use crate::write::renewals::RenewalRelay;
-
-/// The maximum size of the forwarded batches in one entry. The first batch may exceed it.
-const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
-/// If this node's own batch and the first forwarded batch together exceed this size, they go into
-/// separate entries.
-const BOTH_BYTES_MAX: usize = ENTRY_BYTES_MAX - INBOUND_BYTES_MAX;
-const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < BOTH_BYTES_MAX);
-
-/// The minimum encoded size of a command in a transaction: its header, a three-letter name and an
-/// empty key, each with its length.
-const COMMAND_BYTES_MIN: usize = 9;
-/// The maximum number of commands in a batch. The transaction that fills a batch may overshoot the
-/// target size.
-const BATCH_COMMANDS_MAX: usize = ENTRY_BYTES_TARGET / COMMAND_BYTES_MIN + TRANSACTION_COMMANDS_MAX;
-// An entry with more than `ENTRY_COMMANDS_MAX` commands would stop every replica permanently.
-const _: () = assert!(BATCH_COMMANDS_MAX < INBOUND_BYTES_MAX / COMMAND_BYTES_MIN);
-const _: () = assert!(
-    BATCH_COMMANDS_MAX + INBOUND_BYTES_MAX / COMMAND_BYTES_MIN + ATTEMPTS_MAX < ENTRY_COMMANDS_MAX
-);
 
 /// All writes of this node that are not answered yet.
 #[derive(Default)]
 pub(crate) struct PendingWrites {
     /// The batches that are neither proposed nor forwarded. New writes join the last batch.
     open: VecDeque<LocalWriteBatch>,
-    /// The batches that other members have forwarded to this leader, until they are proposed.
-    pub(crate) inbound: Vec<BatchFromFollower>,
     /// The entries that this node has proposed but not applied, the oldest first.
     pub(crate) proposed: VecDeque<ProposedEntry>,
     /// The batches that this node has forwarded, by the sequence number of their first write.
     sent: BTreeMap<u64, BatchSentToLeader>,
-    /// The sequence number of the last batch accepted from each member. A batch that arrives later
-    /// with a lower number is rejected.
-    last_accepted: BTreeMap<NodeId, u64>,
-    /// The total size of the batches in `inbound`.
-    inbound_bytes: usize,
-    /// The last entry had no space for the forwarded batches, so they take priority in the next
-    /// one.
-    inbound_has_priority: bool,
-    /// The next entry's writes may exceed the free memory or unblock clients unpredictably, so the
-    /// leader is waiting to execute them speculatively.
-    pub(crate) needs_trial: bool,
     /// How many sequence numbers this node has assigned to forwarded writes.
     numbers_assigned: u64,
     /// The sort key (`position`) of the most recently created batch.
@@ -78,22 +41,10 @@ pub(crate) struct PendingWrites {
     pub(crate) group_commit: GroupCommit,
     /// When this node last received a Raft message from each member.
     pub(crate) heard_at: BTreeMap<NodeId, Mono>,
-    /// The term whose leader has rejected a batch, since the last tick, because it no longer leads.
-    /// Forwarding pauses, or batches would be refused and retried at the speed of the network until
-    /// the new term is known.
-    pub(crate) deposed_in: Option<Term>,
     /// How many writes this node has forwarded.
     pub(crate) forwarded: u64,
     pub(crate) origins: WritesPerMember,
     pub(crate) renewals: RenewalRelay,
-}
-
-/// Returns the maximum size of the forwarded writes queued on a leader. Each member's admission
-/// window normally keeps the queue far smaller. However, a batch that times out on its member frees
-/// the window while the batch is still queued here.
-fn inbound_bytes_max(max_memory_bytes: u64) -> usize {
-    let share = usize::try_from(max_memory_bytes / 2).unwrap_or(usize::MAX);
-    share.clamp(2 * COMMAND_BYTES_MAX, PENDING_BYTES_MAX)
 }
 
 impl PendingWrites {
@@ -101,59 +52,14 @@ impl PendingWrites {
         !self.open.is_empty()
     }
 
-    pub(crate) fn has_any(&self) -> bool {
-        self.has_open() || !self.inbound.is_empty()
+    /// Returns the oldest batch that is neither proposed nor forwarded.
+    pub(crate) fn first(&self) -> Option<&LocalWriteBatch> {
+        self.open.front()
     }
 
-    /// Returns how many commands are in the oldest unsent batch and in the batches from members.
+    /// Returns how many commands are in the oldest unsent batch.
     pub(crate) fn accumulated(&self) -> usize {
-        let own = self.open.front().map_or(0, |batch| batch.waiters.len());
-        own + self.inbound.iter().map(|one| one.answers).sum::<usize>()
-    }
-
-    /// Iterates over the encoded requests and the estimated work of each batch of the next entry.
-    fn next_batches(&self) -> impl Iterator<Item = (&[u8], WorkEstimate)> {
-        let (takes_own, count) = self.choose_next();
-        let own = self.open.front().filter(|_| takes_own).map(|batch| (&*batch.parts, batch.work));
-        own.into_iter().chain(self.inbound.iter().take(count).map(|one| (&*one.parts, one.work)))
-    }
-
-    /// Iterates over the encoded requests of the next entry, batch by batch.
-    pub(crate) fn next_parts(&self) -> impl Iterator<Item = &[u8]> {
-        self.next_batches().map(|(parts, _)| parts)
-    }
-
-    /// Returns the size in bytes of the writes that the next entry will contain.
-    pub(crate) fn next_bytes(&self) -> usize {
-        self.next_parts().map(<[u8]>::len).sum()
-    }
-
-    /// Returns the estimated work of the next entry.
-    pub(crate) fn next_work(&self) -> WorkEstimate {
-        let mut all = WorkEstimate::default();
-        self.next_batches().for_each(|(_, work)| all.add(work));
-        all
-    }
-
-    /// Returns whether the next entry includes this node's oldest batch, and how many forwarded
-    /// batches it includes.
-    fn choose_next(&self) -> (bool, usize) {
-        let own = self.open.front().map_or(0, |batch| batch.parts.len());
-        let first = self.inbound.first().map_or(0, |one| one.parts.len());
-        let starts_entry = self.inbound.first().is_some_and(|one| one.starts_entry);
-        // If local and forwarded batches don't both fit, they alternate, so neither waits for long.
-        let takes_own = !self.inbound_has_priority || first == 0;
-        if takes_own && own > 0 && (starts_entry || own + first > BOTH_BYTES_MAX) {
-            return (true, 0);
-        }
-        // Forwarded batches that do not fit are left for a later entry.
-        let mut work = WorkEstimate::default();
-        let fits = |(nth, one): &(usize, &BatchFromFollower)| {
-            let has_space = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
-            work.add(WorkEstimate { bytes: one.parts.len(), ..one.work });
-            *nth == 0 || (has_space && !one.starts_entry)
-        };
-        (takes_own, self.inbound.iter().enumerate().take_while(fits).count())
+        self.first().map_or(0, |batch| batch.waiters.len())
     }
 
     /// Returns how many commands are in flight: proposed or forwarded, but not yet applied.
@@ -329,16 +235,6 @@ impl PendingWrites {
         taken
     }
 
-    /// Removes the forwarded batches that may grow the data, each as a whole.
-    pub(crate) fn take_growing_inbound(&mut self) -> Vec<BatchFromFollower> {
-        let grows = |one: &mut BatchFromFollower| {
-            entry::requests(&one.parts).any(|(_, part)| part.needs_free_space())
-        };
-        let growing: Vec<_> = self.inbound.extract_if(.., grows).collect();
-        self.inbound_bytes -= growing.iter().map(|one| one.parts.len()).sum::<usize>();
-        growing
-    }
-
     /// Requeues a batch whose submission can never be applied, so that it is submitted again.
     pub(crate) fn requeue_for_retry(&mut self, mut batch: LocalWriteBatch) {
         batch.submission = FirstAttemptOrRetry::Retry;
@@ -430,33 +326,6 @@ impl PendingWrites {
         self.sent.values().any(fits)
     }
 
-    /// Queues a batch from another member. Returns false if the batch is a duplicate, or arrives
-    /// after a later batch from the same member.
-    pub(crate) fn accept_inbound(&mut self, forwarded: BatchFromFollower) -> bool {
-        // A number less than this far behind the last one is a duplicate or late. The numbers of a
-        // member that has restarted are further away.
-        const NEAR: u64 = 1 << 31;
-        let (from, number) = (forwarded.from, forwarded.number);
-        if self.last_accepted.get(&from).is_some_and(|last| last.wrapping_sub(number) < NEAR) {
-            return false;
-        }
-        self.last_accepted.insert(from, number);
-        self.inbound_bytes += forwarded.parts.len();
-        self.inbound.push(forwarded);
-        true
-    }
-
-    /// Returns whether the queue of batches forwarded by other members is full.
-    pub(crate) fn inbound_is_full(&self, max_memory_bytes: u64) -> bool {
-        self.inbound_bytes > inbound_bytes_max(max_memory_bytes)
-    }
-
-    /// Removes all batches that other members have forwarded and that are not proposed yet.
-    pub(crate) fn take_inbound(&mut self) -> Vec<BatchFromFollower> {
-        self.inbound_bytes = 0;
-        std::mem::take(&mut self.inbound)
-    }
-
     /// Returns when the oldest unsent batch was created.
     pub(crate) fn oldest(&self) -> Option<Mono> {
         self.open.front().map(|batch| batch.since)
@@ -468,11 +337,6 @@ impl PendingWrites {
         self.numbers_assigned += batch.writes() as u64;
         // The epoch keeps a restarted node from mistaking earlier batches for its new batches.
         epoch.wrapping_add(first)
-    }
-
-    /// Returns the sender and sequence number of each queued batch from another member.
-    pub(crate) fn waiting_inbound(&self) -> impl Iterator<Item = (NodeId, u64)> {
-        self.inbound.iter().map(|one| (one.from, one.number))
     }
 
     /// Restarts the timeout of the forwarded batch `number`, because the leader reports that the
@@ -488,66 +352,6 @@ impl PendingWrites {
         if let Some((first, sent)) = self.sent.range(..=number).next_back() {
             sent.batch.executed(usize::try_from(number - first).unwrap_or(usize::MAX), took);
         }
-    }
-
-    /// True if this node's oldest unsent batch or any batch from another member contains a script.
-    pub(crate) fn next_has_scripts(&self) -> bool {
-        self.open.front().is_some_and(|batch| batch.work.scripts > 0)
-            || self.inbound.iter().any(|one| one.work.scripts > 0)
-    }
-
-    /// Removes the local and forwarded batches for the next entry. Returns `None` if none is
-    /// queued.
-    pub(crate) fn take_next(&mut self) -> Option<NextEntryBatches> {
-        if !self.has_any() {
-            return None;
-        }
-        let (takes_own, count) = self.choose_next();
-        self.inbound_has_priority = count == 0 && !self.inbound.is_empty();
-        let batch = if takes_own { self.pop() } else { None }.unwrap_or_default();
-        let inbound: Vec<_> = self.inbound.drain(..count).collect();
-        self.inbound_bytes -= inbound.iter().map(|one| one.parts.len()).sum::<usize>();
-        Some(NextEntryBatches { attempts: BlockedRetryBatch::default(), batch, inbound })
-    }
-
-    /// Returns the batches of an entry that was not proposed to their queues.
-    pub(crate) fn restore_batches(&mut self, taken: NextEntryBatches) {
-        let NextEntryBatches { batch, mut inbound, .. } = taken;
-        if !batch.waiters.is_empty() {
-            self.restore(batch);
-        }
-        self.inbound_bytes += inbound.iter().map(|one| one.parts.len()).sum::<usize>();
-        inbound.append(&mut self.inbound);
-        self.inbound = inbound;
-    }
-
-    /// Requeues the writes of `taken` after the first `kept`, because the entry was cut short
-    /// there.
-    pub(crate) fn restore_after(&mut self, taken: &mut NextEntryBatches, kept: usize, now: Mono) {
-        let own = taken.batch.writes();
-        // Restart the timeout of the batch's remainder. New writes can join it, and with the old
-        // start time they would time out on arrival.
-        let batch =
-            LocalWriteBatch { since: now, ..taken.batch.split_off(kept).unwrap_or_default() };
-        let (mut left, mut inbound) = (kept.saturating_sub(own), Vec::new());
-        for mut one in std::mem::take(&mut taken.inbound) {
-            if left == 0 {
-                inbound.push(one);
-                continue;
-            }
-            inbound.extend((left < one.answers).then(|| one.split_off(left)));
-            left -= one.answers;
-            taken.inbound.push(one);
-        }
-        self.inbound_has_priority |= own > 0 && !inbound.is_empty();
-        if let Some(first) = inbound.first_mut().filter(|_| kept >= own) {
-            first.starts_entry = true;
-        }
-        self.restore_batches(NextEntryBatches { batch, inbound, ..NextEntryBatches::default() });
-        // A batch may need one entry per write. Move the batches of the member that was served last
-        // to the back, so that it does not starve the other members.
-        let member = taken.inbound.last().map(|one| one.from);
-        self.inbound.sort_by_key(|one| Some(one.from) == member);
     }
 
     /// Keeps the buffer of a finished batch for reuse, unless it is large or enough are kept.

@@ -4,15 +4,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, TRANSACTION_COMMANDS_MAX};
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use super::*;
-use crate::entry::{ApplyDurationClass, PartDecoder};
+use crate::entry::{self, ApplyDurationClass, PartDecoder, WorkEstimate};
 use crate::session::{
     CommandAwaitingPredecessors, CommandKind, CommandStartDecision, PipelinedWideReadCounter,
     ReadSizeClass, SharedSessionState,
 };
-use crate::write::batch::SCRIPTS_MAX;
+use crate::write::batch::{BatchFromFollower, NextEntryBatches, SCRIPTS_MAX};
+use crate::write::inbound::{Inbound, LeaderQueue};
 
 fn push(writes: &mut PendingWrites, bytes: &[u8]) {
     let CommandStartDecision::Go(waiter) = SharedSessionState::default().enter(CommandKind::Write)
@@ -72,13 +74,14 @@ fn what_was_lost_on_its_way_does_not_follow_what_was_applied() {
 
 #[test]
 fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
-    let mut writes = PendingWrites::default();
+    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let writes = LeaderQueue::new(&mut own, &mut inbound);
     let epoch = 7 << 32;
-    assert!(writes.accept_inbound(forwarded(epoch + 2)));
-    assert!(!writes.accept_inbound(forwarded(epoch + 1)));
-    assert!(!writes.accept_inbound(forwarded(epoch + 2)));
-    assert!(writes.accept_inbound(forwarded(epoch + 3)));
-    assert!(writes.accept_inbound(forwarded((5 << 32) + 1)), "the member has restarted");
+    assert!(writes.inbound.accept(forwarded(epoch + 2)).is_ok());
+    assert!(writes.inbound.accept(forwarded(epoch + 1)).is_err());
+    assert!(writes.inbound.accept(forwarded(epoch + 2)).is_err());
+    assert!(writes.inbound.accept(forwarded(epoch + 3)).is_ok());
+    assert!(writes.inbound.accept(forwarded((5 << 32) + 1)).is_ok(), "the member has restarted");
 }
 
 fn place(writes: &mut PendingWrites, side: PipelinedReadOrder, part: &[u8]) {
@@ -105,16 +108,17 @@ fn a_read_is_placed_only_where_the_batch_was_never_sent() {
 
 #[test]
 fn a_batch_of_an_abandoned_entry_accepts_commands_unless_it_is_a_retry() {
-    let mut writes = PendingWrites::default();
-    push(&mut writes, b"first");
+    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let mut writes = LeaderQueue::new(&mut own, &mut inbound);
+    push(writes.own, b"first");
     let taken = writes.take_next().unwrap();
-    writes.restore_batches(taken);
-    assert!(writes.accepts_reads());
-    let batch = writes.pop().unwrap();
-    writes.requeue_for_retry(batch);
+    writes.restore(taken);
+    assert!(writes.own.accepts_reads());
+    let batch = writes.own.pop().unwrap();
+    writes.own.requeue_for_retry(batch);
     let taken = writes.take_next().unwrap();
-    writes.restore_batches(taken);
-    assert!(!writes.accepts_reads());
+    writes.restore(taken);
+    assert!(!writes.own.accepts_reads());
 }
 
 #[test]
@@ -146,14 +150,15 @@ fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
 
 #[test]
 fn a_batch_takes_no_more_scripts_than_the_loop_has_time_for() {
-    let mut writes = PendingWrites::default();
+    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let writes = LeaderQueue::new(&mut own, &mut inbound);
     let [low, high] = (quorate_api::CommandId::Evalsha as u16).to_le_bytes();
     for _ in 0..SCRIPTS_MAX {
-        push(&mut writes, &[1, 0, low, high, 0]);
+        push(writes.own, &[1, 0, low, high, 0]);
     }
-    assert!(!writes.is_sealed());
-    push(&mut writes, b"first");
-    assert!(writes.is_sealed());
+    assert!(!writes.own.is_sealed());
+    push(writes.own, b"first");
+    assert!(writes.own.is_sealed());
     assert!(writes.next_has_scripts());
 }
 
@@ -172,13 +177,17 @@ fn smallest(commands: usize, blocks: usize) -> Vec<u8> {
 
 #[test]
 fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
-    let mut writes = PendingWrites::default();
-    push(&mut writes, &smallest(100_000, 0));
-    push(&mut writes, &smallest(0, 1));
+    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let mut writes = LeaderQueue::new(&mut own, &mut inbound);
+    push(writes.own, &smallest(100_000, 0));
+    push(writes.own, &smallest(0, 1));
     let parts = Bytes::from(smallest(0, 2));
     for number in 1..=8 {
         assert!(
-            writes.accept_inbound(BatchFromFollower { parts: parts.clone(), ..forwarded(number) })
+            writes
+                .inbound
+                .accept(BatchFromFollower { parts: parts.clone(), ..forwarded(number) })
+                .is_ok()
         );
     }
     let entry = writes.take_next().unwrap().encode(ApplyDurationClass::Short);
@@ -192,12 +201,13 @@ fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
 
 #[test]
 fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
-    for (own, entries) in [(1, 1), (30 << 20, 2)] {
-        let mut writes = PendingWrites::default();
+    for (own_bytes, entries) in [(1, 1), (30 << 20, 2)] {
+        let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+        let mut writes = LeaderQueue::new(&mut own, &mut inbound);
         let parts = Bytes::from(vec![0; 20 << 20]);
-        assert!(writes.accept_inbound(BatchFromFollower { parts, ..forwarded(1) }));
+        assert!(writes.inbound.accept(BatchFromFollower { parts, ..forwarded(1) }).is_ok());
         for entry in 1.. {
-            push(&mut writes, &vec![0; own]);
+            push(writes.own, &vec![0; own_bytes]);
             let bytes = writes.next_bytes();
             let taken = writes.take_next().unwrap();
             assert_eq!(taken.encode(ApplyDurationClass::Short).len() / 1000, bytes / 1000);
@@ -278,10 +288,11 @@ fn of_member(from: u64, number: u64, count: usize) -> BatchFromFollower {
 
 #[test]
 fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
-    let mut writes = PendingWrites::default();
-    (0..2).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
+    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let mut writes = LeaderQueue::new(&mut own, &mut inbound);
+    (0..2).for_each(|_| push_pair(writes.own, &["EVAL", "return 1", "0"], "k"));
     for (from, number, count) in [(2, 10, 3), (2, 13, 1), (3, 50, 1)] {
-        assert!(writes.accept_inbound(of_member(from, number, count)));
+        assert!(writes.inbound.accept(of_member(from, number, count)).is_ok());
     }
     // Each entry ends after its first write.
     let entries = std::iter::from_fn(|| {
@@ -294,15 +305,21 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
         Some(taken.forwarded().next().map_or(0, |(_, number)| number))
     });
     assert_eq!(Vec::from_iter(entries), [0, 10, 0, 50, 11, 12, 13]);
-    assert_eq!(writes.inbound_bytes, 0);
+    assert!(writes.inbound.is_empty());
 }
 
 #[test]
 fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() {
-    let mut writes = PendingWrites::default();
-    assert!(writes.accept_inbound(BatchFromFollower { starts_entry: true, ..of_member(2, 10, 1) }));
+    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let mut writes = LeaderQueue::new(&mut own, &mut inbound);
+    assert!(
+        writes
+            .inbound
+            .accept(BatchFromFollower { starts_entry: true, ..of_member(2, 10, 1) })
+            .is_ok()
+    );
     let numbers = [(); 2].map(|()| {
-        push_pair(&mut writes, &["EVAL", "return 1", "0"], "k");
+        push_pair(writes.own, &["EVAL", "return 1", "0"], "k");
         let mut taken = writes.take_next().unwrap();
         writes.restore_after(&mut taken, 1, Mono::default());
         taken.forwarded().next().map(|(_, number)| number)
@@ -312,11 +329,12 @@ fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() 
 
 #[test]
 fn a_batch_that_gets_on_is_not_overdue_although_it_never_becomes_empty() {
-    let mut writes = PendingWrites::default();
-    (0..2).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
+    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let mut writes = LeaderQueue::new(&mut own, &mut inbound);
+    (0..2).for_each(|_| push_pair(writes.own, &["EVAL", "return 1", "0"], "k"));
     let (mut taken, now) = (writes.take_next().unwrap(), Mono::default() + Duration::from_secs(9));
     writes.restore_after(&mut taken, 1, now);
-    assert_eq!(writes.oldest(), Some(now));
+    assert_eq!(writes.own.oldest(), Some(now));
 }
 
 #[test]
