@@ -50,6 +50,15 @@ pub const DISK_FULL: &str = Cause::DiskFull.text();
 pub const LEADER_SILENT: &str = Cause::LeaderSilent.text();
 
 impl Error {
+    /// Returns the error's text without its kind.
+    pub fn reason(&self) -> &str {
+        let (Self::NotApplied { reason, .. }
+        | Self::Unknown { reason }
+        | Self::Overloaded { reason }
+        | Self::Stopped { reason }) = self;
+        reason
+    }
+
     /// True if a write was refused with [`DISK_FULL`], or because too many followers have full
     /// disks.
     pub fn is_disk_full(&self) -> bool {

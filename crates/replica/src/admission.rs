@@ -28,7 +28,7 @@ use self::window::AdmissionWindow;
 use crate::local::ReplicaContext;
 use crate::replica::Replica;
 use crate::rights::has_moved;
-use crate::session::{JobQueueConsumerTracker, SharedSessionState};
+use crate::session::{JobCounts, SharedSessionState};
 
 /// The write cost that one waiting session may start before the next session is served.
 const TURN_COST: u64 = 16 * 1024;
@@ -48,8 +48,7 @@ pub(crate) struct UserCostCounter {
 #[derive(Default)]
 pub(crate) struct AdmissionControl {
     pub(crate) window: Rc<AdmissionWindow>,
-    /// The clients that have popped an element from a job queue and are processing it.
-    pub(crate) workers: Rc<JobQueueConsumerTracker>,
+    pub(crate) jobs: Rc<JobCounts>,
     sizing: WindowSizer,
     turns: AdmissionQueue<SharedSessionState>,
     users: BTreeMap<Bytes, Rc<UserCostCounter>>,
@@ -73,13 +72,17 @@ impl AdmissionControl {
         self.turns.is_empty()
     }
 
+    /// Empties the admission queue, and returns its sessions.
+    pub(crate) fn take_all(&mut self) -> Vec<SharedSessionState> {
+        let sessions = Vec::from_iter(self.turns.take_all());
+        sessions.iter().for_each(|session| drop(session.leave_queue()));
+        self.window.set_contended(false);
+        sessions
+    }
+
     /// Fails the commands of all waiting sessions. None of those commands has had any effect.
     pub(crate) fn refuse_all(&mut self, error: &Error) {
-        for pipeline in self.turns.take_all() {
-            pipeline.leave_queue();
-            pipeline.refuse_held(error);
-        }
-        self.window.set_contended(false);
+        self.take_all().iter().for_each(|session| session.forget_held(error));
     }
 
     /// Records each user's write load in the node's statistics, and shrinks the admission window if

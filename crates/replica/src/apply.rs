@@ -141,7 +141,7 @@ impl Replica {
             !self.local.effects.are_pausing(),
             "the node may not know this entry's format"
         );
-        let placed = self.writes.placed_in(self.local.node, entry.index, entry.term);
+        let placed = self.writes.in_flight.placed_in(self.local.node, entry.index, entry.term);
         self.local.machine.held_bytes_max = self.local.views_bytes_max;
         let mut is_long = false;
         if let EntryBody::Normal(bytes) = &entry.body {
@@ -276,7 +276,7 @@ impl Replica {
         let effects = &mut self.local.effects;
         addressees.messages.into_iter().for_each(|it| effects.push(NodeEffect::Publish(it)));
         self.writes.origins.add(self.local.leader(), addressees.direct_writes);
-        self.writes.refuse_overtaken(&mut self.local, addressees.overtaken);
+        self.writes.retry(&mut self.local, addressees.overtaken);
         self.tickets().entry_applied(entry, attempted, waiting);
         self.spread_changes(addressees.authors);
         self.local.effects.push_flushes(addressees.flushes, self.told_to);
@@ -417,7 +417,11 @@ impl Replica {
         self.apply_queue.judge_crowd(&mut self.local);
         self.durability.state_replaced(&self.local);
         self.local.start_engine_work();
-        self.writes.skipped_by_snapshot(&mut self.local);
+        self.writes.in_flight.give_up(
+            &mut self.local,
+            "this node fell behind and caught up from a snapshot, so it does not know the result \
+             of this write",
+        );
         self.tickets().snapshot_installed();
         self.follow_split(self.catalog().split().is_some())?;
         self.spread_changes(Vec::new());

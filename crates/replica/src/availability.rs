@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_api::Error;
-use quorate_consensus::{Group, GroupRole, Index, NoCampaignReason, NodeId};
+use quorate_consensus::{Group, Index, NoCampaignReason, NodeId};
 use quorate_env::Mono;
 
 /// How long this node reports another member's refusal of its connection as the reason for a
@@ -26,17 +26,9 @@ pub(crate) struct ServingReadinessState {
     pub(crate) stopped: Option<String>,
     /// The last time at which this node was the leader or knew a leader.
     pub(crate) led_at: Mono,
-    /// Ticks since `led_at`. As in Raft, time during which the process was paused does not count.
-    pub(crate) leaderless_ticks: u32,
-    /// Ticks since this node could last send commands to a leader and apply their entries.
-    pub(crate) unserved_ticks: u32,
     /// This node's last log index when it last failed to receive a snapshot. Until its log grows
     /// past that index, the node cannot apply its clients' writes.
     pub(crate) log_end_at_failed_snapshot: Option<Index>,
-    /// A majority is reachable, but its disks are too slow to complete an election.
-    pub(crate) are_disks_stalled: bool,
-    /// Ticks of the current outage in which stalled disks explained the missing leader.
-    stalled_ticks: u32,
     /// Why this node starts no election, although it reaches a majority.
     held_back: Option<NoCampaignReason>,
 }
@@ -55,31 +47,9 @@ impl ServingReadinessState {
         {
             tracing::warn!("{}", explain(cause));
         }
-        if group.role() == GroupRole::Leader || group.leader().is_some() {
-            (self.led_at, self.leaderless_ticks) = (now, 0);
-        } else {
-            self.leaderless_ticks = self.leaderless_ticks.saturating_add(1);
+        if group.leader().is_some() {
+            self.led_at = now;
         }
-    }
-
-    /// Counts a tick in which this node could or could not use a leader. An election that only
-    /// waits for stalled disks is not counted as an outage for up to `stalled_ticks_max` ticks,
-    /// because clients would fare no better on another node.
-    pub(crate) fn count_tick(&mut self, is_served: bool, stalled_ticks_max: u32) {
-        if is_served {
-            (self.unserved_ticks, self.stalled_ticks) = (0, 0);
-        } else if self.are_disks_stalled && self.stalled_ticks < stalled_ticks_max {
-            self.stalled_ticks += 1;
-            (self.unserved_ticks, self.leaderless_ticks) = (0, 0);
-        } else {
-            self.unserved_ticks = self.unserved_ticks.saturating_add(1);
-        }
-    }
-
-    /// Returns whether, on the last tick, a leader was missing only because stalled disks delayed
-    /// the election.
-    pub(crate) fn awaits_disks(&self) -> bool {
-        self.stalled_ticks > 0 && self.unserved_ticks == 0
     }
 
     /// Explains a missing leader: another member has recently rejected this node, or this node

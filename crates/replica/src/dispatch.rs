@@ -1,8 +1,6 @@
 //! Routes each command of a session to a write batch, to the read path, or to the session's queue
 //! of commands that must wait.
 
-use std::rc::Rc;
-
 use quorate_api::command::{Cost, FORMAT_NEWEST, Family, Flags, format_refusal};
 use quorate_api::delivery::{consumes, is_return};
 use quorate_api::limits::{
@@ -207,12 +205,6 @@ impl Replica {
         commands: usize,
         encode: impl Fn(&mut Vec<u8>),
     ) {
-        let saved =
-            pipeline.wants_copy(kind).then(|| self.save_copy(pipeline, (kind, demand), &encode));
-        let encode = |out: &mut Vec<u8>| match &saved {
-            Some(part) => out.extend_from_slice(part),
-            None => encode(out),
-        };
         match pipeline.enter_with(kind, demand) {
             CommandStartDecision::Go(waiter) => self.route(waiter, commands, encode),
             CommandStartDecision::Hold(number) => {
@@ -228,22 +220,6 @@ impl Replica {
             }
         }
         self.wake();
-    }
-
-    /// Saves a command of a job queue consumer, so that it can be retried after an outage. Returns
-    /// the encoded command.
-    #[cold]
-    fn save_copy(
-        &self,
-        pipeline: &SharedSessionState,
-        kind_and_demand: (CommandKind, WriteCostAndPriority),
-        encode: &dyn Fn(&mut Vec<u8>),
-    ) -> Rc<Vec<u8>> {
-        let mut part = Vec::new();
-        encode(&mut part);
-        let part = Rc::new(part);
-        pipeline.save(kind_and_demand, Rc::clone(&part), self.now());
-        part
     }
 
     /// Starts a session's queued writes and the reads between them, while admission control allows.
@@ -306,6 +282,9 @@ impl Replica {
 
     /// Starts as many queued commands of a session as possible. Returns true if any has started.
     pub(crate) fn go_on(&mut self, pipeline: &SharedSessionState) -> bool {
+        if !pipeline.may_proceed(&self.local) {
+            return false;
+        }
         let mut any = false;
         while let Some(released) = pipeline.release(self.writes.accepts_reads(), &self.reads.views)
         {
@@ -425,13 +404,7 @@ impl Replica {
         if waiter.is_placed() {
             return self.place_read(PipelinedReadOrder::After, released);
         }
-        let (stopped, group) = (&self.availability.stopped, &self.group);
-        let needs_leader = !matches!(waiter.kind(),
-            CommandKind::Read(stale @ Consistency::Stale { .. }, _)
-                if self.may_read_now(stale) == Ok(true));
-        // Without a leader, fail at once: a queued command has already waited behind an earlier
-        // one, and a pipeline must not wait once per command.
-        if needs_leader && (stopped.is_some() || group.is_none() || self.is_leaderless()) {
+        if self.availability.stopped.is_some() {
             let error = self.no_leader();
             return self.local.answer(released.0, Err(error));
         }

@@ -51,7 +51,7 @@ pub enum Frame {
     Removed,
     /// A read for the leader to execute, from a member whose disk is full.
     ReadPass { number: u64, part: Bytes },
-    /// The reply to [`Frame::ReadPass`], valid at `index` and encoded by `forwarded_reads`.
+    /// The reply to [`Frame::ReadPass`], valid at `index` and encoded by the module `relay`.
     ReadPassed { number: u64, index: Index, answer: Bytes },
     /// A lease renewal for the leader to execute, from a member whose disk is stalled or full.
     Renew { number: u64, part: Bytes },

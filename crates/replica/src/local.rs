@@ -24,7 +24,6 @@ use quorate_keyspace::{Counters, Keyspace, Spent};
 
 use crate::apply::machine::{HELD_BYTES_MAX, StateMachine};
 use crate::availability::ServingReadinessState;
-use crate::disk_state::DiskState;
 use crate::effects::NodeEffectQueue;
 use crate::frames::Frame;
 use crate::jobs::{BackgroundJobResult, JobRunner};
@@ -37,6 +36,9 @@ use crate::memory_share::{
     ReplicaMemoryBudget, UsageAndLimit,
 };
 use crate::observer::SimulationObserver;
+use crate::relay::Relay;
+use crate::service::outage::OutageClock;
+use crate::service::{Outage, ServiceState};
 use crate::session::{ReplyHandle, SharedSessionState};
 use crate::settings::Settings;
 use crate::shards::Layout;
@@ -49,13 +51,6 @@ use crate::timestamp::TimestampClock;
 /// free space.
 const RESERVE_SHARE: u64 = 8;
 pub(crate) const RESERVE_BYTES_MIN: u64 = 4 * 1024 * 1024;
-
-/// While a leader has a majority, the command timeout is multiplied by this factor.
-const WAIT_MAX_TIMES: u32 = 10;
-
-/// How many election timeouts a change of leaders may take: two until a split vote is repeated, and
-/// one for the vote itself.
-const CHANGE_TIMEOUTS: u32 = 3;
 
 /// The context that all components of a replica share.
 pub struct ReplicaContext {
@@ -106,7 +101,12 @@ pub struct ReplicaContext {
     /// key as expired, or 0 if no read needs one.
     pub(crate) timestamp_wanted_ms: u64,
     pub(crate) availability: ServingReadinessState,
+    pub(crate) service: ServiceState,
+    pub(crate) outage: OutageClock,
     pub(crate) links: PeerLinks,
+    pub(crate) relay: Relay,
+    /// The sessions whose commands wait for another service state.
+    pub(crate) waiting: Vec<SharedSessionState>,
     /// The sessions with a command that waited for the session's earlier commands and may now
     /// start.
     pub(crate) released: Vec<SharedSessionState>,
@@ -193,11 +193,6 @@ impl ReplicaContext {
         self.availability.closed_to_clients.as_deref()
     }
 
-    /// True while there is no leader only because the disks of the majority are stalled.
-    pub fn election_awaits_disks(&self) -> bool {
-        self.availability.awaits_disks()
-    }
-
     /// True if the leader must propose another empty entry to confirm the removal of members.
     pub fn wants_confirmation(&self) -> bool {
         self.leavers.asked_again
@@ -269,7 +264,7 @@ impl ReplicaContext {
             "this shard has not been split off yet".into()
         } else if self.other_leader().is_some_and(|it| self.is_reachable(it)) && !self.has_state() {
             "this node is still catching up with the leader".into()
-        } else if self.majority_disk_state() == DiskState::Full {
+        } else if self.service == ServiceState::Unavailable(Outage::MajorityFull) {
             "a majority of the voters is unreachable or has a full disk; free disk space, or \
              restart the missing voters"
                 .into()
@@ -438,60 +433,6 @@ impl ReplicaContext {
         }
     }
 
-    /// True when no leader has been known for longer than a change of leaders takes.
-    pub(crate) fn is_leaderless(&self) -> bool {
-        let ticks = self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS);
-        // `leaderless_ticks` is reset only on the tick after a leader appears, so check for a
-        // leader too.
-        self.availability.leaderless_ticks >= ticks && self.leader().is_none()
-    }
-
-    /// How long a command that has not been sent to a leader may wait. During a change of leaders
-    /// it waits for the next leader. After a long time without a leader there is probably no
-    /// majority, so the command waits for at most one election timeout.
-    pub(crate) fn patience(&self) -> Duration {
-        let patience = self.long_patience();
-        if self.is_leaderless() {
-            patience.min(self.settings.pace.election_timeout())
-        } else {
-            patience
-        }
-    }
-
-    /// The timeout of a command that may have taken effect. It is long while this node is connected
-    /// to a leader, because a slow disk or a backlog only delays the command. A leader without a
-    /// majority steps down, so the short timeout then applies again. A member that has failed to
-    /// receive a snapshot also uses the short timeout, so that its clients move to another node.
-    pub(crate) fn long_patience(&self) -> Duration {
-        let ticks = self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS);
-        let is_log_end = |end: Index| self.group().is_some_and(|group| group.last().0 == end);
-        let cannot_catch_up = self.availability.log_end_at_failed_snapshot.is_some_and(is_log_end);
-        if self.availability.unserved_ticks < ticks && !cannot_catch_up {
-            self.wait_max()
-        } else {
-            self.settings.patience
-        }
-    }
-
-    /// How long this node has been unable to send commands to a leader or to apply their entries.
-    pub(crate) fn unserved_for(&self) -> Duration {
-        self.settings.pace.tick.saturating_mul(self.availability.unserved_ticks)
-    }
-
-    /// The long command timeout: `WAIT_MAX_TIMES` times the configured one, or 30 seconds by
-    /// default. It applies when a command is only delayed, for example by a slow disk or a backlog.
-    pub(crate) fn wait_max(&self) -> Duration {
-        self.settings.patience.saturating_mul(WAIT_MAX_TIMES)
-    }
-
-    /// Returns whether this node can send commands to a leader, and can apply their entries.
-    pub(crate) fn is_served(&self) -> bool {
-        !self.is_empty()
-            && self.disk_state() < DiskState::Full
-            && self.is_connected_to_leader()
-            && self.majority_disk_state() < DiskState::Full
-    }
-
     /// Delivers `answer` to `waiter`. If later commands of the session were waiting for this
     /// command, adds the session to `released` so that they can start.
     pub(crate) fn answer(&mut self, waiter: ReplyHandle, answer: quorate_api::Answer) {
@@ -632,7 +573,7 @@ impl ReplicaContext {
     }
 
     /// True until this replica has applied anything beyond the cluster's empty initial state.
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.applied() <= Index(1)
     }
 

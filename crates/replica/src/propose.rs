@@ -49,22 +49,22 @@ use self::trial::{BlockedClientsView, BuiltEntry, ServedBlockedClients};
 use self::trying::{Trial, TrialEntryInput};
 use crate::apply::machine::ReplyDestination;
 use crate::apply::queue::ApplyQueue;
-use crate::disk_state::DiskState;
 use crate::effects::FatalError;
 use crate::entry::{self, ApplyDurationClass, WorkEstimate};
 use crate::frames::ForwardRefusal;
 use crate::local::ReplicaContext;
 use crate::scripts::ScriptRuntime;
+use crate::service::{Action, Class};
 use crate::tickets::Tickets;
 use crate::tickets::clients::BlockedClients;
 use crate::tickets::queue::{ATTEMPTS_MAX, BlockedCommandQueue, BlockedRetryBatch};
 use crate::tickets::waiting::BlockedCommandIndex;
-use crate::write::batch::lifecycle::BatchTimeoutState;
-use crate::write::batch::{BatchKeptForRetry, LostBatchWaiters, NextEntryBatches, ProposedEntry};
+use crate::write::batch::NextEntryBatches;
 use crate::write::cleaning::{ExpiryCleanupScheduler, indexing_step, indexing_with_writes};
 use crate::write::eviction::EvictionCoordinator;
+use crate::write::in_flight::Proposed;
 use crate::write::inbound::LeaderQueue;
-use crate::write::writes::{GrowthCheck, answer_lost, refuse};
+use crate::write::writes::refuse;
 
 /// The state of the entry that the leader is building.
 pub(crate) enum NextEntry {
@@ -209,6 +209,9 @@ impl Proposer<'_> {
         if let NextEntry::Draft(_) = self.next_entry {
             return Ok(self.poll_draft(cx));
         }
+        if self.on.service.action(Class::FreeingWrite) != Action::Execute {
+            return Ok(false);
+        }
         if self.on.keyspace().eviction_policy().evicts() {
             match self.evict_before_writes() {
                 EvictionCheckOutcome::Proceed => {}
@@ -219,16 +222,6 @@ impl Proposer<'_> {
         let demand = self.entry_demand();
         if demand.is_empty() {
             return Ok(false);
-        }
-        // Check this before any wait, so that while one entry waits for disk space, later writes
-        // are refused at once.
-        if self.on.disk_state() == DiskState::Unwritable {
-            return Ok(self.writes.refuse_full(self.on));
-        }
-        match self.writes.refuse_growth(self.on) {
-            GrowthCheck::Passed => {}
-            GrowthCheck::Rejected => return Ok(true),
-            GrowthCheck::AwaitsHandover => return Ok(false),
         }
         let Some(group) = &self.on.group else { return Ok(false) };
         let is_applied = group.last().0 == self.on.applied();
@@ -248,9 +241,19 @@ impl Proposer<'_> {
             return Ok(false);
         }
         let Some(group) = &mut self.on.group else { return Ok(false) };
-        match group.accepts(self.writes.next_bytes()) {
+        let accepted = group.accepts(self.writes.next_bytes());
+        // The log may just have found its disk short of space, which a speculative execution would
+        // report as `OOM`. Apply the new state to the writes first.
+        if self.on.update_leader_service() {
+            return Ok(true);
+        }
+        match accepted {
             Ok(()) => {}
-            Err(ProposeError::Full) => return Ok(self.writes.refuse_full(self.on)),
+            Err(ProposeError::Full) => {
+                let (has_any, error) = (self.writes.has_any(), self.on.rejection_error());
+                self.writes.refuse_all(self.on, &error, ForwardRefusal::Full);
+                return Ok(has_any);
+            }
             Err(ProposeError::Busy | ProposeError::NotLeader | ProposeError::TooLarge) => {
                 return Ok(false);
             }
@@ -288,13 +291,6 @@ impl Proposer<'_> {
 
     /// Builds the next entry, or starts executing it speculatively. Returns false if it must wait.
     fn build_entry(&mut self, is_applied: bool, housekeeping: bool) -> Result<bool, FatalError> {
-        // Check again: the log may just have found its disk short of space, and a speculative
-        // execution would report that as `OOM`.
-        match self.writes.refuse_growth(self.on) {
-            GrowthCheck::Passed => {}
-            GrowthCheck::Rejected => return Ok(true),
-            GrowthCheck::AwaitsHandover => return Ok(false),
-        }
         let (on, writes) = (&*self.on, &self.writes);
         let space = self.limit.free_space(on, writes.own, self.eviction.admits_at.is_some());
         let attempts_max = if self.do_writes_precede_retries() { 0 } else { ATTEMPTS_MAX };
@@ -465,8 +461,6 @@ impl Proposer<'_> {
         assert!(self.next_entry.is_idle(), "a trial or draft needs this log index");
         let BuiltEntry { entry: mut bytes, messages, bounds, .. } = made;
         let NextEntryBatches { attempts, mut batch, inbound } = taken;
-        let waiters = std::mem::take(&mut batch.waiters);
-        let placed = batch.placed.take();
         let Self { on, writes, cleanup, .. } = self;
         let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
         let since = on.now();
@@ -480,30 +474,20 @@ impl Proposer<'_> {
             round.indexing = steps.max_by_key(|step| step.records_max).unwrap_or_default();
             entry::put_housekeep(&mut bytes, round);
         }
-        let answers = waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
+        let answers = batch.waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
         if answers > 0 {
             writes.own.group_commit.reset();
         }
-        let ours = placed.clone().map(|placed| (ReplyDestination::Proposer, placed));
+        let ours = batch.placed.clone().map(|placed| (ReplyDestination::Proposer, placed));
         self.apply_queue.fetch_early(on, next, &bytes, ours.as_slice());
         let Some(group) = &mut on.group else { return };
         match group.propose(bytes) {
             Ok((index, term)) => {
-                // A killed script must not start again on the next leader.
+                batch.share_with(|| group.last_proposal().expect("the entry was just appended"));
                 let is_killed = source == EntryBuildMethod::Trial { is_killed: true };
-                let proposed = ProposedEntry {
-                    index,
-                    term,
-                    waiters,
-                    placed,
-                    retained: if is_killed { None } else { BatchKeptForRetry::new(batch, group) },
-                    answers,
-                    messages,
-                    bounds,
-                    since,
-                    wait: BatchTimeoutState::Waiting,
-                };
-                writes.own.proposed.push_back(proposed);
+                let entry =
+                    Proposed { index, term, batch, is_killed, answers, messages, bounds, since };
+                writes.own.in_flight.push_proposed(entry);
             }
             Err(error) => {
                 cleanup.forget();
@@ -515,11 +499,7 @@ impl Proposer<'_> {
                         (error.to_string(), ForwardRefusal::Busy)
                     }
                 };
-                answer_lost(
-                    on,
-                    [LostBatchWaiters { waiters, placed }],
-                    &Error::not_applied(reason),
-                );
+                on.fail_batch(batch, &Error::not_applied(reason));
                 refuse(on, inbound, why);
                 // A follower applies a rejection to its whole forwarded batch, so any remainder of
                 // that batch that is still queued here must not execute.

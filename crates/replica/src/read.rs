@@ -8,7 +8,6 @@ pub(crate) mod barrier;
 pub(crate) mod deferred;
 pub(crate) mod follow;
 pub(crate) mod followers;
-pub(crate) mod forwarded_reads;
 mod freshness;
 pub(crate) mod outcome;
 pub(crate) mod overtaking;
@@ -27,13 +26,15 @@ use quorate_env::Mono;
 use quorate_keyspace::Read;
 
 use crate::apply::queue::ApplyQueue;
+use crate::disk_state::DiskState;
 use crate::effects::FatalError;
-use crate::entry::PartDecoder;
+use crate::entry::{self, PartDecoder};
 use crate::local::ReplicaContext;
 use crate::read::outcome::outcome_of;
 use crate::read::reads::{ReadBatch, ReadQueues, ReadsAwaitingApply};
 use crate::rights;
 use crate::scripts::ScriptRuntime;
+use crate::service::timeouts::Progress;
 use crate::session::{ReadToReexecute, ReplyHandle};
 
 /// A read that is ready to execute.
@@ -135,7 +136,7 @@ impl ReadQueues {
                 continue;
             }
             if read.waiter.follows_passed(keyspace.applied()) {
-                self.forwarded.push(encoded, read.waiter, batch.since);
+                on.relay(read.waiter, encoded.to_vec(), batch.since);
                 continue;
             }
             let outcome = if has_scripts {
@@ -217,16 +218,32 @@ impl ReadQueues {
         }
     }
 
+    /// Relays the reads that wait for entries which this follower's full disk can't store.
+    pub(crate) fn relay_unreachable(&mut self, on: &mut ReplicaContext) {
+        let applied = on.applied();
+        let last = match &on.group {
+            Some(group) if on.disk_state() < DiskState::Unwritable => group.last().0.max(applied),
+            _ => applied,
+        };
+        for ReadBatch { parts, waiters, since } in self.take_indexed(|one| one.index > last) {
+            for (waiter, (part, _)) in waiters.into_iter().zip(entry::requests(&parts)) {
+                on.relay(waiter, part.to_vec(), since);
+            }
+        }
+    }
+
     /// On each tick: fails overdue reads, and repeats requests to the leader that may be lost.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
-        if let Some(limit) = on.now().0.checked_sub(on.patience()) {
-            for batch in self.take_overdue(Mono(limit)) {
-                on.answer_all(batch.waiters, &on.no_leader());
+        if let Some(limit) = on.now().0.checked_sub(on.timeout(Progress::Waiting)) {
+            for ReadBatch { parts, waiters, since } in self.take_overdue(Mono(limit)) {
+                let error = on.no_leader();
+                for (waiter, (part, _)) in waiters.into_iter().zip(entry::requests(&parts)) {
+                    on.expire_read(waiter, part, since, &error);
+                }
             }
         }
         self.freshness.on_tick(on);
         self.deferred.on_tick(on);
-        self.forwarded.on_tick(on);
         self.repeat_question(on);
         // Repeat the request for an entry with this timestamp, because the leader may have changed.
         let wanted = self.indexed.iter().map(|one| one.timestamp_ms).max().unwrap_or(0);
@@ -238,7 +255,8 @@ impl ReadQueues {
     /// Fails all waiting reads with `error`, because this node has stopped.
     pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, error: &Error) {
         let waiting = self.take_overdue(Mono(Duration::MAX));
-        for batch in waiting.into_iter().chain(self.deferred.take_all()) {
+        for batch in waiting.into_iter().chain(self.deferred.take_all()).chain([on.recall_reads()])
+        {
             on.answer_all(batch.waiters, error);
         }
     }

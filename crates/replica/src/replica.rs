@@ -43,9 +43,12 @@ use crate::local::{MemberRemovalProgress, ReplicaContext};
 use crate::memory_share::RedisOrVersionedKeyPresence;
 use crate::propose::free_space::DataLimitTracker;
 use crate::read::reads::ReadQueues;
+use crate::relay::Relay;
 use crate::role::Role;
 use crate::scripts::ScriptRuntime;
 use crate::scrub::Scrubber;
+use crate::service::ServiceState;
+use crate::service::outage::OutageClock;
 use crate::settings::Settings;
 use crate::snapshots::PersistenceMode;
 use crate::snapshots::catching_up::CatchUpTracker;
@@ -164,6 +167,7 @@ impl std::fmt::Debug for ReplicaInit {
 
 impl Replica {
     /// Creates a replica. It does not take part in Raft until [`Replica::join`] is called.
+    #[expect(clippy::too_many_lines, reason = "one line for each component")]
     pub fn new(env: &Env, start: ReplicaInit, jobs: JobRunner) -> Self {
         let ReplicaInit { id, settings, cluster, node, name, log, lanes, machine, .. } = start;
         let (now, told_to) = (env.clock.now(), log.borrow().last_index(id));
@@ -195,7 +199,11 @@ impl Replica {
             timestamp: TimestampClock::default(),
             timestamp_wanted_ms: 0,
             availability: ServingReadinessState::new(start.waits_for, now),
+            service: ServiceState::Delayed,
+            outage: OutageClock::default(),
             links: PeerLinks::new(id),
+            relay: Relay::default(),
+            waiting: Vec::new(),
             released: Vec::new(),
             listeners: start.listeners,
             jobs,
@@ -263,8 +271,8 @@ impl Replica {
         !self.writes.has_open()
             && self.admission.is_idle()
             && !self.has_leader_work()
-            && self.writes.proposed.is_empty()
-            && !self.writes.any_sent(|_| true)
+            && self.writes.in_flight.is_empty()
+            && self.local.waiting.is_empty()
             && self.blocked.is_empty()
             && self.staging.is_idle()
     }
@@ -289,13 +297,15 @@ impl Replica {
         self.change_role(Role::Leaderless);
         self.tickets().fail_all(stopped, unknown);
         let on = &mut self.local;
-        self.admission.workers.fail_all(stopped);
         self.admission.refuse_all(stopped);
-        self.writes.fail_all(on, stopped, unknown);
+        self.writes.fail_queued(on, stopped);
+        self.writes.in_flight.give_up(on, unknown.reason());
+        on.abandon_renewals(unknown.reason());
         self.staging.fail_all(on, stopped, unknown);
         self.users.end(on);
         // An unfinished read has changed nothing, so its outcome is never unknown.
         self.reads.fail_all(on, stopped);
+        on.fail_waiting(stopped);
         on.availability.stopped = Some(reason);
     }
 }

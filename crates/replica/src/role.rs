@@ -10,6 +10,7 @@
 use std::task::Context;
 
 use bytes::Bytes;
+use quorate_api::Error;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{NodeId, Term};
 
@@ -18,11 +19,13 @@ use crate::frames::ForwardRefusal;
 use crate::local::ReplicaContext;
 use crate::observer::Activity;
 use crate::propose::{NextEntry, Proposer};
+use crate::relay::Relayed;
 use crate::replica::Replica;
+use crate::service::ServiceState;
 use crate::tickets::Tickets;
 use crate::tickets::queue::BlockedCommandQueue;
 use crate::write::inbound::{Inbound, LeaderQueue};
-use crate::write::writes::{refuse, send_refusal};
+use crate::write::writes::{refuse, send_refusal, triage_inbound};
 
 #[derive(Default)]
 pub(crate) enum Role {
@@ -42,6 +45,7 @@ pub(crate) struct Leader {
     pub(crate) inbound: Inbound,
     /// The blocked commands of all members.
     pub(crate) blocked: BlockedCommandQueue,
+    pub(crate) relayed: Relayed,
 }
 
 /// The state of a voter or learner that knows the leader of its term.
@@ -106,24 +110,34 @@ impl Replica {
         }
     }
 
-    /// Replaces the role. A former leader returns its unproposed writes to the queue of this node,
-    /// or to the followers that sent them.
     #[cold]
     pub(crate) fn change_role(&mut self, role: Role) {
-        let Role::Leader(leader) = std::mem::replace(&mut self.role, role) else { return };
-        let Leader { term: _, next_entry, mut inbound, mut blocked } = *leader;
+        if let Role::Leader(leader) = std::mem::replace(&mut self.role, role) {
+            self.step_down(*leader);
+        }
+        if let Role::Leader(_) = self.role {
+            self.local.abandon_renewals("this node has become the leader");
+        }
+        self.local.update_service(&self.role);
+    }
+
+    /// Returns a former leader's unproposed writes to the queue of this node, or to the followers
+    /// that sent them.
+    fn step_down(&mut self, leader: Leader) {
+        let Leader { term: _, next_entry, mut inbound, mut blocked, relayed: _ } = leader;
         let Self { local: on, writes, .. } = self;
         if planted::is(Planted::DeposedLeaderForwardsFirst)
             && let Role::Follower(follower) = &self.role
         {
-            writes.forward_now(on, follower);
+            writes.forward(on, follower);
         }
         if planted::is(Planted::LostLeadIsNotApplied) {
-            writes.refuse_proposed(on);
+            for entry in writes.in_flight.take_unproven(|_| false).proposed {
+                on.fail_batch(entry.batch, &Error::not_applied("leadership moved to another node"));
+            }
         }
         next_entry.abandon(on, &mut LeaderQueue::new(writes, &mut inbound), &mut blocked);
         refuse(on, inbound.take_all(), ForwardRefusal::NotLeader);
-        writes.renewals.stop_leading();
         self.blocked.stop_leading(on, blocked);
         on.timestamp_wanted_ms = 0;
         self.cleanup.is_due = false;
@@ -171,7 +185,7 @@ impl Replica {
             (Role::Follower(_), _) => Activity::Following,
             (_, Some(NextEntry::Draft(_))) => Activity::Draft,
             (_, Some(NextEntry::Trial(_))) => Activity::Trial,
-            _ if self.writes.proposed.is_empty() => Activity::Idle,
+            _ if self.writes.in_flight.is_empty() => Activity::Idle,
             _ => Activity::Replicating,
         }
     }
@@ -187,11 +201,24 @@ impl Replica {
         if !self.staging.is_idle() {
             self.staging.advance(&mut self.local, &mut self.writes, cx);
         }
-        match &self.role {
-            Role::Leader(_) => self.proposer().map_or(Ok(false), |mut it| it.propose(cx)),
-            Role::Follower(follower) => {
-                Ok(self.writes.has_open() && self.writes.forward(&mut self.local, follower, cx))
+        let Self { local: on, role, writes, .. } = self;
+        let has_inbound = matches!(role, Role::Leader(leader) if !leader.inbound.is_empty());
+        if writes.has_open() || has_inbound || on.service != ServiceState::Serving {
+            on.update_service(role);
+        }
+        if on.service != ServiceState::Serving {
+            if let Role::Leader(leader) = role {
+                triage_inbound(on, &mut leader.inbound);
             }
+            if writes.triage(on) {
+                return Ok(true);
+            }
+        }
+        match role {
+            Role::Leader(_) => self.proposer().map_or(Ok(false), |mut it| it.propose(cx)),
+            Role::Follower(follower) => Ok(writes.has_open()
+                && !writes.waits_for_group_commit(on, 0, cx)
+                && writes.forward(on, follower)),
             Role::Leaderless => Ok(false),
         }
     }

@@ -5,7 +5,7 @@
 //! that follows an unsent write is *placed* after that write in its batch (see
 //! [`crate::write::placed`]). Otherwise, the read and all later commands are *held* until earlier
 //! writes finish. Likewise, a write is held until earlier reads finish, and until it is
-//! [admitted](crate::admission).
+//! [admitted](crate::admission). A command that cannot proceed [returns](waiting) to its session.
 
 mod executed;
 mod permits;
@@ -14,6 +14,7 @@ mod read_order;
 mod reply_handle;
 mod resubmission;
 mod senders;
+mod waiting;
 mod workers;
 
 use std::cell::{OnceCell, RefCell};
@@ -37,8 +38,9 @@ use self::read_order::ReadOrderTracker;
 pub(crate) use self::read_order::ReadToReexecute;
 use self::resubmission::ResubmitBuffer;
 use self::senders::ClientIdentityByCommand;
-pub(crate) use self::workers::JobQueueConsumerTracker;
-use self::workers::OutageRetryState;
+use self::waiting::Wait;
+pub(crate) use self::workers::JobCounts;
+use self::workers::Worker;
 use crate::admission::demand::WriteCostAndPriority;
 use crate::admission::window::WritePermit;
 use crate::entry::AclPreconditions;
@@ -165,10 +167,9 @@ struct SessionState {
     /// of bypassing unapplied entries (see [`crate::read::overtaking`]).
     held_back: usize,
     read_order: ReadOrderTracker,
-    /// One more than the command number of the last started write.
-    last_begun: u64,
-    /// One more than the command number of the last write that took effect, or may have.
-    last_effect: u64,
+    /// One more than the number of the last command that has a result, or may have taken effect.
+    last_result: u64,
+    wait: Wait,
     held: VecDeque<CommandAwaitingPredecessors>,
     waker: Option<Waker>,
     /// True once the session has ended, so no client will read its replies.
@@ -178,7 +179,7 @@ struct SessionState {
     /// The tickets (IDs) of the session's blocked commands.
     tickets: Vec<u64>,
     pops: BlockingPopState,
-    worker: OutageRetryState,
+    worker: Worker,
     /// The version of the permissions of the session's user, if it has a user.
     acl_version: Option<AclVersion>,
     scope: Option<FullScope>,
@@ -245,7 +246,8 @@ impl SharedSessionState {
         let mut state = self.0.borrow_mut();
         let number = state.next_number();
         state.answers.push_back(None);
-        match state.held.is_empty().then(|| state.begin(kind, demand, number)).flatten() {
+        state.worker.note_command(number);
+        match state.held.is_empty().then(|| state.begin(kind, demand)).flatten() {
             Some(permit) => {
                 CommandStartDecision::Go(ReplyHandle::new(self, number, kind, Some(permit)))
             }
@@ -282,7 +284,7 @@ impl SharedSessionState {
     ) -> Option<ReadyCommand> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
-        if state.worker.is_paused() {
+        if state.wait.is_suspended {
             return None;
         }
         let CommandAwaitingPredecessors { kind, number, demand, .. } = *next;
@@ -291,7 +293,7 @@ impl SharedSessionState {
             state.place(kind, views);
             None
         } else {
-            Some(state.begin(kind, demand, number)?)
+            Some(state.begin(kind, demand)?)
         };
         let CommandAwaitingPredecessors { part, .. } = state.held.pop_front()?;
         Some((ReplyHandle::new(self, number, kind, permit), part))
@@ -306,7 +308,7 @@ impl SharedSessionState {
         let mut state = self.0.borrow_mut();
         let count = state.next_write(views)?;
         let CommandAwaitingPredecessors { kind, number, demand, .. } = *state.held.get(count)?;
-        let permit = state.begin(kind, demand, number)?;
+        let permit = state.begin(kind, demand)?;
         let mut reads = Vec::with_capacity(count);
         for _ in 0..count {
             let read = state.held.pop_front()?;
@@ -427,12 +429,9 @@ impl SharedSessionState {
     /// Fails all of the session's queued commands that have not started, with `error`.
     pub(crate) fn forget_held(&self, error: &Error) {
         let mut state = self.0.borrow_mut();
-        state.worker.give_up();
+        state.wait.is_suspended = false;
         for held in std::mem::take(&mut state.held) {
             state.fail_held(&held, error.clone());
-        }
-        if let Some(waker) = state.waker.take() {
-            waker.wake();
         }
     }
 
@@ -442,28 +441,15 @@ impl SharedSessionState {
         let (number, kind) = (waiter.number, waiter.kind);
         let mut state = self.0.borrow_mut();
         state.seen = state.seen.max(index);
-        if kind.is_write() {
-            state.writes -= 1;
-            state.release_permit(waiter, &answer);
-            state.is_writing_alone = false;
-            match &answer {
-                Ok(_) | Err(Error::Unknown { .. }) => {
-                    state.last_effect = state.last_effect.max(number + 1);
-                }
-                Err(error) => state.kept.has_moved_write |= error.is_moved(),
+        state.finish(waiter, answer.as_ref().ok());
+        match &answer {
+            Ok(_) | Err(Error::Unknown { .. }) => {
+                state.last_result = state.last_result.max(number + 1);
             }
-            if state.pops.is_pop(number) {
-                state.pop_answered(&answer);
-            }
-        } else if waiter.is_placed() {
-            state.unplace(kind);
-        } else {
-            state.reads -= 1;
-            state.held_back -= usize::from(waiter.is_held_back);
-            state.read_order.forget(number);
+            Err(error) => state.kept.has_moved_write |= kind.is_write() && error.is_moved(),
         }
-        if state.worker.has_saved() && state.hold_for_retry(waiter, &answer) {
-            return false;
+        if kind.is_write() && state.pops.is_pop(number) {
+            state.pop_answered(&answer);
         }
         let at = usize::try_from(number - state.base).unwrap_or(usize::MAX);
         let weighed = state.weigh(waiter, answer);
@@ -483,11 +469,31 @@ impl SharedSessionState {
 }
 
 impl SessionState {
+    /// Records that the command of `waiter` is no longer in progress. `reply` is `None` if the
+    /// command has failed or returns to the session's queue.
+    #[inline]
+    fn finish(&mut self, waiter: &ReplyHandle, reply: Option<&Reply>) {
+        if waiter.kind.is_write() {
+            self.writes -= 1;
+            self.release_permit(waiter, reply);
+            self.is_writing_alone = false;
+        } else if waiter.is_placed() {
+            self.unplace(waiter.kind);
+        } else {
+            self.reads -= 1;
+            self.held_back -= usize::from(waiter.is_held_back);
+            self.read_order.forget(waiter.number);
+        }
+    }
+
     /// Stores `error` as the answer to a command that the caller has removed from `self.held`.
     fn fail_held(&mut self, held: &CommandAwaitingPredecessors, error: Error) {
         let at = usize::try_from(held.number - self.base).unwrap_or(usize::MAX);
         let slot = self.answers.get_mut(at).expect("a held command awaits its answer");
         *slot = Some((Err(error), None));
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
     }
 
     /// Returns the number that the session's next command will get.
@@ -537,12 +543,7 @@ impl SessionState {
     /// Counts a command as started and returns its admission permit. Returns `None` if the command
     /// must wait for conflicting earlier commands or for admission.
     #[inline]
-    fn begin(
-        &mut self,
-        kind: CommandKind,
-        demand: WriteCostAndPriority,
-        number: u64,
-    ) -> Option<WritePermit> {
+    fn begin(&mut self, kind: CommandKind, demand: WriteCostAndPriority) -> Option<WritePermit> {
         let blocked = match kind {
             CommandKind::Write => self.reads > 0 || self.is_writing_alone,
             CommandKind::Staged => !self.is_idle(),
@@ -555,7 +556,6 @@ impl SessionState {
         if kind.is_write() {
             self.writes += 1;
             self.is_writing_alone = kind == CommandKind::Staged;
-            self.last_begun = number + 1;
         } else {
             self.reads += 1;
         }
@@ -577,16 +577,12 @@ impl SessionState {
     fn is_idle(&self) -> bool {
         self.writes + self.placed + self.reads == 0
     }
-
-    /// True when a write after command `number` took effect, or still may.
-    fn is_overtaken(&self, number: u64) -> bool {
-        self.last_effect > number || (self.writes > 0 && self.last_begun > number)
-    }
 }
 
 /// The handle through which one command receives its reply. Dropping it without a reply fails the
 /// command, so no code path can leave a client waiting.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct ReplyHandle {
     pipeline: SharedSessionState,
     number: u64,
@@ -596,6 +592,8 @@ pub(crate) struct ReplyHandle {
     /// The size of the reply in bytes, if it is already known.
     weight: Option<usize>,
     is_held_back: bool,
+    /// True if the handle only keeps the position of a command whose client has been detached.
+    is_placeholder: bool,
     answered: bool,
 }
 

@@ -7,16 +7,16 @@ use bytes::Bytes;
 use quorate_consensus::codec::WireReader;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Group, NodeId};
-use quorate_env::Mono;
 
 use crate::effects::{FatalError, NodeEffect};
 use crate::frames::Frame;
 use crate::propose::NextEntry;
 use crate::read::reads::ReceivedReadIndexRequest;
+use crate::relay::Kind;
 use crate::replica::Replica;
 use crate::role::Role;
+use crate::service::{Action, Class, DiskFault, ServiceState};
 use crate::snapshots::catching_up::{ask_for_smaller_snapshot, snapshot_asked};
-use crate::write::timeouts::unsent_error;
 
 impl Replica {
     /// On each tick: advances Raft's timers, retries or expires commands, and updates memory
@@ -31,29 +31,28 @@ impl Replica {
             let is_another = |node| node != on.node && is_linked(node);
             self.is_needed_for_quorum = !group.configuration().has_quorum(is_another);
         }
-        let wait_ticks = on.wait_max().as_micros() / on.settings.pace.tick.as_micros().max(1);
-        on.availability.count_tick(on.is_served(), wait_ticks.try_into().unwrap_or(u32::MAX));
-        let resumed = self.admission.workers.on_tick(on);
-        on.released.extend(resumed);
-        if let Some(mut proposer) = self.proposer() {
-            proposer.on_tick()?;
-        }
         if let Role::Follower(follower) = &mut self.role {
             follower.is_leader_deposed = false;
+        }
+        on.watch_disks();
+        on.tick_service(&self.role);
+        self.count_silence();
+        if let Some(mut proposer) = self.proposer() {
+            proposer.on_tick()?;
         }
         self.tickets().on_tick();
         let is_trying = self.next_entry().is_some_and(NextEntry::is_trial);
         let Self { local: on, writes, .. } = self;
         self.staging.on_tick(on, writes);
-        on.watch_disks();
-        writes.tick_renewals(on);
-        // Also fail the writes that wait for admission control. Otherwise they would be admitted
-        // and time out only a few at a time, or wait behind the writes of job queue consumers,
-        // which do not time out during an outage.
-        let has_expired = writes.expire(on, is_trying);
-        if !self.admission.is_idle() && (has_expired || on.unserved_for() > on.settings.patience) {
-            self.admission.refuse_all(&unsent_error(on));
+        let overdue_since = writes.on_tick(on, is_trying);
+        // Writes that wait for admission share the fate of the writes that occupy the window.
+        // Otherwise they would be admitted and time out only a few at a time.
+        if overdue_since.is_some() || on.service.action(Class::FreeingWrite) != Action::Execute {
+            let since = overdue_since.unwrap_or_else(|| on.now());
+            self.admission.take_all().into_iter().for_each(|session| on.suspend(session, since));
         }
+        on.expire_relayed();
+        on.check_waiting();
         self.admission.on_tick(on);
         self.reads.on_tick(on);
         on.links.commits.on_tick(on.env.clock.now());
@@ -81,7 +80,7 @@ impl Replica {
         self.receiver.on_tick(on);
         self.catching_up.on_tick(on, &mut self.sender, &self.durability);
         // A snapshot would skip the replies that clients await, such as a popped element.
-        if self.blocked.is_empty() && self.writes.in_flight() == 0 {
+        if self.blocked.is_empty() && self.writes.in_flight.is_empty() {
             ask_for_smaller_snapshot(on);
         }
         self.durability.on_tick(on, &self.sender, &self.apply_queue)?;
@@ -110,14 +109,17 @@ impl Replica {
         self.reads.repeat_question(&self.local);
     }
 
-    /// When this node last received a message from the known leader, or now if it is the leader.
-    /// Knowing a leader does not prove that the leader is alive: a learner remembers a dead leader
-    /// forever.
-    pub fn leader_heard_at(&self) -> Option<Mono> {
-        if let Role::Leader(_) = self.role {
-            return Some(self.now());
-        }
-        self.writes.heard_at.get(&self.leader()?).copied()
+    /// Counts a tick in which this node has heard nothing from a leader, or cannot apply its
+    /// entries.
+    fn count_silence(&mut self) {
+        let is_full = self.service == ServiceState::Relaying(DiskFault::Full);
+        let heard_at = match &self.role {
+            _ if is_full || self.is_closed_to_clients() => None,
+            Role::Leader(_) => Some(self.now()),
+            Role::Follower(follower) => self.writes.heard_at.get(&follower.leader).copied(),
+            Role::Leaderless => None,
+        };
+        self.local.outage.count_silence(heard_at);
     }
 
     /// On the leader, the timestamp for a new entry. On a follower, the last applied timestamp.
@@ -178,20 +180,22 @@ impl Replica {
                 on.group.iter_mut().for_each(|group| group.learn_commit(index, term));
             }
             Frame::Watching => on.links.commits.add_watching(from, on.env.clock.now()),
-            Frame::ReadPass { number, part } => {
-                let failure = self.failure();
-                self.reads.read_passed(&mut self.local, from, number, &part, failure);
-            }
+            Frame::ReadPass { number, part } => self.run_relayed(from, Kind::Read, number, &part),
             Frame::ReadPassed { number, index, answer } => {
-                reads.passed_answered(on, number, index, answer);
+                reads.served += 1;
+                on.relay_answered(Kind::Read, number, index, answer);
             }
-            Frame::Renew { number, part } => writes.receive_renewal(on, (from, number), &part),
-            Frame::Renewed { number, index, answer } => writes.renewed(on, number, index, answer),
+            Frame::Renew { number, part } => self.run_relayed(from, Kind::Renewal, number, &part),
+            Frame::Renewed { number, index, answer } => {
+                on.relay_answered(Kind::Renewal, number, index, answer);
+            }
             Frame::Scrubbed { index, hash } => self.scrubbed_there(from, (index, hash)),
             Frame::TimestampRequest { timestamp_ms } => self.timestamp_request(from, timestamp_ms),
             Frame::Tickets { message } => self.tickets().hear(from, message),
-            Frame::Trying { number } => writes.restart_timeout(number, on.now()),
-            Frame::Executed { number, us } => writes.executed(number, Duration::from_micros(us)),
+            Frame::Trying { number } => writes.in_flight.restart_timeout(number, on.now()),
+            Frame::Executed { number, us } => {
+                writes.in_flight.executed(number, Duration::from_micros(us));
+            }
             Frame::UsersAsk { index } => self.users.asked(from, index),
             Frame::UsersHave { index } => {
                 self.users.had(from, index);
@@ -222,9 +226,7 @@ impl Replica {
             | Frame::AdminAsk { .. }
             | Frame::AdminAnswer { .. }
             | Frame::Publish { .. }
-            | Frame::Subscriptions { .. } => {
-                tracing::debug!(from = from.0, "a frame that is for the node");
-            }
+            | Frame::Subscriptions { .. } => tracing::debug!(from = from.0, "a frame for the node"),
         }
     }
 

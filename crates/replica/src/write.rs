@@ -6,12 +6,11 @@ pub(crate) mod bundles;
 pub(crate) mod cleaning;
 pub(crate) mod eviction;
 pub(crate) mod group_commit;
+pub(crate) mod in_flight;
 pub(crate) mod inbound;
 pub(crate) mod origins;
 
 mod own;
 pub(crate) mod placed;
-pub(crate) mod renewals;
 pub(crate) mod staging;
-pub(crate) mod timeouts;
 pub(crate) mod writes;

@@ -77,12 +77,13 @@ fn let_go_if_unaware(profile: &ClientInfo) {
         return;
     }
     let publishes = |spec: &Spec| matches!(spec.id, Id::Publish | Id::Spublish);
+    let has_published = profile.queued.get().is_none()
+        && profile.command.get().is_some_and(publishes)
+        && !profile.published_for_worker.get();
     if profile.in_wait.get() {
         profile.unblocked.set(profile.unblocked.get().or(Some(UnblockMode::Close)));
         profile.wake();
-    } else if !profile.subscriptions.get().is_zero()
-        || profile.queued.get().is_none() && profile.command.get().is_some_and(publishes)
-    {
+    } else if !profile.subscriptions.get().is_zero() || has_published {
         profile.dismiss();
     }
 }

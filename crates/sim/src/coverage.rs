@@ -61,7 +61,7 @@ const BRANCHES: &[&str] = &[
     "added to the cluster",
     "damage found",
     "end of the log was cut",
-    "reads are passed to the leader",
+    "a command is relayed to the leader",
     "scrubbed",
     "sending snapshot",
     "snapshot installed",

@@ -139,11 +139,6 @@ pub fn is_sure_push(spec: &Spec, args: Args<'_>) -> bool {
 }
 
 impl Keyspace {
-    /// False in a cluster format that has no blocking commands.
-    pub fn has_blocking_commands(&self) -> bool {
-        command::spec(Id::Blpop).format <= self.format()
-    }
-
     /// True if `reply` to a blocked command is WRONGTYPE, and none of its keys has an element for
     /// it. The command then keeps waiting, as in Redis.
     ///

@@ -64,8 +64,7 @@ impl Driver {
             busy |= self.replica.advance_users();
             self.replica.announce_commit();
             busy |= self.replica.serve_reads()?;
-            busy |= self.replica.pass_reads(cx);
-            self.replica.relay_renewals(cx);
+            busy |= self.replica.advance_relay(cx);
             busy |= self.replica.release_held();
             busy |= self.watchers.advance(&self.local, &mut self.replica, cx);
             if !busy {

@@ -8,9 +8,6 @@ use tokio::sync::watch;
 use super::gossip_interval::GossipInterval;
 use crate::topology::catching_up::CatchingUp;
 
-/// A node counts as cut off after this many election timeouts without a leader. An election is
-/// shorter, even with a split vote, and so does not disconnect clients.
-const CUT_OFF_TIMEOUTS: u32 = 3;
 /// While the node is cut off, it notifies the protocol front-ends again after this many election
 /// timeouts. The interval is long because each notification disconnects subscribers that have
 /// reconnected.
@@ -18,8 +15,6 @@ const REPEAT_TIMEOUTS: u32 = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Isolation {
-    /// Ticks since this node could last serve clients.
-    ticks: u32,
     is_cut_off: bool,
     last_leader: Option<NodeId>,
     /// How many times this node has seen a new leader, or regained a leader after being cut off.
@@ -31,8 +26,7 @@ pub(crate) struct Isolation {
 /// True if the replica has a reachable leader and is open to clients. Knowing a leader is not
 /// enough, because a learner never campaigns and so never forgets its last leader.
 fn can_serve_clients(replica: &Replica) -> bool {
-    let is_connected = |leader| leader == replica.node() || replica.is_reachable(leader);
-    !replica.is_closed_to_clients() && replica.leader().is_some_and(is_connected)
+    !replica.is_closed_to_clients() && replica.is_connected_to_leader()
 }
 
 impl Isolation {
@@ -61,7 +55,6 @@ impl Isolation {
         if !can_serve_clients(replica) {
             return;
         }
-        self.ticks = 0;
         let was_cut_off = std::mem::take(&mut self.is_cut_off);
         if was_cut_off {
             tracing::info!("this node has a leader again, and keeps its Redis clients");
@@ -73,18 +66,13 @@ impl Isolation {
         }
     }
 
-    /// Counts the ticks without a leader, and marks this node as cut off after
-    /// [`CUT_OFF_TIMEOUTS`].
+    /// Notifies the protocol front-ends when this node is cut off, and then at intervals.
     pub(crate) fn on_tick(
         &mut self,
         replica: &Replica,
         pace: Pace,
         gossip_interval: &GossipInterval,
     ) {
-        self.ticks = self.ticks.wrapping_add(1);
-        if replica.election_awaits_disks() && !self.is_cut_off {
-            self.ticks = 0;
-        }
         self.observe(replica);
         if self.is_cut_off {
             self.catching_up.doubt_itself();
@@ -94,9 +82,8 @@ impl Isolation {
         {
             self.changes.send_replace(());
         }
-        let ticks = |timeouts| pace.election_ticks.saturating_mul(timeouts);
-        let ticks_cut_off = self.ticks.checked_sub(ticks(CUT_OFF_TIMEOUTS));
-        if !ticks_cut_off.is_some_and(|elapsed| elapsed.is_multiple_of(ticks(REPEAT_TIMEOUTS))) {
+        let interval = pace.election_ticks.saturating_mul(REPEAT_TIMEOUTS);
+        if !replica.cut_off_ticks().is_some_and(|elapsed| elapsed.is_multiple_of(interval)) {
             return;
         }
         // Don't warn if the node has never had a leader, because its startup delay is reported

@@ -25,10 +25,18 @@ pub(crate) struct WritePermit {
     /// The cost including the estimated execution time. 0 if the write occupies nothing.
     cost: u32,
     signature: u32,
+    is_script: bool,
+    is_urgent: bool,
     has_bypassed: bool,
 }
 
 impl WritePermit {
+    /// Returns the demand with which the write was admitted, for a retry.
+    pub(crate) fn demand(self) -> WriteCostAndPriority {
+        let Self { base_cost: cost, signature, is_script, is_urgent, .. } = self;
+        WriteCostAndPriority { cost, signature, is_script, is_urgent }
+    }
+
     /// Returns whether the cost depends on earlier calls of the same script or command.
     #[inline]
     pub(crate) fn is_estimated(self) -> bool {
@@ -141,8 +149,9 @@ impl AdmissionWindow {
         applicant: SessionAdmissionStatus,
     ) -> Option<WritePermit> {
         let cost = self.cost_of(demand);
-        let signature = demand.signature;
-        let permit = WritePermit { base_cost: demand.cost, cost, signature, has_bypassed: false };
+        let WriteCostAndPriority { cost: base_cost, signature, is_script, is_urgent } = demand;
+        let permit =
+            WritePermit { base_cost, cost, signature, is_script, is_urgent, has_bypassed: false };
         if self.has_space()
             && (!self.is_contended.get() || applicant == SessionAdmissionStatus::OnTurn)
         {
@@ -164,7 +173,10 @@ impl AdmissionWindow {
     /// `outcome` is `None` if the write has failed.
     #[inline]
     pub(crate) fn release(&self, permit: WritePermit, outcome: Option<MeasuredCost>) -> u64 {
-        if outcome.is_none() && planted::is(Planted::PermitLeaksAtElection) {
+        if outcome.is_none()
+            && planted::is(Planted::PermitLeaksAtElection)
+            && !self.has_failure.replace(true)
+        {
             return 0;
         }
         if permit.has_bypassed {

@@ -1,10 +1,12 @@
 //! Matches the replies of an applied entry to the clients that are waiting for them.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 use std::time::Duration;
 use std::vec::IntoIter;
 
 use quorate_api::Message;
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{CommittedEntry, Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::Flush;
@@ -13,6 +15,7 @@ use crate::apply::machine::ReplyDestination;
 use crate::effects::AppliedFlushOrSwap;
 use crate::session::ReplyHandle;
 use crate::write::batch::{LocalWriteBatch, PendingWrites};
+use crate::write::in_flight::{Evidence, Forwarded};
 
 /// The clients of this node that wait for an entry's replies, in reply order.
 pub(crate) struct ReplyRecipients {
@@ -40,17 +43,16 @@ pub(crate) struct ReplyRecipients {
 impl ReplyRecipients {
     /// Collects the local clients that wait for `entry`, which is about to be applied.
     pub(crate) fn new(own: NodeId, writes: &mut PendingWrites, entry: &CommittedEntry) -> Self {
-        let at = (entry.index, entry.term);
-        let mut ours = writes.proposed.pop_front_if(|first| (first.index, first.term) == at);
-        if let Some(retained) = ours.as_mut().and_then(|ours| ours.retained.as_mut()) {
-            writes.recycle(std::mem::take(&mut retained.batch.parts));
+        let mut ours = writes.in_flight.take_applied_entry(entry.index, entry.term);
+        if let Some(ours) = &mut ours {
+            writes.recycle(std::mem::take(&mut ours.batch.parts));
         }
         let messages = ours.as_mut().map(|ours| std::mem::take(&mut ours.messages));
         Self {
             own,
             messages: messages.unwrap_or_default(),
             answered: ours.as_ref().map(|proposed| (proposed.answers, proposed.since)),
-            proposer: ours.map(|proposed| proposed.waiters).unwrap_or_default().into_iter(),
+            proposer: ours.map(|proposed| proposed.batch.waiters).unwrap_or_default().into_iter(),
             forward: Vec::new().into_iter(),
             overtaken: Vec::new(),
             flushes: Vec::new(),
@@ -73,9 +75,23 @@ impl ReplyRecipients {
         if node != self.own {
             return;
         }
-        let sent = writes.take_applied(forward, count, now);
-        if let Some(sent) = &sent {
-            self.overtaken.extend(writes.take_overtaken(&sent.batch));
+        let sent = writes.in_flight.take_applied(forward, count, now);
+        if let Some(applied) = &sent {
+            let mut lost =
+                writes.in_flight.reclaim(Evidence::LaterWrite { number: forward }).forwarded;
+            if planted::is(Planted::RestOfBatchLost)
+                || planted::is(Planted::DeposedLeaderForwardsFirst)
+            {
+                let is_rest = planted::is(Planted::RestOfBatchLost);
+                let is_lost = |other: &Forwarded| match other.batch.since.cmp(&applied.batch.since)
+                {
+                    Ordering::Less => true,
+                    Ordering::Equal => is_rest,
+                    Ordering::Greater => false,
+                };
+                lost.extend(writes.in_flight.take_unproven(is_lost).forwarded);
+            }
+            self.overtaken.extend(lost.into_iter().map(|sent| sent.batch));
         }
         self.answered = sent.as_ref().map(|sent| (sent.batch.waiters.len(), sent.since));
         self.forward = sent.map(|sent| sent.batch.waiters).unwrap_or_default().into_iter();

@@ -22,7 +22,7 @@ use crate::apply::machine::{ApplyOutput, ReplyDestination, StateMachine};
 use crate::jobs::BackgroundJobResult;
 use crate::local::ReplicaContext;
 use crate::session::{Stopwatch, bytes_of};
-use crate::write::batch::{PendingWrites, ProposedEntry};
+use crate::write::batch::PendingWrites;
 use crate::write::placed::BatchInterleavedReads;
 
 /// Moves the state machine to a worker thread to apply `entry`. `copy` serves reads meanwhile.
@@ -37,8 +37,7 @@ pub(super) fn apply_on_lane(
     on.note_spent();
     let mut machine = std::mem::replace(&mut on.machine, copy);
     machine.keyspace_mut().lend_listeners(on.machine.keyspace_mut());
-    let is_ours = |one: &ProposedEntry| (one.index, one.term) == (entry.index, entry.term);
-    let is_proposer = writes.proposed.iter().any(is_ours);
+    let is_proposer = writes.in_flight.has_proposed(entry.index, entry.term);
     let mut kept = BufferedReplies::new(on.node, is_proposer, on.settings.live.max_memory_bytes);
     let clock = Arc::clone(&on.env.clock);
     on.jobs.run(&*on.lanes.long_entries, move || {

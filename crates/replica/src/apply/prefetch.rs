@@ -178,7 +178,7 @@ impl ApplyQueue {
                 on,
                 entry.index,
                 bytes,
-                &writes.placed_in(on.node, entry.index, entry.term),
+                &writes.in_flight.placed_in(on.node, entry.index, entry.term),
             ),
             (None, EntryBody::Empty | EntryBody::Change { .. }) => ReadSet::default(),
         })
@@ -305,7 +305,8 @@ fn fetch_missing(
     if read_set.placement != on.keyspace().placement()
         && let EntryBody::Normal(bytes) = &entry.body
     {
-        let (has_run, placed) = (read_set.has_run, writes.placed_in(on.node, index, entry.term));
+        let (has_run, placed) =
+            (read_set.has_run, writes.in_flight.placed_in(on.node, index, entry.term));
         *read_set = ReadSet { has_run, ..read_set_of(on.keyspace(), bytes, &placed) };
     }
     if let Some(fetch) = on.machine.keyspace_mut().fetch(&read_set.needs) {

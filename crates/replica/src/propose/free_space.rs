@@ -141,8 +141,8 @@ impl EntryGrowthBounds {
         batches: &mut dyn Iterator<Item = &[u8]>,
         memory_max: u64,
     ) -> Option<()> {
-        let are_renamed = self.renames || writes.proposed.iter().any(|entry| entry.bounds.renames);
-        let added = writes.proposed_bytes();
+        let proposed = writes.in_flight.bounds();
+        let (are_renamed, added) = (self.renames || proposed.renames, proposed.growth);
         let (records_max, mut memory) = (keyspace.spent().records + BOUNDS_RECORDS_MAX, 0_u64);
         // Loading long values from the disk can't take more memory than all of them together.
         let (load_max, mut load) = (keyspace.engine().stats().long_value_bytes, 0_u64);
@@ -215,7 +215,7 @@ impl DataLimitTracker {
         let (level, quota, reserve) = (on.level(), on.quota_level(), on.memory_reserve);
         // Update this now: until the next tick, each entry would otherwise get a new reserve.
         self.note(on, level, quota);
-        let proposed = writes.proposed_bytes();
+        let proposed = writes.in_flight.bounds().growth;
         let taken = level.used.saturating_add(proposed);
         let ceiling = self.memory.unwrap_or(0).max(level.limit).saturating_add(reserve);
         let reserved = on.bytes_closed_to_redis(level.limit);

@@ -39,6 +39,7 @@ use crate::read::outcome::outcome_of;
 use crate::read::reads::{ReadBatch, ReadQueues};
 use crate::read::searches::{SearchQueue, deadline_of};
 use crate::scripts::reads::{ReadScriptRunner, ScriptReadView};
+use crate::service::Timeout;
 use crate::session::{ReplyHandle, Stopwatch, WEIGHED_BYTES_MIN, bytes_of};
 use crate::write::placed::InterleavedReadView;
 
@@ -325,9 +326,11 @@ impl WorkerThreadReads {
         // If the disk is stalled, use the short timeout so that clients move to another node. As
         // long as some disk reads complete, the others are only queued and get the long timeout.
         let is_stalled = now.since(self.disk_progress_at) > on.settings.patience;
-        let disk_timeout = if is_stalled { on.settings.patience } else { on.wait_max() };
+        let disk_timeout =
+            if is_stalled { on.settings.patience } else { on.duration(Timeout::Long) };
         let is_late = |_: &u64, job: &mut RunningReadJob| {
-            now.since(job.batch.since) > if job.is_from_disk { disk_timeout } else { on.wait_max() }
+            now.since(job.batch.since)
+                > if job.is_from_disk { disk_timeout } else { on.duration(Timeout::Long) }
         };
         for (_, job) in Vec::from_iter(self.running.extract_if(.., is_late)) {
             job.cancel();
@@ -338,7 +341,7 @@ impl WorkerThreadReads {
         for job in self.running.values().filter(|job| job.batch.is_abandoned()) {
             job.cancel();
         }
-        let patience = on.wait_max();
+        let patience = on.duration(Timeout::Long);
         while let Some(read) = self.queued.pop_front_if(|it| now.since(it.batch.since) > patience) {
             let reason = "this read timed out in the queue for very large reads, which run one \
                 at a time and wait for memory; retry later";
@@ -351,7 +354,7 @@ impl WorkerThreadReads {
 
     /// Removes the queued searches whose clients have left, or that have waited too long.
     fn fail_overdue_searches(&mut self, on: &mut ReplicaContext) {
-        let (now, wait_max) = (on.now(), on.wait_max());
+        let (now, wait_max) = (on.now(), on.duration(Timeout::Long));
         let has_timed_out = |search: &QueuedRead| search.deadline.is_some_and(|it| it < now);
         let is_overdue = |search: &QueuedRead| {
             has_timed_out(search)

@@ -13,7 +13,6 @@ use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
 
 use crate::read::deferred::WorkerThreadReads;
-use crate::read::forwarded_reads::ForwardedReads;
 use crate::read::freshness::StaleReadScheduler;
 use crate::read::overtaking::UnappliedWriteKeysState;
 use crate::read::window::ReadRoundLimiter;
@@ -126,7 +125,6 @@ pub(crate) struct ReadQueues {
     pub(super) window: ReadRoundLimiter,
     pub(crate) indexed: VecDeque<ReadsAwaitingApply>,
     pub(crate) deferred: WorkerThreadReads,
-    pub(super) forwarded: ForwardedReads,
     pub(super) overtaking: UnappliedWriteKeysState,
     /// The number of the latest request to the leader. Numbering starts at a random value in each
     /// process, so that a response to a request from before a restart matches no current request.

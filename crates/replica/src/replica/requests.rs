@@ -139,7 +139,7 @@ impl Replica {
 
     /// Sets whether a majority is reachable, but would have to wait for its disks in an election.
     pub fn set_disks_stalled(&mut self, are_stalled: bool) {
-        self.local.availability.are_disks_stalled = are_stalled;
+        self.local.outage.are_disks_stalled = are_stalled;
     }
 
     /// Adopts the node's live settings, even for a script that is already running. The memory limit
@@ -231,7 +231,7 @@ impl Replica {
         self.clients += 1;
         let pipeline = self.open_session();
         pipeline.set_window(Rc::clone(&self.admission.window));
-        pipeline.set_workers(Rc::clone(&self.admission.workers));
+        pipeline.set_job_counts(Rc::clone(&self.admission.jobs));
         pipeline
     }
 
@@ -402,21 +402,6 @@ impl Replica {
     /// Executes the reads whose read index has been applied.
     pub fn serve_reads(&mut self) -> Result<bool, FatalError> {
         self.reads.serve(&mut self.local, &mut self.scripts, &self.apply_queue)
-    }
-
-    /// Forwards reads that a full disk blocks to the leader, and replies to reads that other
-    /// members have forwarded. Returns true if there was work, or if waiting stale reads have
-    /// become due.
-    pub fn pass_reads(&mut self, cx: &mut Context<'_>) -> bool {
-        self.reads.pass(&self.local, cx) | self.reads.freshness.poll_timeout(cx)
-    }
-
-    /// Relays lease renewals that a stalled disk blocks to the leader, and replies to renewals that
-    /// other members have relayed.
-    pub fn relay_renewals(&mut self, cx: &mut Context<'_>) {
-        if !self.writes.renewals.is_idle() {
-            self.writes.renewals.send(&self.local, cx);
-        }
     }
 
     /// Handles a piece of the leader's snapshot. Returns true if `NodeEffect::PieceTaken` will

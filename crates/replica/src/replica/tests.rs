@@ -5,6 +5,7 @@ mod cluster;
 mod index_drop;
 mod lost_frames;
 mod ownership;
+mod retries;
 mod scripts;
 mod searches;
 mod stale_reads;
@@ -19,6 +20,7 @@ use quorate_api::{Consistency, Idempotency, OwnedCall, Reply};
 use self::world::ReplicaFixture;
 use super::*;
 use crate::read::follow::BlockingStreamRead;
+use crate::service::timeouts::Progress;
 use crate::session::{CommandKind, CommandStartDecision, ReadSizeClass};
 
 #[test]
@@ -140,7 +142,10 @@ fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small
     let (patience, before) = (world.replica.settings.patience, world.replica.machine.applied());
     world.replica.take_report(world.finished.try_recv().unwrap()).unwrap();
     assert_eq!(world.replica.machine.applied().0 - before.0, 3, "the long entry, and two others");
-    assert!(world.replica.long_patience() > patience, "the others' clients are not given up");
+    assert!(
+        world.replica.timeout(Progress::InFlight) > patience,
+        "the others' clients are not given up"
+    );
     assert_eq!(longest_step(&mut world), 2);
     assert_eq!(world.replica.apply_queue.unapplied().count(), 0);
 

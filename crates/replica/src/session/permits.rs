@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use quorate_api::Answer;
+use quorate_api::Reply;
 use quorate_api::acl::AclVersion;
 use quorate_api::limits::PIPELINE_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
@@ -74,11 +74,11 @@ impl SessionState {
 
     /// Releases the permit of an answered write, and charges the write's cost to the user.
     #[inline]
-    pub(super) fn release_permit(&self, waiter: &ReplyHandle, answer: &Answer) {
+    pub(super) fn release_permit(&self, waiter: &ReplyHandle, reply: Option<&Reply>) {
         let Some(window) = self.permits.window.as_ref().filter(|_| waiter.permit.cost() > 0) else {
             return;
         };
-        let outcome = answer.as_ref().ok().map(|reply| MeasuredCost {
+        let outcome = reply.map(|reply| MeasuredCost {
             execution_time: self.executed.time_of(waiter.number),
             reply_bytes: if waiter.permit.is_estimated() { waiter.weight_of(reply) } else { 0 },
         });
@@ -94,7 +94,7 @@ impl SessionState {
         if self.reads > 0 || self.is_writing_alone || self.has_too_many_replies() {
             return None;
         }
-        if self.worker.is_paused() {
+        if self.wait.is_suspended {
             return None;
         }
         let mut leading = self.held.iter().take(TAKEN_ALONG_MAX + 1);

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use quorate_api::delivery::{Presence, Recipient};
 use quorate_api::{Answer, Reply};
 
-use super::{PipelinedWideReadCounter, ReplyHandle, SessionState, SharedSessionState};
-use crate::admission::demand::WriteCostAndPriority;
+use super::{ReplyHandle, SessionState, SharedSessionState};
 
 #[derive(Debug, Default)]
 pub(super) struct BlockingPopState {
@@ -83,22 +82,5 @@ impl ReplyHandle {
             recipient.disconnect();
         }
         state.pops.is_reclaiming && !state.is_abandoned
-    }
-
-    /// Creates a reply handle without a client, to take this handle's position in a batch. Replies
-    /// are matched to handles by position, so the position must stay occupied.
-    pub(crate) fn placeholder(&self) -> Self {
-        let pipeline = SharedSessionState::default();
-        let mut state = pipeline.0.borrow_mut();
-        state.is_abandoned = true;
-        state.answers.push_back(None);
-        let permit = if self.is_placed() {
-            state.place(self.kind, &PipelinedWideReadCounter::default());
-            None
-        } else {
-            state.begin(self.kind, WriteCostAndPriority::default(), 0)
-        };
-        drop(state);
-        Self::new(&pipeline, 0, self.kind, permit)
     }
 }

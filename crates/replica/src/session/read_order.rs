@@ -6,7 +6,7 @@
 //! in order, so the client has not received them yet; they are discarded, and those reads are
 //! executed again.
 //!
-//! A read that is [passed to the leader](crate::read::forwarded_reads) also holds up the later
+//! A read that is [relayed to the leader](crate::relay) also holds up the later
 //! reads of its session: they wait until it is answered, and then see a state at least as new.
 //! Likewise, while a read that usually runs at once waits for a read index, later reads wait for
 //! one too.

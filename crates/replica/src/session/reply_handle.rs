@@ -8,12 +8,13 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{Answer, Error, Reply};
 
 use super::{
-    CommandAwaitingPredecessors, CommandKind, ReplyHandle, SharedSessionState, WEIGHED_BYTES_MIN,
+    CommandKind, PipelinedWideReadCounter, ReplyHandle, SharedSessionState, WEIGHED_BYTES_MIN,
     bytes_of,
 };
 use crate::admission::UserConnectionKey;
 use crate::admission::demand::WriteCostAndPriority;
 use crate::admission::window::WritePermit;
+use crate::entry;
 
 impl ReplyHandle {
     /// Creates the reply handle of a started command. `permit` is `None` for a read that has joined
@@ -32,6 +33,7 @@ impl ReplyHandle {
             is_placed: permit.is_none(),
             weight: None,
             is_held_back: false,
+            is_placeholder: false,
             answered: false,
         }
     }
@@ -97,13 +99,39 @@ impl ReplyHandle {
         self.weight.unwrap_or_else(|| bytes_of(reply))
     }
 
-    /// Returns whether a client awaits this write, and no other command of its session has started.
-    pub(crate) fn is_lone_write(&self) -> bool {
+    /// Returns whether `part`, the encoding of this command, is a lease renewal that a client
+    /// awaits, while no other command of its session has started. A pipelined renewal must keep its
+    /// order with the session's other commands.
+    pub(crate) fn is_lone_renewal(&self, part: &[u8]) -> bool {
         let state = self.pipeline.0.borrow();
-        !state.is_abandoned && self.kind.is_write() && state.writes + state.placed == 1
+        let is_lone = self.kind.is_write() && state.writes + state.placed == 1;
+        is_lone && !state.is_abandoned && !state.wait.is_suspended && entry::is_renewal(part)
     }
 
-    /// Makes the session's later commands wait until this [lone write](Self::is_lone_write) is
+    /// Takes this handle, and leaves a placeholder without a client. Replies are matched to the
+    /// handles of a batch by position, so the position must stay occupied.
+    pub(crate) fn detach(&mut self) -> Self {
+        let pipeline = SharedSessionState::default();
+        let mut state = pipeline.0.borrow_mut();
+        state.is_abandoned = true;
+        state.answers.push_back(None);
+        let permit = if self.is_placed() {
+            state.place(self.kind, &PipelinedWideReadCounter::default());
+            None
+        } else {
+            state.begin(self.kind, WriteCostAndPriority::default())
+        };
+        drop(state);
+        let mut placeholder = Self::new(&pipeline, 0, self.kind, permit);
+        placeholder.is_placeholder = true;
+        std::mem::replace(self, placeholder)
+    }
+
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.is_placeholder
+    }
+
+    /// Makes the session's later commands wait until this [renewal](Self::is_lone_renewal) is
     /// answered.
     pub(crate) fn run_alone(&self) {
         self.pipeline.0.borrow_mut().is_writing_alone = true;
@@ -166,13 +194,6 @@ impl ReplyHandle {
     /// Completes the command. Returns the session if its queued commands may now start.
     pub(crate) fn answer(mut self, answer: Answer, index: u64) -> Option<SharedSessionState> {
         self.answered = true;
-        let answer = match answer {
-            // A read changes nothing, whatever happens to the writes around it.
-            Err(Error::Unknown { .. }) if !self.kind.is_write() => Err(Error::not_applied(
-                "this read was pipelined with writes whose outcome is unknown; retry the read",
-            )),
-            answer => answer,
-        };
         let resumes = self.pipeline.answer(&self, answer, index);
         resumes.then(|| self.pipeline.clone())
     }
@@ -185,6 +206,7 @@ impl ReplyHandle {
             return false;
         }
         state.tickets.push(ticket);
+        state.last_result = state.last_result.max(self.number + 1);
         // Let the connection notice that its command is blocked.
         if let Some(waker) = state.waker.take() {
             waker.wake();
@@ -195,32 +217,6 @@ impl ReplyHandle {
     /// Records that the blocking command with the ID `ticket` is no longer blocked.
     pub(crate) fn wait_no_more(&self, ticket: u64) {
         self.pipeline.0.borrow_mut().tickets.retain(|other| *other != ticket);
-    }
-
-    /// Puts a read back into its session's queue, because the write batch that it joined will not
-    /// execute it. The read then runs alone after the earlier writes. This fails if a later write
-    /// of its session took effect or still may, because the read would see that write.
-    pub(crate) fn hold_again(mut self, part: Vec<u8>) -> Result<SharedSessionState, Self> {
-        let pipeline = self.pipeline.clone();
-        let mut state = pipeline.0.borrow_mut();
-        if !self.is_placed || state.is_overtaken(self.number) {
-            return Err(self);
-        }
-        self.answered = true;
-        state.unplace(self.kind);
-        let at = state.held.partition_point(|held| held.number < self.number);
-        let (number, kind) = (self.number, self.kind);
-        state.held.insert(
-            at,
-            CommandAwaitingPredecessors {
-                number,
-                kind,
-                part,
-                demand: WriteCostAndPriority::default(),
-            },
-        );
-        drop(state);
-        Ok(pipeline)
     }
 }
 

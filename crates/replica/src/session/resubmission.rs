@@ -72,22 +72,17 @@ impl SharedSessionState {
         if !std::mem::take(&mut state.kept.has_moved_write) {
             return false;
         }
-        let mut rejected = Vec::new();
         for held in std::mem::take(&mut state.held) {
             if !has_moved(&held.part) {
                 state.held.push_back(held);
                 continue;
             }
             state.fail_held(&held, Error::moved());
-            rejected.push(held.number);
             if !has_scope(&held.part) {
                 state.keep(held.number, held.kind, held.part);
             }
         }
-        state.worker.forget(&rejected);
-        if let Some(waker) = state.waker.take() {
-            waker.wake();
-        }
+        state.wait.is_suspended &= !state.held.is_empty();
         true
     }
 

@@ -49,9 +49,12 @@ fn answers_come_in_the_order_of_submission_whatever_finishes_first() {
 fn later_writes_wait_for_a_write_that_runs_alone() {
     let pipeline = SharedSessionState::default();
     let (first, second) = (go(&pipeline, CommandKind::Write), go(&pipeline, CommandKind::Write));
-    assert!(!first.is_lone_write() && !second.is_lone_write());
+    let mut renewal = Vec::new();
+    let call = quorate_api::OwnedCall::new(["VKV.LEASE", "KEEPALIVE", "1"]).unwrap();
+    crate::entry::put_command(&mut renewal, &call.as_call());
+    assert!(!first.is_lone_renewal(&renewal) && !second.is_lone_renewal(&renewal));
     assert!(first.answer(Ok(Reply::Int(1)), 1).is_none());
-    assert!(second.is_lone_write());
+    assert!(second.is_lone_renewal(&renewal));
     second.run_alone();
     hold(&pipeline, CommandKind::Write);
     assert!(second.answer(Ok(Reply::Int(2)), 2).is_some());
@@ -271,68 +274,6 @@ fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
     assert!(pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none());
     assert!(pipeline.release(true, &PipelinedWideReadCounter::default()).is_none());
     drop(read);
-}
-
-#[test]
-fn a_placed_read_is_never_unknown() {
-    let pipeline = SharedSessionState::default();
-    let (write, read) = (go(&pipeline, CommandKind::Write), place(&pipeline));
-    let forgotten = place(&pipeline);
-    assert!(write.answer(Err(Error::unknown("lost")), 0).is_none());
-    assert!(read.answer(Err(Error::unknown("lost")), 0).is_none());
-    drop(forgotten);
-    let mut cx = Context::from_waker(Waker::noop());
-    assert!(matches!(pipeline.poll_answer(&mut cx), Poll::Ready(Err(Error::Unknown { .. }))));
-    for _ in 0..2 {
-        let answer = pipeline.poll_answer(&mut cx);
-        assert!(matches!(answer, Poll::Ready(Err(Error::NotApplied { .. }))), "{answer:?}");
-    }
-}
-
-/// Returns whether each read of a lost batch may still run, after writes with these answers.
-fn may_go_again(answers: &[Result<Reply, Error>]) -> Vec<bool> {
-    let pipeline = SharedSessionState::default();
-    let pairs =
-        answers.iter().map(|answer| (go(&pipeline, CommandKind::Write), place(&pipeline), answer));
-    let (mut reads, mut writes) = (Vec::new(), Vec::new());
-    for (write, read, answer) in pairs {
-        writes.push((write, answer.clone()));
-        reads.push(read);
-    }
-    writes.into_iter().for_each(|(write, answer)| drop(write.answer(answer, 0)));
-    reads.into_iter().map(|read| read.hold_again(Vec::new()).is_ok()).collect()
-}
-
-#[test]
-fn a_lost_read_is_executed_unless_a_later_write_of_its_session_took_effect_or_may_have() {
-    let refused = || Err(Error::not_applied("full"));
-    assert_eq!(may_go_again(&[refused(), refused(), refused()]), [true, true, true]);
-    assert_eq!(may_go_again(&[refused(), Ok(Reply::Ok), refused()]), [false, true, true]);
-    assert_eq!(may_go_again(&[Ok(Reply::Ok), Err(Error::unknown("lost"))]), [false, true]);
-    let pipeline = SharedSessionState::default();
-    let (first, read, second) =
-        (go(&pipeline, CommandKind::Write), place(&pipeline), go(&pipeline, CommandKind::Write));
-    drop(first.answer(refused(), 0));
-    assert!(read.hold_again(Vec::new()).is_err(), "the second one is still on its way");
-    drop(second);
-}
-
-#[test]
-fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
-    let pipeline = SharedSessionState::default();
-    let write = go(&pipeline, CommandKind::Write);
-    let reads: Vec<_> = (0..3).map(|_| place(&pipeline)).collect();
-    for kind in [ALONE, CommandKind::Write] {
-        hold(&pipeline, kind);
-    }
-    drop(write.answer(Err(Error::not_applied("full")), 0));
-    for (read, number) in reads.into_iter().zip([1_u8, 2, 3]).rev() {
-        assert!(read.hold_again(vec![number]).is_ok());
-    }
-    let released: Vec<_> =
-        std::iter::from_fn(|| pipeline.release(true, &PipelinedWideReadCounter::default()))
-            .collect();
-    assert_eq!(released.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2, 3, 4]);
 }
 
 #[test]

@@ -1,24 +1,20 @@
-//! Batches of write commands: how they are filled, split and encoded as a log entry. The module
-//! [`lifecycle`] lists the states of a batch and the transitions between them.
+//! Batches of write commands: how they are filled, split and encoded as a log entry.
 
-pub(crate) mod lifecycle;
 mod pending;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::Message;
 use quorate_api::command::Flags;
 use quorate_api::limits::ENTRY_BYTES_TARGET;
-use quorate_consensus::{Group, Index, NodeId, Term};
+use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-use self::lifecycle::{BatchTimeoutState, FirstAttemptOrRetry};
 pub(crate) use self::pending::PendingWrites;
 use crate::entry::{self, ApplyDurationClass, Command, Part, WorkEstimate};
-use crate::propose::free_space::EntryGrowthBounds;
+use crate::service::Class;
 use crate::session::ReplyHandle;
 use crate::tickets::queue::BlockedRetryBatch;
 use crate::write::placed::{
@@ -44,12 +40,11 @@ pub(crate) struct LocalWriteBatch {
     loaded_keys: KeysLoadedByWrites,
     /// The time from which the batch's timeout is counted while the batch is queued.
     pub(crate) since: Mono,
-    /// The batch's position in the order of all this node's batches, proposed or forwarded.
-    position: u64,
-    pub(crate) submission: FirstAttemptOrRetry,
     /// The length of `parts`, if [`NextEntryBatches::encode_in_place`] has moved that buffer into
     /// the entry.
     moved_bytes: usize,
+    /// The encoded writes of a large proposed batch, which share the buffer of the entry.
+    moved: Bytes,
     /// True if the batch accepts no more commands, even if it is not full.
     is_closed: bool,
 }
@@ -67,11 +62,10 @@ impl LocalWriteBatch {
 
     /// Moves the writes for which `moves` returns true into a new batch. If `reads_follow` is set,
     /// each read moves with the write before it; otherwise all reads remain in this batch.
-    fn split(&mut self, moves: impl Fn(usize, &Part) -> bool, reads_follow: bool) -> Self {
-        let Self { parts, waiters, placed, cold_keys, since, position, submission, .. } =
-            std::mem::take(self);
-        *self = Self { cold_keys, since, position, submission, ..Self::default() };
-        let mut rest = Self { since, position, submission, ..Self::default() };
+    fn split(&mut self, moves: impl Fn(usize) -> bool, reads_follow: bool) -> Self {
+        let Self { parts, waiters, placed, cold_keys, since, .. } = std::mem::take(self);
+        *self = Self { cold_keys, since, ..Self::default() };
+        let mut rest = Self { since, ..Self::default() };
         let (placed, mut has_moved) = (placed.unwrap_or_default(), false);
         let (mut reads, mut writes) =
             (placed.cut().into_iter(), entry::requests(&parts).enumerate());
@@ -90,7 +84,7 @@ impl LocalWriteBatch {
                     true,
                 );
             } else if let Some((nth, (bytes, part))) = writes.next() {
-                has_moved = moves(nth, &part);
+                has_moved = moves(nth);
                 let half = if has_moved { &mut rest } else { &mut *self };
                 half.push(part.positions(), waiter, |out| out.extend_from_slice(bytes));
             }
@@ -98,21 +92,65 @@ impl LocalWriteBatch {
         rest
     }
 
-    /// Removes the writes that may grow the data, and returns their reply handles. Pipelined reads
-    /// stay in this batch, unless all of its writes are removed.
-    pub(crate) fn take_growing(&mut self) -> Option<LostBatchWaiters> {
-        match entry::requests(&self.parts).filter(|(_, part)| part.needs_free_space()).count() {
-            0 => None,
-            all if all == self.writes() => Some(std::mem::take(self).into()),
-            _ => Some(self.split(|_, part| part.needs_free_space(), false).into()),
+    /// Removes the writes of the classes for which `fits` returns true. Pipelined reads stay in
+    /// this batch, unless all of its writes are removed.
+    pub(crate) fn extract(&mut self, fits: impl Fn(Class) -> bool) -> Option<Self> {
+        let writes = self.waiters.iter().filter(|waiter| !waiter.is_placed());
+        let writes = writes.zip(entry::requests(&self.parts));
+        let moves = Vec::from_iter(writes.map(|(waiter, (part, _))| fits(class_of(waiter, part))));
+        if !moves.contains(&true) {
+            None
+        } else if moves.contains(&false) {
+            Some(self.split(|nth| moves.get(nth) == Some(&true), false))
+        } else {
+            Some(std::mem::take(self))
+        }
+    }
+
+    /// Iterates over the commands in reply order, each with its encoding.
+    fn commands(&mut self) -> impl Iterator<Item = (&mut ReplyHandle, &[u8])> {
+        let mut reads = self.placed.as_ref().map(|it| it.cut()).unwrap_or_default().into_iter();
+        let parts = if self.moved.is_empty() { &*self.parts } else { &*self.moved };
+        let mut writes = entry::requests(parts).map(|(bytes, _)| bytes);
+        self.waiters.iter_mut().map(move |waiter| {
+            let part = if waiter.is_placed() { reads.next() } else { writes.next() };
+            // A write has no encoding if the log has rejected the entry that took its buffer.
+            (waiter, part.unwrap_or_default())
+        })
+    }
+
+    /// Dissolves the batch into its commands, in reply order and each with its encoding.
+    pub(crate) fn into_commands(mut self) -> Vec<(ReplyHandle, Vec<u8>)> {
+        let parts = Vec::from_iter(self.commands().map(|(_, part)| part.to_vec()));
+        self.waiters.into_iter().zip(parts).collect()
+    }
+
+    /// Removes the clients of the commands for which `fits` returns true, but leaves the commands
+    /// in the batch, which is in flight.
+    pub(crate) fn detach(
+        &mut self,
+        fits: impl Fn(&ReplyHandle, &[u8]) -> bool,
+    ) -> Vec<(ReplyHandle, Vec<u8>)> {
+        let all = self.commands().filter(|(it, part)| !it.is_placeholder() && fits(it, part));
+        all.map(|(waiter, part)| (waiter.detach(), part.to_vec())).collect()
+    }
+
+    /// Returns whether any command's reply has a recipient.
+    pub(crate) fn is_awaited(&self) -> bool {
+        !self.waiters.iter().all(ReplyHandle::is_placeholder)
+    }
+
+    /// Regains access to the writes after [`NextEntryBatches::encode_in_place`] has moved them into
+    /// `entry`.
+    pub(crate) fn share_with(&mut self, entry: impl FnOnce() -> Bytes) {
+        if self.moved_bytes > 0 {
+            self.moved = entry().slice(entry::HEADER_BYTES..entry::HEADER_BYTES + self.moved_bytes);
         }
     }
 
     /// Splits off everything after the first `kept` writes; `None` if there is nothing.
     pub(super) fn split_off(&mut self, kept: usize) -> Option<Self> {
-        let position = self.position + kept as u64;
-        let has_rest = (1..self.writes()).contains(&kept);
-        has_rest.then(|| Self { position, ..self.split(|nth, _| nth >= kept, true) })
+        (1..self.writes()).contains(&kept).then(|| self.split(|nth| nth >= kept, true))
     }
 
     /// Splits off the writes that follow the last script allowed in one forwarded batch.
@@ -222,108 +260,6 @@ impl NextEntryBatches {
     }
 }
 
-/// An entry that this node has appended to its log as leader, but has not applied yet.
-#[derive(Debug)]
-pub(crate) struct ProposedEntry {
-    pub(crate) index: Index,
-    pub(crate) term: Term,
-    pub(crate) waiters: Vec<ReplyHandle>,
-    pub(crate) placed: Option<Arc<InterleavedReads>>,
-    /// This node's own writes in the entry, kept for resubmission if the entry is lost. `None` if
-    /// the writes must not be submitted again.
-    pub(crate) retained: Option<BatchKeptForRetry>,
-    /// How many replies the entry will produce, for local clients and for other members.
-    pub(crate) answers: usize,
-    /// The Pub/Sub messages of the entry's scripts, which are published when the entry is applied.
-    pub(crate) messages: Vec<Message>,
-    pub(crate) bounds: EntryGrowthBounds,
-    pub(crate) since: Mono,
-    pub(crate) wait: BatchTimeoutState,
-}
-
-impl ProposedEntry {
-    /// Rebuilds this node's batch from an entry that can never commit. Fails if the writes must
-    /// not be submitted again, for example because their clients have received a timeout.
-    pub(crate) fn into_batch(mut self) -> Result<LocalWriteBatch, LostBatchWaiters> {
-        let is_awaited = self.wait == BatchTimeoutState::Waiting && !self.waiters.is_empty();
-        let Some(BatchKeptForRetry { mut batch, moved }) =
-            self.retained.take().filter(|_| is_awaited)
-        else {
-            return Err(self.into());
-        };
-        batch.parts.extend_from_slice(&moved);
-        Ok(LocalWriteBatch { waiters: self.waiters, placed: self.placed, ..batch })
-    }
-}
-
-/// The leader's own batch in a proposed entry, which goes to the next leader if the entry is lost.
-#[derive(Debug)]
-pub(crate) struct BatchKeptForRetry {
-    /// The batch without its reply handles and pipelined reads.
-    pub(crate) batch: LocalWriteBatch,
-    /// The writes of a large batch, which share the entry's buffer.
-    moved: Bytes,
-}
-
-impl BatchKeptForRetry {
-    /// Keeps `batch` for a retry. `group` must just have appended the batch's entry to its log.
-    pub(crate) fn new(mut batch: LocalWriteBatch, group: &Group) -> Option<Self> {
-        debug_assert!(
-            batch.waiters.is_empty() && batch.placed.is_none(),
-            "the proposed entry owns the waiters and the pipelined reads"
-        );
-        let moved = match std::mem::take(&mut batch.moved_bytes) {
-            0 => Bytes::new(),
-            length => {
-                group.last_proposal()?.slice(entry::HEADER_BYTES..entry::HEADER_BYTES + length)
-            }
-        };
-        Some(Self { batch, moved })
-    }
-
-    /// The encoded writes of the batch.
-    fn parts(&self) -> &[u8] {
-        if self.moved.is_empty() { &self.batch.parts } else { &self.moved }
-    }
-}
-
-/// A batch that was sent to the leader of `term`.
-#[derive(Debug)]
-pub(crate) struct BatchSentToLeader {
-    pub(crate) leader: NodeId,
-    pub(crate) term: Term,
-    pub(crate) batch: LocalWriteBatch,
-    pub(crate) since: Mono,
-    pub(crate) wait: BatchTimeoutState,
-}
-
-impl BatchSentToLeader {
-    /// Records that `batch` was sent to `leader` at the time `since`.
-    #[inline]
-    pub(crate) fn new(leader: NodeId, term: Term, batch: LocalWriteBatch, since: Mono) -> Self {
-        Self { leader, term, batch, since, wait: BatchTimeoutState::Waiting }
-    }
-}
-
-/// The reply handles of a batch that was refused or lost, so no applied entry will answer them.
-#[derive(Debug)]
-pub(crate) struct LostBatchWaiters {
-    pub(crate) waiters: Vec<ReplyHandle>,
-    pub(crate) placed: Option<Arc<InterleavedReads>>,
-}
-
-impl From<LocalWriteBatch> for LostBatchWaiters {
-    fn from(LocalWriteBatch { waiters, placed, .. }: LocalWriteBatch) -> Self {
-        Self { waiters, placed }
-    }
-}
-
-impl From<ProposedEntry> for LostBatchWaiters {
-    fn from(ProposedEntry { waiters, placed, .. }: ProposedEntry) -> Self {
-        Self { waiters, placed }
-    }
-}
-
 /// Where a pipelined read is inserted into a batch of writes that has not been sent yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PipelinedReadOrder {
@@ -362,8 +298,7 @@ impl LocalWriteBatch {
     /// size, so both count towards the limits.
     fn is_complete(&self) -> bool {
         let placed_bytes = self.placed.as_ref().map_or(0, |placed| placed.bytes());
-        self.submission == FirstAttemptOrRetry::Retry
-            || self.is_closed
+        self.is_closed
             || self.parts.len() + placed_bytes >= ENTRY_BYTES_TARGET
             || self.cold_keys >= COLD_KEYS_MAX
             || self.work.scripts >= SCRIPTS_MAX
@@ -407,24 +342,15 @@ impl LocalWriteBatch {
     }
 }
 
-/// Moves the reply handle and the encoding of each lease renewal in a batch to `taken`, and leaves
-/// a placeholder. A pipelined renewal stays, because it must keep its order with the session's
-/// other commands. Returns whether any command stays.
-fn take_renewals(
-    parts: &[u8],
-    waiters: &mut [ReplyHandle],
-    taken: &mut Vec<(ReplyHandle, Bytes)>,
-) -> bool {
-    let (before, count) = (taken.len(), waiters.len());
-    let writes = waiters.iter_mut().filter(|waiter| !waiter.is_placed());
-    for (waiter, (bytes, _)) in writes.zip(entry::requests(parts)) {
-        if waiter.is_lone_write() && entry::is_renewal(bytes) {
-            waiter.run_alone();
-            let waiter = std::mem::replace(waiter, waiter.placeholder());
-            taken.push((waiter, Bytes::copy_from_slice(bytes)));
-        }
+/// Classifies the write that is encoded in `part`.
+pub(crate) fn class_of(waiter: &ReplyHandle, part: &[u8]) -> Class {
+    if waiter.is_lone_renewal(part) {
+        Class::Renewal
+    } else if entry::requests(part).any(|(_, part)| part.needs_free_space()) {
+        Class::GrowingWrite
+    } else {
+        Class::FreeingWrite
     }
-    taken.len() - before < count
 }
 
 /// Inserts a pipelined read just before or after the last write of a batch.

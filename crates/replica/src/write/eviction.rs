@@ -17,7 +17,6 @@ use quorate_consensus::peers::LinkKind;
 use quorate_env::Mono;
 use quorate_keyspace::{Usage, Victims};
 
-use crate::disk_state::DiskState;
 use crate::entry;
 use crate::frames::Frame;
 use crate::jobs::BackgroundJobResult;
@@ -110,7 +109,6 @@ impl EvictionCoordinator {
             // The replicated eviction policy, from a restored backup or a removed flag, is about to
             // be replaced.
             || policy_to_store(on).is_some()
-            || on.disk_state() == DiskState::Unwritable
         {
             self.behind_since = None;
             return None;
@@ -136,8 +134,8 @@ impl EvictionCoordinator {
     }
 
     /// On each tick: makes the policy in the leader's own settings the cluster's policy, unless the
-    /// last leader's settings had the same one. So a policy chosen with CONFIG SET outlasts restarts
-    /// and elections.
+    /// last leader's settings had the same one. So a policy chosen with CONFIG SET outlasts
+    /// restarts and elections.
     pub(crate) fn store_policy(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
         if let Some(pairs) = policy_to_store(on) {
             writes.push_setting(on, &mut self.configured_at, CommandId::EvictionSet, &pairs);
@@ -279,7 +277,8 @@ impl EvictionCoordinator {
         let (limit, reserve, now) = (on.memory_limit, on.memory_reserve, on.now());
         // Evicted values stay in memory while a snapshot is made of an older state.
         let held = on.keyspace().engine().stats().held_bytes.saturating_sub(reserve);
-        let taken = live_bytes.saturating_add(held).saturating_add(writes.own.proposed_bytes());
+        let taken =
+            live_bytes.saturating_add(held).saturating_add(writes.own.in_flight.bounds().growth);
 
         // After the limit is lowered, usage may be far above it. An entry of writes may then
         // proceed whenever usage has reached a new low.

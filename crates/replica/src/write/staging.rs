@@ -35,6 +35,7 @@ use crate::entry::{self, AclPreconditions, Part, PartDecoder};
 use crate::jobs::BackgroundJobResult;
 use crate::line::{ExclusiveWorkQueue, ExclusiveWorkTicket};
 use crate::local::ReplicaContext;
+use crate::service::timeouts::Progress;
 use crate::session::{ReplyHandle, SharedSessionState};
 use crate::write::batch::PendingWrites;
 use crate::write::own::write_in;
@@ -381,13 +382,9 @@ impl MultiStepWriteQueue {
         {
             build.fall_back(on, writes);
         }
-        // Without a leader, submit all waiting commands at once, or they would time out one after
-        // the other.
-        let (now, is_leaderless) = (on.now(), on.is_leaderless());
-        let patience = on.wait_max();
-        let is_over =
-            |request: &MultiStepWriteRequest| is_leaderless || now.since(request.since) > patience;
-        while let Some((_, request)) = self.waiting.pop_front_if(|(_, request)| is_over(request)) {
+        while let Some((_, request)) =
+            self.waiting.pop_front_if(|(_, it)| on.is_overdue(Progress::Waiting, it.since, false))
+        {
             request.push(on, writes);
         }
     }

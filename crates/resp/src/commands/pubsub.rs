@@ -143,7 +143,12 @@ impl Session {
         }
         let size_in_copies = message.payload.len() / BYTES_PER_COPY;
         let told = self.server.channels().send(message);
-        self.server.let_go_if_cut_off(&self.profile);
+        // A worker's commands wait out an outage, so the worker needs its connection.
+        let is_for_worker = self.node.is_for_worker();
+        self.profile.published_for_worker.set(is_for_worker);
+        if !is_for_worker {
+            self.server.let_go_if_cut_off(&self.profile);
+        }
         let copies = match &told {
             Told::Now(Ok(Reply::Int(receivers))) => usize::try_from(*receivers).unwrap_or_default(),
             Told::Now(_) => 0,

@@ -274,13 +274,8 @@ impl Session {
     /// the node responds to that request.
     #[inline]
     pub(crate) fn charge_request(&mut self, bytes: usize) {
-        // Count the copies of the request in memory. The shard router keeps one for retries, and so
-        // does the session of a client that is a job queue worker. Only a shard knows whether a
-        // client is such a worker, so with shards both extra copies count.
-        let copies = || {
-            let is_sharded = self.server.is_sharded.get();
-            1 + usize::from(is_sharded) + usize::from(is_sharded || self.node.is_for_worker())
-        };
+        // The shard router keeps a second copy of the request for retries.
+        let copies = || 1 + usize::from(self.server.is_sharded.get());
         self.replies.buffers.on_submit(self.replies.asked + 1, bytes, copies);
     }
 

@@ -185,8 +185,9 @@ fn a_leader_rejects_writes_at_once_if_one_follower_is_down_and_the_other_is_full
         assert!(names_the_cause, "seed {seed}: {answer:?}");
         assert!(took < Duration::from_secs(1), "seed {seed}: {took:?}");
         let deletion = sim.begin(leader, &[&["DEL", "last"]]);
-        for (answer, took) in [first, deletion].into_iter().flat_map(|it| sim.answers(it)) {
-            assert!(format!("{answer:?}").contains("UNKNOWN"), "seed {seed}: {answer:?}");
+        for (command, outcome) in [(first, "UNKNOWN"), (deletion, "nothing was changed")] {
+            let (answer, took) = sim.answers(command).remove(0);
+            assert!(format!("{answer:?}").contains(outcome), "seed {seed}: {answer:?}");
             assert!(took < Duration::from_secs(10), "seed {seed}: {took:?}");
         }
 

@@ -28,14 +28,14 @@ fn reply(cluster: &Cluster) -> Option<&str> {
 }
 
 #[test]
-fn an_idle_follower_finds_out_that_its_forwarded_pop_was_lost() {
+fn an_idle_follower_finds_out_that_its_forwarded_pop_was_lost_and_sends_it_again() {
     let mut cluster = cluster();
     run_with_lost_frames(&mut cluster, WORKER, "BLPOP q 0");
+    cluster.nodes[LEADER].command("RPUSH q job");
     cluster.pass(1000);
     assert_eq!(reply(&cluster), None);
-    cluster.pass(25_000);
-    let is_rejected = reply(&cluster).is_some_and(|reply| reply.contains("was interrupted"));
-    assert!(is_rejected, "{}", cluster.shown);
+    cluster.pass(2000);
+    assert!(reply(&cluster).is_some_and(|reply| reply.contains("job")), "{}", cluster.shown);
 }
 
 #[test]

@@ -342,7 +342,7 @@ impl ReplicaFixture {
         busy |= self.replica.advance_tickets(cx) | self.replica.advance_users();
         self.replica.announce_commit();
         busy |= self.replica.serve_reads().unwrap();
-        busy |= self.replica.pass_reads(cx);
+        busy |= self.replica.advance_relay(cx);
         busy |= self.replica.release_held() | self.replica.end_turn(Default::default);
         self.replica.free_memory();
         busy

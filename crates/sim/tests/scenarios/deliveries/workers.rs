@@ -106,6 +106,32 @@ fn a_job_sees_no_error_and_no_reordering_in_an_outage_of_up_to_25_seconds() {
 }
 
 #[test]
+fn a_worker_that_has_published_keeps_its_connection_in_an_outage() {
+    let mut sim = Sim::of_three(1, EngineKind::Memory, 0, |_, _| ());
+    let node = sim.leader().unwrap() % 3 + 1;
+    sim.ask(node, &["RPUSH", "q", "job"]);
+    let replies = Rc::new(RefCell::new(Vec::new()));
+    let received = Rc::clone(&replies);
+    start(&mut sim, node, |env, addr| async move {
+        let mut connection = Connection::open(&env, &addr).await;
+        connection.ask(&["BLPOP", "q", "0"]).await;
+        for command in
+            [&["PUBLISH", "events", "1"][..], &["PUBLISH", "events", "2"], &["INCR", "n"]]
+        {
+            let reply = connection.ask(command).await;
+            received.borrow_mut().push(reply);
+            env.clock.sleep(3 * SECOND).await;
+        }
+    });
+    sim.until("the worker has published", |_| !replies.borrow().is_empty());
+    cut_off(&sim, node);
+    sim.run_for(8 * SECOND);
+    sim.world.wire().heal_all();
+    sim.until("the job has ended", |_| replies.borrow().len() == 3);
+    assert_eq!(*replies.borrow(), [0, 0, 1].map(|number| Some(Frame::Int(number))));
+}
+
+#[test]
 fn a_pipeline_of_megabytes_waits_out_an_outage() {
     const ROUNDS: i64 = 1000;
     for is_on_leader in [true, false] {

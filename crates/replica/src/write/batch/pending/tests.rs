@@ -1,5 +1,4 @@
-//! Tests the ordering of batches: a batch that the leader returns keeps its position, and a batch
-//! that arrives late is rejected.
+//! Tests how batches are filled, split and ordered, and which batches a piece of evidence reclaims.
 
 use std::time::Duration;
 
@@ -7,13 +6,17 @@ use bytes::Bytes;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, TRANSACTION_COMMANDS_MAX};
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
+use quorate_consensus::{Index, Term};
+
 use super::*;
+use crate::apply::machine::ReplyDestination;
 use crate::entry::{self, ApplyDurationClass, PartDecoder, WorkEstimate};
 use crate::session::{
     CommandAwaitingPredecessors, CommandKind, CommandStartDecision, PipelinedWideReadCounter,
     ReadSizeClass, SharedSessionState,
 };
 use crate::write::batch::{BatchFromFollower, NextEntryBatches, SCRIPTS_MAX};
+use crate::write::in_flight::{Evidence, Forwarded};
 use crate::write::inbound::{Inbound, LeaderQueue};
 
 fn push(writes: &mut PendingWrites, bytes: &[u8]) {
@@ -22,6 +25,31 @@ fn push(writes: &mut PendingWrites, bytes: &[u8]) {
         panic!("held")
     };
     writes.push(Mono::default, 1, waiter, |out| out.extend_from_slice(bytes));
+}
+
+/// Forwards the oldest batch to the leader of `term`.
+fn send(writes: &mut PendingWrites, number: u64, term: u64) {
+    let (batch, since) = (writes.pop().unwrap(), Mono::default());
+    let sent = Forwarded { leader: NodeId(2), term: Term(term), batch, since };
+    writes.in_flight.push_forwarded(number, sent);
+}
+
+#[test]
+fn evidence_reclaims_only_the_batches_that_it_proves_to_be_lost() {
+    let mut writes = PendingWrites::default();
+    for (number, term) in [(1, 1), (2, 2), (3, 2), (4, 2), (5, 2)] {
+        push(&mut writes, number.to_string().as_bytes());
+        send(&mut writes, number, term);
+    }
+    let mut reclaim = |evidence| {
+        let lost = writes.in_flight.reclaim(evidence).forwarded;
+        lost.into_iter().flat_map(|sent| sent.batch.parts).collect::<Vec<_>>()
+    };
+    assert_eq!(reclaim(Evidence::LaterTerm(Term(1))), b"");
+    assert_eq!(reclaim(Evidence::LaterTerm(Term(2))), b"1");
+    assert_eq!(reclaim(Evidence::Refused { number: 3 }), b"3");
+    assert_eq!(reclaim(Evidence::LaterWrite { number: 4 }), b"2");
+    assert_eq!(reclaim(Evidence::LaterTerm(Term(3))), b"45");
 }
 
 fn forwarded(number: u64) -> BatchFromFollower {
@@ -33,43 +61,6 @@ fn forwarded(number: u64) -> BatchFromFollower {
         parts: Bytes::from_static(b"parts"),
         starts_entry: false,
     }
-}
-
-#[test]
-fn batches_that_were_refused_go_out_again_in_their_old_order() {
-    let mut writes = PendingWrites::default();
-    push(&mut writes, b"first");
-    let first = writes.pop().unwrap();
-    push(&mut writes, b"second");
-    let second = writes.pop().unwrap();
-    push(&mut writes, b"third");
-    writes.requeue_for_retry(second);
-    writes.requeue_for_retry(first);
-    push(&mut writes, b" and more");
-    let order: Vec<_> = std::iter::from_fn(|| writes.pop()).map(|batch| batch.parts).collect();
-    assert_eq!(order, [b"first".to_vec(), b"second".to_vec(), b"third and more".to_vec()]);
-}
-
-#[test]
-fn what_was_lost_on_its_way_does_not_follow_what_was_applied() {
-    let mut writes = PendingWrites::default();
-    let send = |writes: &mut PendingWrites, number: u64| {
-        push(writes, format!("{number}").as_bytes());
-        let batch = writes.pop().unwrap();
-        writes.insert_sent(
-            number,
-            BatchSentToLeader::new(NodeId(2), Term(1), batch, Mono::default()),
-        );
-    };
-    (1..=4).for_each(|number| send(&mut writes, number));
-    let came_back = writes.remove_sent(1).unwrap().batch;
-    writes.requeue_for_retry(came_back);
-    push(&mut writes, b"open");
-    let applied = writes.remove_sent(3).unwrap().batch;
-    let overtaken = writes.take_overtaken(&applied).into_iter().map(|batch| batch.parts);
-    assert_eq!(overtaken.collect::<Vec<_>>(), [b"2", b"1"]);
-    assert!(writes.remove_sent(4).is_some());
-    assert_eq!(writes.pop().unwrap().parts, b"open");
 }
 
 #[test]
@@ -98,27 +89,10 @@ fn a_read_is_placed_only_where_the_batch_was_never_sent() {
     assert!(!writes.accepts_reads(), "an entry is never made for reads");
     push(&mut writes, b"first");
     assert!(writes.accepts_reads());
-    let batch = writes.pop().unwrap();
-    assert!(!writes.accepts_reads());
-    writes.requeue_for_retry(batch);
+    writes.pop().unwrap();
     assert!(!writes.accepts_reads());
     push(&mut writes, b"second");
     assert!(writes.accepts_reads());
-}
-
-#[test]
-fn a_batch_of_an_abandoned_entry_accepts_commands_unless_it_is_a_retry() {
-    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
-    let mut writes = LeaderQueue::new(&mut own, &mut inbound);
-    push(writes.own, b"first");
-    let taken = writes.take_next().unwrap();
-    writes.restore(taken);
-    assert!(writes.own.accepts_reads());
-    let batch = writes.own.pop().unwrap();
-    writes.own.requeue_for_retry(batch);
-    let taken = writes.take_next().unwrap();
-    writes.restore(taken);
-    assert!(!writes.own.accepts_reads());
 }
 
 #[test]
@@ -138,11 +112,13 @@ fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
     place(&mut writes, PipelinedReadOrder::After, b"behind the first");
     push(&mut writes, b"second");
     place(&mut writes, PipelinedReadOrder::Before, b"before the second");
-    let batch = writes.pop().unwrap();
-    assert_eq!(batch.waiters.len(), 4);
-    writes.insert_sent(3, BatchSentToLeader::new(NodeId(2), Term(2), batch, Mono::default()));
-    assert!(writes.placed_in(NodeId(1), Index(9), Term(3)).is_empty(), "sent in another term");
-    let placed = writes.placed_in(NodeId(1), Index(9), Term(2));
+    assert_eq!(writes.accumulated(), 4);
+    send(&mut writes, 3, 2);
+    assert!(
+        writes.in_flight.placed_in(NodeId(1), Index(9), Term(3)).is_empty(),
+        "sent in another term"
+    );
+    let placed = writes.in_flight.placed_in(NodeId(1), Index(9), Term(2));
     let [(owner, placed)] = &*placed else { panic!("{placed:?}") };
     assert_eq!(*owner, ReplyDestination::Origin { node: NodeId(1), forward: 3 });
     assert_eq!(placed.bytes(), b"behind the firstbefore the second".len());
@@ -255,7 +231,6 @@ fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order
     let batches: Vec<_> = std::iter::from_fn(|| writes.pop_for_leader()).collect();
     assert_eq!(batches.iter().map(LocalWriteBatch::writes).collect::<Vec<_>>(), [32, 32, 32, 4]);
     assert_eq!(batches.iter().flat_map(|batch| batch.parts.clone()).collect::<Vec<_>>(), all);
-    assert!(batches.is_sorted_by(|one, next| one.position < next.position));
     let mut reads = Vec::new();
     for batch in &batches {
         let is_placed: Vec<_> = batch.waiters.iter().map(ReplyHandle::is_placed).collect();
@@ -334,26 +309,27 @@ fn a_batch_that_gets_on_is_not_overdue_although_it_never_becomes_empty() {
     (0..2).for_each(|_| push_pair(writes.own, &["EVAL", "return 1", "0"], "k"));
     let (mut taken, now) = (writes.take_next().unwrap(), Mono::default() + Duration::from_secs(9));
     writes.restore_after(&mut taken, 1, now);
-    assert_eq!(writes.own.oldest(), Some(now));
+    assert_eq!(writes.own.first().unwrap().since, now);
 }
 
 #[test]
 fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first() {
     let mut writes = PendingWrites::default();
     (0..5).for_each(|n| push_pair(&mut writes, &["DEL", "k"], &n.to_string()));
-    let batch = writes.pop().unwrap();
-    let first = writes.assign_numbers(7 << 32, &batch);
-    writes.insert_sent(first, BatchSentToLeader::new(NodeId(2), Term(1), batch, Mono::default()));
-    let counts = |sent: Option<BatchSentToLeader>| {
-        sent.map(|it| (it.batch.writes(), it.batch.waiters.len()))
-    };
+    let first = 7 << 32;
+    send(&mut writes, first, 1);
+    let counts =
+        |sent: Option<Forwarded>| sent.map(|it| (it.batch.writes(), it.batch.waiters.len()));
     // The refusal of the last two overtakes the entries with the first three.
-    assert_eq!(counts(writes.remove_sent(first + 3)), Some((2, 4)));
-    assert_eq!(counts(writes.take_applied(first, 1, Mono::default())), Some((1, 2)));
-    let placed = writes.placed_in(NodeId(1), Index(9), Term(1));
+    assert_eq!(
+        counts(writes.in_flight.reclaim(Evidence::Refused { number: first + 3 }).forwarded.pop()),
+        Some((2, 4))
+    );
+    assert_eq!(counts(writes.in_flight.take_applied(first, 1, Mono::default())), Some((1, 2)));
+    let placed = writes.in_flight.placed_in(NodeId(1), Index(9), Term(1));
     assert_eq!(placed[0].0, ReplyDestination::Origin { node: NodeId(1), forward: first + 1 });
-    assert_eq!(counts(writes.take_applied(first + 1, 2, Mono::default())), Some((2, 4)));
-    assert_eq!(writes.sent.len(), 0);
+    assert_eq!(counts(writes.in_flight.take_applied(first + 1, 2, Mono::default())), Some((2, 4)));
+    assert!(writes.in_flight.is_empty());
 }
 
 #[test]

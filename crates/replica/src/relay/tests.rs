@@ -1,4 +1,4 @@
-//! Tests the queue of forwarded reads and the encoding of their replies and errors, including
+//! Tests the queue of relayed commands and the encoding of their replies and errors, including
 //! malformed input.
 
 use quorate_api::Reply;
@@ -7,32 +7,25 @@ use super::*;
 
 #[test]
 fn sessions_take_turns_and_each_has_one_read_out_at_a_time() {
-    let (mut reads, sessions) =
-        (ForwardedReads::default(), [(); 3].map(|()| SharedSessionState::default()));
+    let (mut relay, sessions) = (Relay::default(), [(); 3].map(|()| SharedSessionState::default()));
     let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
     for (session, pipeline) in (0..).zip(&sessions) {
         for nth in 0..3 {
             let CommandStartDecision::Go(waiter) = pipeline.enter(kind) else {
                 panic!("a read is held")
             };
-            reads.push(&[session, nth], waiter, Mono::default());
+            relay.push(waiter, vec![session, nth], Mono::default());
         }
     }
-    let out = [(); 3].map(|()| reads.take_next().unwrap());
-    assert_eq!(out.each_ref().map(|passed| passed.part.clone()), [[0, 0], [1, 0], [2, 0]]);
-    assert!(reads.take_next().is_none());
-    // The second read is lost, and is resent before the later reads of its session.
-    let [first, second, third] = out;
-    reads.queue(second);
-    for answered in [first, third] {
-        drop(answered.waiter.answer(Ok(Reply::Nil), 0));
+    for nth in 0..3 {
+        let out = [(); 3].map(|()| relay.reads.take_next().unwrap());
+        assert_eq!(out.each_ref().map(|read| read.part.to_vec()), [[0, nth], [1, nth], [2, nth]]);
+        assert!(relay.reads.take_next().is_none());
+        for read in out {
+            drop(read.waiter.answer(Ok(Reply::Nil), 0));
+        }
     }
-    let order = std::iter::from_fn(|| {
-        let passed = reads.take_next()?;
-        drop(passed.waiter.answer(Ok(Reply::Nil), 0));
-        Some(passed.part)
-    });
-    assert_eq!(order.collect::<Vec<_>>(), [[0, 1], [1, 0], [2, 1], [0, 2], [1, 1], [2, 2], [1, 2]]);
+    assert!(relay.reads.is_empty());
 }
 
 #[test]
