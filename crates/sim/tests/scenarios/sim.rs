@@ -186,6 +186,9 @@ impl Sim {
         let is_traced = std::env::var_os("QUORATE_TEST_TRACE").is_some();
         let recording = if is_traced { Recording::Story } else { Recording::Digest };
         let mut world = World::new(seed, recording);
+        if is_traced {
+            std::mem::forget(world.capture_logs());
+        }
         let cluster = Cluster::new(&mut world, count, spares, boot, Sizes::default());
         let client = world.add_host("client");
         Self { world, cluster, nodes, client, shards, group: ShardId::ROOT }
@@ -435,4 +438,13 @@ pub(crate) fn is_not_applied(frame: &Frame) -> bool {
 
 pub(crate) fn ok() -> Frame {
     Frame::Simple("OK".to_owned())
+}
+
+impl Drop for Sim {
+    /// With `QUORATE_TEST_TRACE=1`, prints the nodes' logs of a failed test.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprint!("{}", self.world.trace_text());
+        }
+    }
 }
