@@ -16,7 +16,7 @@ use crate::relay::Kind;
 use crate::replica::Replica;
 use crate::role::Role;
 use crate::service::{Action, Class, DiskFault, ServiceState};
-use crate::snapshots::catching_up::{ask_for_smaller_snapshot, snapshot_asked};
+use crate::snapshots::catching_up::ask_for_smaller_snapshot;
 
 impl Replica {
     /// On each tick: advances Raft's timers, retries or expires commands, and updates memory
@@ -211,22 +211,11 @@ impl Replica {
             Frame::TransferAt { transfer, offset } => {
                 self.sender.resume(on, (from, transfer), offset);
             }
-            Frame::SnapshotAsk { last, bytes_max } => snapshot_asked(on, last, bytes_max),
+            Frame::SnapshotAsk { last, bytes_max } => {
+                self.catching_up.snapshot_asked(on, from, last, bytes_max);
+            }
             Frame::Behind { text } => self.catching_up.heard(on, from, text),
-            Frame::Health { .. }
-            | Frame::Ping { .. }
-            | Frame::Pong { .. }
-            | Frame::Removed
-            | Frame::Archive { .. }
-            | Frame::Report { .. }
-            | Frame::Table { .. }
-            | Frame::Zone { .. }
-            | Frame::LeaderChosen
-            | Frame::Missed { .. }
-            | Frame::AdminAsk { .. }
-            | Frame::AdminAnswer { .. }
-            | Frame::Publish { .. }
-            | Frame::Subscriptions { .. } => tracing::debug!(from = from.0, "a frame for the node"),
+            _ => tracing::debug!(from = from.0, "a frame for the node"),
         }
     }
 

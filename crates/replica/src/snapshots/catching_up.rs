@@ -11,9 +11,9 @@
 //! member that is slower than the writes: once a bulk load ends, the retained log is all that the
 //! member needs.
 //!
-//! The log is also retained for an unreachable member while blocking pops are in use. The member's
-//! clients may be waiting for elements that are already popped. The member gets those replies only
-//! by applying the entries, not from a snapshot.
+//! The log is also retained for a stalled or recently unreachable member that is missing the result
+//! of a blocking command. The member's clients may be waiting for elements that are already popped,
+//! and the member gets those replies only by applying the entries, not from a snapshot.
 //!
 //! A follower whose state has filled its disk can't even store the entries that delete the data.
 //! Such a follower asks for the leader's snapshot instead.
@@ -60,8 +60,11 @@ struct MemberProgress {
     needs_after: Index,
     /// When the member last made progress, had the whole log, or was unreachable.
     moved_at: Mono,
-    /// When the member last responded without having stalled, or when this node became its leader.
+    /// When the member last responded, or when this node became its leader.
     present_at: Mono,
+    /// True if the member has asked for a snapshot since it last made progress. A member asks only
+    /// while none of its clients awaits a reply.
+    has_asked_for_snapshot: bool,
     /// True while the member is behind but making progress. The leader then retains the log for the
     /// member even while the member is unreachable.
     is_catching_up: bool,
@@ -81,8 +84,8 @@ pub(crate) struct CatchUpTracker {
     named: Vec<NodeId>,
     /// The state machine's count of results of blocking commands, as of the last tick.
     blocking_results: u64,
-    /// When a blocking command last got a result, that is, when `blocking_results` last changed.
-    popped_at: Option<Mono>,
+    /// The applied index when `blocking_results` last changed.
+    popped_until: Index,
 }
 
 impl CatchUpTracker {
@@ -99,6 +102,25 @@ impl CatchUpTracker {
         }
     }
 
+    /// On the leader: grants the request of the follower `from`, whose log ends at `last`, if a
+    /// snapshot has at most `bytes_max` bytes.
+    pub(crate) fn snapshot_asked(
+        &mut self,
+        on: &mut ReplicaContext,
+        from: NodeId,
+        last: Index,
+        bytes_max: u64,
+    ) {
+        let fits = snapshot_bytes(&on.keyspace().engine().stats()) <= bytes_max;
+        if let Some(member) = self.members.get_mut(&from)
+            && fits
+            && last < on.applied()
+        {
+            member.has_asked_for_snapshot = true;
+            on.disk_share.cut_beyond = on.disk_share.cut_beyond.max(Some(last));
+        }
+    }
+
     /// On each tick: decides how much of the log is retained for lagging members, and on the leader
     /// reports the members that can't catch up.
     pub(crate) fn on_tick(
@@ -110,7 +132,7 @@ impl CatchUpTracker {
         let now = on.now();
         let blocking_results = on.machine.blocking_results;
         if std::mem::replace(&mut self.blocking_results, blocking_results) != blocking_results {
-            self.popped_at = Some(now);
+            self.popped_until = on.applied();
         }
         let mut all = on.group().map(Group::progress).unwrap_or_default();
         all.retain(|progress| progress.node != on.node);
@@ -131,10 +153,10 @@ impl CatchUpTracker {
             member.follow(on, group, progress, sender);
             reasons.extend(member.reason(on, node, sender, durability).map(|why| (node, why)));
         }
-        let is_recent = |at: Mono| now.since(at) < CATCH_UP_STALLED_AFTER;
         let may_miss_replies = |member: &MemberProgress| {
-            self.popped_at.is_some_and(is_recent)
-                && is_recent(member.present_at)
+            member.needs_after < self.popped_until
+                && !member.has_asked_for_snapshot
+                && now.since(member.present_at) < CATCH_UP_STALLED_AFTER
                 && on.group().is_some_and(|group| group.reaches_back_to(member.needs_after))
         };
         let needs_log = |member: &&MemberProgress| {
@@ -208,7 +230,8 @@ impl MemberProgress {
         // The stall timeout of an unreachable member starts when the member is reachable again.
         let is_there = active && on.is_reachable(node);
         let is_away = !is_there && !self.is_catching_up;
-        if self.is_awaited && is_there {
+        self.has_asked_for_snapshot &= !has_moved;
+        if is_there {
             self.present_at = now;
         }
         if has_moved || is_away || progress.matched == group.last().0 {
@@ -316,15 +339,6 @@ pub(crate) fn ask_for_smaller_snapshot(on: &ReplicaContext) {
         let bytes_max = on.disk_share.free_bytes().min(own_bytes / 4 * 3);
         let frame = Frame::SnapshotAsk { last: group.last().0, bytes_max };
         on.send_frame(leader, LinkKind::Control, &frame);
-    }
-}
-
-/// On the leader: grants the request of a follower whose log ends at `last`, if a snapshot has at
-/// most `bytes_max` bytes.
-pub(crate) fn snapshot_asked(on: &mut ReplicaContext, last: Index, bytes_max: u64) {
-    let fits = snapshot_bytes(&on.keyspace().engine().stats()) <= bytes_max;
-    if on.is_leading() && fits && last < on.applied() {
-        on.disk_share.cut_beyond = on.disk_share.cut_beyond.max(Some(last));
     }
 }
 

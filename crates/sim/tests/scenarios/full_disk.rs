@@ -244,10 +244,13 @@ fn a_follower_whose_state_has_filled_its_disk_recovers_after_the_data_is_deleted
 /// The entry that no longer fits on the follower's disk pops a job for the follower's client.
 #[test]
 fn a_follower_with_a_full_disk_loses_no_job_and_is_given_no_more_jobs() {
-    let keep_log = |_: &NodeSpec, config: &mut Config| config.snapshot_log_bytes = 256 << 20;
-    let mut sim = Sim::with(1, 3, |spec| spec.engine = EngineKind::Memory, keep_log, |_| ());
-    let leader = sim.leader().unwrap();
-    let follower = leader % 3 + 1;
+    let (leader, follower) = (1, 2);
+    // Only the follower never compacts its log.
+    let size_logs = move |spec: &NodeSpec, config: &mut Config| {
+        config.snapshot_log_bytes = if spec.number == follower { 256 << 20 } else { 1 << 20 };
+    };
+    let mut sim = Sim::with(1, 3, |spec| spec.engine = EngineKind::Memory, size_logs, |_| ());
+    assert_eq!(sim.leader(), Some(leader));
     sim.world.disk(sim.host(follower)).fill(8 << 20);
     sim.run_for(Duration::from_secs(45));
     let first_in_line = sim.begin(follower, &[&["BLPOP", "later", "0"]]);
@@ -270,7 +273,10 @@ fn a_follower_with_a_full_disk_loses_no_job_and_is_given_no_more_jobs() {
     assert!(format!("{:?}", sim.answers(second_in_line)).contains("job"));
 
     assert_eq!(sim.ask(leader, &["FLUSHALL"]).0, ok());
-    sim.run_for(Duration::from_secs(150));
+    for _ in 0..150 {
+        assert_eq!(sim.ask(leader, &["SET", "other", &value]).0, ok());
+        sim.run_for(Duration::from_secs(1));
+    }
     sim.world.disk(sim.host(follower)).repair();
     sim.until("the job is delivered", |_| undelivered.is_answered());
     assert!(format!("{:?}", sim.answers(undelivered)).contains("\"job\""));
