@@ -16,7 +16,7 @@ use quorate_env::tasks::Task;
 use quorate_sim::check::Violation;
 use quorate_sim::check::queue::{Pushed, Queues, check};
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Kill, Now, Pause, SimTime};
+use quorate_sim::world::{HostId, Kill, Now, Pause, SimTime};
 use tokio::io::AsyncWriteExt as _;
 
 use crate::growth_faults::{grow_under_faults, growable};
@@ -148,7 +148,7 @@ pub(crate) fn start<F: Future + 'static>(
     sim: &mut Sim,
     node: u64,
     client: impl FnOnce(Env, String) -> F,
-) {
+) -> HostId {
     let addr = sim.cluster.addresses()[usize::try_from(node - 1).unwrap()].clone();
     let host = sim.world.add_host("a client of queues");
     sim.world.start(host, move |env| -> Task {
@@ -158,6 +158,7 @@ pub(crate) fn start<F: Future + 'static>(
             std::future::pending::<()>().await;
         })
     });
+    host
 }
 
 fn others(node: u64) -> [u64; 2] {

@@ -27,11 +27,14 @@ fn elements(sim: &mut Sim, key: &str) -> Frame {
 
 /// Starts a client that sends `line`, reads nothing, and closes its socket after `patience`.
 fn abandon(sim: &mut Sim, node: u64, line: &'static str, patience: Duration) {
-    start(sim, node, |env, addr| async move {
+    let client = start(sim, node, |env, addr| async move {
         let mut connection = Connection::open(&env, &addr).await;
         connection.stream.write_all(format!("{line}\r\n").as_bytes()).await.unwrap();
         env.clock.sleep(patience).await;
     });
+    // These tests are about a close that precedes the reply. A retransmitted FIN can arrive after
+    // the reply is written, and the element is then lost, as with Redis.
+    sim.world.wire().set_distance(client, sim.host(node), Duration::from_micros(500));
 }
 
 #[test]
