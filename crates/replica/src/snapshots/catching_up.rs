@@ -118,6 +118,9 @@ impl CatchUpTracker {
         {
             member.has_asked_for_snapshot = true;
             on.disk_share.cut_beyond = on.disk_share.cut_beyond.max(Some(last));
+            // The follower may have dropped appends without being able to reject any. Make Raft
+            // return to the follower's last acknowledged entry, which compaction will remove.
+            on.group.iter_mut().for_each(|group| group.unreachable(from));
         }
     }
 
