@@ -5,8 +5,8 @@ use super::cluster_id::ClusterId;
 use super::sharding::NodeShardingRole;
 use crate::{Index, NodeId, Term};
 
-/// The newest cluster format of 0.6.0, which is the oldest release that can be a peer. Peer messages
-/// up to this format need no check of the cluster's format.
+/// The newest cluster format of 0.6.0, which is the oldest release that can be a peer. Peer
+/// messages up to this format need no check of the cluster's format.
 const PEER_FORMAT_MIN: u64 = 6;
 
 /// The logs of both nodes show this text.

@@ -16,8 +16,8 @@ use crate::codec::{DecodeError, WireReader, put_varint};
 /// causes brief rejections, because nodes learn of its steps at different times.
 pub const PASSING_REFUSAL: Duration = Duration::from_secs(10);
 
-/// The start of a rejection that is a normal step of a shard split, because the parent's members and
-/// the learners do not perform the split's steps simultaneously. Peers compare this text.
+/// The start of a rejection that is a normal step of a shard split, because the parent's members
+/// and the learners do not perform the split's steps simultaneously. Peers compare this text.
 pub const IN_SPLIT: &str = "in a split";
 
 /// A node's role in a sharded cluster.
