@@ -10,8 +10,24 @@
 //! it reads or modifies. The replica's own methods pass commands, ticks, frames and entries between
 //! the components.
 
+mod admit;
+mod apply;
+mod assess;
+pub(crate) mod beginning;
+mod dispatch;
+pub mod divergence;
+mod excerpt;
+mod figures;
+pub(crate) mod follow;
+mod forking;
 mod messages;
+mod relaying;
+mod reports;
 mod requests;
+mod role;
+mod slot_checks;
+pub(crate) mod timings;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -28,41 +44,41 @@ use quorate_consensus::{
 use quorate_env::Env;
 use quorate_keyspace::Spent;
 
-use crate::admission::AdmissionControl;
-use crate::apply::machine::StateMachine;
-use crate::apply::queue::ApplyQueue;
-use crate::availability::ServingReadinessState;
-use crate::defragmentation::DefragmentationScheduler;
-use crate::divergence::state::{DivergenceDetector, DivergenceVerdict};
-use crate::effects::NodeEffectQueue;
-use crate::jobs::JobRunner;
-use crate::lanes::WorkerThreads;
-use crate::links::PeerLinks;
-use crate::listeners::SubscriberCounts;
-use crate::local::{MemberRemovalProgress, ReplicaContext};
-use crate::memory_share::RedisOrVersionedKeyPresence;
-use crate::propose::free_space::DataLimitTracker;
-use crate::read::reads::ReadQueues;
-use crate::relay::Relay;
-use crate::role::Role;
-use crate::scripts::ScriptRuntime;
-use crate::scrub::Scrubber;
-use crate::service::ServiceState;
-use crate::service::outage::OutageClock;
-use crate::settings::Settings;
-use crate::snapshots::PersistenceMode;
-use crate::snapshots::catching_up::CatchUpTracker;
-use crate::snapshots::disk_share::{DiskSpaceAllocator, DiskUsage};
-use crate::snapshots::receiving::SnapshotReceiver;
-use crate::snapshots::sending::SnapshotSender;
-use crate::tickets::clients::BlockedClients;
-use crate::timestamp::TimestampClock;
-use crate::timings::CommitApplyHistograms;
-use crate::users::AclChangeTracker;
-use crate::write::batch::PendingWrites;
-use crate::write::cleaning::{BackgroundWorkBudget, ExpiryCleanupScheduler};
-use crate::write::eviction::EvictionCoordinator;
-use crate::write::staging::MultiStepWriteQueue;
+use crate::commands::apply::queue::ApplyQueue;
+use crate::commands::propose::free_space::DataLimitTracker;
+use crate::commands::read::reads::ReadQueues;
+use crate::commands::scripts::ScriptRuntime;
+use crate::commands::tickets::clients::BlockedClients;
+use crate::commands::users::AclChangeTracker;
+use crate::commands::write::batch::PendingWrites;
+use crate::commands::write::cleaning::{BackgroundWorkBudget, ExpiryCleanupScheduler};
+use crate::commands::write::eviction::EvictionCoordinator;
+use crate::commands::write::staging::MultiStepWriteQueue;
+use crate::context::admission::AdmissionControl;
+use crate::context::availability::ServingReadinessState;
+use crate::context::disk_share::{DiskSpaceAllocator, DiskUsage};
+use crate::context::divergence::{DivergenceDetector, DivergenceVerdict};
+use crate::context::effects::NodeEffectQueue;
+use crate::context::jobs::JobRunner;
+use crate::context::lanes::WorkerThreads;
+use crate::context::links::PeerLinks;
+use crate::context::listeners::SubscriberCounts;
+use crate::context::local::{MemberRemovalProgress, ReplicaContext};
+use crate::context::memory_share::RedisOrVersionedKeyPresence;
+use crate::context::relay::Relay;
+use crate::context::service::ServiceState;
+use crate::context::service::outage::OutageClock;
+use crate::context::settings::Settings;
+use crate::context::timestamp::TimestampClock;
+use crate::replica::role::Role;
+use crate::replica::timings::CommitApplyHistograms;
+use crate::state::machine::StateMachine;
+use crate::storage::defragmentation::DefragmentationScheduler;
+use crate::storage::scrub::Scrubber;
+use crate::storage::snapshots::PersistenceMode;
+use crate::storage::snapshots::catching_up::CatchUpTracker;
+use crate::storage::snapshots::receiving::SnapshotReceiver;
+use crate::storage::snapshots::sending::SnapshotSender;
 
 /// This node's copy of one Raft group: its Raft instance, its state machine, and the components
 /// that move commands between them.
@@ -248,7 +264,7 @@ impl Replica {
 
     /// True if the command calls a script or function that this node knows to be `no-writes`.
     pub fn is_read_only_script(&self, spec: &Spec, args: Args<'_>) -> bool {
-        crate::scripts::is_read_only(self.keyspace(), spec, args)
+        crate::commands::scripts::is_read_only(self.keyspace(), spec, args)
     }
 
     /// Reports the commands that scripts call to `tap`, which observes the node's traffic.

@@ -1,4 +1,4 @@
-//! Checks the layering of the `keyspace` crate: a module must not import from a module that
+//! Checks the layering of `keyspace` and `replica`: a module must not import from a module that
 //! `lib.rs` declares later. The rule also limits the number of modules in the crate root and in
 //! each layer.
 
@@ -8,14 +8,18 @@ use super::finding::Finding;
 use super::ratchet::is_test_file;
 use super::tree::Tree;
 
-const SOURCE: &str = "crates/keyspace/src/";
+const SOURCES: [&str; 2] = ["crates/keyspace/src/", "crates/replica/src/"];
 /// The most modules side by side in the crate and in each layer.
 const MODULES_MAX: usize = 20;
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
+    SOURCES.iter().flat_map(|source| check_crate(tree, source)).collect()
+}
+
+fn check_crate(tree: &Tree, source: &str) -> Vec<Finding> {
     let files = || {
         tree.texts_with(&["rs"])
-            .filter_map(|(path, text)| Some((path, path.strip_prefix(SOURCE)?, text)))
+            .filter_map(|(path, text)| Some((path, path.strip_prefix(source)?, text)))
     };
     let root = files().find(|(_, within, _)| *within == "lib.rs");
     let layers: Vec<&str> =
@@ -73,7 +77,7 @@ mod tests {
     use super::*;
 
     fn found(root: &str, path: &str, text: &str) -> usize {
-        let [root_path, path] = ["lib.rs", path].map(|it| format!("{SOURCE}{it}"));
+        let [root_path, path] = ["lib.rs", path].map(|it| format!("{}{it}", SOURCES[0]));
         check(&Tree::of(&[(&root_path, root), (&path, text)])).len()
     }
 

@@ -94,9 +94,9 @@ fn every_stored_record_belongs_to_a_kind_of_content_or_is_internal() {
     for (declared, rows) in [
         (tags("keyspace/src/layout/space.rs"), SPACES),
         (tags("keyspace/src/layout/system_space.rs"), SYSTEM_RECORDS),
-        (fields("replica/src/catalog.rs", "ReplicatedGroupMetadata"), CATALOG),
-        (fields("replica/src/members.rs", "Members"), MEMBERS),
-        (fields("replica/src/shards.rs", "Layout"), LAYOUT),
+        (fields("replica/src/state/catalog.rs", "ReplicatedGroupMetadata"), CATALOG),
+        (fields("replica/src/encoding/members.rs", "Members"), MEMBERS),
+        (fields("replica/src/encoding/shards.rs", "Layout"), LAYOUT),
     ] {
         let names = rows.iter().flat_map(|(names, _)| names.split(' '));
         let assigned = BTreeSet::from_iter(names.map(str::to_owned));

@@ -15,18 +15,23 @@ use quorate_consensus::{
 use quorate_env::Mono;
 
 use super::Replica;
-use crate::disk_state::DiskState;
-use crate::effects::FatalError;
-use crate::links::Transport;
-use crate::memory_share::{
+use crate::context::disk_share::DiskUsage;
+use crate::context::disk_state::DiskState;
+use crate::context::effects::FatalError;
+use crate::context::links::Transport;
+use crate::context::memory_share::{
     NodeMemoryUsage, NodeUsageCounters, ReplicaFreshness, ReplicaMemoryBudget,
 };
-use crate::observer::SimulationObserver;
-use crate::session::{ReplyMemoryOwnership, SharedSessionState};
-use crate::snapshots::disk_share::DiskUsage;
-use crate::timestamp::PeerClockAgreement;
+use crate::context::observer::SimulationObserver;
+use crate::context::session::{ReplyMemoryOwnership, SharedSessionState};
+use crate::context::timestamp::PeerClockAgreement;
 
 impl Replica {
+    /// Sets the baseline memory use, measured before loading the state could fragment the heap.
+    pub fn set_resident_bytes_at_start(&mut self, bytes: Option<u64>) {
+        self.defragmentation.besides_bytes = bytes;
+    }
+
     /// Sets the transport through which the replica sends to the other members.
     pub fn connect(&mut self, transport: Rc<dyn Transport>) {
         self.local.links.connect(transport);
@@ -81,8 +86,8 @@ impl Replica {
         Ok(place)
     }
 
-    /// Asks for [`NodeEffect::Applied`](crate::effects::NodeEffect::Applied) for entries from
-    /// `index` on.
+    /// Asks for [`NodeEffect::Applied`](crate::context::effects::NodeEffect::Applied) for entries
+    /// from `index` on.
     pub fn await_entries(&mut self, index: Option<Index>) {
         self.awaited = index;
     }

@@ -19,9 +19,9 @@ use quorate_api::{Consistency, Idempotency, OwnedCall, Reply};
 
 use self::world::ReplicaFixture;
 use super::*;
-use crate::read::follow::BlockingStreamRead;
-use crate::service::timeouts::Progress;
-use crate::session::{CommandKind, CommandStartDecision, ReadSizeClass};
+use crate::context::service::timeouts::Progress;
+use crate::context::session::{CommandKind, CommandStartDecision, ReadSizeClass};
+use crate::replica::follow::BlockingStreamRead;
 
 #[test]
 fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
@@ -62,7 +62,7 @@ fn a_long_write_is_taken_in_and_proposed_in_different_turns() {
 
 #[test]
 fn a_transaction_with_very_many_watched_keys_is_long() {
-    use crate::entry::{self, ApplyDurationClass, LONG_ARGS, WorkEstimate};
+    use crate::encoding::entry::{self, ApplyDurationClass, LONG_ARGS, WorkEstimate};
     for (count, cost) in
         [(LONG_ARGS / 2, ApplyDurationClass::Short), (LONG_ARGS, ApplyDurationClass::Long)]
     {

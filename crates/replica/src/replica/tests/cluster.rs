@@ -10,7 +10,7 @@ use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::snapshot::{PIECE_BYTES, SnapshotTransferPiece};
 
 use super::world::{ROUNDS_MAX, ReplicaFixture, ReplicaSetup, TICK_MS};
-use crate::frames::Frame;
+use crate::encoding::frames::Frame;
 use crate::{FramePayloadWriter, Transport};
 
 /// The number of ticks between two comparisons of the nodes' digests: about one second.

@@ -8,7 +8,7 @@ use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::{Answer, Error, Idempotency, OwnedCall, Reply};
 
 use super::world::{ReplicaFixture, ReplicaSetup};
-use crate::shards::{GroupShardingRole, Ownership};
+use crate::encoding::shards::{GroupShardingRole, Ownership};
 
 const OWN: Scope = Scope::Slots { first: 8192, last: 16_383 };
 

@@ -8,11 +8,11 @@ use quorate_consensus::NodeId;
 
 use super::cluster::Cluster;
 use super::world::{ReplicaFixture, ReplicaSetup};
-use crate::disk_state::DiskState;
-use crate::entry;
-use crate::session::{
+use crate::context::disk_state::DiskState;
+use crate::context::session::{
     CommandKind, CommandStartDecision, ReadSizeClass, ReplyHandle, SharedSessionState,
 };
+use crate::encoding::entry;
 
 const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
 

@@ -19,7 +19,7 @@ use quorate_env::disk::{OpenMode, read_file};
 
 use super::cluster::Cluster;
 use super::world::{DIR, ReplicaFixture, ReplicaSetup, member};
-use crate::members::{ConfChangeMetadata, DesiredRole, Member};
+use crate::encoding::members::{ConfChangeMetadata, DesiredRole, Member};
 
 #[derive(Default)]
 struct ScriptRunner {

@@ -7,7 +7,7 @@ use quorate_env::Mono;
 
 use super::cluster::Cluster;
 use super::world::{ReplicaSetup, TICK_MS};
-use crate::frames::Frame;
+use crate::encoding::frames::Frame;
 
 const LEADER: usize = 0;
 const READER: usize = 2;

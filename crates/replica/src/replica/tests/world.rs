@@ -27,10 +27,10 @@ use quorate_env::tasks::{Job as Work, Task};
 use quorate_env::{Clock, Disk, Env, Listener, Mono, Net, Rng, Tasks};
 use quorate_keyspace::KeyChange;
 
-use crate::effects::NodeEffect;
-use crate::members::Member;
-use crate::shards::GroupShardingRole;
-use crate::snapshots::DiskUsage;
+use crate::context::effects::NodeEffect;
+use crate::encoding::members::Member;
+use crate::encoding::shards::GroupShardingRole;
+use crate::storage::snapshots::DiskUsage;
 use crate::{
     FatalError, JobRunner, OpaqueJobResult, Replica, ReplicaInit, Settings, SharedSessionState,
     StateMachine, SubscriberCounts, WorkerThreads,
@@ -452,7 +452,8 @@ impl ReplicaFixture {
                 return;
             };
             self.shown_to = entry.index;
-            let AdminReply::LogEntry { index, term, kind, data } = crate::describe::entry(&entry)
+            let AdminReply::LogEntry { index, term, kind, data } =
+                crate::encoding::describe::entry(&entry)
             else {
                 unreachable!("an entry is described as one")
             };

@@ -1,0 +1,150 @@
+//! Matches the replies of an applied entry to the clients that are waiting for them.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+use std::time::Duration;
+use std::vec::IntoIter;
+
+use quorate_api::Message;
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::{CommittedEntry, Index, NodeId};
+use quorate_env::Mono;
+use quorate_keyspace::Flush;
+
+use crate::commands::write::batch::{LocalWriteBatch, PendingWrites};
+use crate::commands::write::in_flight::{Evidence, Forwarded};
+use crate::context::effects::AppliedFlushOrSwap;
+use crate::context::session::ReplyHandle;
+use crate::state::machine::ReplyDestination;
+
+/// The clients of this node that wait for an entry's replies, in reply order.
+pub(crate) struct ReplyRecipients {
+    own: NodeId,
+    /// The clients of an entry that this node has proposed.
+    proposer: IntoIter<ReplyHandle>,
+    /// This node's clients in the forwarded batch whose writes are being applied.
+    forward: IntoIter<ReplyHandle>,
+    /// For this node's group commit: how many replies the entry produces, and since when their
+    /// clients have waited.
+    pub(crate) answered: Option<(usize, Mono)>,
+    /// The messages that the entry's scripts publish.
+    pub(crate) messages: Vec<Message>,
+    /// This node's batches that should have been applied before the batches in this entry. They
+    /// were lost, and will never be applied.
+    pub(crate) overtaken: Vec<LocalWriteBatch>,
+    /// The database flushes (FLUSHDB, FLUSHALL) in the entry, each with the client that sent it.
+    pub(crate) flushes: Vec<AppliedFlushOrSwap>,
+    /// The revisions written by sessions that tag their writes, each with its session's tag.
+    pub(crate) authors: Vec<(Range<u64>, u64)>,
+    /// The number of writes in the entry that came from the leader's own clients.
+    pub(crate) direct_writes: u64,
+}
+
+impl ReplyRecipients {
+    /// Collects the local clients that wait for `entry`, which is about to be applied.
+    pub(crate) fn new(own: NodeId, writes: &mut PendingWrites, entry: &CommittedEntry) -> Self {
+        let mut ours = writes.in_flight.take_applied_entry(entry.index, entry.term);
+        if let Some(ours) = &mut ours {
+            writes.recycle(std::mem::take(&mut ours.batch.parts));
+        }
+        let messages = ours.as_mut().map(|ours| std::mem::take(&mut ours.messages));
+        Self {
+            own,
+            messages: messages.unwrap_or_default(),
+            answered: ours.as_ref().map(|proposed| (proposed.answers, proposed.since)),
+            proposer: ours.map(|proposed| proposed.batch.waiters).unwrap_or_default().into_iter(),
+            forward: Vec::new().into_iter(),
+            overtaken: Vec::new(),
+            flushes: Vec::new(),
+            authors: Vec::new(),
+            direct_writes: 0,
+        }
+    }
+
+    /// Selects the waiting clients for the entry's next `count` writes, which are the forwarded
+    /// batch that `owner` identifies.
+    pub(crate) fn begin(
+        &mut self,
+        writes: &mut PendingWrites,
+        owner: ReplyDestination,
+        count: u64,
+        now: Mono,
+    ) {
+        let ReplyDestination::Origin { node, forward } = owner else { return };
+        writes.origins.add(Some(node), count);
+        if node != self.own {
+            return;
+        }
+        let sent = writes.in_flight.take_applied(forward, count, now);
+        if let Some(applied) = &sent {
+            let mut lost =
+                writes.in_flight.reclaim(Evidence::LaterWrite { number: forward }).forwarded;
+            if planted::is(Planted::RestOfBatchLost)
+                || planted::is(Planted::DeposedLeaderForwardsFirst)
+            {
+                let is_rest = planted::is(Planted::RestOfBatchLost);
+                let is_lost = |other: &Forwarded| match other.batch.since.cmp(&applied.batch.since)
+                {
+                    Ordering::Less => true,
+                    Ordering::Equal => is_rest,
+                    Ordering::Greater => false,
+                };
+                lost.extend(writes.in_flight.take_unproven(is_lost).forwarded);
+            }
+            self.overtaken.extend(lost.into_iter().map(|sent| sent.batch));
+        }
+        self.answered = sent.as_ref().map(|sent| (sent.batch.waiters.len(), sent.since));
+        self.forward = sent.map(|sent| sent.batch.waiters).unwrap_or_default().into_iter();
+    }
+
+    /// Removes and returns the client that receives the next reply for `owner`.
+    pub(crate) fn next(&mut self, owner: ReplyDestination) -> Option<ReplyHandle> {
+        let waiter = self.waiters(owner)?.next();
+        if owner == ReplyDestination::Proposer
+            && !waiter.as_ref().is_some_and(ReplyHandle::is_placed)
+        {
+            self.direct_writes += 1;
+        }
+        waiter
+    }
+
+    /// Records the database `flushes` of the request whose reply goes to `owner` next.
+    #[cold]
+    pub(crate) fn note_flushes(
+        &mut self,
+        owner: ReplyDestination,
+        index: Index,
+        flushes: Vec<Flush>,
+    ) {
+        let sender = self.peek(owner).and_then(ReplyHandle::sender);
+        let flushed = |flush| AppliedFlushOrSwap { index, flush, sender: sender.clone() };
+        self.flushes.extend(flushes.into_iter().map(flushed));
+    }
+
+    /// Records the `revisions` written by the request whose reply goes to `owner` next.
+    pub(crate) fn note_author(&mut self, owner: ReplyDestination, revisions: Range<u64>) {
+        let author = self.peek(owner).and_then(ReplyHandle::signature);
+        self.authors.extend(author.map(|author| (revisions, author)));
+    }
+
+    /// Records the execution time of the request whose reply goes to `owner` next.
+    pub(crate) fn note_time(&mut self, owner: ReplyDestination, took: Duration) {
+        if let Some(waiter) = self.peek(owner) {
+            waiter.executed(took);
+        }
+    }
+
+    /// The client that `next` would return, without removing it.
+    pub(crate) fn peek(&mut self, owner: ReplyDestination) -> Option<&ReplyHandle> {
+        self.waiters(owner)?.as_slice().first()
+    }
+
+    #[inline]
+    fn waiters(&mut self, owner: ReplyDestination) -> Option<&mut IntoIter<ReplyHandle>> {
+        match owner {
+            ReplyDestination::Proposer => Some(&mut self.proposer),
+            ReplyDestination::Origin { node, .. } if node == self.own => Some(&mut self.forward),
+            ReplyDestination::Origin { .. } | ReplyDestination::Ticket(_) => None,
+        }
+    }
+}

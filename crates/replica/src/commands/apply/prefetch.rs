@@ -1,0 +1,354 @@
+//! Loads the records that an entry will read before the entry is applied, so that the event loop
+//! does not block on the disk.
+//!
+//! The entry's arguments identify most of these records. The records that housekeeping reads and
+//! the elements of large collections depend on the data, so a dry run on a worker thread finds
+//! them. The dry run does not affect results: a record that it misses only causes a blocking read.
+
+mod seen_keys;
+
+use quorate_api::command::{Family, Flags};
+use quorate_api::limits::DATABASES;
+use quorate_consensus::{CommittedEntry, EntryBody, Index};
+use quorate_engine::{Fetch, Prefetch};
+use quorate_keyspace::{Access, FetchedRecords, Keyspace, Moment, reads_elements};
+
+use self::seen_keys::SeenKeys;
+use crate::commands::apply::queue::ApplyQueue;
+use crate::commands::jobs::{CommandJob, KeyPrefetchReason};
+use crate::commands::write::batch::PendingWrites;
+use crate::commands::write::cleaning::ExpiryCleanupScheduler;
+use crate::context::local::ReplicaContext;
+use crate::encoding::entry::{self, ExpiryCleanupLimits, Part, PartDecoder};
+use crate::state::carry;
+use crate::state::error::ApplyError;
+use crate::state::placed::BatchInterleavedReads;
+
+/// The maximum number of records that one job fetches.
+const FETCHED_MAX: usize = 64;
+/// The fewest elements of a collection for which the entry is first executed in a dry run to find
+/// its records, which doubles the work. A smaller collection fills few blocks, and they stay in the
+/// cache while it is in use.
+const ELEMENTS_MIN: u64 = 8192;
+
+/// The records that an entry reads.
+#[derive(Default)]
+pub(super) struct ReadSet {
+    /// The records to prefetch. The list is valid until the databases are swapped or flushed.
+    needs: Vec<Prefetch>,
+    placement: [u32; DATABASES as usize],
+    housekeep: Option<ExpiryCleanupParams>,
+    /// The indexes in `needs` of the keys whose elements the entry may read.
+    collections: Vec<usize>,
+    /// The entry has commands on versioned (etcd) keys, which may read records not in `needs`.
+    has_versioned: bool,
+    /// How many jobs are fetching the entry's records.
+    fetching: usize,
+    /// The dry run, which finds the records that the entry's arguments don't name, has been started
+    /// on the state that immediately precedes the entry, or is not needed.
+    pub(super) has_run: bool,
+    /// The entry's records can't be read. Applying the entry will report the error.
+    unreadable: bool,
+}
+
+impl ReadSet {
+    fn add(&mut self, keyspace: &Keyspace, access: &Access<'_>, seen: &mut SeenKeys) {
+        if access.identity().is_some_and(|(key, usage)| !seen.insert(key, usage)) {
+            return;
+        }
+        let before = self.needs.len();
+        keyspace.add_needs_of(access, &mut self.needs);
+        match *access {
+            Access::Key { command, .. } => {
+                let (earlier, added) = self.needs.split_at(before);
+                let Some(record) = added.last() else { return };
+                // Consecutive commands such as HSET and EXPIRE often use the same key.
+                let index = if earlier.last() == Some(record) {
+                    self.needs.pop();
+                    before - 1
+                } else {
+                    self.needs.len() - 1
+                };
+                self.collections.extend(reads_elements(command).then_some(index));
+            }
+            Access::Internal { command, .. } => self.has_versioned |= reads_elements(command),
+            Access::Read { .. } | Access::Watch { .. } | Access::Once { .. } => {}
+        }
+    }
+
+    /// True when the entry reads elements of a very large collection that is not in memory, or
+    /// searches versioned keys. The records of its keys must be in memory.
+    fn needs_dry_run(&self, keyspace: &Keyspace, entry: &[u8]) -> bool {
+        let mut collections = self.collections.iter().filter_map(|at| self.needs.get(*at));
+        let mut searches = false;
+        if self.has_versioned {
+            accesses_of(entry, &[], &mut |access| {
+                if let Access::Internal { command, args } = access {
+                    searches = searches || keyspace.reads_unnamed_records(command, args);
+                }
+            });
+        }
+        searches || collections.any(|need| keyspace.cold_element_records(need) >= ELEMENTS_MIN)
+    }
+}
+
+/// The timestamp and the limits of one housekeeping round, which removes expired keys and garbage.
+#[derive(Clone, Copy)]
+struct ExpiryCleanupParams {
+    timestamp_ms: u64,
+    limits: ExpiryCleanupLimits,
+}
+
+impl ExpiryCleanupParams {
+    /// Fetches the records that this round reads. The entry at `index` must be the next to be
+    /// applied: a dry run on an earlier state would find other records, and save no waiting.
+    fn fetch(self, on: &ReplicaContext, index: Index) {
+        let dry_run = on.keyspace().dry_run();
+        let ExpiryCleanupLimits { expire_max, clear_max, indexing } = self.limits;
+        on.read_elsewhere(move || {
+            let fetched = dry_run.housekeep(self.timestamp_ms, expire_max, clear_max, indexing);
+            CommandJob::KeysRead(index, fetched, KeyPrefetchReason::Now)
+        });
+    }
+}
+
+/// Calls `access` for each data access of an entry and of the pipelined reads (`placed`) between
+/// its writes, and returns the entry's housekeeping round. Malformed requests are reported when the
+/// entry is applied.
+fn accesses_of(
+    bytes: &[u8],
+    placed: &[BatchInterleavedReads],
+    access: &mut dyn FnMut(Access<'_>),
+) -> Option<ExpiryCleanupParams> {
+    for (_, placed) in placed {
+        placed.wanted_keys(&mut |db, key| access(Access::Read { db, key }));
+    }
+    let Ok((timestamp_ms, _, mut parts)) = PartDecoder::of_entry(bytes, Vec::new()) else {
+        return None;
+    };
+    let mut housekeep = None;
+    while let Ok(Some(part)) = parts.next() {
+        for command in part.commands() {
+            let args = parts.args(command);
+            if command.spec.flags.has(Flags::INTERNAL)
+                || matches!(command.spec.family, Family::Versioned | Family::Search)
+            {
+                access(Access::Internal { command: command.spec.id, args });
+            }
+            for at in command.spec.key_positions(args) {
+                let (db, command) = (command.db, command.spec.id);
+                access(Access::Key { db, command, args, at });
+            }
+        }
+        match part {
+            Part::Transaction { watches, .. } => {
+                for watch in &watches {
+                    access(Access::Watch { db: watch.db, key: &watch.key });
+                }
+            }
+
+            Part::Once { client, sequence, .. } => {
+                access(Access::Once { client: parts.client(client), sequence });
+            }
+            Part::Housekeep(limits) => {
+                housekeep = Some(ExpiryCleanupParams { timestamp_ms, limits });
+            }
+            Part::Command(_) | Part::Attempt { .. } | Part::Tried { .. } | Part::Origin { .. } => {}
+        }
+    }
+    housekeep
+}
+
+impl ApplyQueue {
+    /// Begins to fetch the records of a committed entry, unless that was done when it was proposed.
+    pub(super) fn prefetch(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &PendingWrites,
+        entry: &CommittedEntry,
+    ) -> Option<ReadSet> {
+        on.keyspace().may_be_cold().then_some(())?;
+        // Drop all prefetches up to this index. Nothing else removes the prefetches of lost
+        // proposals.
+        let later = self.early.split_off(&entry.index.next());
+        let mut early = std::mem::replace(&mut self.early, later);
+        Some(match (early.remove(&entry.index), &entry.body) {
+            (Some(read_set), _) => read_set,
+            (None, EntryBody::Normal(bytes)) => self.fetch_for(
+                on,
+                entry.index,
+                bytes,
+                &writes.in_flight.placed_in(on.node, entry.index, entry.term),
+            ),
+            (None, EntryBody::Empty | EntryBody::Change { .. }) => ReadSet::default(),
+        })
+    }
+
+    /// Prefetches the read set of an entry while the entry is being replicated.
+    pub(crate) fn fetch_early(
+        &mut self,
+        on: &mut ReplicaContext,
+        index: Index,
+        bytes: &[u8],
+        placed: &[BatchInterleavedReads],
+    ) {
+        if on.keyspace().may_be_cold() {
+            let read_set = self.fetch_for(on, index, bytes, placed);
+            self.early.insert(index, read_set);
+        }
+    }
+
+    /// Prefetches the read set of the entry `bytes` at `index`.
+    fn fetch_for(
+        &mut self,
+        on: &mut ReplicaContext,
+        index: Index,
+        bytes: &[u8],
+        placed: &[BatchInterleavedReads],
+    ) -> ReadSet {
+        let mut read_set = read_set_of(on.keyspace(), bytes, placed);
+        let keyspace = on.machine.keyspace_mut();
+        let fetches: Vec<_> =
+            read_set.needs.chunks(FETCHED_MAX).filter_map(|needs| keyspace.fetch(needs)).collect();
+        read_set.fetching = fetches.len();
+        for fetch in fetches {
+            on.read_elsewhere(move || {
+                CommandJob::KeysRead(index, fetch.run().into(), KeyPrefetchReason::Later)
+            });
+        }
+        read_set
+    }
+
+    /// True if the next entry can be applied without waiting for the disk.
+    pub(super) fn is_next_known(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &PendingWrites,
+        cleanup: &mut ExpiryCleanupScheduler,
+    ) -> bool {
+        let Some(next) = self.entries.front_mut() else { return false };
+        let Some(mut read_set) = next.read_set.take_if(|it| it.fetching == 0 && !it.unreadable)
+        else {
+            return next.read_set.as_ref().is_none_or(|it| it.unreadable);
+        };
+        let entry = next.entry.clone();
+        let is_known = fetch_missing(on, writes, cleanup, &entry, &mut read_set);
+        read_set.fetching = usize::from(!is_known);
+        if let Some(next) = self.entries.front_mut() {
+            next.read_set = Some(read_set);
+        }
+        is_known
+    }
+
+    /// Caches the records that a worker thread has fetched for the entry at `index`.
+    pub(crate) fn keys_read(
+        &mut self,
+        on: &mut ReplicaContext,
+        index: Index,
+        fetched: FetchedRecords,
+        purpose: KeyPrefetchReason,
+    ) {
+        let keyspace = on.machine.keyspace_mut();
+        let first = self.entries.front().map_or(Index(0), |waiting| waiting.entry.index);
+        let at = usize::try_from(index.0.wrapping_sub(first.0)).unwrap_or(usize::MAX);
+        let waiting = self.entries.get_mut(at).and_then(|waiting| waiting.read_set.as_mut());
+        let is_next = purpose == KeyPrefetchReason::Now && at == 0 && waiting.is_some();
+        let Some(read_set) = waiting.or(self.early.get_mut(&index)) else {
+            return keyspace.admit(fetched);
+        };
+        read_set.fetching = read_set.fetching.saturating_sub(1);
+        if !is_next {
+            return keyspace.admit(fetched);
+        }
+        match keyspace.hold(fetched) {
+            Ok(true) => {}
+            // The engine finished a flush to disk meanwhile, so the records may be stale. Repeat
+            // the dry run.
+            Ok(false) => read_set.has_run = false,
+            Err(_) => read_set.unreadable = true,
+        }
+    }
+}
+
+/// Returns a job that reads the keys of the entry `bytes` from disk, unless all are in memory.
+pub(crate) fn fetch_named(on: &mut ReplicaContext, bytes: &[u8]) -> Option<Fetch> {
+    on.keyspace().may_be_cold().then_some(())?;
+    let needs = read_set_of(on.keyspace(), bytes, &[]).needs;
+    on.machine.keyspace_mut().fetch(&needs)
+}
+
+/// Returns the records that the entry `bytes` reads, given where each database is currently stored.
+/// Swapping or flushing databases changes that.
+fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchInterleavedReads]) -> ReadSet {
+    let mut read_set = ReadSet { placement: keyspace.placement(), ..ReadSet::default() };
+    // A very large or expensive entry is applied on a worker thread, which may block on the disk.
+    // Collecting the entry's keys here would stall the event loop.
+    if !entry::is_long(bytes) {
+        let seen = &mut SeenKeys::new();
+        read_set.housekeep =
+            accesses_of(bytes, placed, &mut |access| read_set.add(keyspace, &access, seen));
+    }
+    read_set
+}
+
+/// True if all records of `entry`, the next to be applied, are in memory. Otherwise starts one job
+/// to fetch them: a cache may have dropped some, or an engine flush may have made them stale.
+fn fetch_missing(
+    on: &mut ReplicaContext,
+    writes: &PendingWrites,
+    cleanup: &mut ExpiryCleanupScheduler,
+    entry: &CommittedEntry,
+    read_set: &mut ReadSet,
+) -> bool {
+    let index = entry.index;
+    assert_eq!(index, on.applied().next(), "this is the state that it will find");
+    if read_set.placement != on.keyspace().placement()
+        && let EntryBody::Normal(bytes) = &entry.body
+    {
+        let (has_run, placed) =
+            (read_set.has_run, writes.in_flight.placed_in(on.node, index, entry.term));
+        *read_set = ReadSet { has_run, ..read_set_of(on.keyspace(), bytes, &placed) };
+    }
+    if let Some(fetch) = on.machine.keyspace_mut().fetch(&read_set.needs) {
+        on.read_elsewhere(move || {
+            CommandJob::KeysRead(index, fetch.run().into(), KeyPrefetchReason::Now)
+        });
+        return false;
+    }
+    if std::mem::replace(&mut read_set.has_run, true) {
+        return true;
+    }
+    if let EntryBody::Normal(bytes) = &entry.body
+        && read_set.needs_dry_run(on.keyspace(), bytes)
+    {
+        let (dry_run, bytes) = (on.keyspace().dry_run(), bytes.clone());
+        on.read_elsewhere(move || {
+            // An error is ignored here: applying the entry meets it again, and reports it.
+            let (_failure, fetched) = dry_run.run(|state| run_entry(state, &bytes));
+            CommandJob::KeysRead(index, fetched, KeyPrefetchReason::Now)
+        });
+        return false;
+    }
+    let Some(housekeep) = read_set.housekeep else { return true };
+    cleanup.fetch(index, on.now());
+    housekeep.fetch(on, index);
+    false
+}
+
+/// Executes `entry` as the next entry of `keyspace`, up to the event loop's work budget. An entry
+/// that exceeds the budget is applied on a worker thread, which may block on the disk.
+fn run_entry(keyspace: &mut Keyspace, entry: &[u8]) -> Result<(), ApplyError> {
+    let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(entry, Vec::new())?;
+    keyspace.limit_work();
+    keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed });
+    while let Some(part) = parts.next()? {
+        if let Part::Housekeep(limits) = part {
+            keyspace.housekeep(limits.expire_max, limits.clear_max)?;
+            keyspace.update_indexes(limits.indexing)?;
+        }
+        for command in part.commands() {
+            carry::command(keyspace, &parts, command)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,531 @@
+//! Executes an entry speculatively on the leader before it is proposed. This *trial* is needed for
+//! entries that contain scripts (`docs/design/scripts.md`) or may exceed the memory limit
+//! (`docs/design/memory.md`).
+//!
+//! ```text
+//!   as submitted   | SET a 1 | EVAL ... | INCR b |
+//!                       |         |
+//!                       v         v                    on a temporary layer over the state
+//!   as proposed    | SET a 1 | tried: reply, SET c 1 | INCR b |
+//! ```
+//!
+//! The trial uses the entry's actual index, timestamp and seed, so a script's write commands
+//! produce the same results when they are applied.
+//!
+//! If a request (a *part* of the entry) does not fit into memory, the entry ends before that part,
+//! which becomes the first part of a later entry. Only a first part is rejected for its memory use.
+//! The entry then ends after the rejected part, because the temporary layer still contains its
+//! writes. A rejected part is logged as a `tried` part with the error and no commands.
+
+mod calls;
+mod ending;
+mod lua;
+mod memory;
+mod serving;
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::acl::Known;
+use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
+use quorate_api::scope::FullScope;
+use quorate_api::{ErrorCode, Message, Reply};
+use quorate_consensus::planted::{self, Planted};
+use quorate_engine::{Deferral, EngineError};
+use quorate_env::{Clock, Mono};
+use quorate_keyspace::{Keyspace, Moment, reply_codec, reply_size};
+use quorate_script::{Interpreter, LogLevel, Session};
+
+use self::calls::{RemainingEntrySpace, TrialCommandExecutor, TrialScriptHost};
+use self::ending::{EntryTruncationPoint, ForwardedBatchRange};
+pub(crate) use self::serving::{BlockedClientsView, ServedBlockedClients};
+use crate::commands::propose::carried::BlockedRetrySelector;
+use crate::commands::propose::free_space::{self, DataGrowthAllowance};
+use crate::commands::scripts::node::ScriptNodeInfo;
+use crate::context::session::Stopwatch;
+use crate::encoding::entry::{
+    self, AclPreconditions, ApplyDurationClass, Command, Part, PartDecoder, WorkEstimate,
+};
+use crate::state::carry::{self, IdempotencyKey};
+use crate::state::catalog::ReplicatedGroupMetadata;
+use crate::state::error::ApplyError;
+use crate::state::rights;
+
+/// The bytes that a script must leave free in its entry, for housekeeping and request headers.
+const SPARE_BYTES: usize = 64 * 1024;
+
+/// The inputs and limits of a *trial*: the leader's speculative execution of an entry.
+pub(crate) struct TrialExecutionContext<'a> {
+    /// The clock and the start time, if the speculative execution runs on the event loop, where
+    /// slow scripts are interrupted.
+    pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
+    /// The clock and the start time, if the speculative execution runs on a worker thread.
+    pub(crate) lane_since: Option<(&'a dyn Clock, Mono)>,
+    /// Set whenever a script ends, so that the event loop can time each script separately.
+    pub(crate) has_ended_script: &'a AtomicBool,
+    /// Set when a client asks to kill the running script.
+    pub(crate) killed: &'a AtomicBool,
+    /// Set when the leader has abandoned the speculative execution.
+    pub(crate) is_given_up: &'a AtomicBool,
+    /// The clock time that the next script sees. It is unique, because some scripts derive names
+    /// from it.
+    pub(crate) time_us: &'a Cell<u64>,
+    pub(crate) space: DataGrowthAllowance,
+    /// The growth bounds of the requests without scripts, if those requests are known to fit into
+    /// memory. If `None`, all requests are executed speculatively.
+    pub(crate) known: Option<free_space::EntryGrowthBounds>,
+    /// The blocked clients, or `None` if no client is blocked.
+    pub(crate) clients: Option<&'a BlockedClientsView>,
+    pub(crate) format: u64,
+    pub(crate) catalog: &'a ReplicatedGroupMetadata,
+    pub(crate) node: &'a ScriptNodeInfo,
+}
+
+/// A log entry that the leader has built for proposal, with the results of its speculative
+/// execution, if it had one.
+#[derive(Debug, Default)]
+pub(crate) struct BuiltEntry {
+    pub(crate) entry: Vec<u8>,
+    /// The Pub/Sub messages to publish when the entry is applied.
+    pub(crate) messages: Vec<Message>,
+    /// If the entry was cut short: how many requests it has. The others go into later entries.
+    pub(crate) kept: Option<usize>,
+    pub(crate) bounds: free_space::EntryGrowthBounds,
+    pub(crate) served: ServedBlockedClients,
+    /// The execution time of each slow request, with the request's index in the input.
+    pub(crate) took: Vec<(usize, Duration)>,
+}
+
+/// Why the speculative execution of an entry stops early.
+enum TrialStopReason {
+    /// The execution failed. The replica must stop, unless the error only means that the execution
+    /// is [deferred](ApplyError::is_deferred) to a worker thread.
+    Failed(ApplyError),
+    /// The current request has run, but is rejected with this reply and must have no effect.
+    Refused(Reply),
+    /// The entry must be cut short at this point.
+    Ends(EntryTruncationPoint),
+    /// Applying the entry will take long, but the entry is not yet marked as long. The mark is
+    /// stored in its random seed, so the entry must be executed again.
+    Unmarked,
+}
+
+impl<E: Into<ApplyError>> From<E> for TrialStopReason {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+/// Executes the encoded entry `input` speculatively, and returns the entry to propose. `scripts` is
+/// the number of requests with scripts. `keyspace` stays unchanged.
+pub(crate) fn make_entry(
+    keyspace: &mut Keyspace,
+    lua: &mut Interpreter,
+    input: &Bytes,
+    scripts: usize,
+    inputs: &TrialExecutionContext<'_>,
+) -> Result<BuiltEntry, ApplyError> {
+    let made = keyspace.dry_run_here(|keyspace| {
+        if inputs.loop_since.is_some() && !planted::is(Planted::NoBudget) {
+            keyspace.limit_work();
+        }
+        keyspace.listen_to_all(inputs.clients.is_some());
+        let calls = RefCell::new(TrialCommandExecutor::new(keyspace, inputs.space.memory));
+        lua.session(|lua| {
+            let mut run = TrialExecutionState {
+                lua,
+                inputs,
+                input,
+                calls: &calls,
+                out: Vec::with_capacity(input.len() + 256),
+                carrier: inputs.clients.map(BlockedClientsView::carrier),
+                served: ServedBlockedClients::default(),
+                reply: Vec::with_capacity(256),
+                requests: 0,
+                origin: None,
+                ending: None,
+                user: None,
+                scope: None,
+                growth: 0,
+                versioned_bytes: 0,
+                stopwatch: inputs
+                    .lane_since
+                    .or(inputs.loop_since)
+                    .map(|(clock, _)| Stopwatch::start(clock)),
+                took: Vec::new(),
+            };
+            let kept = match run.run(scripts) {
+                Ok(()) => None,
+                Err(TrialStopReason::Ends(ending)) => Some(run.end_at(ending)),
+                Err(other) => return Err(other),
+            };
+            let calls = &mut *calls.borrow_mut();
+            let untried = inputs.known.map_or(0, |known| known.growth);
+            let growth = untried.saturating_add(calls.keyspace.growth(0));
+            let bounds = free_space::EntryGrowthBounds { growth, renames: true };
+            let messages = std::mem::take(&mut calls.messages);
+            Ok(BuiltEntry {
+                entry: run.out,
+                messages,
+                kept,
+                bounds,
+                served: run.served,
+                took: run.took,
+            })
+        })
+    });
+    inputs.node.end_run(made.is_ok());
+    match made {
+        Ok(made) => Ok(made),
+        Err(TrialStopReason::Failed(error)) => Err(error),
+        Err(TrialStopReason::Refused(_) | TrialStopReason::Ends(_)) => {
+            unreachable!("that makes an entry")
+        }
+        // Mark the entry and run it again, because the mark changes the seed, on which results may
+        // depend. This happens at most once.
+        Err(TrialStopReason::Unmarked) => {
+            let mut marked = input.to_vec();
+            entry::mark(&mut marked, ApplyDurationClass::Long);
+            make_entry(keyspace, lua, &marked.into(), scripts, inputs)
+        }
+    }
+}
+
+/// One client request of the entry that is being executed speculatively.
+struct TrialClientRequest<'a> {
+    name: Option<IdempotencyKey<'a>>,
+    /// The request's encoded idempotency key (empty if it has none), and the encoded request.
+    encoded: [&'a [u8]; 2],
+    /// How many commands and how many bytes follow the request in the input.
+    behind: (usize, usize),
+}
+
+/// The state of one speculative execution of an entry's requests.
+struct TrialExecutionState<'a, 's, 'c, 't> {
+    lua: &'a mut Session<'s, TrialScriptHost<'c, 't>>,
+    inputs: &'c TrialExecutionContext<'c>,
+    input: &'a Bytes,
+    /// The command executor. A running script borrows it too, so no borrow may last while a script
+    /// runs.
+    calls: &'c RefCell<TrialCommandExecutor<'t>>,
+    /// The output entry that has been encoded so far.
+    out: Vec<u8>,
+    carrier: Option<BlockedRetrySelector<'c>>,
+    served: ServedBlockedClients,
+    /// Reused memory for an encoded reply.
+    reply: Vec<u8>,
+    /// How many requests of the input the entry has so far.
+    requests: usize,
+    /// The position in the entry of the most recently started forwarded batch.
+    origin: Option<ForwardedBatchRange>,
+    /// The most recent point at which the entry can be cut short.
+    ending: Option<EntryTruncationPoint>,
+    /// The user of the current request, if the user's permissions are restricted.
+    user: Option<Arc<Known>>,
+    /// In a sharded cluster, the hash slots that the current request may access.
+    scope: Option<FullScope>,
+    /// About how many bytes the requests so far have added to the data.
+    growth: u64,
+    /// The bytes that the current request may add regardless of the other limits:
+    /// [`DataGrowthAllowance::for_versioned`] if it uses only versioned (etcd) keys, or else zero.
+    versioned_bytes: u64,
+    stopwatch: Option<Stopwatch<'c>>,
+    took: Vec<(usize, Duration)>,
+}
+
+impl TrialExecutionState<'_, '_, '_, '_> {
+    fn run(&mut self, mut scripts: usize) -> Result<(), TrialStopReason> {
+        let input = self.input;
+        let bytes = |range| input.get(range).unwrap_or_default();
+        let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(input, Vec::with_capacity(64))?;
+        let index = self.calls.borrow().keyspace.applied() + 1;
+        self.calls.borrow_mut().keyspace.begin(Moment { index, timestamp_ms, seed });
+        let mut start = parts.position();
+        self.out.extend_from_slice(bytes(0..start));
+        // The commands after a script also count towards the entry's command limit.
+        let requests = entry::requests(bytes(start..input.len()));
+        let mut commands: usize = requests.map(|(_, part)| part.commands().len()).sum();
+        let mut name = None;
+        while scripts > 0 || name.is_some() || !self.rest_fits() {
+            if self.inputs.is_given_up.load(Ordering::Relaxed) {
+                return Err(EngineError::from(Deferral::Cancelled).into());
+            }
+            // Skip the prefetch hint for a single script: it has few keys, and may not even use
+            // them.
+            if commands > 1 && parts.read_ahead() {
+                self.calls.borrow().keyspace.expect(parts.upcoming());
+            }
+            let name_end = parts.position();
+            let Some(part) = parts.next()? else { break };
+            let end = parts.position();
+            if name.is_none() {
+                self.may_end(start)?;
+            }
+            match part {
+                Part::Once { client, sequence, fingerprint } => {
+                    name = Some((parts.client(client), sequence, fingerprint));
+                    continue;
+                }
+                Part::Origin { node, forward, parts } => self.begin_batch(node, forward, parts),
+                Part::Command(_) | Part::Transaction { .. } | Part::Attempt { .. } => {
+                    commands = commands.saturating_sub(part.commands().len());
+                    scripts = scripts.saturating_sub(usize::from(part.is_tried()));
+                    let encoded = [start..name_end, name_end..end].map(bytes);
+                    let behind = (commands, input.len() - end);
+                    let request = TrialClientRequest { name: name.take(), encoded, behind };
+                    match self.take_request(&request, (&parts, &part)) {
+                        Err(TrialStopReason::Refused(_)) => {
+                            return Err(self.end_after_refusal(&mut parts));
+                        }
+                        taken => taken?,
+                    }
+                }
+                Part::Housekeep(_) | Part::Tried { .. } => {
+                    unreachable!("clients send no such part")
+                }
+            }
+            start = end;
+        }
+        self.out.extend_from_slice(bytes(start..input.len()));
+        Ok(())
+    }
+
+    /// Adds a client's request to the entry, followed by retries of the commands that it unblocks.
+    fn take_request(
+        &mut self,
+        request: &TrialClientRequest<'_>,
+        (parts, part): (&PartDecoder<'_>, &Part),
+    ) -> Result<(), TrialStopReason> {
+        let before = self.here();
+        let taken = self.take_part(request, (parts, part));
+        if let Err(TrialStopReason::Refused(refusal)) = &taken {
+            self.go_back(before);
+            self.put_refusal((parts, part), refusal);
+        }
+        if let Some(took) = self.stopwatch.as_mut().and_then(Stopwatch::lap) {
+            self.took.push((self.requests, took));
+        }
+        self.requests += 1;
+        taken?;
+        self.serve_clients(request)
+    }
+
+    /// Executes a request, and appends the unchanged request, its scripts' writes or its rejection
+    /// to the entry. Returns the request's reply if it was executed.
+    fn take_part(
+        &mut self,
+        request: &TrialClientRequest<'_>,
+        (parts, part): (&PartDecoder<'_>, &Part),
+    ) -> Result<Option<Reply>, TrialStopReason> {
+        let &TrialClientRequest { name, encoded: [name_bytes, part_bytes], .. } = request;
+        let work = WorkEstimate::of(part, part_bytes.len());
+        // Do not execute a request that, when it is applied, will be rejected or answered with the
+        // reply stored for its idempotency key.
+        let is_settled = {
+            let keyspace = &*self.calls.borrow().keyspace;
+            let stored = |(client, sequence, print)| keyspace.once_before(client, sequence, print);
+            rights::check(keyspace, self.inputs.catalog, parts, part).is_err()
+                || name.map(stored).transpose()?.flatten().is_some()
+        };
+        if !is_settled && let Some(refusal) = self.admit((parts, part), work)? {
+            self.put_refusal((parts, part), &refusal);
+            return Ok(None);
+        }
+        self.out.extend_from_slice(name_bytes);
+        if !part.is_tried() {
+            self.out.extend_from_slice(part_bytes);
+        } else if is_settled {
+            put_reply(&mut self.out, parts.conditions(), &Reply::Nil);
+        }
+        if is_settled {
+            return Ok(None);
+        }
+        let ran = if part.is_tried() {
+            self.make_part(request, (parts, part))
+        } else {
+            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(TrialStopReason::from)
+        };
+        let stored = ran.and_then(|reply| {
+            if let Some((client, sequence, fingerprint)) = name {
+                self.calls.borrow_mut().keyspace.once_after(
+                    client,
+                    sequence,
+                    fingerprint,
+                    &reply,
+                )?;
+            }
+            Ok(reply)
+        });
+        // Ask the keyspace, because the script may have hidden the memory error. Moving to a worker
+        // thread would not help: no other thread has more memory for this request.
+        if self.calls.borrow().keyspace.exceeded() == Some(Deferral::OverMemory) {
+            return Err(self.out_of_memory());
+        }
+        let reply = stored?;
+        // A command that puts a popped element back does not count as growth. Rejecting it would
+        // lose data that the store had accepted.
+        let may_grow = |one: &Command| {
+            one.spec.may_grow(parts.args(one)) && !quorate_api::delivery::is_return(one.spec.id)
+        };
+        let grows =
+            part.commands().iter().any(may_grow) || (part.is_tried() && self.calls.borrow().grows);
+        self.check_growth(work, grows).map(|()| Some(reply))
+    }
+
+    /// Appends the rejection of a request without its idempotency key. The rejection is thus not
+    /// stored as the request's reply, and the client can retry.
+    fn put_refusal(&mut self, (parts, part): (&PartDecoder<'_>, &Part), refusal: &Reply) {
+        if let (Part::Attempt { ticket, .. }, Reply::Error(error)) = (part, refusal) {
+            self.served.has_refused = true;
+            entry::put_refused_attempt(&mut self.out, *ticket, &error.message);
+        } else {
+            put_reply(&mut self.out, parts.conditions(), refusal);
+        }
+    }
+
+    /// Returns the space left in the entry for `request`, or for a retry that follows it.
+    fn space_for(
+        &self,
+        &TrialClientRequest { behind: (commands, bytes), .. }: &TrialClientRequest<'_>,
+    ) -> RemainingEntrySpace {
+        let taken = bytes + self.out.len() + self.calls.borrow().published_bytes;
+        RemainingEntrySpace {
+            bytes: ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken),
+            position: ENTRY_COMMANDS_MAX.saturating_sub(commands) as u64,
+        }
+    }
+
+    /// Runs a request that contains scripts, and appends its writes and its reply to the entry.
+    fn make_part(
+        &mut self,
+        request: &TrialClientRequest<'_>,
+        (parts, part): (&PartDecoder<'_>, &Part),
+    ) -> Result<Reply, TrialStopReason> {
+        let space = self.space_for(request);
+        self.calls.borrow_mut().begin(space);
+        let reply = self.execute(parts, part).map_err(|stop| match stop {
+            RequestAbortReason::Failed(error) => error.into(),
+            RequestAbortReason::Answered(_) => unreachable!("its command takes the reply"),
+            RequestAbortReason::Refused(reply) => TrialStopReason::Refused(reply),
+            RequestAbortReason::Full => self.does_not_fit(too_much()),
+        })?;
+        let calls = &*self.calls.borrow();
+        self.reply.clear();
+        if !reply_codec::encode(
+            &reply,
+            &mut self.reply,
+            space.bytes.saturating_sub(calls.out.len()),
+        ) {
+            return Err(self.does_not_fit(too_much()));
+        }
+        if calls.is_long() && entry::cost(self.input) < ApplyDurationClass::Long {
+            return Err(TrialStopReason::Unmarked);
+        }
+        parts.conditions().put(&mut self.out);
+        entry::put_tried(&mut self.out, &self.reply, calls.count, &calls.out);
+        Ok(reply)
+    }
+
+    fn execute(
+        &mut self,
+        parts: &PartDecoder<'_>,
+        part: &Part,
+    ) -> Result<Reply, RequestAbortReason> {
+        let AclPreconditions { acl_version, scope } = parts.conditions();
+        self.user = self.calls.borrow().keyspace.users().of_acl_version(acl_version).cloned();
+        self.scope = scope;
+        match part {
+            Part::Command(command) => self.command(parts, command),
+            Part::Transaction { watches, commands } => {
+                if !carry::watches_hold(self.calls.borrow().keyspace, watches)? {
+                    return Ok(Reply::NilArray);
+                }
+                let replies =
+                    commands.iter().map(|command| match self.command(parts, command)? {
+                        // If a script is refused for lack of memory, reject the whole transaction,
+                        // so that the later commands do not take effect without the script.
+                        Reply::Error(error)
+                            if error.code == ErrorCode::Oom && self.is_held_back() =>
+                        {
+                            Err(RequestAbortReason::Refused(Reply::Error(error)))
+                        }
+                        reply => Ok(self.calls.borrow_mut().keep(reply)?),
+                    });
+                reply_size::transaction_reply(replies)
+            }
+            _ => unreachable!("a part without a script"),
+        }
+    }
+
+    /// Returns whether the current request is forbidden to grow the data, because the data is at
+    /// its limit and the request has not written yet.
+    fn is_held_back(&self) -> bool {
+        self.is_full() && !self.calls.borrow().has_written
+    }
+
+    fn command(
+        &mut self,
+        parts: &PartDecoder<'_>,
+        command: &Command,
+    ) -> Result<Reply, RequestAbortReason> {
+        let (db, spec, args) = (command.db, command.spec, parts.args(command));
+        if command.is_script() {
+            let outcome = self.with_lua(db, spec, args);
+            self.inputs.has_ended_script.store(true, Ordering::Relaxed);
+            return outcome;
+        }
+        let words: Vec<_> = args.iter_from(0).collect();
+        self.calls.borrow_mut().call(db, spec, &words)
+    }
+}
+
+/// Appends a request that changes nothing and has this reply. Applying it may still give another
+/// reply: the reply stored for its idempotency key, or a permission error.
+fn put_reply(out: &mut Vec<u8>, conditions: AclPreconditions, reply: &Reply) {
+    let mut encoded = Vec::new();
+    let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
+    assert!(fits, "a refusal is short");
+    conditions.put(out);
+    entry::put_tried(out, &encoded, 0, &[]);
+}
+
+/// Why the speculative execution of a request was not completed.
+enum RequestAbortReason {
+    Failed(EngineError),
+    /// A script command has ended early with this reply, and the rest of its transaction continues.
+    Answered(Reply),
+    /// The request is rejected with this reply, and has no effect.
+    Refused(Reply),
+    /// The request's writes or messages do not fit into the log entry.
+    Full,
+}
+
+impl From<EngineError> for RequestAbortReason {
+    fn from(error: EngineError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+fn too_much() -> Reply {
+    Reply::err(format!(
+        "nothing was changed: the writes, the messages and the reply of a script, with those of \
+         others that were sent at the same time, have {ENTRY_BYTES_MAX} bytes at most; do less at \
+         a time"
+    ))
+}
+
+/// Implements `redis.log` by writing a script's message to the node's log.
+pub(crate) fn log(level: LogLevel, message: &[u8]) {
+    let message = String::from_utf8_lossy(message);
+    match level {
+        LogLevel::Warning => tracing::warn!(%message, "a script says"),
+        LogLevel::Notice => tracing::info!(%message, "a script says"),
+        LogLevel::Debug | LogLevel::Verbose => tracing::debug!(%message, "a script says"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

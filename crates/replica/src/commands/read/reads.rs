@@ -1,0 +1,258 @@
+//! Queues reads until this node is allowed to serve them.
+//!
+//! Reads that need no other member run at the end of the event loop iteration, so that their
+//! lookups overlap and their replies are sent together. Other reads start in `gathering`, wait for
+//! a heartbeat round (on the leader) or a read index request (on a follower), and then stay in
+//! `indexed` until their read index is applied. One round or request serves all reads that were
+//! waiting when it started. The [`ReadRoundLimiter`] limits the number of rounds or requests in
+//! flight.
+
+use std::collections::VecDeque;
+
+use quorate_consensus::{Index, NodeId, Term};
+use quorate_env::Mono;
+
+use crate::commands::read::deferred::WorkerThreadReads;
+use crate::commands::read::freshness::StaleReadScheduler;
+use crate::commands::read::overtaking::UnappliedWriteKeysState;
+use crate::commands::read::window::ReadRoundLimiter;
+use crate::context::local::ReplicaContext;
+use crate::context::session::{PipelinedWideReadCounter, ReplyHandle};
+
+/// A batch of reads, encoded like the requests in a log entry, with one reply handle for each read.
+#[derive(Debug, Default)]
+pub(crate) struct ReadBatch {
+    pub(crate) parts: Vec<u8>,
+    pub(crate) waiters: Vec<ReplyHandle>,
+    pub(crate) since: Mono,
+}
+
+impl ReadBatch {
+    /// A batch of one read.
+    pub(super) fn of(waiter: ReplyHandle, part: &[u8], since: Mono) -> Self {
+        Self { parts: part.to_vec(), waiters: vec![waiter], since }
+    }
+
+    /// Collects the reads that this node was relaying to the leader.
+    pub(crate) fn recalled(on: &mut ReplicaContext) -> Self {
+        let mut batch = Self::default();
+        for (waiter, part, since) in on.recall_reads() {
+            batch.push(|| since, waiter, |out| out.extend_from_slice(&part));
+            batch.since = batch.since.min(since);
+        }
+        batch
+    }
+
+    /// True when the sessions of all reads in the batch have closed.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.waiters.iter().all(ReplyHandle::is_abandoned)
+    }
+
+    /// Adds one read.
+    pub(crate) fn push(
+        &mut self,
+        now: impl FnOnce() -> Mono,
+        waiter: ReplyHandle,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
+        if self.is_empty() {
+            self.since = now();
+        }
+        encode(&mut self.parts);
+        self.waiters.push(waiter);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiters.is_empty()
+    }
+}
+
+/// A member that has requested a read index, and the number of its request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReceivedReadIndexRequest {
+    pub(crate) node: NodeId,
+    pub(crate) number: u64,
+}
+
+/// A heartbeat round in progress on the leader, with the reads and requests that wait for it.
+#[derive(Debug)]
+pub(crate) struct HeartbeatRound {
+    pub(crate) number: u64,
+    pub(crate) batch: ReadBatch,
+    pub(crate) askers: Vec<ReceivedReadIndexRequest>,
+    pub(crate) started_at: Mono,
+}
+
+/// A follower's unanswered read index request, with the reads that wait for it.
+#[derive(Debug)]
+pub(crate) struct ReadIndexRequest {
+    pub(crate) number: u64,
+    pub(crate) batch: ReadBatch,
+    pub(crate) asked_at: Mono,
+    pub(crate) leader: NodeId,
+    /// True if a read in the batch requires confirmation by a quorum instead of the leader's lease.
+    pub(crate) is_strict: bool,
+}
+
+/// Reads whose read index is known, and that wait until this node has applied that index.
+#[derive(Debug)]
+pub(crate) struct ReadsAwaitingApply {
+    pub(crate) index: Index,
+    pub(crate) timestamp_ms: u64,
+    /// The leader's clock time, which decides whether a key has expired for these reads.
+    pub(crate) now_ms: u64,
+    pub(crate) batch: ReadBatch,
+    /// True once the reads that may bypass unapplied entries have been removed from this batch.
+    pub(super) is_judged: bool,
+}
+
+impl ReadsAwaitingApply {
+    pub(super) fn is_held_back(&self) -> bool {
+        self.batch.waiters.iter().all(ReplyHandle::is_held_back)
+    }
+}
+
+/// All reads that are not answered yet.
+#[derive(Default)]
+pub(crate) struct ReadQueues {
+    pub(crate) gathering: ReadBatch,
+    /// The reads that run at the end of this event loop iteration. They needed no heartbeat round
+    /// when they arrived, and that stays true, because the state only gets newer.
+    pub(crate) immediate: ReadBatch,
+    /// On a follower, briefly delays the reads in `immediate` until recent entries are applied.
+    pub(crate) freshness: StaleReadScheduler,
+    /// The reads that run at the end of this event loop iteration if the leader's lease is valid
+    /// then. Each arrived when all committed entries were applied. A lease that is valid later in
+    /// the same term was also valid on arrival, so one check covers all of these reads.
+    pub(crate) leased: ReadBatch,
+    /// The term in which the reads in `leased` arrived.
+    pub(super) leased_in: Term,
+    /// True while a read in `gathering` requires confirmation by a quorum instead of a lease.
+    pub(super) strict: bool,
+    pub(crate) askers: Vec<ReceivedReadIndexRequest>,
+    /// The heartbeat rounds in progress, oldest first.
+    pub(crate) confirming: VecDeque<HeartbeatRound>,
+    pub(crate) questions: VecDeque<ReadIndexRequest>,
+    pub(super) window: ReadRoundLimiter,
+    pub(crate) indexed: VecDeque<ReadsAwaitingApply>,
+    pub(crate) deferred: WorkerThreadReads,
+    pub(super) overtaking: UnappliedWriteKeysState,
+    /// The number of the latest request to the leader. Numbering starts at a random value in each
+    /// process, so that a response to a request from before a restart matches no current request.
+    pub(crate) next_question: u64,
+    pub(crate) rounds: u64,
+    pub(crate) served: u64,
+    pub(crate) views: PipelinedWideReadCounter,
+    /// A buffer that is reused for decoding the arguments of reads.
+    pub(crate) spans: Vec<quorate_api::Span>,
+    spare: Vec<ReadBatch>,
+}
+
+impl ReadQueues {
+    /// Takes the reads that may be served on the leader's lease, with the term in which they
+    /// arrived.
+    pub(crate) fn take_leased(&mut self) -> Option<(Term, ReadBatch)> {
+        if self.leased.is_empty() {
+            return None;
+        }
+        let next = self.spare.pop().unwrap_or_default();
+        Some((self.leased_in, std::mem::replace(&mut self.leased, next)))
+    }
+
+    /// Queues reads that need a heartbeat round because the leader had no valid lease.
+    pub(crate) fn gather_leased(&mut self, batch: ReadBatch) {
+        batch.waiters.iter().for_each(ReplyHandle::take_detour);
+        let strict = !self.gathering.is_empty() && self.strict;
+        self.put_back(batch);
+        self.strict = strict;
+    }
+
+    /// Removes and returns the reads that have not requested a read index yet (`gathering`).
+    pub(crate) fn take(&mut self) -> ReadBatch {
+        let next = self.spare.pop().unwrap_or_default();
+        std::mem::replace(&mut self.gathering, next)
+    }
+
+    /// Removes and returns the reads that wait only for the end of this event loop iteration.
+    pub(crate) fn take_immediate(&mut self) -> Option<ReadBatch> {
+        if self.immediate.is_empty() {
+            return None;
+        }
+        let next = self.spare.pop().unwrap_or_default();
+        Some(std::mem::replace(&mut self.immediate, next))
+    }
+
+    /// Requeues reads that need a new read index, ahead of the newer reads in `gathering`.
+    pub(crate) fn put_back(&mut self, mut batch: ReadBatch) {
+        if batch.is_empty() {
+            return;
+        }
+        let later = std::mem::take(&mut self.gathering);
+        batch.parts.extend_from_slice(&later.parts);
+        batch.waiters.extend(later.waiters);
+        self.gathering = batch;
+        self.strict = true;
+    }
+
+    pub(crate) fn next_question(&mut self) -> u64 {
+        self.next_question += 1;
+        self.next_question
+    }
+
+    pub(crate) fn recycle(&mut self, mut batch: ReadBatch) {
+        if batch.parts.capacity() < 1024 * 1024 && self.spare.len() < 4 {
+            batch.parts.clear();
+            batch.waiters.clear();
+            self.spare.push(batch);
+        }
+    }
+
+    /// Queues reads whose read index is known. Indexes may arrive out of order, so the queue is
+    /// unsorted.
+    pub(crate) fn index(&mut self, index: Index, now_ms: u64, batch: ReadBatch) {
+        if !batch.is_empty() {
+            self.indexed.push_back(ReadsAwaitingApply {
+                index,
+                timestamp_ms: 0,
+                now_ms,
+                batch,
+                is_judged: false,
+            });
+        }
+    }
+
+    /// Removes the next batch whose read index and required timestamp have both been applied.
+    pub(crate) fn pop_ready(
+        &mut self,
+        applied: Index,
+        timestamp_ms: u64,
+    ) -> Option<ReadsAwaitingApply> {
+        let ready =
+            |one: &ReadsAwaitingApply| one.index <= applied && one.timestamp_ms <= timestamp_ms;
+        let at = self.indexed.iter().position(ready)?;
+        self.indexed.remove(at)
+    }
+
+    /// Removes and returns the batches in `indexed` for which `fits` returns true.
+    pub(super) fn take_indexed(
+        &mut self,
+        fits: impl Fn(&ReadsAwaitingApply) -> bool,
+    ) -> Vec<ReadBatch> {
+        let (taken, kept): (VecDeque<_>, _) = self.indexed.drain(..).partition(fits);
+        self.indexed = kept;
+        taken.into_iter().map(|one| one.batch).collect()
+    }
+
+    /// Removes and returns the reads that have been waiting since before `limit`.
+    pub(crate) fn take_overdue(&mut self, limit: Mono) -> Vec<ReadBatch> {
+        let is_late = |batch: &ReadBatch| !batch.is_empty() && batch.since < limit;
+        let mut overdue = self.take_indexed(|one| is_late(&one.batch));
+        while let Some(question) = self.questions.pop_front_if(|it| is_late(&it.batch)) {
+            overdue.push(question.batch);
+        }
+        let in_round = self.confirming.iter_mut().map(|round| &mut round.batch);
+        let all = in_round.chain([&mut self.immediate, &mut self.leased, &mut self.gathering]);
+        overdue.extend(all.filter(|batch| is_late(batch)).map(std::mem::take));
+        overdue
+    }
+}

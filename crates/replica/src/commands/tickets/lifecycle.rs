@@ -1,0 +1,348 @@
+//! Moves the blocked commands of this node's clients from one [`BlockedClientState`] to the next,
+//! and decides how long the node waits for the outcome of a pop.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use quorate_api::delivery::Presence;
+use quorate_api::{Answer, Error, Reply};
+use quorate_consensus::codec::{put_bytes, put_varint};
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::{Index, NodeId};
+use quorate_env::Mono;
+use quorate_keyspace::{awaited_keys, blocked_on};
+
+use super::Tickets;
+use super::clients::{
+    BlockedClientState, BlockedRequest, LeaderRegistrationState, RelayedLivenessProbe,
+    UnblockReason,
+};
+use crate::context::availability::shutting_down;
+use crate::context::local::ReplicaContext;
+use crate::context::session::{ReplyHandle, SharedSessionState};
+use crate::encoding::entry::{self, Part};
+use crate::encoding::frames::tickets::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
+use crate::state::rights;
+
+/// How long a client waits for a majority to decide whether an element was popped for the client.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the node itself waits to learn whether an element was popped for a client, so that a
+/// popped element can be pushed back after the client has gone.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(600);
+/// The approximate size limit for a frame that registers blocked commands with the leader.
+const FRAME_BYTES: usize = 256 * 1024;
+
+/// Returns whether the node keeps waiting for the outcome of a pop, or of pushing an undelivered
+/// element back, which has been unknown from `since` on. Disconnects a client that has waited too
+/// long.
+pub(crate) fn awaits_outcome(on: &ReplicaContext, waiter: &ReplyHandle, since: Mono) -> bool {
+    let waited = on.now().since(since);
+    if waited <= on.settings.pace.outlasting_election(CLIENT_TIMEOUT) {
+        return true;
+    }
+    waiter.disconnect_client() && waited <= OUTCOME_TIMEOUT
+}
+
+impl Tickets<'_> {
+    /// Blocks the client of `waiter`, whose command has found no element. `part` is the command's
+    /// encoding in the log.
+    pub(super) fn begin_to_wait(&mut self, waiter: ReplyHandle, ticket: u64, part: &[u8]) {
+        if self.on.availability.is_draining {
+            return self.on.answer(waiter, Err(shutting_down()));
+        }
+        let blocked_on = entry::check_waiting(part).ok().and_then(|(parts, command)| {
+            let (spec, args) = (command.spec, parts.args(&command));
+            let keys = awaited_keys(spec, args).count();
+            Some((blocked_on(spec, args)?.patience, args.payload_bytes(), keys))
+        });
+        let Some((patience, bytes, keys)) = blocked_on else {
+            return self.on.answer(waiter, Ok(Reply::NilArray));
+        };
+        // Check the memory limit for blocked commands again: commands that arrived together all
+        // passed the check before any of them was counted.
+        if let Some(refusal) = self.clients.refusal(bytes, keys) {
+            return self.on.answer(waiter, refusal);
+        }
+        let until = patience.ends(self.on.now().0).map(Mono);
+        // If the client has disconnected, the waiter is simply dropped.
+        if !waiter.wait_under(ticket) {
+            return;
+        }
+        self.clients.enter(ticket, waiter, BlockedRequest { part, keys, until });
+        match self.clients.stage {
+            LeaderRegistrationState::Away => self.ask_for_call(),
+            LeaderRegistrationState::Called { .. } => {}
+            LeaderRegistrationState::With { .. } => self.hand_in(vec![ticket]),
+        }
+    }
+
+    /// Asks the leader to start the registration of this node's blocked commands, unless the leader
+    /// has already done so or was asked a moment ago.
+    fn ask_for_call(&mut self) {
+        if self.clients.asks_again(self.on.now())
+            && let Some(leader) = self.on.leader()
+        {
+            self.say(leader, BlockedCommandMessage::Ask);
+        }
+    }
+
+    /// Handles the leader's request to register all blocked commands. The leader has dropped this
+    /// node's earlier registrations, and all retries of those commands are at or before `index`.
+    pub(super) fn called(
+        &mut self,
+        leader: NodeId,
+        epoch: BlockedClientRegistrationEpoch,
+        index: Index,
+    ) {
+        // Accept a later term too, because this node may not have learned of that term yet.
+        if epoch.term >= self.on.term() {
+            self.clients.stage = LeaderRegistrationState::Called { leader, epoch, index };
+            self.on.wake();
+        }
+    }
+
+    /// Checks whether the client of the blocked command `ticket` is connected, because `leader` is
+    /// about to pop an element for that client.
+    pub(super) fn answer_probe(
+        &mut self,
+        leader: NodeId,
+        epoch: BlockedClientRegistrationEpoch,
+        ticket: u64,
+    ) {
+        match self.clients.presence(ticket) {
+            Presence::Known(is_present) => self.report((leader, epoch), ticket, is_present),
+            Presence::Asked(answer) => {
+                self.clients
+                    .remote_checks
+                    .insert(ticket, RelayedLivenessProbe { leader, epoch, answer });
+            }
+        }
+    }
+
+    /// Tells the leader whether the client of the blocked command `ticket` is connected. If the
+    /// client has disconnected, this node responds by withdrawing the command.
+    fn report(
+        &mut self,
+        (leader, epoch): (NodeId, BlockedClientRegistrationEpoch),
+        ticket: u64,
+        is_present: bool,
+    ) {
+        let message = match self.clients.state(ticket) {
+            Some(BlockedClientState::Registered) if is_present => {
+                BlockedCommandMessage::Present { epoch, ticket }
+            }
+            Some(BlockedClientState::Registered) => {
+                return self.end_wait(ticket, UnblockReason::Disconnected);
+            }
+            // This node has given up on the command, for example after installing a snapshot.
+            None => BlockedCommandMessage::Back { epoch, ticket },
+            Some(BlockedClientState::Unregistered | BlockedClientState::Withdrawing { .. }) => {
+                return;
+            }
+        };
+        // If the link is down, the leader's check for this client times out.
+        self.say(leader, message);
+    }
+
+    /// Continues the registrations and withdrawals of blocked commands that waited for a log index,
+    /// and the client connection checks that waited for another node's router. Runs after each
+    /// event loop iteration has applied its entries.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut answered = Vec::new();
+        self.clients.remote_checks.retain(|ticket, check| {
+            let Poll::Ready(answer) = Pin::new(&mut check.answer).poll(cx) else { return true };
+            answered.push(((check.leader, check.epoch), *ticket, answer.unwrap_or(false)));
+            false
+        });
+        for &(asker, ticket, is_present) in &answered {
+            self.report(asker, ticket, is_present);
+        }
+        self.advance_stage() || !answered.is_empty()
+    }
+
+    fn advance_stage(&mut self) -> bool {
+        let (applied, term) = (self.on.applied(), self.on.term());
+        match self.clients.stage {
+            LeaderRegistrationState::Called { leader, epoch, index } if epoch.term >= term => {
+                let is_early = applied < index;
+                let is_early = is_early && !planted::is(Planted::TicketsHandedInEarly);
+                if is_early {
+                    return false;
+                }
+                self.clients.stage = LeaderRegistrationState::With { leader, epoch };
+                // All retries under the earlier registration are applied, so reply to the commands
+                // whose waits have ended instead of registering them again.
+                for (ticket, how) in self.clients.unregister_all() {
+                    self.release(ticket, how);
+                }
+                let all = self.clients.all();
+                self.hand_in(all);
+                true
+            }
+            LeaderRegistrationState::Called { epoch, .. }
+            | LeaderRegistrationState::With { epoch, .. }
+                if epoch.term < term =>
+            {
+                self.clients.stage = LeaderRegistrationState::Away;
+                false
+            }
+            LeaderRegistrationState::Called { .. }
+            | LeaderRegistrationState::With { .. }
+            | LeaderRegistrationState::Away => {
+                let over = self.clients.withdrawn(applied);
+                let any = !over.is_empty();
+                over.into_iter().for_each(|(ticket, how)| self.release(ticket, how));
+                any
+            }
+        }
+    }
+
+    /// Registers the blocked commands `tickets` with the leader that has asked for them.
+    fn hand_in(&mut self, tickets: Vec<u64>) {
+        let mut tickets = tickets.into_iter().peekable();
+        while tickets.peek().is_some() {
+            let LeaderRegistrationState::With { leader, epoch } = self.clients.stage else {
+                return;
+            };
+            let mut bytes = Vec::new();
+            while bytes.len() < FRAME_BYTES
+                && let Some(ticket) = tickets.next()
+            {
+                if let Some(part) = self.clients.register(ticket) {
+                    put_varint(&mut bytes, ticket);
+                    put_bytes(&mut bytes, part);
+                }
+            }
+            if !self.say(leader, BlockedCommandMessage::HandIn { epoch, tickets: bytes.into() }) {
+                self.clients.stage = LeaderRegistrationState::Away;
+            }
+        }
+    }
+
+    /// On each tick: ends the waits that have timed out. Fails a blocked command with an unknown
+    /// outcome if its wait has ended and no leader has confirmed its withdrawal in time.
+    pub(crate) fn on_tick(&mut self) {
+        if self.clients.is_empty() {
+            return;
+        }
+        let now = self.on.now();
+        for ticket in self.clients.take_overdue(now) {
+            self.end_wait(ticket, UnblockReason::TimeOut);
+        }
+        for ticket in
+            self.clients.undecided(|waiter, since| !awaits_outcome(self.on, waiter, since))
+        {
+            let unknown =
+                "no leader confirmed in time whether this blocking command consumed an element";
+            self.settle_wait(ticket, Err(Error::unknown(unknown)));
+        }
+        self.ask_for_call();
+    }
+
+    /// Ends the blocking commands of the session `pipeline`, whose client has disconnected.
+    pub(crate) fn session_left(&mut self, pipeline: &SharedSessionState) {
+        for ticket in pipeline.tickets() {
+            self.end_wait(ticket, UnblockReason::Disconnected);
+        }
+    }
+
+    /// Ends the blocking commands of the session `pipeline` as if they had timed out.
+    pub(crate) fn cut_short(&mut self, pipeline: &SharedSessionState) {
+        for ticket in pipeline.tickets() {
+            self.end_wait(ticket, UnblockReason::TimeOut);
+        }
+    }
+
+    /// This node is shutting down: ends all waits, so that the clients can move to other nodes.
+    pub(crate) fn send_clients_away(&mut self) {
+        for ticket in self.clients.all() {
+            self.end_wait(ticket, UnblockReason::Stopping);
+        }
+        self.clients.followers.ring_all();
+    }
+
+    /// Ends the waits for keys that this group no longer owns. Blocked stream reads are woken, and
+    /// detect the move when they run again.
+    pub(crate) fn end_foreign_waits(&mut self) {
+        let is_foreign = |part: &[u8]| {
+            entry::check_waiting(part).is_ok_and(|(parts, command)| {
+                rights::check_ownership(self.on.catalog(), &parts, &Part::Command(command)).is_err()
+            })
+        };
+        for ticket in self.clients.with_command(is_foreign) {
+            self.end_wait(ticket, UnblockReason::Moved);
+        }
+        self.clients.followers.ring_all();
+    }
+
+    /// Ends a client's wait. If the leader may be retrying the command, the client gets its reply
+    /// only once the retry's outcome is known, and receives any element that the retry has popped.
+    fn end_wait(&mut self, ticket: u64, how: UnblockReason) {
+        match self.clients.state(ticket) {
+            Some(BlockedClientState::Unregistered) => return self.release(ticket, how),
+            Some(BlockedClientState::Registered) => {
+                self.clients.withdraw(ticket, how, self.on.now());
+            }
+            Some(BlockedClientState::Withdrawing { .. }) | None => return,
+        }
+        if let LeaderRegistrationState::With { leader, epoch } = self.clients.stage
+            && !self.say(leader, BlockedCommandMessage::Back { epoch, ticket })
+        {
+            self.clients.stage = LeaderRegistrationState::Away;
+        }
+        self.on.wake();
+    }
+
+    /// Records the leader's promise that no entry after `index` retries the blocked command
+    /// `ticket`.
+    pub(super) fn forgotten(&mut self, ticket: u64, index: Index) {
+        self.clients.set_last_attempt(ticket, index);
+        self.on.wake();
+    }
+
+    /// Replies to a client whose wait has ended without an element. Call this only when nothing was
+    /// popped for the client, and nothing will be.
+    fn release(&mut self, ticket: u64, how: UnblockReason) {
+        assert!(
+            self.clients.is_final(ticket, self.on.applied()),
+            "a client is released only when no attempt can follow, or its element would be lost"
+        );
+        let answer = match how {
+            UnblockReason::TimeOut => Ok(Reply::NilArray),
+            UnblockReason::Disconnected => {
+                Err(Error::not_applied("the blocked client has disconnected"))
+            }
+            UnblockReason::Stopping => Err(shutting_down()),
+            UnblockReason::Moved => Err(Error::moved()),
+        };
+        self.settle_wait(ticket, answer);
+    }
+
+    pub(super) fn settle_wait(&mut self, ticket: u64, answer: Answer) {
+        if let Some(waiter) = self.clients.leave(ticket) {
+            waiter.wait_no_more(ticket);
+            self.on.answer(waiter, answer);
+        }
+    }
+
+    /// Fails all blocked commands that are registered with a leader, because the installed snapshot
+    /// has skipped entries that may have popped elements for them.
+    pub(crate) fn snapshot_installed(&mut self) {
+        for ticket in self.clients.registered() {
+            let unknown = "this node fell behind and caught up from a snapshot, so it can't \
+                tell whether this blocking command consumed an element";
+            self.settle_wait(ticket, Err(Error::unknown(unknown)));
+        }
+    }
+
+    /// Fails all blocked commands when this node stops. Those that are registered with a leader get
+    /// the `unknown` error, because an element may have been popped for them.
+    pub(crate) fn fail_all(&mut self, stopped: &Error, unknown: &Error) {
+        for ticket in self.clients.all() {
+            let error = if self.clients.is_registered(ticket) { unknown } else { stopped };
+            self.settle_wait(ticket, Err(error.clone()));
+        }
+        self.clients.followers.ring_all();
+    }
+}

@@ -1,0 +1,158 @@
+//! Tests which blocked commands the leader retries when elements are pushed.
+
+use quorate_api::OwnedCall;
+use quorate_consensus::Term;
+use quorate_engine::MemoryEngine;
+use quorate_keyspace::{Keyspace, Moment};
+
+use super::queue::{ATTEMPTS_MAX, BlockedCommandQueue};
+use super::*;
+use crate::encoding::entry::{self, Part};
+
+const NODE: NodeId = NodeId(1);
+
+struct QueueFixture {
+    keyspace: Keyspace,
+    queue: BlockedCommandQueue,
+}
+
+impl QueueFixture {
+    fn new() -> Self {
+        let keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
+        Self { keyspace, queue: BlockedCommandQueue::default() }
+    }
+
+    /// Applies an entry that contains the command `line`.
+    fn apply(&mut self, line: &str) {
+        let call = OwnedCall::new(line.split(' ')).unwrap();
+        let index = self.keyspace.applied() + 1;
+        self.keyspace.begin(Moment { index, timestamp_ms: index, seed: 0 });
+        self.keyspace.apply(0, call.spec, call.args.as_args()).unwrap();
+        self.keyspace.finish().unwrap();
+        self.queue.stir(&self.keyspace.take_changes());
+    }
+
+    fn wait(&mut self, ticket: u64, node: NodeId, line: &str) {
+        let mut part = Vec::new();
+        entry::put_command(&mut part, &OwnedCall::new(line.split(' ')).unwrap().as_call());
+        self.queue.enter(ticket, node, &part, &mut self.keyspace).unwrap();
+    }
+
+    /// Returns the tickets of the blocked commands that the next entry retries.
+    fn tried(&mut self) -> Vec<u64> {
+        self.queue.is_ready(&self.keyspace);
+        let attempts = self.queue.take_ready(ATTEMPTS_MAX);
+        let mut parts = entry::PartDecoder::bare(&attempts.parts, Vec::new());
+        let parts = std::iter::from_fn(|| parts.next().unwrap());
+        let ticket = |part| match part {
+            Part::Attempt { ticket, .. } => ticket,
+            other => panic!("{other:?}"),
+        };
+        parts.map(ticket).collect()
+    }
+
+    fn ends(&mut self, ticket: u64, has_found: bool) {
+        self.queue.attempted(ticket, has_found, &mut self.keyspace);
+    }
+}
+
+#[test]
+fn the_oldest_are_tried_and_no_more_than_will_find_something() {
+    let mut play = QueueFixture::new();
+    for ticket in [12, 10, 11] {
+        play.wait(ticket, NODE, "BLPOP q 0");
+    }
+    assert_eq!(play.tried(), []);
+    play.apply("RPUSH other a");
+    assert_eq!(play.tried(), []);
+    play.apply("RPUSH q a b");
+    assert_eq!(play.tried(), [10, 11]);
+    assert_eq!(play.tried(), [], "their outcome is not known yet");
+    play.apply("LPOP q");
+    play.ends(10, true);
+    // Another client pops the other element.
+    play.apply("LPOP q");
+    play.ends(11, false);
+    assert_eq!(play.tried(), []);
+    play.apply("RPUSH q c");
+    assert_eq!(play.tried(), [11]);
+}
+
+#[test]
+fn what_one_leaves_is_for_the_next() {
+    let mut play = QueueFixture::new();
+    play.wait(10, NODE, "BLPOP a b 0");
+    play.wait(11, NODE, "BLPOP b 0");
+    play.apply("RPUSH a 1");
+    assert_eq!(play.tried(), [10]);
+    // The pending retry of ticket 10 may still pop this element, so ticket 11 must wait.
+    play.apply("RPUSH b 1");
+    assert_eq!(play.tried(), []);
+    play.apply("LPOP a");
+    play.ends(10, true);
+    assert_eq!(play.tried(), [11]);
+}
+
+#[test]
+fn only_the_type_that_is_waited_for_counts_and_what_is_moved_comes_from_its_source() {
+    let mut play = QueueFixture::new();
+    play.wait(10, NODE, "BLMOVE a b LEFT LEFT 0");
+    play.wait(11, NODE, "BZPOPMIN a 0");
+    play.apply("SET a 1");
+    play.apply("RPUSH b 1");
+    assert_eq!(play.tried(), []);
+    play.apply("DEL a");
+    play.apply("ZADD a 1 m");
+    assert_eq!(play.tried(), [11]);
+    play.ends(11, true);
+    play.apply("DEL a");
+    play.apply("RENAME b a");
+    assert_eq!(play.tried(), [10]);
+}
+
+#[test]
+fn of_each_group_as_many_are_tried_as_there_are_new_entries_for() {
+    let mut play = QueueFixture::new();
+    play.apply("XADD s 1-0 f v");
+    play.apply("XGROUP CREATE s g $");
+    play.apply("XGROUP CREATE s h $");
+    for (ticket, line) in [
+        (10, "XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS s >"),
+        (11, "XREADGROUP GROUP h c BLOCK 0 STREAMS s >"),
+        (12, "XREADGROUP GROUP g d COUNT 1 BLOCK 0 STREAMS s >"),
+        (13, "XREADGROUP GROUP g d COUNT 1 BLOCK 0 STREAMS s >"),
+        (14, "XREADGROUP GROUP h d BLOCK 0 STREAMS s >"),
+    ] {
+        play.wait(ticket, NODE, line);
+    }
+    assert_eq!(play.tried(), []);
+    play.apply("XADD s 2-0 f v");
+    play.apply("XADD s 3-0 f v");
+    assert_eq!(play.tried(), [10, 11, 12]);
+    for (ticket, line) in [
+        (10, "XREADGROUP GROUP g c COUNT 1 STREAMS s >"),
+        (11, "XREADGROUP GROUP h c STREAMS s >"),
+        (12, "XREADGROUP GROUP g d COUNT 1 STREAMS s >"),
+    ] {
+        play.apply(line);
+        play.ends(ticket, true);
+    }
+    assert_eq!(play.tried(), []);
+    play.apply("DEL s");
+    assert_eq!(play.tried(), [13, 14], "they hear that there is no such group any more");
+}
+
+#[test]
+fn nothing_is_tried_for_a_node_that_is_lost_until_it_hands_in_anew() {
+    let mut play = QueueFixture::new();
+    let epoch = play.queue.begin_epoch(NODE, Term(1), &mut play.keyspace);
+    play.wait(10, NODE, "BLPOP q 0");
+    play.wait(11, NodeId(2), "BLPOP q 0");
+    play.queue.forget_node(NODE, &mut play.keyspace);
+    assert!(!play.queue.is_current(NODE, epoch));
+    play.apply("RPUSH q a b");
+    assert_eq!(play.tried(), [11]);
+    play.ends(11, false);
+    play.wait(10, NODE, "BLPOP q 0");
+    assert_eq!(play.tried(), [10, 11]);
+}

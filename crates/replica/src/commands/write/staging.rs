@@ -1,0 +1,450 @@
+//! Implements *staging*, which executes a command that stores a large collection as many short
+//! writes (`docs/design/event-loop.md`).
+//!
+//! ```text
+//!   STAGE.BEGIN ─► plan, on a lane ─► STAGE.PUT, one at a time ─► STAGE.PUBLISH ─► the reply
+//!                        └──── a source has changed: STAGE.DROP, and the command as it is ────►
+//! ```
+//!
+//! The client's node submits the steps through an internal session, so they reach the current
+//! leader like any client's commands. A node stages one command at a time, because its *plan* (the
+//! precomputed result, cut into pieces) needs much memory.
+//!
+//! Some commands always become one long entry. The consumer groups of a stream change without
+//! changing the key's revision, so a copy of such a stream cannot be validated. A plan must fit
+//! into memory, and all sources are checked before each piece, which limits the size of the result
+//! and the number of arguments. Waiting for pending writes to the sources would slow down the same
+//! commands on small keys.
+
+mod index_drop;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+
+use quorate_api::command::{self, Flags};
+use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec};
+use quorate_engine::EngineError;
+use quorate_env::Mono;
+use quorate_keyspace::{DropStep, FetchedRecords, Keyspace, Plan, Planned};
+
+use self::index_drop::RunningSearchIndexDrop;
+use crate::commands::jobs::CommandJob;
+use crate::commands::write::batch::PendingWrites;
+use crate::commands::write::own::write_in;
+use crate::context::effects::FatalError;
+use crate::context::local::ReplicaContext;
+use crate::context::memory_share::line::{ExclusiveWorkQueue, ExclusiveWorkTicket};
+use crate::context::service::timeouts::Progress;
+use crate::context::session::{ReplyHandle, SharedSessionState};
+use crate::encoding::entry::{self, AclPreconditions, Part, PartDecoder};
+
+/// The maximum number of times that a step is submitted. A leader change fails one attempt.
+const ATTEMPTS_MAX: u32 = 3;
+
+/// A client's command that may have to be staged, that is, executed as many short writes.
+struct MultiStepWriteRequest {
+    waiter: ReplyHandle,
+    db: u8,
+    spec: &'static Spec,
+    args: OwnedArgs,
+    conditions: AclPreconditions,
+    since: Mono,
+}
+
+/// The step whose result a multi-step write is waiting for.
+enum MultiStepWritePhase {
+    Begin,
+    Plan,
+    /// Waiting for the reply to STAGE.PUT, which stores the next piece of the precomputed result.
+    Put(Plan),
+    Publish(Plan),
+}
+
+/// The client command that is currently being executed as many short writes.
+struct ActiveMultiStepWrite {
+    request: MultiStepWriteRequest,
+    step: MultiStepWritePhase,
+    /// The ID of the value that is being built: the reply to STAGE.BEGIN, which is also that
+    /// write's revision.
+    object: Option<u64>,
+    /// The internal session that receives the replies to the steps.
+    session: SharedSessionState,
+    attempts: u32,
+    cancelled: Arc<AtomicBool>,
+    _first: ExclusiveWorkTicket,
+}
+
+#[derive(Default)]
+pub(crate) struct MultiStepWriteQueue {
+    /// Commands whose source keys are being read from disk to learn their sizes, by job number.
+    measuring: BTreeMap<u64, MultiStepWriteRequest>,
+    /// The last job number that was used in `measuring`.
+    measured: u64,
+    waiting: VecDeque<(ExclusiveWorkTicket, MultiStepWriteRequest)>,
+    build: Option<Box<ActiveMultiStepWrite>>,
+    /// The running FT.DROPINDEX commands. They need no memory for a precomputed result, so they
+    /// wait neither for `build` nor for each other.
+    index_drops: Vec<RunningSearchIndexDrop>,
+    /// A FIFO queue of the running and waiting multi-step writes of all replicas in this process,
+    /// so that a shard with many such writes can't starve another shard.
+    pub(crate) staged: ExclusiveWorkQueue,
+}
+
+/// True for a command that must be split into many short writes, or whose source keys must be read
+/// from disk to decide that. A request with an idempotency key is never split, because the entry
+/// that executes it must store its reply.
+#[inline]
+pub(crate) fn may_be_staged(keyspace: &mut Keyspace, call: &Call<'_>) -> bool {
+    let Call { db, spec, args, .. } = *call;
+    if DropStep::applies_to(keyspace, spec, args) {
+        return call.idempotency.is_none();
+    }
+    spec.flags.has(Flags::COPIES)
+        && call.idempotency.is_none()
+        && (stores_much(keyspace, db, spec, args)
+            || keyspace.fetch_sources(db, spec, args).is_some())
+}
+
+#[inline]
+fn stores_much(keyspace: &Keyspace, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
+    spec.flags.has(Flags::COPIES)
+        && keyspace.staged_elements(db, spec, args) > entry::LONG_ARGS as u64
+}
+
+/// Returns the error for a command that would run as a single log entry, if its result is too large
+/// for the free memory. Such a command must stay out of the log: a member that ran out of memory
+/// applying it would do so again at every restart.
+pub(crate) fn refusal_unstaged(
+    on: &ReplicaContext,
+    db: u8,
+    spec: &'static Spec,
+    args: Args<'_>,
+) -> Option<Reply> {
+    stores_much(on.keyspace(), db, spec, args).then_some(())?;
+    on.keyspace().refusal_unstaged(db, spec, args, on.spare_bytes())
+}
+
+impl MultiStepWriteQueue {
+    /// Returns whether no multi-step write is running or waiting.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.build.is_none()
+            && self.waiting.is_empty()
+            && self.measuring.is_empty()
+            && self.index_drops.is_empty()
+    }
+
+    /// Queues the command encoded in `part`, which may have to be split into many short writes. All
+    /// earlier commands of its session are answered.
+    pub(crate) fn stage(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        waiter: ReplyHandle,
+        part: &[u8],
+    ) {
+        let mut parts = PartDecoder::bare(part, Vec::new());
+        let Ok(Some(Part::Command(command))) = parts.next() else {
+            unreachable!("only single commands are staged")
+        };
+        let request = MultiStepWriteRequest {
+            waiter,
+            db: command.db,
+            spec: command.spec,
+            args: parts.args(&command).into(),
+            conditions: parts.conditions(),
+            since: on.now(),
+        };
+        if DropStep::applies_to(on.keyspace(), request.spec, request.args.as_args()) {
+            return self.index_drops.push(RunningSearchIndexDrop::start(on, writes, request));
+        }
+        let (db, spec, args) = (request.db, request.spec, request.args.as_args());
+        let Some(fetch) = on.machine.keyspace_mut().fetch_sources(db, spec, args) else {
+            return self.route(on, writes, request);
+        };
+        self.measured += 1;
+        let number = self.measured;
+        self.measuring.insert(number, request);
+        on.read_elsewhere(move || CommandJob::SourcesRead(number, fetch.run().into()));
+    }
+
+    /// Caches the source keys that a worker thread has read for command `number`. Then queues the
+    /// command as a multi-step write if its result is large, and otherwise as an ordinary write.
+    pub(crate) fn sources_read(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        number: u64,
+        fetched: FetchedRecords,
+    ) {
+        on.machine.keyspace_mut().admit(fetched);
+        if let Some(request) = self.measuring.remove(&number) {
+            self.route(on, writes, request);
+        }
+    }
+
+    fn route(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        request: MultiStepWriteRequest,
+    ) {
+        if stores_much(on.keyspace(), request.db, request.spec, request.args.as_args()) {
+            self.waiting.push_back((self.staged.join(), request));
+        } else {
+            request.push(on, writes);
+        }
+    }
+
+    /// Submits the next step of each multi-step write whose previous step has completed.
+    pub(crate) fn advance(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        cx: &mut Context<'_>,
+    ) {
+        for mut index_drop in std::mem::take(&mut self.index_drops) {
+            match index_drop.poll(on, writes, cx) {
+                Poll::Pending => self.index_drops.push(index_drop),
+                Poll::Ready(answer) => {
+                    on.answer(index_drop.request.waiter, answer);
+                    cx.waker().wake_by_ref();
+                }
+            }
+        }
+        while self.build.is_some() || !self.waiting.is_empty() {
+            if let Some(build) = self.build.take() {
+                let Poll::Ready(answer) = build.session.poll_answer(cx) else {
+                    self.build = Some(build);
+                    return;
+                };
+                self.step_answered(on, writes, build, answer);
+            } else {
+                // If another replica is first in the queue, the next tick checks again.
+                let next = self.waiting.pop_front_if(|(place, _)| place.is_first());
+                let Some((first, request)) = next else { return };
+                let (step, session, cancelled) =
+                    (MultiStepWritePhase::Begin, SharedSessionState::default(), Arc::default());
+                let build = ActiveMultiStepWrite {
+                    request,
+                    step,
+                    object: None,
+                    session,
+                    attempts: 0,
+                    cancelled,
+                    _first: first,
+                };
+                self.send_step(on, writes, Box::new(build));
+            }
+            // Wake the event loop, because commands queued after an answered one can now proceed.
+            cx.waker().wake_by_ref();
+        }
+    }
+
+    fn step_answered(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        mut build: Box<ActiveMultiStepWrite>,
+        answer: Answer,
+    ) {
+        match (answer, std::mem::replace(&mut build.step, MultiStepWritePhase::Plan)) {
+            (Ok(Reply::Int(object)), MultiStepWritePhase::Begin) => {
+                self.plan(on, build, object.cast_unsigned());
+            }
+            (Ok(Reply::Ok), MultiStepWritePhase::Put(mut plan)) => {
+                // Free the piece on a worker thread: freeing a large block makes the allocator
+                // merge the millions of small blocks that the plan has left in the same arena.
+                on.free(Box::new(plan.pieces.pop_front()));
+                self.follow_plan(on, writes, build, plan);
+            }
+            (Ok(Reply::Ok), MultiStepWritePhase::Publish(plan)) => {
+                on.free(Box::new(plan.pieces));
+                on.answer(build.request.waiter, Ok(plan.reply));
+            }
+            (answer, step) => {
+                build.step = step;
+                match answer {
+                    Ok(_) => build.fall_back(on, writes),
+                    Err(error) => self.step_failed(on, writes, build, error),
+                }
+            }
+        }
+    }
+
+    fn step_failed(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        build: Box<ActiveMultiStepWrite>,
+        error: Error,
+    ) {
+        let error = match (error, &build.step) {
+            // STAGE.PUBLISH must not be repeated: a nil reply would not tell whether the first
+            // attempt took effect.
+            (unknown @ Error::Unknown { .. }, MultiStepWritePhase::Publish(_)) => unknown,
+            _ if build.attempts < ATTEMPTS_MAX && on.leader().is_some() => {
+                return self.send_step(on, writes, build);
+            }
+            // No key has changed, whether or not this step is eventually applied.
+            (Error::Unknown { .. }, _) => on.no_leader(),
+            (error, _) => error,
+        };
+        let request = build.give_up(on, writes);
+        on.answer(request.waiter, Err(error));
+    }
+
+    /// Starts computing the command's result, cut into pieces, on a worker thread. This node has
+    /// applied STAGE.BEGIN, so its state is recent enough.
+    fn plan(&mut self, on: &ReplicaContext, mut build: Box<ActiveMultiStepWrite>, object: u64) {
+        build.object = Some(object);
+        let command = (build.request.db, build.request.spec, build.request.args.clone());
+        let cancelled = Arc::clone(&build.cancelled);
+        let plan = on.keyspace().planner(object, command, on.spare_bytes(), cancelled);
+        on.jobs.run(&*on.lanes.staging, move || CommandJob::Planned(object, plan()));
+        self.build = Some(build);
+    }
+
+    /// Handles the result (`plan`) that a worker thread has computed for the multi-step write whose
+    /// value has the ID `object`.
+    pub(crate) fn planned(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        object: u64,
+        plan: Result<Planned, EngineError>,
+    ) -> Result<(), FatalError> {
+        match (self.build.take_if(|build| build.object == Some(object)), plan?) {
+            (Some(build), Planned::Plan(plan)) => self.follow_plan(on, writes, build, *plan),
+            (Some(build), Planned::AsItIs) => build.fall_back(on, writes),
+            (Some(build), Planned::StoresNothing) => {
+                build.give_up(on, writes).push_unchecked(on, writes);
+            }
+            (Some(build), Planned::Refused(reply)) => {
+                let request = build.give_up(on, writes);
+                on.answer(request.waiter, Ok(reply));
+            }
+            (None, plan) => on.free(Box::new(plan)),
+        }
+        Ok(())
+    }
+
+    fn follow_plan(
+        &mut self,
+        on: &mut ReplicaContext,
+        writes: &mut PendingWrites,
+        mut build: Box<ActiveMultiStepWrite>,
+        plan: Plan,
+    ) {
+        build.attempts = 0;
+        build.step = if plan.pieces.is_empty() {
+            MultiStepWritePhase::Publish(plan)
+        } else {
+            MultiStepWritePhase::Put(plan)
+        };
+        if build.is_outdated(on) {
+            build.fall_back(on, writes);
+        } else {
+            self.send_step(on, writes, build);
+        }
+    }
+
+    fn send_step(
+        &mut self,
+        on: &ReplicaContext,
+        writes: &mut PendingWrites,
+        mut build: Box<ActiveMultiStepWrite>,
+    ) {
+        let begin = OwnedArgs::new([command::spec(CommandId::StageBegin).name]);
+        let (id, args) = match &build.step {
+            MultiStepWritePhase::Begin => (CommandId::StageBegin, &begin),
+            MultiStepWritePhase::Put(plan) => {
+                (CommandId::StagePut, plan.pieces.front().expect("a piece is left"))
+            }
+            MultiStepWritePhase::Publish(plan) => (CommandId::StagePublish, &plan.publish),
+            MultiStepWritePhase::Plan => unreachable!("a plan is not sent"),
+        };
+        let MultiStepWriteRequest { db, conditions, .. } = build.request;
+        writes.push_command(on, write_in(&build.session), (conditions, db), id, args.as_args());
+        build.attempts += 1;
+        self.build = Some(build);
+    }
+
+    /// Called on each tick. Falls back to a single log entry for a command whose source keys have
+    /// changed while its result is being computed, and for commands that have waited too long.
+    pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
+        let is_useless = |build: &ActiveMultiStepWrite| {
+            matches!(build.step, MultiStepWritePhase::Plan) && build.is_outdated(on)
+        };
+        if self.build.as_deref().is_some_and(is_useless)
+            && let Some(build) = self.build.take()
+        {
+            build.fall_back(on, writes);
+        }
+        while let Some((_, request)) =
+            self.waiting.pop_front_if(|(_, it)| on.is_overdue(Progress::Waiting, it.since, false))
+        {
+            request.push(on, writes);
+        }
+    }
+
+    /// Fails all running and waiting multi-step writes, because this node has stopped.
+    pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, stopped: &Error, unknown: &Error) {
+        if let Some(build) = self.build.take() {
+            build.cancelled.store(true, Ordering::Relaxed);
+            let error = if matches!(build.step, MultiStepWritePhase::Publish(_)) {
+                unknown
+            } else {
+                stopped
+            };
+            on.answer(build.request.waiter, Err(error.clone()));
+        }
+        for index_drop in self.index_drops.drain(..) {
+            on.answer(index_drop.request.waiter, Err(unknown.clone()));
+        }
+        let measuring = std::mem::take(&mut self.measuring).into_values();
+        for request in measuring.chain(self.waiting.drain(..).map(|(_, request)| request)) {
+            on.answer(request.waiter, Err(stopped.clone()));
+        }
+    }
+}
+
+impl MultiStepWriteRequest {
+    /// Executes the command as one long entry, unless its result is too large for that.
+    fn push(self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
+        match refusal_unstaged(on, self.db, self.spec, self.args.as_args()) {
+            Some(refusal) => on.answer(self.waiter, Ok(refusal)),
+            None => self.push_unchecked(on, writes),
+        }
+    }
+
+    fn push_unchecked(self, on: &ReplicaContext, writes: &mut PendingWrites) {
+        let Self { waiter, db, spec, args, conditions, .. } = self;
+        writes.push_command(on, waiter, (conditions, db), spec.id, args.as_args());
+    }
+}
+
+impl ActiveMultiStepWrite {
+    fn is_outdated(&self, on: &ReplicaContext) -> bool {
+        let MultiStepWriteRequest { db, spec, args, .. } = &self.request;
+        self.object.is_some_and(|at| on.keyspace().has_newer_source(*db, spec, args.as_args(), at))
+    }
+
+    /// Abandons the multi-step write, and executes its command as one log entry.
+    fn fall_back(self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
+        assert_eq!(self.session.outstanding(), 0, "no STAGE.PUBLISH can still take effect");
+        self.give_up(on, writes).push(on, writes);
+    }
+
+    /// Cancels the multi-step write, and submits STAGE.DROP to delete the pieces written so far.
+    /// Nobody waits for that write: if it fails, housekeeping deletes the pieces later.
+    fn give_up(self, on: &ReplicaContext, writes: &mut PendingWrites) -> MultiStepWriteRequest {
+        self.cancelled.store(true, Ordering::Relaxed);
+        on.free(Box::new(self.step));
+        if let Some(object) = self.object {
+            writes.push_own(on, CommandId::StageDrop, &[&object.to_string()]);
+        }
+        self.request
+    }
+}

@@ -1,0 +1,83 @@
+//! Limits how long commands wait, and chooses the error of a command that fails before it is
+//! proposed or forwarded.
+
+use std::time::Duration;
+
+use quorate_api::Error;
+use quorate_env::Mono;
+
+use super::{DiskFault, ServiceState, Timeout};
+use crate::context::local::ReplicaContext;
+
+/// The long timeout is this multiple of the configured one: 30 seconds by default.
+const LONG_TIMES: u32 = 10;
+
+/// How far a command has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Waiting,
+    /// The write was proposed or forwarded, and may take effect.
+    InFlight,
+}
+
+impl ReplicaContext {
+    pub(crate) fn duration(&self, timeout: Timeout) -> Duration {
+        let configured = self.settings.patience;
+        match timeout {
+            Timeout::Election => configured.min(self.election_timeout()),
+            Timeout::Short => configured,
+            Timeout::Long => configured.saturating_mul(LONG_TIMES),
+        }
+    }
+
+    /// Returns the timeout of an ordinary command in the current service state.
+    pub(crate) fn timeout(&self, progress: Progress) -> Duration {
+        self.duration(match (self.service.timeout(), progress) {
+            // The next leader may still commit the write, and a result is better than none.
+            (Timeout::Election, Progress::InFlight) => Timeout::Short,
+            (timeout, Progress::Waiting | Progress::InFlight) => timeout,
+        })
+    }
+
+    /// Returns whether a command has waited too long. The command of a job queue worker outlasts an
+    /// outage, because the worker would abandon its job after an error.
+    pub(crate) fn is_overdue(&self, progress: Progress, since: Mono, is_for_worker: bool) -> bool {
+        // A node that shuts down will execute nothing later, so only the outcome is worth a wait.
+        let can_outlast = progress == Progress::InFlight || !self.is_ending();
+        let timeout = if is_for_worker && can_outlast {
+            self.duration(Timeout::Long)
+        } else {
+            self.timeout(progress)
+        };
+        self.now().since(since) > timeout
+    }
+
+    /// Returns the error for a command that has timed out in its session.
+    pub(crate) fn timeout_error(&self) -> Error {
+        let is_available = !matches!(self.service, ServiceState::Unavailable(_));
+        if !is_available || self.leader() != Some(self.node) {
+            self.no_leader()
+        } else if self.log.borrow().is_short_of_files() {
+            Error::not_applied(
+                "the leader can't write its log because it has too many files open; close \
+                 connections, or raise the open file limit",
+            )
+        } else {
+            Error::not_applied(
+                "earlier writes have not completed in time, probably because disks are stalled; \
+                 run `quorate doctor`",
+            )
+        }
+    }
+
+    /// Returns the error for a write that the service state rejects.
+    pub(crate) fn rejection_error(&self) -> Error {
+        if self.service == ServiceState::Relaying(DiskFault::Full) {
+            self.no_space("the node can't apply writes or report their results")
+        } else if self.service == ServiceState::Relaying(DiskFault::LowOnSpace) {
+            self.no_space("the node rejects writes that may increase the data size")
+        } else {
+            self.disk_full_cause().error()
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! Tests the order in which a session's commands are executed, held and answered.
+
+use super::*;
+use quorate_api::Reply;
+use quorate_api::limits::BUFFER_POOL_BYTES_MIN;
+use std::task::Waker;
+
+const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
+const WIDE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Wide);
+const ALONE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Alone);
+
+fn answers(pipeline: &SharedSessionState) -> Vec<Reply> {
+    let mut cx = Context::from_waker(Waker::noop());
+    let mut out = Vec::new();
+    while let Poll::Ready(answer) = pipeline.poll_answer(&mut cx) {
+        out.push(answer.unwrap());
+    }
+    out
+}
+
+fn go(pipeline: &SharedSessionState, kind: CommandKind) -> ReplyHandle {
+    let CommandStartDecision::Go(waiter) = pipeline.enter(kind) else { panic!("held") };
+    waiter
+}
+
+fn hold(pipeline: &SharedSessionState, kind: CommandKind) {
+    let CommandStartDecision::Hold(number) = pipeline.enter(kind) else { panic!("not held") };
+    let demand = WriteCostAndPriority::default();
+    pipeline.hold(CommandAwaitingPredecessors {
+        number,
+        kind,
+        part: number.to_le_bytes().to_vec(),
+        demand,
+    });
+}
+
+#[test]
+fn answers_come_in_the_order_of_submission_whatever_finishes_first() {
+    let pipeline = SharedSessionState::default();
+    let (first, second) = (go(&pipeline, CommandKind::Write), go(&pipeline, CommandKind::Write));
+    assert!(second.answer(Ok(Reply::Int(2)), 7).is_none());
+    assert_eq!(answers(&pipeline), []);
+    assert!(first.answer(Ok(Reply::Int(1)), 6).is_none());
+    assert_eq!(answers(&pipeline), [Reply::Int(1), Reply::Int(2)]);
+    assert_eq!((pipeline.outstanding(), pipeline.seen()), (0, 7));
+}
+
+#[test]
+fn later_writes_wait_for_a_write_that_runs_alone() {
+    let pipeline = SharedSessionState::default();
+    let (first, second) = (go(&pipeline, CommandKind::Write), go(&pipeline, CommandKind::Write));
+    let mut renewal = Vec::new();
+    let call = quorate_api::OwnedCall::new(["VKV.LEASE", "KEEPALIVE", "1"]).unwrap();
+    crate::encoding::entry::put_command(&mut renewal, &call.as_call());
+    assert!(!first.is_lone_renewal(&renewal) && !second.is_lone_renewal(&renewal));
+    assert!(first.answer(Ok(Reply::Int(1)), 1).is_none());
+    assert!(second.is_lone_renewal(&renewal));
+    second.run_alone();
+    hold(&pipeline, CommandKind::Write);
+    assert!(second.answer(Ok(Reply::Int(2)), 2).is_some());
+    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_some());
+}
+
+#[test]
+fn a_waiter_that_is_forgotten_says_that_the_outcome_is_unknown() {
+    let pipeline = SharedSessionState::default();
+    drop(go(&pipeline, CommandKind::Write));
+    let answer = pipeline.poll_answer(&mut Context::from_waker(Waker::noop()));
+    assert!(matches!(answer, Poll::Ready(Err(Error::Unknown { .. }))));
+}
+
+#[test]
+fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
+    let pipeline = SharedSessionState::default();
+    let write = go(&pipeline, CommandKind::Write);
+    hold(&pipeline, READ);
+    drop(write);
+    let mut cx = Context::from_waker(Waker::noop());
+    for _ in 0..2 {
+        assert!(matches!(pipeline.poll_answer(&mut cx), Poll::Ready(Err(_))));
+    }
+    assert_eq!(pipeline.outstanding(), 0);
+}
+
+#[test]
+fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
+    let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
+    let pipelines =
+        [(); 2].map(|()| SharedSessionState::weighing(pool.clone(), ReplyMemoryOwnership::All));
+    // The replies share one value, so that the test itself uses little memory.
+    let value = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
+    let reply = || {
+        let pair = (Reply::bulk(b"field"), Reply::Bulk(value.clone()));
+        Ok(Reply::Array(vec![Reply::Map(vec![pair])]))
+    };
+    let read = |at: usize| drop(go(&pipelines[at], READ).answer(reply(), 1));
+    (0..3).for_each(|_| read(0));
+    read(1);
+    let mut cx = Context::from_waker(Waker::noop());
+    let refused = pipelines[1].poll_answer(&mut cx);
+    assert!(matches!(refused, Poll::Ready(Err(Error::Overloaded { .. }))), "{refused:?}");
+    // A write's reply is never dropped, because the write took effect. Small replies are not
+    // charged.
+    drop(go(&pipelines[1], CommandKind::Write).answer(reply(), 1));
+    drop(go(&pipelines[1], READ).answer(Ok(Reply::bulk(b"v")), 1));
+    assert_eq!(answers(&pipelines[1]).len(), 2);
+    // A reply releases its memory when it is collected, or when its connection closes.
+    assert!(pipelines[0].poll_answer(&mut cx).is_ready());
+    read(1);
+    assert_eq!(answers(&pipelines[1]).len(), 1);
+    drop(pipelines);
+    assert_eq!(pool.used(), 0);
+}
+
+#[test]
+fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() {
+    let pipeline = SharedSessionState::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
+    let reads = [(); 4].map(|()| go(&pipeline, READ));
+    let [first, second, third, last] = reads;
+    let list = Ok(Reply::Array(vec![Reply::Nil; WEIGHED_BYTES_MIN]));
+    // The client can't collect this reply before the first, which must therefore not wait for it.
+    drop(second.answer(list, 1));
+    assert!(!first.is_behind() && third.is_behind());
+    drop((first.answer(Ok(Reply::Nil), 1), third.answer(Ok(Reply::Nil), 1)));
+    let mut cx = Context::from_waker(Waker::noop());
+    for is_behind in [true, true, false] {
+        assert_eq!(last.is_behind(), is_behind);
+        assert!(pipeline.poll_answer(&mut cx).is_ready());
+    }
+}
+
+#[test]
+fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
+    let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
+    let _others = pool.account().charge(2 * pool.limit());
+    let read = go(&SharedSessionState::weighing(pool.clone(), ReplyMemoryOwnership::Remade), READ);
+    let copy = |bytes| Reply::Bulk(vec![0; bytes].into());
+    let stored = copy(pool.limit());
+    assert!(read.lacks_space_for(&stored) && read.is_behind());
+    let shared = stored.clone();
+    assert!(!read.lacks_space_for(&shared) && !read.lacks_space_for(&stored));
+    assert!(!read.lacks_space_for(&copy(2 << 20)));
+}
+
+#[test]
+fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
+    let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
+    let pipeline = SharedSessionState::weighing(pool.clone(), ReplyMemoryOwnership::Remade);
+    let stored = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
+    let value = || Ok(Reply::Bulk(stored.clone()));
+    drop(go(&pipeline, READ).answer(value(), 1));
+    assert_eq!(pool.used(), 0, "the engine has it, too");
+    pipeline.remakes();
+    let pairs: Vec<_> =
+        (0..4).map(|_| (go(&pipeline, CommandKind::Write), place(&pipeline))).collect();
+    for (write, read) in pairs {
+        drop(write.answer(Ok(Reply::Int(1)), 2));
+        drop(read.answer(value(), 2));
+    }
+    let mut cx = Context::from_waker(Waker::noop());
+    let refused = std::iter::from_fn(|| match pipeline.poll_answer(&mut cx) {
+        Poll::Ready(answer) => Some(answer.is_err()),
+        Poll::Pending => None,
+    });
+    assert_eq!(refused.filter(|refused| *refused).count(), 1);
+    drop(go(&pipeline, READ).answer(value(), 3));
+    assert_eq!(pool.used(), 0, "those writes are over");
+}
+
+#[test]
+fn a_read_waits_for_the_writes_before_it_and_holds_what_is_behind_it() {
+    let pipeline = SharedSessionState::default();
+    let write = go(&pipeline, CommandKind::Write);
+    hold(&pipeline, READ);
+    hold(&pipeline, CommandKind::Write);
+    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_none());
+    let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
+    let (read, _) = pipeline.release(false, &PipelinedWideReadCounter::default()).unwrap();
+    assert_eq!(read.kind(), READ);
+    assert!(
+        pipeline.release(false, &PipelinedWideReadCounter::default()).is_none(),
+        "the write behind it waits for the read"
+    );
+    let pipeline = read.answer(Ok(Reply::Nil), 1).unwrap();
+    let (write, _) = pipeline.release(false, &PipelinedWideReadCounter::default()).unwrap();
+    assert!(write.kind().is_write());
+    assert!(write.answer(Ok(Reply::Ok), 2).is_none());
+    assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
+}
+
+/// Holds a read, and immediately places it between writes, as an unsent write batch allows.
+fn place(pipeline: &SharedSessionState) -> ReplyHandle {
+    hold(pipeline, READ);
+    pipeline.release(true, &PipelinedWideReadCounter::default()).unwrap().0
+}
+
+#[test]
+fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
+    let (views, [one, other]) =
+        (PipelinedWideReadCounter::default(), <[SharedSessionState; 2]>::default());
+    let place_wide = |pipeline: &SharedSessionState| {
+        hold(pipeline, WIDE);
+        pipeline.release(true, &views).map(|(waiter, _)| waiter)
+    };
+    let _writes = [&one, &other].map(|pipeline| go(pipeline, CommandKind::Write));
+    let mut placed: Vec<_> = (0..VIEWS_MAX).map(|_| place_wide(&one).unwrap()).collect();
+    assert!(placed.iter().all(ReplyHandle::is_placed));
+    assert!(place_wide(&other).is_none());
+    placed.pop().unwrap().answer(Ok(Reply::Nil), 1);
+    assert!(other.release(true, &views).unwrap().0.is_placed(), "an answered one makes space");
+}
+
+#[test]
+fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
+    let pipeline = SharedSessionState::default();
+    let first = go(&pipeline, CommandKind::Write);
+    let read = place(&pipeline);
+    let second = go(&pipeline, CommandKind::Write);
+    assert!(read.is_placed() && !first.is_placed());
+    hold(&pipeline, ALONE);
+    assert!(
+        pipeline.release(true, &PipelinedWideReadCounter::default()).is_none(),
+        "this one runs a script"
+    );
+    hold(&pipeline, READ);
+    assert!(
+        pipeline.release(true, &PipelinedWideReadCounter::default()).is_none(),
+        "nobody goes before what is held"
+    );
+    for (waiter, reply) in [(first, Reply::Ok), (read, Reply::Nil)] {
+        assert!(waiter.answer(Ok(reply), 1).is_none());
+    }
+    let pipeline = second.answer(Ok(Reply::Ok), 1).unwrap();
+    assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
+    let released = [
+        pipeline.release(true, &PipelinedWideReadCounter::default()).unwrap().0,
+        pipeline.release(true, &PipelinedWideReadCounter::default()).unwrap().0,
+    ];
+    assert!(
+        released.iter().all(|read| !read.is_placed()),
+        "with nothing to go with, each goes by itself"
+    );
+}
+
+#[test]
+fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
+    let pipeline = SharedSessionState::default();
+    let gone = go(&pipeline, CommandKind::Write);
+    for kind in [READ, READ, CommandKind::Write] {
+        assert!(pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none());
+        hold(&pipeline, kind);
+    }
+    let (reads, write) = pipeline.release_with_reads(&PipelinedWideReadCounter::default()).unwrap();
+    assert_eq!(reads.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2]);
+    assert!(reads.iter().all(|(read, _)| read.is_placed()) && write.0.kind().is_write());
+    // Nothing is held any more.
+    drop((reads, write, gone, go(&pipeline, CommandKind::Write)));
+    let writes: Vec<_> = (0..2).map(|_| go(&pipeline, CommandKind::Write)).collect();
+    for kind in [READ, ALONE, CommandKind::Write] {
+        hold(&pipeline, kind);
+    }
+    assert!(
+        pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none(),
+        "one of them can't be placed"
+    );
+    drop(writes);
+}
+
+#[test]
+fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
+    let pipeline = SharedSessionState::default();
+    let read = go(&pipeline, READ);
+    hold(&pipeline, CommandKind::Write);
+    assert!(pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none());
+    assert!(pipeline.release(true, &PipelinedWideReadCounter::default()).is_none());
+    drop(read);
+}
+
+#[test]
+fn reads_behind_one_that_is_executed_again_are_executed_again() {
+    let pipeline = SharedSessionState::default();
+    let [before, cold, hot, other_cold, last] = [(); 5].map(|()| go(&pipeline, READ));
+    [&before, &cold, &other_cold].into_iter().for_each(ReplyHandle::leave_for_lane);
+    hot.keep_part(7, b"hot");
+    assert!(hot.answer(Ok(Reply::Int(-1)), 1).is_none());
+
+    let mut retracted = cold.park(40);
+    let hot = retracted.pop().unwrap();
+    assert_eq!((hot.now_ms, &hot.part[..], retracted.len()), (7, &b"hot"[..], 0));
+    assert!(hot.waiter.park(40).is_empty());
+    assert_eq!([&before, &cold, &last].map(ReplyHandle::must_wait), [None, None, Some(40)]);
+    for (number, waiter) in (0..).zip([before, cold, hot.waiter]) {
+        assert_eq!(waiter.must_wait(), None);
+        assert!(waiter.answer(Ok(Reply::Int(number)), 2).is_none());
+    }
+    assert_eq!(answers(&pipeline), [0, 1, 2].map(Reply::Int));
+
+    assert_eq!(other_cold.must_wait(), Some(0), "its result is from the older state");
+    assert!(other_cold.park(0).is_empty());
+    assert_eq!([&other_cold, &last].map(ReplyHandle::must_wait), [None, Some(0)]);
+}
+
+#[test]
+fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
+    let pipeline = SharedSessionState::default();
+    pipeline.set_window(Rc::default());
+    let call = quorate_api::OwnedCall::new(["EVAL", "return 1", "0"]).unwrap();
+    let demand = WriteCostAndPriority::of_command(call.spec, call.args.as_args());
+    let lost = Err(Error::unknown("no leader"));
+    for (is_unmeasured, answer) in [(true, lost), (true, Ok(Reply::Ok)), (false, Ok(Reply::Ok))] {
+        let CommandStartDecision::Go(waiter) = pipeline.enter_with(CommandKind::Write, demand)
+        else {
+            panic!()
+        };
+        assert_eq!(waiter.is_unmeasured(), is_unmeasured);
+        drop(waiter.answer(answer, 1));
+    }
+}
+
+#[test]
+fn no_write_starts_while_the_client_has_not_collected_large_replies() {
+    let pipeline = SharedSessionState::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
+    pipeline.set_window(Rc::default());
+    let large = Reply::Bulk(vec![0; quorate_api::limits::PIPELINE_BYTES_MAX].into());
+    drop(go(&pipeline, CommandKind::Write).answer(Ok(large), 1));
+    hold(&pipeline, CommandKind::Write);
+    assert!(pipeline.join_queue(&PipelinedWideReadCounter::default()).is_none());
+    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_none());
+    assert_eq!(answers(&pipeline).len(), 1);
+    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_some());
+}

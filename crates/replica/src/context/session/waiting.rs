@@ -1,0 +1,178 @@
+//! Keeps the commands that cannot proceed in their session, and retries or expires them there.
+//!
+//! A command that has certainly not been applied returns to its position in the session's queue,
+//! and *suspends* the session: no command of that session starts.
+//!
+//! | event while suspended | effect |
+//! | --- | --- |
+//! | a later command of the session gets a result, or may have taken effect | the command fails |
+//! | the first command's timeout expires | all commands fail, except for stale reads |
+//! | no command is in progress, and the first command need not wait | the session resumes |
+//!
+//! A session's commands therefore never take effect out of order, however they were batched.
+
+use quorate_api::{Consistency, Error};
+use quorate_env::Mono;
+
+use super::{
+    CommandAwaitingPredecessors, CommandKind, ReplyHandle, SessionState, SharedSessionState,
+};
+use crate::context::local::ReplicaContext;
+use crate::context::service::timeouts::Progress;
+use crate::context::service::{Action, Class};
+use crate::encoding::entry;
+
+const OVERTAKEN: &str = "a later command of this connection has overtaken this command, which \
+    did not reach the leader; retry";
+
+#[derive(Debug, Default)]
+pub(super) struct Wait {
+    pub(super) is_suspended: bool,
+    /// True while the session is in [`ReplicaContext::waiting`].
+    is_listed: bool,
+    /// When the session's oldest returned command began to wait.
+    since: Mono,
+    /// The commands below this number have already waited, and keep `since` if they return again.
+    retried_until: u64,
+}
+
+impl CommandAwaitingPredecessors {
+    fn class(&self) -> Class {
+        let grows = || entry::requests(&self.part).any(|(_, part)| part.needs_free_space());
+        match self.kind {
+            CommandKind::Read(Consistency::Stale { .. }, _) => Class::StaleRead,
+            CommandKind::Read(..) => Class::Read,
+            CommandKind::Write | CommandKind::Staged if grows() => Class::GrowingWrite,
+            CommandKind::Write | CommandKind::Staged => Class::FreeingWrite,
+        }
+    }
+}
+
+impl SessionState {
+    /// Fails the waiting commands that a retry would reorder, or whose timeout has expired.
+    fn fail_hopeless(&mut self, on: &ReplicaContext) {
+        let last_result = self.last_result;
+        while let Some(held) = self.held.pop_front_if(|held| held.number < last_result) {
+            self.fail_held(&held, Error::not_applied(OVERTAKEN));
+        }
+        let Some(first) = self.held.front() else { return };
+        let is_for_worker = self.is_for_worker(first.number, first.kind);
+        if !on.is_overdue(Progress::Waiting, self.wait.since, is_for_worker) {
+            return;
+        }
+        // Fail the later commands too, or a pipeline would wait once for each command.
+        let error = on.timeout_error();
+        for held in std::mem::take(&mut self.held) {
+            if matches!(held.kind, CommandKind::Read(Consistency::Stale { .. }, _)) {
+                self.held.push_back(held);
+            } else {
+                self.fail_held(&held, error.clone());
+            }
+        }
+    }
+}
+
+impl SharedSessionState {
+    /// Returns whether the session's queued commands may start. A suspended session first fails
+    /// the commands that cannot be retried, and resumes if possible.
+    #[inline]
+    pub(crate) fn may_proceed(&self, on: &ReplicaContext) -> bool {
+        let is_suspended = self.0.borrow().wait.is_suspended;
+        !is_suspended || self.try_resume(on)
+    }
+
+    #[cold]
+    fn try_resume(&self, on: &ReplicaContext) -> bool {
+        let state = &mut *self.0.borrow_mut();
+        state.fail_hopeless(on);
+        let must_wait = |first: &CommandAwaitingPredecessors| {
+            !state.is_idle() || on.service.action(first.class()) == Action::Wait
+        };
+        if state.held.front().is_some_and(must_wait) {
+            return false;
+        }
+        state.wait.is_suspended = false;
+        state.wait.retried_until = state.next_number();
+        true
+    }
+}
+
+impl ReplicaContext {
+    /// Returns commands to their sessions, each with its encoding and in their original order. The
+    /// commands must never have been proposed or forwarded, or else have been
+    /// [reclaimed](crate::commands::write::in_flight::InFlight::reclaim).
+    pub(crate) fn take_back(&mut self, commands: Vec<(ReplyHandle, Vec<u8>)>, since: Mono) {
+        let sessions = Vec::from_iter(commands.iter().map(|(waiter, _)| waiter.pipeline.clone()));
+        // The last command comes first, because inserting at the front of a queue is cheap.
+        for (mut waiter, part) in commands.into_iter().rev().filter(|(it, _)| !it.is_placeholder) {
+            waiter.answered = true;
+            let ReplyHandle { number, kind, permit, .. } = waiter;
+            let state = &mut *waiter.pipeline.0.borrow_mut();
+            state.finish(&waiter, None);
+            let at = state.held.partition_point(|held| held.number < number);
+            let demand = permit.demand();
+            state.held.insert(at, CommandAwaitingPredecessors { number, kind, part, demand });
+        }
+        for session in sessions {
+            self.suspend(session, since);
+        }
+    }
+
+    /// Fails a command that has waited too long. The session's queued commands have waited behind
+    /// it, and so do not get a timeout of their own.
+    pub(crate) fn expire(&mut self, waiter: ReplyHandle, since: Mono, error: &Error) {
+        self.suspend(waiter.pipeline.clone(), since);
+        self.answer(waiter, Err(error.clone()));
+    }
+
+    /// Fails a read that has exceeded the ordinary timeout with `error`. The read of a job queue
+    /// worker returns to its session instead.
+    pub(crate) fn expire_read(
+        &mut self,
+        waiter: ReplyHandle,
+        part: &[u8],
+        since: Mono,
+        error: &Error,
+    ) {
+        if self.is_overdue(Progress::Waiting, since, waiter.is_for_worker()) {
+            self.expire(waiter, since, error);
+        } else {
+            self.take_back(vec![(waiter, part.to_vec())], since);
+        }
+    }
+
+    /// Makes the queued commands of `session` wait for the service state, with a timeout that is
+    /// counted from `since`.
+    pub(crate) fn suspend(&mut self, session: SharedSessionState, since: Mono) {
+        let mut state = session.0.borrow_mut();
+        let Some(first) = state.held.front().map(|held| held.number) else { return };
+        let wait = &mut state.wait;
+        let was_suspended = std::mem::replace(&mut wait.is_suspended, true);
+        let has_waited = was_suspended || first < wait.retried_until;
+        wait.since = if has_waited { wait.since.min(since) } else { since };
+        if !std::mem::replace(&mut wait.is_listed, true) {
+            self.waiting.push(session.clone());
+        }
+        drop(state);
+        if self.released.last().is_none_or(|last| !last.is_same(&session)) {
+            self.released.push(session);
+        }
+    }
+
+    /// Schedules a check of all suspended sessions. Runs on each tick, and when the service state
+    /// changes.
+    pub(crate) fn check_waiting(&mut self) {
+        self.waiting.retain(|session| {
+            let wait = &mut session.0.borrow_mut().wait;
+            wait.is_listed = wait.is_suspended;
+            wait.is_listed
+        });
+        self.released.extend_from_slice(&self.waiting);
+    }
+
+    /// Fails the commands of all suspended sessions, because the node has stopped.
+    pub(crate) fn fail_waiting(&mut self, error: &Error) {
+        self.check_waiting();
+        self.waiting.iter().for_each(|session| session.forget_held(error));
+    }
+}

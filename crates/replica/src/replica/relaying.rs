@@ -1,0 +1,77 @@
+//! Connects the [relay](crate::context::relay) to the read queues and the write batches.
+
+use std::task::Context;
+
+use quorate_api::{Consistency, Error};
+use quorate_consensus::NodeId;
+
+use super::Replica;
+use crate::commands::read::reads::ReadBatch;
+use crate::context::relay::Kind;
+use crate::context::service::{Action, Class};
+use crate::context::session::{CommandKind, CommandStartDecision, ReadSizeClass};
+use crate::encoding::entry;
+use crate::replica::role::Role;
+
+impl Replica {
+    /// Relays the commands that this follower's disk blocks, and replies to the commands that
+    /// followers have relayed to this leader. Returns true if reads have become ready to run.
+    pub fn advance_relay(&mut self, cx: &mut Context<'_>) -> bool {
+        let Self { local: on, reads, role, .. } = self;
+        let mut has_reads = reads.freshness.poll_timeout(cx);
+        if on.service.action(Class::Read) == Action::Relay {
+            reads.relay_unreachable(on);
+        } else if on.relay.has(Kind::Read) {
+            reads.put_back(ReadBatch::recalled(on));
+            has_reads = true;
+        }
+        match role {
+            Role::Follower(follower) => {
+                for kind in [Kind::Read, Kind::Renewal] {
+                    if on.relay.has(kind) {
+                        on.send_relayed(kind, follower.leader);
+                    }
+                }
+            }
+            Role::Leader(leader) => leader.relayed.answer(on, cx),
+            Role::Leaderless => {}
+        }
+        has_reads
+    }
+
+    /// Executes a command that a follower has relayed. A node that is not the leader ignores the
+    /// command, because the follower sends it again.
+    pub(crate) fn run_relayed(&mut self, from: NodeId, kind: Kind, number: u64, part: &[u8]) {
+        let failure = self.failure();
+        let Self { local: on, role: Role::Leader(leader), writes, reads, .. } = self else {
+            return;
+        };
+        let Some(session) = leader.relayed.open(from, kind, number) else { return };
+        let is_valid = match kind {
+            Kind::Read => entry::check_passed(part).is_ok(),
+            Kind::Renewal => {
+                matches!(entry::check_forwarded(part), Ok((1, _))) && entry::is_renewal(part)
+            }
+        };
+        if !is_valid {
+            tracing::warn!(member = on.name_of(from), from = from.0, "malformed relayed command");
+            let reason = "the leader can't decode the command that was relayed to it";
+            return session.refuse(Err(Error::not_applied(reason)));
+        }
+        if let Some(failure) = failure {
+            return session.refuse(Err(failure));
+        }
+        let command = match kind {
+            Kind::Read => CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Wide),
+            Kind::Renewal => CommandKind::Write,
+        };
+        let CommandStartDecision::Go(waiter) = session.enter(command) else {
+            unreachable!("the first command of a session does not wait")
+        };
+        let encode = |out: &mut Vec<u8>| out.extend_from_slice(part);
+        match kind {
+            Kind::Read => reads.take_in(on, Consistency::Linearizable, waiter, encode),
+            Kind::Renewal => writes.push(|| on.now(), 1, waiter, encode),
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Defines the possible outcomes of executing a read.
+
+use quorate_api::Reply;
+use quorate_engine::EngineError;
+use quorate_keyspace::{Budget, Read, reply_too_large};
+
+use crate::encoding::entry::{Command, Part};
+use quorate_keyspace::reply_size::bytes_of;
+
+/// Executes `part` by calling `read` for each command. A transaction fails before its next command
+/// if its replies so far exceed the limit that `budget` sets for one reply.
+pub(crate) fn outcome_of(
+    part: &Part,
+    budget: &Budget,
+    mut read: impl FnMut(&Command) -> Result<Read, EngineError>,
+) -> Result<Read, EngineError> {
+    match part {
+        Part::Command(command) => read(command),
+        Part::Transaction { commands, .. } => {
+            let mut replies = Vec::with_capacity(commands.len());
+            let mut bytes = 0;
+            for command in commands {
+                if bytes > budget.reply_bytes() {
+                    return Ok(Read::Reply(reply_too_large()));
+                }
+                match read(command)? {
+                    Read::Reply(reply) => {
+                        bytes += bytes_of(&reply);
+                        replies.push(reply);
+                    }
+                    waits @ Read::NeedsTimestamp(_) => return Ok(waits),
+                }
+            }
+            Ok(Read::Reply(Reply::Array(replies)))
+        }
+        _ => Err(EngineError::Io(std::io::Error::other(
+            "a read-only request contains a write command",
+        ))),
+    }
+}
