@@ -80,7 +80,7 @@ impl Replica {
         self.receiver.on_tick(on);
         self.catching_up.on_tick(on, &mut self.sender, &self.durability);
         // A snapshot would skip the replies that clients await, such as a popped element.
-        if self.blocked.is_empty() && self.writes.in_flight.is_empty() {
+        if self.blocked.is_empty() && !self.writes.in_flight.is_awaited() {
             ask_for_smaller_snapshot(on);
         }
         self.durability.on_tick(on, &self.sender, &self.apply_queue)?;

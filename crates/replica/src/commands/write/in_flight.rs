@@ -231,6 +231,11 @@ impl InFlight {
         self.proposed.is_empty() && self.forwarded.is_empty()
     }
 
+    /// Returns whether any client of this node awaits a reply.
+    pub(crate) fn is_awaited(&mut self) -> bool {
+        self.batches().any(|(batch, _)| batch.is_awaited())
+    }
+
     /// Returns the number of commands.
     pub(crate) fn len(&self) -> usize {
         self.proposed.iter().map(|one| one.answers).sum::<usize>()

@@ -30,6 +30,8 @@ use crate::context::session::ReplyHandle;
 use crate::encoding::entry;
 use crate::encoding::frames::{ForwardRefusal, Frame};
 
+const INTERRUPTED: &str = "the connection to the leader was interrupted; retry";
+
 impl ReplicaContext {
     /// Returns how long writes wait for a running script, or `None` if they wait without a limit.
     pub(crate) fn script_wait_limit(&self) -> Option<Duration> {
@@ -170,6 +172,19 @@ impl PendingWrites {
         }
     }
 
+    /// Retries or fails the batches that a later batch has overtaken. The leader's rejection may
+    /// have been lost, so a batch with a script fails: the script may have been killed.
+    pub(crate) fn resolve_overtaken(
+        &mut self,
+        on: &mut ReplicaContext,
+        mut lost: Vec<LocalWriteBatch>,
+    ) {
+        for batch in lost.extract_if(.., |batch| batch.may_stop_leader(true)) {
+            on.fail_batch(batch, &Error::not_applied(INTERRUPTED));
+        }
+        self.retry(on, lost);
+    }
+
     /// Handles the leader's rejection of batch `number`.
     pub(crate) fn refused(&mut self, on: &mut ReplicaContext, number: u64, why: ForwardRefusal) {
         let mut reclaimed = self.in_flight.reclaim(Evidence::Refused { number });
@@ -186,9 +201,7 @@ impl PendingWrites {
                 }
                 full
             }
-            ForwardRefusal::Unusable => {
-                Error::not_applied("the connection to the leader was interrupted; retry")
-            }
+            ForwardRefusal::Unusable => Error::not_applied(INTERRUPTED),
             ForwardRefusal::Script => Error::busy(),
             ForwardRefusal::Busy => Error::Overloaded {
                 reason: "the leader is too busy to accept this write; retry later".into(),

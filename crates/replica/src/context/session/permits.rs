@@ -175,9 +175,11 @@ impl SharedSessionState {
         state.permits.withdrawn_until = state.base + state.answers.len() as u64;
     }
 
+    /// A retry does not count as withdrawn, because a leadership transfer must cause no errors.
     pub(crate) fn is_next_held_withdrawn(&self) -> bool {
         let state = self.0.borrow();
-        state.held.front().is_some_and(|held| held.number < state.permits.withdrawn_until)
+        let withdrawn = state.wait.retried_until..state.permits.withdrawn_until;
+        state.held.front().is_some_and(|held| withdrawn.contains(&held.number))
     }
 
     pub(crate) fn set_credit(&self, cost: u64) {

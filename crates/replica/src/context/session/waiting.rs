@@ -30,13 +30,19 @@ pub(super) struct Wait {
     pub(super) is_suspended: bool,
     /// True while the session is in [`ReplicaContext::waiting`].
     is_listed: bool,
+    /// True only during [`ReplicaContext::take_back`].
+    is_unsorted: bool,
     /// When the session's oldest returned command began to wait.
     since: Mono,
     /// The commands below this number have already waited, and keep `since` if they return again.
-    retried_until: u64,
+    pub(super) retried_until: u64,
 }
 
 impl CommandAwaitingPredecessors {
+    fn needs_leader(&self) -> bool {
+        !matches!(self.kind, CommandKind::Read(Consistency::Stale { .. }, _))
+    }
+
     fn class(&self) -> Class {
         let grows = || entry::requests(&self.part).any(|(_, part)| part.needs_free_space());
         match self.kind {
@@ -55,7 +61,7 @@ impl SessionState {
         while let Some(held) = self.held.pop_front_if(|held| held.number < last_result) {
             self.fail_held(&held, Error::not_applied(OVERTAKEN));
         }
-        let Some(first) = self.held.front() else { return };
+        let Some(first) = self.held.iter().find(|held| held.needs_leader()) else { return };
         let is_for_worker = self.is_for_worker(first.number, first.kind);
         if !on.is_overdue(Progress::Waiting, self.wait.since, is_for_worker) {
             return;
@@ -63,10 +69,10 @@ impl SessionState {
         // Fail the later commands too, or a pipeline would wait once for each command.
         let error = on.timeout_error();
         for held in std::mem::take(&mut self.held) {
-            if matches!(held.kind, CommandKind::Read(Consistency::Stale { .. }, _)) {
-                self.held.push_back(held);
-            } else {
+            if held.needs_leader() {
                 self.fail_held(&held, error.clone());
+            } else {
+                self.held.push_back(held);
             }
         }
     }
@@ -103,17 +109,22 @@ impl ReplicaContext {
     /// [reclaimed](crate::commands::write::in_flight::InFlight::reclaim).
     pub(crate) fn take_back(&mut self, commands: Vec<(ReplyHandle, Vec<u8>)>, since: Mono) {
         let sessions = Vec::from_iter(commands.iter().map(|(waiter, _)| waiter.pipeline.clone()));
-        // The last command comes first, because inserting at the front of a queue is cheap.
-        for (mut waiter, part) in commands.into_iter().rev().filter(|(it, _)| !it.is_placeholder) {
+        for (mut waiter, part) in commands.into_iter().filter(|(it, _)| !it.is_placeholder) {
             waiter.answered = true;
             let ReplyHandle { number, kind, permit, .. } = waiter;
             let state = &mut *waiter.pipeline.0.borrow_mut();
             state.finish(&waiter, None);
-            let at = state.held.partition_point(|held| held.number < number);
+            state.wait.is_unsorted |= state.held.back().is_some_and(|last| last.number > number);
             let demand = permit.demand();
-            state.held.insert(at, CommandAwaitingPredecessors { number, kind, part, demand });
+            state.held.push_back(CommandAwaitingPredecessors { number, kind, part, demand });
         }
         for session in sessions {
+            // Inserting each command at its position would take quadratic time.
+            let mut state = session.0.borrow_mut();
+            if std::mem::take(&mut state.wait.is_unsorted) {
+                state.held.make_contiguous().sort_by_key(|held| held.number);
+            }
+            drop(state);
             self.suspend(session, since);
         }
     }

@@ -1,4 +1,4 @@
-//! Tests that a blocking pop recovers if one of its frames is lost while the links stay up.
+//! Tests what happens to a command if one of its frames is lost while the links stay up.
 
 use quorate_consensus::NodeId;
 
@@ -48,4 +48,21 @@ fn a_client_whose_probe_was_lost_is_probed_again_and_served() {
     assert_eq!(reply(&cluster), None);
     cluster.pass(5000);
     assert!(reply(&cluster).is_some_and(|reply| reply.contains("job")), "{}", cluster.shown);
+}
+
+#[test]
+fn a_lost_write_is_sent_again_unless_it_is_a_script_that_may_have_been_killed() {
+    for (command, is_retried) in
+        [("INCR n", true), ("EVAL return(redis.call('INCR','n')) 0", false)]
+    {
+        let mut cluster = cluster();
+        run_with_lost_frames(&mut cluster, WORKER, command);
+        cluster.pass(2500);
+        let reply = reply(&cluster).expect("a later batch proves the loss");
+        assert_eq!(
+            (reply == "1", reply.contains("interrupted")),
+            (is_retried, !is_retried),
+            "{reply}"
+        );
+    }
 }
