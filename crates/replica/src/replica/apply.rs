@@ -269,9 +269,7 @@ impl Replica {
         let effects = &mut self.local.effects;
         addressees.messages.into_iter().for_each(|it| effects.push(NodeEffect::Publish(it)));
         self.writes.origins.add(self.local.leader(), addressees.direct_writes);
-        if !addressees.overtaken.is_empty() {
-            self.writes.resolve_overtaken(&mut self.local, addressees.overtaken);
-        }
+        self.writes.resolve_overtaken(&mut self.local, addressees.overtaken);
         self.tickets().entry_applied(entry, attempted, waiting);
         self.spread_changes(addressees.authors);
         self.local.effects.push_flushes(addressees.flushes, self.told_to);

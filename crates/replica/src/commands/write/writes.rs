@@ -174,11 +174,15 @@ impl PendingWrites {
 
     /// Retries or fails the batches that a later batch has overtaken. The leader's rejection may
     /// have been lost, so a batch with a script fails: the script may have been killed.
+    #[inline]
     pub(crate) fn resolve_overtaken(
         &mut self,
         on: &mut ReplicaContext,
         mut lost: Vec<LocalWriteBatch>,
     ) {
+        if lost.is_empty() {
+            return;
+        }
         for batch in lost.extract_if(.., |batch| batch.may_stop_leader(true)) {
             on.fail_batch(batch, &Error::not_applied(INTERRUPTED));
         }
