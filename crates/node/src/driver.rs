@@ -3,7 +3,12 @@
 //! The driver makes no decisions, and no component refers to it. A component receives the other
 //! components that it needs as arguments.
 
+pub(crate) mod admission;
+pub mod directory;
 mod inbox;
+pub(crate) mod join_memory;
+pub(crate) mod load;
+pub(crate) mod open;
 mod turn;
 
 use quorate_api::Error;
@@ -11,20 +16,20 @@ use quorate_consensus::peers::Inbox;
 use quorate_env::Lane;
 use quorate_replica::Replica;
 
-use crate::compaction::Compaction;
-use crate::events::Events;
-use crate::health::Health;
-use crate::lease_clock::LeaseClock;
-use crate::local::LocalNode;
-use crate::mailbox::Mailbox;
-use crate::membership::Membership;
-use crate::pubsub::Hub;
-use crate::registration::Registration;
-use crate::requests::Requests;
-use crate::take_over::TakeOver;
-use crate::tracking::Tracking;
-use crate::volume::Volume;
-use crate::watchers::Watchers;
+use crate::clients::compaction::Compaction;
+use crate::clients::lease_clock::LeaseClock;
+use crate::clients::pubsub::Hub;
+use crate::clients::tracking::Tracking;
+use crate::clients::watchers::Watchers;
+use crate::cluster::events::Events;
+use crate::cluster::health::Health;
+use crate::cluster::membership::Membership;
+use crate::cluster::registration::Registration;
+use crate::cluster::requests::Requests;
+use crate::cluster::take_over::TakeOver;
+use crate::context::local::LocalNode;
+use crate::context::mailbox::Mailbox;
+use crate::context::volume::Volume;
 
 pub(crate) struct Driver {
     pub(crate) local: LocalNode,
@@ -50,6 +55,12 @@ pub(crate) struct Driver {
     pub(crate) watchers: Watchers,
     pub(crate) lease_clock: LeaseClock,
     pub(crate) compaction: Compaction,
+}
+
+impl AsRef<Replica> for Driver {
+    fn as_ref(&self) -> &Replica {
+        &self.replica
+    }
 }
 
 impl Driver {

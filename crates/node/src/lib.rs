@@ -2,61 +2,28 @@
 //! replica. In a sharded cluster, a process runs one [`Node`] for the root group and one for each
 //! local shard.
 //!
-//! `driver` runs the event loop and owns all components. `open` reads the data directory,
-//! `membership` changes the members, `requests` serves administrative requests, and `health`
-//! decides which members are eligible for leadership. The crate `replica` executes commands. A
-//! [`Node`] runs on one thread, and sends blocking work to worker threads (`Lane`). This crate
-//! never parses a client protocol.
+//! The modules below are layers, from lowest to highest, and none imports from a later one.
+//! `driver` runs the event loop and owns the components of `clients` and `cluster`. The crate
+//! `replica` executes commands. A [`Node`] runs on one thread, and sends blocking work to worker
+//! threads (`Lane`). This crate never parses a client protocol.
 
-mod admission;
-mod archive;
-pub mod backup;
-mod bootstrap;
-pub mod cluster_settings;
-mod compaction;
-pub mod config;
-pub mod directory;
+mod context;
+
+mod clients;
+
+mod cluster;
+
 mod driver;
-mod events;
-mod figures;
-mod health;
-pub mod identity;
-mod internal_session;
-mod join_memory;
-mod join_status;
-mod joining;
-mod lease_clock;
-pub mod live_settings;
-mod load;
-mod local;
-mod mailbox;
-mod membership;
-mod node;
-mod open;
-mod outcome;
-mod presentation;
-mod pubsub;
-mod registration;
-mod rejection;
-mod requests;
-mod session;
-pub mod shards;
-mod start;
-mod start_error;
-mod status;
-mod take_over;
-mod topology;
-pub mod trace;
-mod tracking;
-mod volume;
-mod wait_for_replicas;
-mod watchers;
-mod zone_spread;
 
-pub use config::{Config, Entrance, JoinMode};
-pub use identity::IdentityError;
-pub use node::Node;
-pub use pubsub::root_hub::RootHub;
+mod node;
+
+pub use clients::pubsub::root_hub::RootHub;
+pub use context::config::{Config, Entrance, JoinMode};
+pub use context::identity::IdentityError;
+pub use context::start_error::StartError;
+pub use context::{cluster_settings, config, identity, live_settings};
+pub use driver::directory;
+pub use node::{Node, backup, shards, trace};
 pub use quorate_consensus::peers::{Formats, Secret};
 pub use quorate_consensus::{Pace, TERMS_APART, planted};
 pub use quorate_engine::DiskFactory;
@@ -64,4 +31,3 @@ pub use quorate_engine::DiskFactory;
 pub use quorate_engine::point;
 pub use quorate_replica::format::FORMATS;
 pub use quorate_replica::{FatalError, observer};
-pub use start_error::StartError;

@@ -1,8 +1,20 @@
 //! Provides the public interface of a member: starting it, opening sessions, serving peer
 //! connections and shutting down.
 
+pub mod backup;
+mod bootstrap;
+mod figures;
+mod joining;
 mod retry;
+mod session;
 mod settings;
+pub mod shards;
+mod topology;
+pub mod trace;
+mod tracker;
+mod upload;
+mod wait_for_replicas;
+mod watch_stream;
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -28,21 +40,20 @@ use quorate_replica::FatalError;
 use quorate_replica::observer::SimulationObserver;
 use tokio::sync::oneshot;
 
-use crate::admission::{PeerAdmission, add_member};
-use crate::backup;
-use crate::bootstrap::bootstrap_together;
-use crate::config::Config;
+use crate::clients::pubsub::channels::NodeChannels;
+use crate::cluster::membership::joins::is_no_learner;
+use crate::cluster::status::status;
+use crate::context::config::Config;
+use crate::context::outcome::Outcome;
+use crate::context::start_error::StartError;
 use crate::driver::Driver;
-use crate::joining::{join, seek};
-use crate::load;
-use crate::membership::joins::is_no_learner;
-use crate::open::{self, Opened};
-use crate::outcome::Outcome;
-use crate::pubsub::channels::NodeChannels;
-use crate::session::NodeSession;
-use crate::start_error::StartError;
-use crate::status::status;
-use crate::watchers::stream::NodeStream;
+use crate::driver::admission::{PeerAdmission, add_member};
+use crate::driver::load;
+use crate::driver::open::{self, Opened};
+use crate::node::bootstrap::bootstrap_together;
+use crate::node::joining::{join, seek};
+use crate::node::session::NodeSession;
+use crate::node::watch_stream::NodeStream;
 
 /// A handle to one member of a Raft group. It is confined to one thread, and is cheap to clone.
 #[derive(Clone)]
@@ -356,7 +367,7 @@ impl Api for Node {
         let read = OwnedCall::new(["REVISIONS", ""]).expect("a command of the table");
         session.submit(read.as_call());
         Box::pin(async move {
-            backup::passed(&poll_fn(|cx| session.poll_answer(cx)).await)?;
+            crate::context::internal_session::passed(&poll_fn(|cx| session.poll_answer(cx)).await)?;
             // A follower with a full disk lets the leader answer its reads, so it may still be
             // behind.
             if member.status().applied < session.seen_index() {
@@ -432,7 +443,7 @@ impl Api for Node {
                     "an embedded node does not support shards: use `quorate serve`".to_owned(),
                 )),
                 AdminRequest::Balance { .. } => {
-                    Ok(AdminReply::Refused(crate::shards::NO_SHARDS.to_owned()))
+                    Ok(AdminReply::Refused(shards::NO_SHARDS.to_owned()))
                 }
                 AdminRequest::Wait { index, replicas, timeout_ms } => Ok(AdminReply::Replicas(
                     node.wait_for_replicas(index, replicas, timeout_ms).await,

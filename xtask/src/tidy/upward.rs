@@ -1,6 +1,6 @@
-//! Checks the layering of `keyspace` and `replica`: a module must not import from a module that
-//! `lib.rs` declares later. The rule also limits the number of modules in the crate root and in
-//! each layer.
+//! Checks the layering of `keyspace`, `replica` and `node`: a module must not import from a module
+//! that `lib.rs` declares later. The rule also limits the number of modules in the crate root and
+//! in each layer.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::finding::Finding;
 use super::ratchet::is_test_file;
 use super::tree::Tree;
 
-const SOURCES: [&str; 2] = ["crates/keyspace/src/", "crates/replica/src/"];
+const SOURCES: [&str; 3] = ["crates/keyspace/src/", "crates/replica/src/", "crates/node/src/"];
 /// The most modules side by side in the crate and in each layer.
 const MODULES_MAX: usize = 20;
 

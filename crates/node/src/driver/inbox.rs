@@ -9,11 +9,11 @@ use quorate_consensus::peers::{FrameKind, LinkKind, PeerEvent};
 use quorate_replica::FatalError;
 use quorate_replica::frames::Frame;
 
-use crate::config::GROUP;
+use crate::cluster::health::disk::report::DiskReport;
+use crate::cluster::health::gossip::HealthReport;
+use crate::cluster::requests::codec::decode_request;
+use crate::context::config::GROUP;
 use crate::driver::Driver;
-use crate::health::disk::report::DiskReport;
-use crate::health::gossip::HealthReport;
-use crate::requests::codec::decode_request;
 
 impl Driver {
     /// Handles all queued peer frames and connection events. Returns true if there were any.

@@ -14,9 +14,9 @@ use quorate_replica::FatalError;
 use quorate_replica::divergence::NOTING_MAX;
 use quorate_replica::effects::{AppliedEntry, NodeEffect};
 
+use crate::cluster::health::Health;
+use crate::context::mailbox::Finished;
 use crate::driver::Driver;
-use crate::health::Health;
-use crate::mailbox::Finished;
 
 /// The time after which an event loop iteration yields to other tasks. After startup there may be
 /// many entries to apply, and this thread must also serve health checks.

@@ -10,7 +10,7 @@ use quorate_api::retry::{Operation, RetryPolicy};
 use quorate_api::{AdminReply, AdminRequest, Error};
 
 use super::Node;
-use crate::outcome::{Outcome, transfer_timeout};
+use crate::context::outcome::{Outcome, transfer_timeout};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -5,8 +5,8 @@ use quorate_api::settings::LiveSettings;
 use tokio::sync::watch;
 
 use super::Node;
-use crate::cluster_settings::{Publication, Updates};
-use crate::live_settings;
+use crate::context::cluster_settings::{Publication, Updates};
+use crate::context::live_settings;
 
 impl Node {
     /// Sends the cluster-wide settings of this node to the other members from now on. A caller must
@@ -38,7 +38,7 @@ impl Node {
     /// The other members have higher limits, or have not reported their limits yet.
     #[doc(hidden)]
     pub fn check_adopted_memory_limit(&self, bytes: u64) -> Result<(), String> {
-        crate::join_memory::check_adoption(&self.driver.borrow(), bytes)
+        crate::driver::join_memory::check_adoption(&self.driver.borrow(), bytes)
     }
 
     /// Changes this node's memory limit, above which writes that add data are rejected. The other

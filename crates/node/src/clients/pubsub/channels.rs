@@ -1,0 +1,67 @@
+//! Implements [`Channels`], the pub/sub interface that the protocol handlers use.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use quorate_api::channels::{Inquiry, SentinelEvent, Told};
+use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
+use quorate_replica::Replica;
+
+use crate::clients::pubsub::{Hub, forwarder};
+
+pub(crate) struct NodeChannels<D> {
+    pub(crate) driver: Rc<RefCell<D>>,
+    pub(crate) hub: Hub,
+}
+
+impl<D: AsRef<Replica>> Channels for NodeChannels<D> {
+    fn publish(&self, message: Message) -> usize {
+        let found = self.hub.directory().find(&message.topic, &mut |_| Some(()));
+        if matches!(self.send(message), Told::Now(Err(_))) {
+            0
+        } else {
+            found.unwrap_or_default().count
+        }
+    }
+
+    fn send(&self, message: Message) -> Told {
+        self.hub.send(message, &forwarder(self.driver.borrow().as_ref()))
+    }
+
+    fn announce(&self, event: SentinelEvent, text: Bytes) {
+        if self.hub.has_subscribers() {
+            self.hub.enqueue_for_subscribers(Message { topic: event.topic(), payload: text });
+            self.hub.0.borrow_mut().wake();
+        }
+    }
+
+    fn inquire(&self, inquiry: Inquiry) -> Told {
+        self.hub.inquire(inquiry)
+    }
+
+    fn is_busy(&self) -> bool {
+        self.hub.is_busy()
+    }
+
+    fn enter(&self) -> Box<dyn Subscriber> {
+        self.hub.new_subscriber()
+    }
+
+    fn subscribers(&self, topic: &Topic) -> usize {
+        self.hub.directory().subscribers(topic.kind, &topic.name)
+    }
+
+    fn topics(&self, kind: TopicKind, pattern: Option<&[u8]>) -> Vec<Bytes> {
+        let names = self.hub.directory().topics(kind, pattern, &mut |_| Some(()));
+        names.into_iter().flatten().collect()
+    }
+
+    fn counts(&self) -> TopicCounts {
+        self.hub.counts()
+    }
+
+    fn key_events(&self) -> KeyEvents {
+        self.driver.borrow().as_ref().keyspace().key_events()
+    }
+}

@@ -1,0 +1,131 @@
+//! Connects a node's shard members to the root group's pub/sub hub, which holds all subscribers of
+//! the node.
+//!
+//! When a Lua script publishes a message, only the shard member that ran the script has that
+//! message. The member passes it to the root group's hub, which sends it to all nodes.
+
+use std::collections::VecDeque;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+
+use quorate_api::Message;
+use quorate_api::channels::Told;
+use quorate_api::limits::MESSAGE_BYTES_MAX;
+use quorate_replica::Replica;
+
+use super::delivery::Forward;
+use super::directory::Directory;
+use super::event_buffer::EventBuffer;
+use super::hub::Hub;
+use crate::context::local::LocalNode;
+
+/// The maximum number of messages that the root group's hub accepts from the shards in one event
+/// loop iteration.
+const ITERATION_MESSAGES_MAX: usize = 4096;
+
+/// A thread-safe handle through which shard members use the root group's pub/sub hub.
+#[derive(Clone, Debug, Default)]
+pub struct RootHub(Arc<Mutex<Shared>>);
+
+#[derive(Debug, Default)]
+pub(super) struct Shared {
+    /// A copy of the cluster's subscriber counts, as of the root group's last event loop iteration.
+    pub(super) directory: Directory,
+    /// The total size of the keyspace events that this node's shard members have buffered.
+    buffered_bytes: Arc<AtomicUsize>,
+    messages: VecDeque<Message>,
+    bytes: usize,
+    /// The number of messages that were dropped because the queue was full.
+    lost: usize,
+    waker: Option<Waker>,
+}
+
+impl RootHub {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Queues a message for the root group's hub to publish, or drops it if the queue is full.
+    pub(super) fn enqueue(&self, message: Message) {
+        let mut shared = self.lock();
+        if shared.bytes > 0 && shared.bytes + message.weight() > MESSAGE_BYTES_MAX {
+            shared.lost += 1;
+            return;
+        }
+        shared.bytes += message.weight();
+        shared.messages.push_back(message);
+        let waker = shared.waker.take();
+        drop(shared);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+    }
+}
+
+impl Hub {
+    /// Returns the handle through which this node's shard members reach this hub.
+    pub(crate) fn offer(&self) -> RootHub {
+        self.0.borrow_mut().shard_handle.get_or_insert_default().clone()
+    }
+
+    /// Makes the hub of a shard member publish through `root`.
+    pub(crate) fn use_root(&self, root: RootHub, local: &LocalNode, replica: &Replica) {
+        let mut buffer =
+            EventBuffer::new(Arc::clone(&root.lock().buffered_bytes), local.config.share);
+        // Entries that were already in the log at startup produce no keyspace events.
+        buffer.skip_to(replica.group().map(|group| group.last().0).unwrap_or_default());
+        let state = &mut *self.0.borrow_mut();
+        state.root = Some(root);
+        state.event_buffer = buffer;
+    }
+
+    /// Publishes the messages that this node's shard members have queued, and refreshes their copy
+    /// of the subscriber counts. Returns true if messages remain. Does nothing outside the root
+    /// group.
+    #[inline]
+    pub(super) fn serve_shards(&self, forward: Forward<'_>, waker: &Waker) -> bool {
+        let shard_handle = self.0.borrow().shard_handle.clone();
+        shard_handle.is_some_and(|shard_handle| self.exchange(&shard_handle, forward, waker))
+    }
+
+    #[inline(never)]
+    fn exchange(&self, shard_handle: &RootHub, forward: Forward<'_>, waker: &Waker) -> bool {
+        let mut shared = shard_handle.lock();
+        shared.directory = self.directory();
+        let count = shared.messages.len().min(ITERATION_MESSAGES_MAX);
+        let taken = Vec::from_iter(shared.messages.drain(..count));
+        shared.bytes -= taken.iter().map(Message::weight).sum::<usize>();
+        let lost = std::mem::take(&mut shared.lost);
+        let has_more = !shared.messages.is_empty();
+        if !has_more {
+            shared.messages.shrink_to(ITERATION_MESSAGES_MAX);
+            shared.waker = Some(waker.clone());
+        }
+        drop(shared);
+        for _ in 0..lost {
+            self.count_dropped(None);
+        }
+        for message in taken {
+            if let Told::Now(Err(_)) = self.send(message, forward) {
+                self.count_dropped(None);
+            }
+        }
+        has_more
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::pubsub::tests::message;
+
+    #[test]
+    fn messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost() {
+        let hub = RootHub::default();
+        let payload = bytes::Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4 - 1024]);
+        (0..5).for_each(|_| hub.enqueue(message("c", payload.clone())));
+        let shared = hub.lock();
+        assert_eq!((shared.messages.len(), shared.lost), (4, 1));
+    }
+}

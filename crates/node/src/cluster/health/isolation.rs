@@ -1,0 +1,96 @@
+//! Detects when this node is cut off from the majority, and notifies the protocol front-ends when
+//! the cluster topology may have changed.
+
+use quorate_consensus::{NodeId, Pace};
+use quorate_replica::Replica;
+use tokio::sync::watch;
+
+use super::gossip_interval::GossipInterval;
+use crate::cluster::health::catching_up::CatchingUp;
+
+/// While the node is cut off, it notifies the protocol front-ends again after this many election
+/// timeouts. The interval is long because each notification disconnects subscribers that have
+/// reconnected.
+const REPEAT_TIMEOUTS: u32 = 16;
+
+#[derive(Debug, Default)]
+pub(crate) struct Isolation {
+    is_cut_off: bool,
+    last_leader: Option<NodeId>,
+    /// How many times this node has seen a new leader, or regained a leader after being cut off.
+    pub(crate) leader_changes: u64,
+    pub(crate) catching_up: CatchingUp,
+    changes: watch::Sender<()>,
+}
+
+/// True if the replica has a reachable leader and is open to clients. Knowing a leader is not
+/// enough, because a learner never campaigns and so never forgets its last leader.
+fn can_serve_clients(replica: &Replica) -> bool {
+    !replica.is_closed_to_clients() && replica.is_connected_to_leader()
+}
+
+impl Isolation {
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off
+    }
+
+    /// The current leader, or the previous leader while none is known.
+    pub(crate) fn last_leader(&self) -> Option<NodeId> {
+        self.last_leader
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// Notifies the protocol front-ends that a member was added or removed, or that a member's
+    /// address or reachability has changed.
+    pub(crate) fn members_changed(&self) {
+        self.changes.send_replace(());
+    }
+
+    /// Records the current leader, and notifies the protocol front-ends of a change. Must be called
+    /// whenever the leader may have changed.
+    pub(crate) fn observe(&mut self, replica: &Replica) {
+        if !can_serve_clients(replica) {
+            return;
+        }
+        let was_cut_off = std::mem::take(&mut self.is_cut_off);
+        if was_cut_off {
+            tracing::info!("this node has a leader again, and keeps its Redis clients");
+        }
+        if was_cut_off || self.last_leader != replica.leader() {
+            self.leader_changes += 1;
+            self.last_leader = replica.leader();
+            self.changes.send_replace(());
+        }
+    }
+
+    /// Notifies the protocol front-ends when this node is cut off, and then at intervals.
+    pub(crate) fn on_tick(
+        &mut self,
+        replica: &Replica,
+        pace: Pace,
+        gossip_interval: &GossipInterval,
+    ) {
+        self.observe(replica);
+        if self.is_cut_off {
+            self.catching_up.doubt_itself();
+        }
+        if self.catching_up.on_tick(replica, pace.election_ticks, gossip_interval)
+            && !self.is_cut_off
+        {
+            self.changes.send_replace(());
+        }
+        let interval = pace.election_ticks.saturating_mul(REPEAT_TIMEOUTS);
+        if !replica.cut_off_ticks().is_some_and(|elapsed| elapsed.is_multiple_of(interval)) {
+            return;
+        }
+        // Don't warn if the node has never had a leader, because its startup delay is reported
+        // separately.
+        if !std::mem::replace(&mut self.is_cut_off, true) && self.last_leader.is_some() {
+            tracing::warn!("cut off from the majority: Redis clients are sent to other nodes");
+        }
+        self.changes.send_replace(());
+    }
+}

@@ -1,0 +1,55 @@
+//! Implements [`Tracker`], the client tracking interface that the protocol handlers use.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use quorate_api::Error;
+use quorate_api::tracking::{Invalidations, Tracker};
+use quorate_replica::SharedSessionState;
+
+use crate::clients::tracking::ClientId;
+use crate::driver::Driver;
+
+/// The handle of one connection that has enabled tracking. Dropping the handle disables tracking.
+pub(crate) struct NodeTracker {
+    driver: Rc<RefCell<Driver>>,
+    session: SharedSessionState,
+    id: ClientId,
+}
+
+impl NodeTracker {
+    pub(crate) fn new(
+        driver: &Rc<RefCell<Driver>>,
+        session: &SharedSessionState,
+        queue: Rc<Invalidations>,
+    ) -> Self {
+        let Driver { tracking, replica, .. } = &mut *driver.borrow_mut();
+        replica.record_all_changes(true);
+        Self { driver: Rc::clone(driver), session: session.clone(), id: tracking.register(queue) }
+    }
+}
+
+impl Tracker for NodeTracker {
+    fn read(&mut self, keys: &[&[u8]]) {
+        self.driver.borrow_mut().tracking.read(self.id, keys);
+    }
+
+    fn add_prefixes(&mut self, prefixes: &[Bytes]) -> Result<(), Error> {
+        self.driver.borrow_mut().tracking.add_prefixes(self.id, prefixes)
+    }
+
+    fn hear_own_writes(&mut self, is_enabled: bool) {
+        self.session.sign_writes((!is_enabled).then_some(self.id));
+    }
+}
+
+impl Drop for NodeTracker {
+    fn drop(&mut self) {
+        self.session.sign_writes(None);
+        // The driver can only be borrowed already if this drop runs during a panic.
+        if let Ok(mut driver) = self.driver.try_borrow_mut() {
+            driver.tracking.unregister(self.id);
+        }
+    }
+}
