@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
 """check_stored.py BINARY: does it open, whole, the data of every type that releases have stored in tests/data/*/types?
 And does a replay of their logs come to the same digest? If not, members of two versions would stop over it.
-The same for the backups and archived logs in tests/data/archives, and for the sharded clusters in tests/data/*/shards.
+The same for the backups and archived logs in tests/data/archives, for the sharded clusters in tests/data/*/shards,
+and for the directories in tests/data/*/redis-server.
 
 One line for each thing that is not as it was, then a last line; the exit code is 0 when there was none, else 1.
 
 check_stored.py BINARY PREFIX: checks only the cases whose name starts with PREFIX, such as 3c7b5cab/shards.
 check_stored.py --make BINARY FOLDER: adds the archives that FOLDER lacks, with the binary of a release.
 check_stored.py --shards BINARY FOLDER: stores a sharded cluster of each engine, with encrypted backups, in the new FOLDER.
+check_stored.py --redis BINARY FOLDER: stores the directory of a node that was started as redis-server in the new FOLDER.
 check_stored.py --archive BINARY FOLDER: makes a backup and an archived log of every command in the new FOLDER."""
 
 import glob
@@ -30,6 +32,7 @@ from kit.folders import home, run_suite
 from kit.http import http_
 from kit.node import ALONE, Node
 from kit.polling import until
+from kit.ports import port
 from kit.resp import ReplyError, Resp
 from parallel import concurrently
 
@@ -49,6 +52,7 @@ Command = Sequence[str | bytes | float]
 SEARCHES: list[Command] = [
     ("orders", "@state:{paid}"), ("orders", "@count:[10 (20]"), ("orders", "@name:cups"), ("people", "@city:{c3}"),
     ("orders", "*=>[KNN 3 @v $q AS d]", "PARAMS", 2, "q", struct.pack("<2f", 7.2, 1))]
+PHRASES = ("österreich", "harbour", "green tea", "the quiet harbour of a quiet town")
 
 
 def send(link: Resp, commands: Iterable[Command]) -> None:
@@ -118,6 +122,9 @@ def fill(node: Node, large: int = 9000) -> None:
         ("VKV.TXN", "IF", "/lock", "CREATE", "=", 0, "THEN", "PUT", "/lock", "me", "LEASE", 7, "THEN", "DEL", "/registry/0001")])
     send(link, [*documents(), *[("SET", f"cache:{n}", n) for n in range(20)]])
     output_of(node.binary, "cache", "add", "--prefix", "cache:", "--addr", node.addr)
+    send(node.resp(7), [
+        ("FT.CREATE", "notes", "ON", "HASH", "PREFIX", 1, "note:", "SCHEMA", "body", "TEXT"),
+        *[("HSET", f"note:{n}", "body", f"{PHRASES[n % 4]} " * (1 + n % 5) + "filler " * n) for n in range(60)]])
 
 
 def changes(name: str) -> Iterator[Command]:
@@ -223,6 +230,15 @@ def read_format_5(node: Node) -> dict[str, Any]:
     return found
 
 
+def read_format_6(node: Node) -> dict[str, Any]:
+    link = node.resp(7)
+    queries = ("Österreich", "harbour", '"quiet town"')
+    rankings = [link.must("FT.SEARCH", "notes", query, "NOCONTENT", "LIMIT", 0, 100) for query in queries]
+    quotas = request_json(node, "/v1/cluster/quotas")["quotas"]
+    return {"rankings": [[count, hashed(keys)] for count, *keys in rankings],
+            "quotas": [[prefixes_of(quota), quota["quota_bytes"]] for quota in quotas]}
+
+
 def prefixes_of(listing: dict[str, Any]) -> list[str]:
     return [f"{row['database']} {row['prefix']}" for row in listing["prefixes"]]
 
@@ -262,7 +278,7 @@ def make(binary: str, data: str) -> None:
                 send_every_command(node)
             else:
                 fill(node)
-                manifest[name] = read(node) | read_format_3(node) | read_format_5(node)
+                manifest[name] = read(node) | read_format_3(node) | read_format_5(node) | read_format_6(node)
             if kind == "stopped":
                 with open(os.path.join(folder, "backup"), "wb") as backup:
                     backup.write(http_("GET", node.port, "/v1/backup").body)
@@ -335,14 +351,16 @@ def request_json(node: Node, path: str, body: dict[str, Any] | None = None) -> A
     return {name: value for name, value in response.json().items() if name != "header"}
 
 
-def read_sharded(node: Node, has_format_5: bool = True) -> dict[str, Any]:
-    """Reads the state that a backup of a sharded cluster preserves."""
+def read_sharded(node: Node, format_: int = 6) -> dict[str, Any]:
+    """Reads the state that a backup of a sharded cluster of that cluster format preserves."""
     found = read(node) | read_format_3(node)
     layout = request_json(node, "/v1/cluster/shards/changes")
     found["slots"] = layout["slots"]
     found["role"] = request_json(node, "/v3/auth/role/get", {"role": "services"})
     found["roles of a user"] = request_json(node, "/v3/auth/user/get", {"name": "operator"})
-    if has_format_5:
+    if format_ >= 6:
+        found |= read_format_6(node)
+    if format_ >= 5:
         found |= read_format_5(node)
         found["namespaces"] = [[prefixes_of(namespace), namespace["shards"]] for namespace in layout["namespaces"]]
     return found
@@ -390,6 +408,8 @@ def make_sharded(binary: str, data: str, engine: str) -> dict[str, Any]:
     fill(node, large=1500)
     for line in ("split --prefix order:", "split --database 5", "grow 2 --prefix cache:"):
         output_of(binary, "shard", *line.split(), *SPLIT_AT_ONCE, "--addr", node.addr)
+    if engine == "memory":
+        output_of(binary, "quota", "set", "300mb", "--prefix", "order:", "--addr", node.addr)
     for line in ("shard balance", "config set max-memory 777mb",
                  "member policy --voters 5 --replace-after 7m --forget-after 2d --lead-in a --vote-in a,b"):
         output_of(binary, *line.split(), "--addr", node.addr)
@@ -418,6 +438,33 @@ def make_shards(binary: str, data: str) -> None:
     save(data, "manifest.json", {engine: make_sharded(binary, data, engine) for engine in ENGINES})
 
 
+def start_as_redis_server(binary: str, folder: str) -> Node:
+    link, number = os.path.join(home(), "redis-server"), port()
+    os.symlink(binary, link)
+    node = Node(link, "", folder, "--port", str(number), "--dir", folder, port_=number, is_control=True,
+                env={"QUORATE_LISTEN": f"127.0.0.1:{port()}"}).start()
+    until("redis-server accepts commands", lambda: node.resp().must("DBSIZE") >= 0)
+    return node
+
+
+def read_redis_server(node: Node) -> dict[str, Any]:
+    link = node.resp()
+    return {"keys": [repr(link.must(*words)) for words in (("GET", "saved"), ("LRANGE", "after the save", 0, -1))]}
+
+
+def make_redis_server(binary: str, data: str) -> None:
+    """Stores a killed node whose dump.rdb is older than its log."""
+    os.makedirs(data)
+    folder = home()
+    os.mkdir(os.path.join(folder, "data"))
+    node = start_as_redis_server(binary, os.path.join(folder, "data"))
+    for words in (("SET", "saved", 1), ("SAVE",), ("RPUSH", "after the save", "a", "b")):
+        node.resp().must(*words)
+    save(data, "manifest.json", read_redis_server(node))
+    node.kill()
+    output_of("tar", "-I", "zstd -19", "--sparse", "-cf", os.path.join(data, "killed.tar.zst"), "-C", folder, "data")
+
+
 def differences(where: str, wanted: dict[str, Any], found: dict[str, Any]) -> Iterator[str]:
     for key in sorted(wanted.keys() | found.keys()):
         if wanted.get(key) != found.get(key):
@@ -442,6 +489,7 @@ def check_case(binary: str, data: str, engine: str, kind: str) -> Iterator[str]:
         if kind != "commands":
             wanted = load(data, "manifest.json")[name]
             found = read(node) | (read_format_3(node) if "history" in wanted else {}) | (read_format_5(node) if "caches" in wanted else {})
+            found |= read_format_6(node) if "rankings" in wanted else {}
             # A restore compacts the history.
             yield from differences(where, wanted, found | {"history": wanted.get("history")} if where else found)
         node.kill()
@@ -468,9 +516,9 @@ def check_archive(binary: str, place: str, engine: str) -> Iterator[str]:
 def check_sharded(binary: str, data: str, engine: str) -> Iterator[str]:
     folder, wanted, other = unpack(data, engine), load(data, "manifest.json")[engine], other_engine(engine)
     yield from differences("after a replay, ", wanted["digests"], replay_shards(binary, folder, len(wanted["contents"]["slots"])))
-    has_format_5 = "caches" in wanted["contents"]
+    format_ = 6 if "rankings" in wanted["contents"] else 5 if "caches" in wanted["contents"] else 4
     node = sharded_node(binary, folder, engine).start().ready()
-    yield from differences("", wanted["contents"] | wanted["configuration"], read_sharded(node, has_format_5) | read_configuration(node))
+    yield from differences("", wanted["contents"] | wanted["configuration"], read_sharded(node, format_) | read_configuration(node))
     node.kill()
 
     yield from differences("in the archive, ", {"flushes": wanted["flushes"]}, {"flushes": archived_flushes(binary, folder)})
@@ -480,8 +528,14 @@ def check_sharded(binary: str, data: str, engine: str) -> Iterator[str]:
     node = Node(binary, "r1", os.path.join(folder, "r1"), "--engine", other)
     output_of(binary, "backup", "restore", *source, "--before", wanted["flushes"][0], "--id", "r1", "--data-dir", node.dir)
     # A restore compacts the history.
-    found = read_sharded(node.start().ready(), has_format_5) | {"history": wanted["contents"]["history"]}
+    found = read_sharded(node.start().ready(), format_) | {"history": wanted["contents"]["history"]}
     yield from differences(f"restored into {other}, ", wanted["contents"], found)
+    node.kill()
+
+
+def check_redis_server(binary: str, data: str) -> Iterator[str]:
+    node = start_as_redis_server(binary, os.path.join(unpack(data, "killed"), "data"))
+    yield from differences("", load(data, "manifest.json"), read_redis_server(node))
     node.kill()
 
 
@@ -504,6 +558,7 @@ def check(binary: str, prefix: str = "") -> bool:
         checks |= {f"{name}, split, {engine}": check_split(binary, folder, engine) for engine in ENGINES}
     for name, folder in folders_in_data("*/types"):
         checks |= {f"{name}/{engine}-{kind}": check_case(binary, folder, engine, kind) for engine, kind in CASES}
+    checks |= {name: check_redis_server(binary, folder) for name, folder in folders_in_data("*/redis-server")}
     checks = {name: case for name, case in checks.items() if name.startswith(prefix)}
     if not checks:
         sys.exit(f"FAILED: no case starts with {prefix}: specify a path relative to tests/data")
@@ -529,6 +584,8 @@ def main() -> None:
             make(os.path.abspath(binary), os.path.abspath(data))
         case ["--shards", binary, data]:
             make_shards(os.path.abspath(binary), os.path.abspath(data))
+        case ["--redis", binary, data]:
+            make_redis_server(os.path.abspath(binary), os.path.abspath(data))
         case ["--archive", binary, data]:
             make_archive(os.path.abspath(binary), os.path.abspath(data))
         case [binary, *prefix] if len(prefix) <= 1 and not binary.startswith("-"):

@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::command::CommandLine;
 
 /// The commit of the last release.
-const RELEASED: &str = "3c7b5cab";
+const RELEASED: &str = "484dc06c";
 /// Names an existing binary of the last release, which then need not be built.
 const VARIABLE: &str = "QUORATE_TEST_RELEASED";
 
