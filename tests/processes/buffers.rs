@@ -2,8 +2,11 @@
 //! correct replies, and the node's memory must stay bounded.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
+use std::time::Duration;
 
 use crate::client::command;
 use crate::cluster::{Cluster, SHARDS};
@@ -101,6 +104,66 @@ fn random_large_pipelines_complete_without_errors() {
 #[test]
 fn random_large_pipelines_complete_without_errors_through_a_router() {
     run_rounds(SHARDS);
+}
+
+/// Relays one connection to `addr`, and returns the relay's address. While `is_slow` is set, the
+/// relay reads the replies steadily at `bytes_per_second`.
+fn slow_relay(addr: &str, bytes_per_second: u64, is_slow: &Arc<AtomicBool>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (own, is_slow) = (listener.local_addr().unwrap().to_string(), Arc::clone(is_slow));
+    let mut node = TcpStream::connect(addr).unwrap();
+    thread::spawn(move || {
+        let (mut client, _) = listener.accept().unwrap();
+        let mut requests = (client.try_clone().unwrap(), node.try_clone().unwrap());
+        thread::spawn(move || std::io::copy(&mut requests.0, &mut requests.1));
+        let mut buffer = vec![0; 25_000];
+        while let Ok(count @ 1..) = node.read(&mut buffer)
+            && client.write_all(&buffer[..count]).is_ok()
+        {
+            if is_slow.load(Relaxed) {
+                thread::sleep(Duration::from_micros(count as u64 * 1_000_000 / bytes_per_second));
+            }
+        }
+        drop(client.shutdown(Shutdown::Both));
+    });
+    own
+}
+
+/// Runs `read` for several slow clients, whose replies together exceed the pool of `cluster`. The
+/// clients speed up after a time in which the kernel accepts only a few bursts of each reply.
+pub(crate) fn read_slowly(cluster: &Cluster, bytes_per_second: u64, read: impl Fn(&str) + Sync) {
+    let is_slow = Arc::new(AtomicBool::new(true));
+    thread::scope(|scope| {
+        for _ in 0..6 {
+            let (relay, read) = (slow_relay(cluster.addr(0), bytes_per_second, &is_slow), &read);
+            scope.spawn(move || read(&relay));
+        }
+        thread::sleep(Duration::from_secs(8));
+        is_slow.store(false, Relaxed);
+    });
+}
+
+fn node_with_large_value(value: &str) -> Cluster {
+    let cluster = Cluster::with_flags(1, &["--max-memory", "480mb"]);
+    cluster.tell(0, &["SET", "k", value]);
+    cluster
+}
+
+#[test]
+fn slow_but_steady_redis_readers_are_not_evicted() {
+    let value = "v".repeat(30_000_000);
+    let mut get = Pipeline::default();
+    get.push(&["GET", "k"], &format!("${}\r\n{value}\r\n", value.len()));
+    read_slowly(&node_with_large_value(&value), 500_000, |addr| get.run(addr, true));
+}
+
+#[test]
+fn slow_but_steady_http_readers_are_not_evicted() {
+    let value = "v".repeat(30_000_000);
+    read_slowly(&node_with_large_value(&value), 500_000, |addr| {
+        let answer = http::request_within(LONG, addr, "GET /v1/kv/k", &[], b"").unwrap();
+        assert_eq!((answer.status, answer.body.len()), (200, value.len()));
+    });
 }
 
 /// Returns the node's peak resident memory in mebibytes.

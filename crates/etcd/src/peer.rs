@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use quorate_api::acl::Proof;
 use quorate_api::audit::{Actor, Sender};
-use quorate_api::buffers::{Account, Charge};
+use quorate_api::buffers::{Account, Awaited, Charge};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
 use quorate_env::Stream;
 use tokio::sync::{Mutex, MutexGuard};
@@ -179,9 +179,15 @@ impl Peer {
     pub(crate) fn report_waiting(&self, incomplete: usize) {
         let responses =
             self.small.backlog.unread.load(Relaxed) + self.large.backlog.unread.load(Relaxed);
-        let total = responses + self.events.unread.load(Relaxed) + incomplete;
+        let unread = responses + self.events.unread.load(Relaxed);
         let account = &self.origin.account;
-        account.set_awaits_client(responses > UNREAD_BYTES_FREE || total > account.bytes() / 2);
+        let awaits_client =
+            responses > UNREAD_BYTES_FREE || unread + incomplete > account.bytes() / 2;
+        account.set_awaited(match awaits_client {
+            false => Awaited::Node,
+            true if incomplete > unread => Awaited::Sending,
+            true => Awaited::Reading,
+        });
     }
 
     /// Counts `bytes` as unread until they are dropped.

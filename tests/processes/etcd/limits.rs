@@ -250,6 +250,21 @@ fn puts_that_wait_for_memory_block_neither_small_calls_nor_each_other() {
 }
 
 #[test]
+fn slow_but_steady_etcd_readers_are_not_evicted() {
+    let (cluster, value) = (small_node(), Bytes::from(vec![7; 30_000_000]));
+    run(async {
+        put(&connect(cluster.addr(0)).await, "large", value.clone()).await.unwrap();
+    });
+    // This client's flow control window is small, so only a lower rate causes long pauses.
+    crate::buffers::read_slowly(&cluster, 100_000, |addr| {
+        run(async {
+            let found = get(&connect(addr).await, "large").await.unwrap();
+            assert!(found.as_ref() == Some(&value));
+        });
+    });
+}
+
+#[test]
 fn a_client_that_never_finishes_its_requests_is_evicted_when_another_needs_the_memory() {
     let cluster = small_node();
     run(async {

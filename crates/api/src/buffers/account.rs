@@ -1,7 +1,7 @@
 //! The handles through which a connection records its buffers in the pool.
 
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
@@ -36,6 +36,17 @@ impl Consumer {
     pub(super) const COUNT: usize = Self::UndeliveredElements as usize + 1;
 }
 
+/// What must happen before an account's memory is freed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Awaited {
+    /// The node must execute the client's requests, so the client is not stalled.
+    Node = 0,
+    /// The client must send the rest of a request.
+    Sending,
+    /// The client must read its replies.
+    Reading,
+}
+
 /// The part of an account that the pool reads.
 #[derive(Debug, Default)]
 pub(super) struct Balance {
@@ -48,7 +59,7 @@ pub(super) struct Balance {
     pub(super) has_debt: AtomicBool,
     /// The number of bytes that the client has sent or read.
     pub(super) transferred: AtomicUsize,
-    pub(super) awaits_client: AtomicBool,
+    awaited: AtomicU8,
     pub(super) is_evicted: AtomicBool,
     /// The account belongs to no connection, and cannot be evicted.
     pub(super) is_internal: bool,
@@ -64,6 +75,10 @@ pub(super) struct Owner {
 impl Balance {
     pub(super) fn internal() -> Self {
         Self { is_internal: true, ..Self::default() }
+    }
+
+    pub(super) fn awaits(&self, awaited: Awaited) -> bool {
+        self.awaited.load(Relaxed) == awaited as u8
     }
 
     pub(super) fn owner(&self) -> MutexGuard<'_, Owner> {
@@ -95,8 +110,8 @@ impl Pool {
     /// Opens an account for replies that the connections of `user` have not collected yet. The name
     /// is empty if the replies belong to many users.
     pub fn internal_account(&self, user: Bytes) -> Account {
-        let awaits_client = AtomicBool::new(true);
-        self.open(Balance { awaits_client, ..Balance::internal() }, user)
+        let awaited = AtomicU8::new(Awaited::Reading as u8);
+        self.open(Balance { awaited, ..Balance::internal() }, user)
     }
 
     /// Returns the node's account for `consumer`.
@@ -176,11 +191,10 @@ impl Account {
             || self.pool.update(|state| state.admit_reply(&self.balance, more, load_max))
     }
 
-    /// Records whether only the client can free the account's memory, by reading its replies or by
-    /// sending the rest of a request. The flag must be false while the client waits for the node.
+    /// Records what must happen before the account's memory is freed.
     #[inline]
-    pub fn set_awaits_client(&self, awaits_client: bool) {
-        self.balance.awaits_client.store(awaits_client, Relaxed);
+    pub fn set_awaited(&self, awaited: Awaited) {
+        self.balance.awaited.store(awaited as u8, Relaxed);
     }
 
     /// Records that the client has sent or read `bytes`, and so is not stalled.

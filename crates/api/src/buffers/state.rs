@@ -7,16 +7,21 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::account::Balance;
+use super::account::{Awaited, Balance};
 use super::grant_order::GrantOrder;
 use crate::limits::UNREAD_BYTES_FREE;
 
-/// A client is stalled after this many reviews without progress, which take one second.
+/// A client that sends a request is stalled after this many reviews without progress, which take
+/// one second.
 const STALL_REVIEWS: u32 = 10;
+/// The same for a client that reads its replies. The node sees only what the socket accepts, and
+/// the kernel buffers of both sides empty in bursts of up to 2 MB. A client that steadily reads
+/// 500 KB per second therefore appears to pause for 3 to 5 seconds.
+const READING_STALL_REVIEWS: u32 = 10 * STALL_REVIEWS;
 /// The same for a client that also waits for memory. Such a client usually reads as soon as it has
 /// sent the rest of its pipeline.
 const WAITING_STALL_REVIEWS: u32 = 10 * STALL_REVIEWS;
-/// A smaller transfer is not progress. Otherwise one byte per second would keep any memory.
+/// A smaller transfer per second is not progress. Otherwise a trickle would keep any memory.
 const PROGRESS_BYTES_MIN: usize = 16 * 1024;
 
 /// A position in the queue for memory.
@@ -40,6 +45,11 @@ struct Entry {
 impl Entry {
     fn debt(&self) -> usize {
         self.counted - self.covered
+    }
+
+    /// Returns after how many reviews without progress the client is stalled.
+    fn stall_reviews(&self) -> u32 {
+        if self.balance.awaits(Awaited::Reading) { READING_STALL_REVIEWS } else { STALL_REVIEWS }
     }
 
     fn has_stalled_for(&self, reviews: u32) -> bool {
@@ -289,8 +299,9 @@ impl State {
         self.evicted_users.clear();
         for entry in self.entries.values_mut() {
             let transferred = entry.balance.transferred.load(Relaxed);
-            let has_progress = transferred.wrapping_sub(entry.transferred) >= PROGRESS_BYTES_MIN;
-            if has_progress || !entry.balance.awaits_client.load(Relaxed) || !self.is_supervised {
+            let bytes_min = PROGRESS_BYTES_MIN * (entry.stall_reviews() / STALL_REVIEWS) as usize;
+            let has_progress = transferred.wrapping_sub(entry.transferred) >= bytes_min;
+            if has_progress || entry.balance.awaits(Awaited::Node) || !self.is_supervised {
                 entry.transferred = transferred;
                 entry.reviews_without_progress = 0;
             } else {
@@ -311,7 +322,7 @@ impl State {
         let blocker = self.overdraft.filter(|_| !self.queue.is_empty()).map(|(_, holder)| holder);
         let is_stalled = |(id, entry): &(&u64, &Entry)| {
             if entry.waiting == 0 || blocker == Some(**id) {
-                return entry.has_stalled_for(STALL_REVIEWS);
+                return entry.has_stalled_for(entry.stall_reviews());
             }
             // Requests get the overdraft in turn, so only a read can need this client's memory.
             self.has_denied_read && entry.has_stalled_for(WAITING_STALL_REVIEWS)

@@ -75,8 +75,8 @@ fn a_stalled_client_is_evicted_after_a_second_but_only_if_its_memory_is_needed()
     let mut hung = charge(&pool, "noisy", 0);
     let pausing = charge(&pool, "shop", MIB);
     assert!(grows(&mut hung, 90 * MIB));
-    hung.account().set_awaits_client(true);
-    pausing.account().set_awaits_client(true);
+    hung.account().set_awaited(Awaited::Sending);
+    pausing.account().set_awaited(Awaited::Sending);
     review_for(&pool, 5000);
     assert_eq!(pool.evictions(), 0);
 
@@ -92,13 +92,28 @@ fn a_stalled_client_is_evicted_after_a_second_but_only_if_its_memory_is_needed()
 }
 
 #[test]
+fn a_reader_may_pause_for_ten_seconds_but_must_keep_an_average_rate() {
+    let pool = pool();
+    let [bursty, trickling] = [(); 2].map(|()| charge(&pool, "shop", 60 * MIB));
+    bursty.account().set_awaited(Awaited::Reading);
+    trickling.account().set_awaited(Awaited::Reading);
+    for round in 0..3 {
+        review_for(&pool, 9000);
+        assert_eq!(trickling.account().is_evicted(), round > 0);
+        bursty.account().record_transfer(MIB);
+        trickling.account().record_transfer(MIB / 16);
+    }
+    assert!(!bursty.account().is_evicted());
+}
+
+#[test]
 fn a_client_that_waits_for_memory_is_evicted_only_for_a_read_and_only_after_ten_seconds() {
     let pool = pool();
     let mut holder = charge(&pool, "shop", 0);
     assert!(grows(&mut holder, 70 * MIB) && holder.is_overdrawn());
     let mut writers = Vec::from_iter((0..4).map(|_| charge(&pool, "noisy", 30 * MIB)));
     for charge in &mut writers {
-        charge.account().set_awaits_client(true);
+        charge.account().set_awaited(Awaited::Sending);
         assert!(!grows(charge, 70 * MIB));
     }
     review_for(&pool, 9000);
@@ -142,7 +157,8 @@ impl Client {
             return true;
         }
         if self.charge.bytes() == self.size {
-            account.set_awaits_client(self.hangs);
+            let awaited = if self.is_read { Awaited::Reading } else { Awaited::Sending };
+            account.set_awaited(if self.hangs { awaited } else { Awaited::Node });
             return !self.hangs;
         }
         if !self.is_read {

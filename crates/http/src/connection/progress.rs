@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use quorate_api::buffers::Awaited;
 use quorate_api::limits;
 use quorate_env::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -93,9 +94,13 @@ impl Progress {
     /// Sets `wants_body` or `unread`, and tells the buffer pool whether the client has to act.
     fn set_waiting(&self, flag: &AtomicBool, is_waiting: bool) {
         flag.store(is_waiting, Ordering::Relaxed);
-        let awaits_client =
-            self.wants_body.load(Ordering::Relaxed) || self.unread.load(Ordering::Relaxed);
-        self.peer.account.set_awaits_client(awaits_client);
+        self.peer.account.set_awaited(if self.unread.load(Ordering::Relaxed) {
+            Awaited::Reading
+        } else if self.wants_body.load(Ordering::Relaxed) {
+            Awaited::Sending
+        } else {
+            Awaited::Node
+        });
     }
 
     fn moves(&self, bytes: usize) {

@@ -70,13 +70,13 @@ fn above_the_ceiling_only_a_response_that_is_much_larger_than_its_reply_is_refus
 #[test]
 fn a_client_that_stops_sending_or_reading_is_evicted_when_others_need_its_memory() {
     let read = b"GET /v1/kv/large HTTP/1.1\r\nHost: 10.0.0.1\r\n\r\n";
-    for request in [&put(POOL_BYTES)[..1000], &read[..]] {
+    for (request, reviews) in [(&put(POOL_BYTES)[..1000], 20), (&read[..], 110)] {
         let (mut world, pool, _) = small_world();
         world.talk(async |mut stream| {
             stream.write_all(request).await.unwrap();
             yields(100).await;
             let _others = pool.account().charge(2 * POOL_BYTES);
-            for _ in 0..20 {
+            for _ in 0..reviews {
                 pool.review();
             }
             assert!(stream.read_to_end(&mut Vec::new()).await.unwrap() < POOL_BYTES);

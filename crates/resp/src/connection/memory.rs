@@ -3,7 +3,7 @@
 
 use std::task::{Context, Poll, ready};
 
-use quorate_api::buffers::{Pool, reservation};
+use quorate_api::buffers::{Awaited, Pool, reservation};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 
 use super::{Connection, PollBudget, TURN_BYTES_MAX};
@@ -188,8 +188,13 @@ impl Connection {
         // replies do not make it a stalled client that the memory pool may evict.
         let awaits_node = !replies.all_answered() && !replies.is_output_full();
         let awaits_reading = replies.unsent_bytes() > 0 && !awaits_node;
-        account
-            .set_awaits_client(awaits_reading || awaits_input || self.session.waits_for_element());
+        account.set_awaited(if awaits_reading {
+            Awaited::Reading
+        } else if awaits_input || self.session.waits_for_element() {
+            Awaited::Sending
+        } else {
+            Awaited::Node
+        });
         ready!(account.poll_evicted(cx));
         tracing::warn!(
             addr = %self.session.profile.addr,

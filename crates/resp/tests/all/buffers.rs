@@ -25,8 +25,8 @@ fn set(bytes: usize) -> Vec<u8> {
     encode(&[b"SET", b"k", &vec![b'x'; bytes]])
 }
 
-fn review_for_two_seconds(world: &mut TestHarness, pool: &Pool) {
-    for _ in 0..20 {
+fn review_for(world: &mut TestHarness, pool: &Pool, seconds: u32) {
+    for _ in 0..10 * seconds {
         pool.review();
         world.advance_ms(100);
     }
@@ -113,12 +113,12 @@ fn a_hung_reader_causes_no_error_for_others_and_is_closed_only_when_its_memory_i
     let (mut world, pool) = world();
     let (hung, other) = (world.connect(), world.connect());
     world.push(hung, format!("MGET{}\r\n", " big".repeat(8)).as_bytes());
-    review_for_two_seconds(&mut world, &pool);
+    review_for(&mut world, &pool, 2);
     assert!((MB..POOL_BYTES).contains(&pool.used()), "{} bytes", pool.used());
     assert_eq!(world.send(other, b"GET big\r\n").len(), REPLY_BYTES);
     assert_eq!(world.send(other, &set(MB)), b"+OK\r\n");
     assert_eq!(world.send(other, b"GETDEL k\r\n").len(), REPLY_BYTES);
-    review_for_two_seconds(&mut world, &pool);
+    review_for(&mut world, &pool, 11);
     assert!(!world.is_gone(hung));
 
     // The first large command overdraws the pool, so the second must wait.
@@ -127,7 +127,7 @@ fn a_hung_reader_causes_no_error_for_others_and_is_closed_only_when_its_memory_i
     world.push(other, &large);
     let pushed = world.push(second, &large);
     assert!(pushed < large.len());
-    review_for_two_seconds(&mut world, &pool);
+    review_for(&mut world, &pool, 11);
     assert!(world.is_gone(hung));
     world.release(usize::MAX);
     assert_eq!(world.send(second, &large[pushed..]), b"+OK\r\n");
