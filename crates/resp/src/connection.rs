@@ -50,6 +50,7 @@ const SPANS_KEPT_MAX: usize = 1024;
 const LINGER_TIME: Duration = Duration::from_secs(5);
 
 /// An open connection.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the input and socket")]
 pub(crate) struct Connection {
     server: Rc<PerThreadServer>,
     stream: Box<dyn Stream>,
@@ -63,6 +64,8 @@ pub(crate) struct Connection {
     is_starved: bool,
     /// The socket has reported the end of the input.
     is_at_end: bool,
+    /// A read or write has failed, so the client will receive no more replies.
+    is_broken: bool,
     /// The last read from the socket has found no data.
     is_drained: bool,
     read_ahead: ReadAheadState,
@@ -127,6 +130,7 @@ impl Connection {
             needed: 0,
             is_starved: false,
             is_at_end: false,
+            is_broken: false,
             is_drained: false,
             read_ahead: ReadAheadState::default(),
             departure: None,
@@ -195,12 +199,12 @@ impl Connection {
         let was_output_full = self.session.replies.is_output_full();
         let mut before = self.session.replies.unsent_bytes();
         let mut sent = match self.session.poll_send(cx, &mut self.stream) {
-            Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
+            Poll::Ready(Err(error)) => self.on_failed_write(error).map(|()| true)?,
             Poll::Ready(Ok(())) => true,
             Poll::Pending => false,
         };
         self.note_progress(sent, before);
-        if sent && may_have_more && !self.session.is_sending_file() {
+        if sent && may_have_more && !self.session.is_sending_file() && !self.is_broken {
             sent = self.write_backlog(cx, &mut before)?;
         }
         self.session.profile.output_bytes.set(self.session.replies.unsent_bytes());
@@ -328,8 +332,10 @@ impl Connection {
                     budget.awaits_socket = true;
                     return Ok(progress);
                 }
-                Poll::Ready(Err(error)) => return Err(error),
-                Poll::Ready(Ok(0)) => {
+                Poll::Ready(end @ (Ok(0) | Err(_))) => {
+                    if let Err(error) = end {
+                        self.on_socket_error(error)?;
+                    }
                     self.is_at_end = true;
                     self.on_end_of_input(budget);
                     return Ok(true);
@@ -392,7 +398,8 @@ impl Connection {
             if self.session.replies.output.has_popped() {
                 self.session.finalize_pops_before(args);
             }
-            if self.session.execute(args) == DispatchResult::Done {
+            let is_skipped = self.is_broken && self.session.only_produces_reply(args);
+            if is_skipped || self.session.execute(args) == DispatchResult::Done {
                 self.input.consume(length);
             }
         }

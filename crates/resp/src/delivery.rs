@@ -189,7 +189,8 @@ impl Session {
         })
     }
 
-    /// Ends the session of a closed connection. If an element was or may still be popped for the
+    /// Ends the session of a closed connection. Writes are still waiting only if the client has
+    /// timed out or the node has disconnected it. If an element was or may still be popped for the
     /// client, a background task returns the element to its key.
     pub(crate) fn close(mut self) {
         if self.profile.is_killed() {

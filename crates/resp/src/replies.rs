@@ -229,6 +229,18 @@ impl ReplyQueue {
         matches!(self.slots.front(), Some(ReplySlot::Sent(_, CommandKind::List, _)))
     }
 
+    /// Returns whether no pending reply belongs to a command that changes anything.
+    pub(crate) fn awaits_only_reads(&self) -> bool {
+        self.slots.iter().all(|slot| match slot {
+            ReplySlot::Sent(_, kind, _) => *kind != CommandKind::Write,
+            ReplySlot::Other(_) | ReplySlot::Message(_) | ReplySlot::Told(_) => false,
+            ReplySlot::Local(_)
+            | ReplySlot::Large(..)
+            | ReplySlot::ReadEnd(_)
+            | ReplySlot::Invalidation(..) => true,
+        })
+    }
+
     /// Returns whether one `FT.SEARCH` is the only command that still needs a reply.
     pub(crate) fn awaits_only_a_search(&self) -> bool {
         let is_search = |of: &CommandStatsIndex| of.is(quorate_api::CommandId::FtSearch);
@@ -460,6 +472,12 @@ impl ReplyQueue {
     /// much.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.output.reserve(bytes);
+    }
+
+    /// Discards the unsent replies of a client that has gone.
+    pub(crate) fn discard_output(&mut self) {
+        assert!(self.output.discard().is_empty(), "a popped element must return to its key");
+        self.weigh();
     }
 
     /// Charges the unsent replies to the node's pool.

@@ -1,25 +1,35 @@
-//! Cancels the work of a client that has given up waiting for its replies.
+//! Decides what happens to the commands of a client that has stopped sending: they run, unless
+//! there is evidence that the client has timed out.
 //!
 //! The end of the input does not reveal whether a client has closed its socket or, like `nc -N`,
-//! only its sending side. A client that closes after a silence is assumed to have timed out. Any
-//! other client may still be reading, so its commands run. Only the reply settles the question,
-//! because a closed socket responds with a TCP reset. That is too late for this client, but it
-//! shows that clients are timing out. While they do, the connection also cancels the queued writes
-//! of half-closed clients that may still be reading.
+//! only its sending side. A TCP reset is no evidence of a timeout either, because a logger closes
+//! without reading its replies. The connection then discards the replies, and stays open until the
+//! node has answered the received writes, so that they still count against the node's limits.
+//!
+//! A client that closes after a silence is assumed to have timed out. After a shorter wait, only
+//! the reply settles the question, because a closed socket responds with a reset. That is too late
+//! for this client, but it shows that clients are timing out. While they do, the connection also
+//! cancels the queued writes of other clients that have stopped sending.
 
+use std::io;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use quorate_api::Args;
+use quorate_api::command::{self, Flags};
 use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 use quorate_env::peer::PeerState;
 
 use super::{Connection, PollBudget, TURN_BYTES_MAX, TURN_COMMANDS_MAX};
+use crate::blocked::StallReason;
 use crate::delivery::RESET_TIMEOUT;
-use crate::session::ReplyMode;
+use crate::session::{ReplyMode, Session};
 
 /// A client is assumed to have timed out if it closes this long after its last command or reply.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
+/// A client that closes sooner after its last command has not waited for the reply at all.
+const WAIT_MIN: Duration = Duration::from_millis(20);
 /// For this long after one client has timed out, the node assumes that other clients time out too.
 const STORM_TIME: Duration = Duration::from_secs(1);
 /// While clients are timing out, the queued writes of a half-closed client that may still be
@@ -36,6 +46,8 @@ pub(super) struct HalfClosedClientTracker {
     /// The connection had paused reading while it waited for memory, so the client may have stopped
     /// sending long before the connection noticed.
     was_queued: bool,
+    /// The client waited for a reply before it stopped sending.
+    has_waited: bool,
     timer: Sleep,
 }
 
@@ -59,7 +71,57 @@ enum HalfClosedClientState {
     AwaitingReset,
 }
 
+impl Session {
+    /// Returns whether a command is pointless if the client cannot receive the reply.
+    #[cold]
+    pub(super) fn only_produces_reply(&self, args: Args<'_>) -> bool {
+        let spec = command::lookup(args.at(0));
+        self.multi.is_none()
+            && spec.is_some_and(|it| it.is_read() && !it.flags.has(Flags::BLOCKING))
+    }
+}
+
 impl Connection {
+    /// Continues without the client after a failed read or write. Returns `error` for an HTTP
+    /// request, which its client cancels by closing.
+    #[cold]
+    pub(super) fn on_socket_error(&mut self, error: io::Error) -> io::Result<()> {
+        if self.session.profile.is_http.get() {
+            return Err(error);
+        }
+        if !std::mem::replace(&mut self.is_broken, true) {
+            tracing::debug!(addr = %self.session.profile.addr, %error, "connection lost");
+        }
+        Ok(())
+    }
+
+    /// Discards the output that could not be written. Returns `error` if the connection must close
+    /// instead: a popped element must return to its key before any later command runs.
+    #[cold]
+    pub(super) fn on_failed_write(&mut self, error: io::Error) -> io::Result<()> {
+        if self.session.replies.output.has_popped() || self.session.delivery.holds_commands() {
+            return Err(error);
+        }
+        self.session.replies.discard_output();
+        self.on_socket_error(error)
+    }
+
+    /// Returns whether a broken connection has no write left that should run.
+    #[cold]
+    fn has_no_writes_left(&self) -> bool {
+        let session = &self.session;
+        let is_cancelled =
+            self.departure.as_ref().is_some_and(|it| it.state != HalfClosedClientState::Doubtful);
+        if is_cancelled || session.is_sending_file() {
+            return true;
+        }
+        let is_all_submitted = self.is_at_end
+            && self.input.unread().is_empty()
+            && matches!(session.blocked, StallReason::No);
+        let is_rest_dropped = session.is_held() || session.is_blocked_forever();
+        (is_all_submitted || is_rest_dropped) && session.replies.awaits_only_reads()
+    }
+
     #[cold]
     pub(super) fn on_end_of_input(&mut self, budget: &PollBudget) {
         let session = &self.session;
@@ -93,8 +155,10 @@ impl Connection {
             self.session.node.withdraw();
         }
         let timer = self.server.env.clock.sleep(SILENCE_MIN);
-        self.departure =
-            Some(Box::new(HalfClosedClientTracker { state, since: now, taken, was_queued, timer }));
+        let has_waited = silence >= WAIT_MIN;
+        let tracker =
+            HalfClosedClientTracker { state, since: now, taken, was_queued, has_waited, timer };
+        self.departure = Some(Box::new(tracker));
     }
 
     /// Informs the buffer pool if the client gave up while this connection was waiting for memory.
@@ -121,6 +185,9 @@ impl Connection {
     /// Returns `Ready` if the connection should close, which cancels a long-running read command.
     #[inline]
     pub(super) fn poll_departure(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.is_broken && self.has_no_writes_left() {
+            return Poll::Ready(());
+        }
         if self.departure.is_none() { Poll::Pending } else { self.poll_verdict(cx) }
     }
 
@@ -144,9 +211,9 @@ impl Connection {
                 }
                 continue;
             }
-            let has_waited =
+            let is_overdue =
                 departure.was_queued || clock.now().since(departure.since) >= DOUBTFUL_WAIT;
-            if departure.state == HalfClosedClientState::Doubtful && is_storm && has_waited {
+            if departure.state == HalfClosedClientState::Doubtful && is_storm && is_overdue {
                 departure.state = HalfClosedClientState::Withdrawn;
             }
             // Repeat the cancellation of the queued writes, because the node ignores a cancellation
@@ -164,7 +231,8 @@ impl Connection {
     pub(super) fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(departure) = &mut self.departure else { return Poll::Ready(()) };
         let clock = &self.server.env.clock;
-        let was_late = departure.was_queued || clock.now().since(departure.since) >= SILENCE_MIN;
+        let is_slow = clock.now().since(departure.since) >= SILENCE_MIN;
+        let was_late = departure.was_queued || (departure.has_waited && is_slow && !self.is_broken);
         if matches!(
             departure.state,
             HalfClosedClientState::Doubtful | HalfClosedClientState::Withdrawn

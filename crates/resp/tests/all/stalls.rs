@@ -112,6 +112,36 @@ fn random_stalled_clients_are_charged_and_their_writes_run_only_if_they_stay() {
 }
 
 #[test]
+fn the_received_writes_of_a_closed_client_run_but_its_remaining_reads_do_not() {
+    const WRITES: usize = 20_000;
+    let mut world = TestHarness::new(Options::default());
+    let link = world.connect_with(MB);
+    let reads = b"GET n\r\n".repeat(1000);
+    let transaction = b"MULTI\r\nGET n\r\nINCR n\r\nEXEC\r\n";
+    let pipeline = [&b"INCR n\r\n".repeat(WRITES)[..], &reads, transaction].concat();
+    world.push_unsettled(link, &pipeline);
+    world.hang_up(link);
+    assert!(world.is_gone(link));
+    assert_eq!(world.fake.submitted.get(), WRITES);
+    let other = world.connect();
+    assert_eq!(world.send(other, b"GET n\r\n"), b"$5\r\n20001\r\n");
+}
+
+#[test]
+fn a_closed_client_is_charged_until_its_writes_are_answered() {
+    let pool = Pool::with_limit(POOL_BYTES);
+    let mut world = TestHarness::new(Options { buffers: pool.clone(), ..Options::default() });
+    let link = world.connect();
+    world.fake.hold();
+    world.push(link, &encode(&[b"SET", b"k", &vec![b'x'; MB]]).repeat(3));
+    world.hang_up(link);
+    world.release(1);
+    assert!(!world.is_gone(link) && pool.used() >= MB, "{} bytes", pool.used());
+    world.release(usize::MAX);
+    assert!(world.is_gone(link) && pool.used() == 0);
+}
+
+#[test]
 fn paused_bulk_loads_leave_half_of_the_pool_to_others_and_complete_afterwards() {
     const WRITES: usize = 2000;
     let (mut world, pool, admin) = paused_world();

@@ -143,7 +143,7 @@ fn text(frame: &Frame) -> String {
     text.clone()
 }
 
-/// Runs a client of `node` on a host of its own.
+/// Runs a client of `node` on a host of its own, and returns that host.
 pub(crate) fn start<F: Future + 'static>(
     sim: &mut Sim,
     node: u64,

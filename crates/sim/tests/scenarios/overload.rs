@@ -297,6 +297,46 @@ fn clients_that_half_close_on_a_busy_node_get_all_their_writes_executed() {
 }
 
 #[test]
+fn clients_that_write_and_close_beside_a_bulk_load_get_all_their_writes_executed() {
+    const CLIENTS: u32 = 12;
+    const WRITES: u32 = 40;
+    for (shards, reply_mode) in [(0, "ON"), (0, "OFF"), (2, "ON")] {
+        let mut sim = cluster(7, EngineKind::Memory, shards);
+        let loaded = load(&mut sim, 1, "n", 500);
+        sim.until("the load has begun", |_| loaded.borrow().len() >= 30);
+        for client in 0..CLIENTS {
+            let host = start(&mut sim, 1, move |env, addr| async move {
+                env.clock.sleep(SECOND / 10 * (client + 1)).await;
+                let mut connection = Connection::open(&env, &addr).await;
+                // An unread reply turns the close into a reset. The other clients close first, and
+                // the replies to their writes then cause the reset.
+                let has_unread_reply = client % 2 == 1;
+                if has_unread_reply {
+                    connection.send(&["PING"]).await;
+                }
+                if reply_mode == "OFF" {
+                    connection.send(&["CLIENT", "REPLY", "OFF"]).await;
+                }
+                for _ in 0..WRITES {
+                    let log = format!("{{k}}log{client}");
+                    connection.send(&["RPUSH", &log, &"v".repeat(1000)]).await;
+                }
+                if has_unread_reply {
+                    env.clock.sleep(SECOND / 100).await;
+                }
+            });
+            // A reset must not overtake a late packet, which the node would then never receive.
+            sim.world.wire().set_distance(host, sim.host(1), Duration::from_millis(1));
+        }
+        sim.run_for(10 * SECOND);
+        let length = |client| sim.ask(1, &["LLEN", &format!("{{k}}log{client}")]).0;
+        let expected = vec![Frame::Int(WRITES.into()); CLIENTS as usize];
+        let lengths = Vec::from_iter((0..CLIENTS).map(length));
+        assert_eq!(lengths, expected, "{shards} shards, CLIENT REPLY {reply_mode}");
+    }
+}
+
+#[test]
 fn a_killed_connection_starts_no_more_writes_although_no_other_client_waits() {
     const ROUNDS: usize = 600;
     for (shards, node) in [(0, 1), (2, 1), (2, 2)] {
