@@ -48,10 +48,12 @@ impl Table {
         self.members.values().any(|it| *it == row)
     }
 
+    /// A swap promotes and demotes in one entry, and so never reduces the number of voters.
     fn takes_vote_first(&self, before: &Rows) -> bool {
-        let voters = self.members.values().filter(|(_, votes)| *votes).count();
+        let voters = |rows: &Rows| rows.values().filter(|(_, votes)| *votes).count();
         before.values().any(|&(node, voted)| voted && self.has((node, false)))
-            && Some(voters) < self.placed
+            && voters(&self.members) < voters(before)
+            && Some(voters(&self.members)) < self.placed
     }
 }
 
@@ -113,5 +115,22 @@ impl Removals {
         let (shard, name, _) = self.removed.iter().find(|(.., node)| stays(*node))?;
         let evidence = format!("shard {shard} has removed {name}, which is in the root");
         Some(Violation::new("stale root", evidence))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rows(votes: [bool; 4]) -> Rows {
+        (1..).zip(votes).map(|(node, votes)| (format!("n{node}"), (node, votes))).collect()
+    }
+
+    #[test]
+    fn a_demotion_is_reported_but_a_swap_is_not_while_the_placement_lists_more_nodes() {
+        let before = rows([true, true, true, false]);
+        let after = |votes| Table { members: rows(votes), placed: Some(4), ..Table::default() };
+        assert!(after([true, false, true, false]).takes_vote_first(&before));
+        assert!(!after([true, false, true, true]).takes_vote_first(&before));
     }
 }
