@@ -1,4 +1,4 @@
-//! Gives the binary its version with the commit that it is built from: `0.6.0-dev+1a2b3c4d`.
+//! Gives the binary its version with the commit that it is built from: `0.7.0-dev+1a2b3c4d`.
 //!
 //! This is done in the last crate, so that a new commit builds nothing else again. Without git or
 //! a repository the version has no commit, unless `SOURCE_COMMIT` names one.
