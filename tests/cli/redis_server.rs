@@ -158,6 +158,106 @@ fn the_password_protects_the_data_and_the_saves_and_is_never_shown() {
 }
 
 #[test]
+fn requirepass_replaces_the_stored_password_at_a_start_and_keeps_the_stored_permissions() {
+    let service = Service::new();
+    // Logs in with `password`, unless it is empty, and returns the reply to `command`.
+    let ask_with = |password: &str, command: &str| {
+        let login = if password.is_empty() { "PING".into() } else { format!("AUTH {password}") };
+        service.converse(&[&login, command], 2).remove(1)
+    };
+    let start = |args: &str, password: &str| {
+        let node = service.start(args);
+        until("a write", || (ask_with(password, "SET k v") == "+OK").then_some(()));
+        node
+    };
+    let mut node = start("", "");
+    assert_eq!(node.ask("ACL SETUSER default -flushall"), "+OK");
+    for (old, new) in [("", "first"), ("first", "second"), ("changed", "second")] {
+        assert_eq!(node.process.terminate(), Some(0));
+        node = start(&format!("--requirepass {new}"), new);
+        for wrong in ["", old] {
+            assert!(ask_with(wrong, "GET k").starts_with("-NOAUTH"), "{wrong:?} after {new}");
+        }
+        assert!(ask_with(new, "FLUSHALL").starts_with("-NOPERM"), "{new}");
+        // This stores the current password too.
+        assert_eq!(ask_with(new, "ACL SETUSER default -flushdb"), "+OK");
+        if new == "second" {
+            assert_eq!(ask_with(new, "ACL SETUSER default resetpass >changed"), "+OK");
+            assert_eq!(ask_with("changed", "EXISTS k"), ":1");
+            assert!(ask_with(new, "GET k").starts_with("-NOAUTH"));
+        }
+    }
+}
+
+#[test]
+fn a_password_file_protects_every_protocol_although_the_stored_user_has_nopass() {
+    let root = Directory::new();
+    let (dir, password) = (root.path().join("data"), root.path().join("password"));
+    let mut node = Node::start(&dir, &["--bootstrap"]);
+    assert_eq!(node.ask("ACL SETUSER default -flushall"), "+OK");
+    assert_eq!(node.ask("SET k v"), "+OK");
+    assert_eq!(node.process.terminate(), Some(0));
+
+    fs::write(&password, "hunter2").unwrap();
+    let node = Node::start(&dir, &["--bootstrap", "--password-file", text(&password)]);
+    let get = ["get", "k", "--addr", &node.addr, "--password-file", text(&password)];
+    until("the log is replayed", || (run(&get).out.trim() == "v").then_some(()));
+    assert!(node.ask("GET k").starts_with("-NOAUTH"));
+    assert!(node.ask("AUTH default anything").starts_with("-WRONGPASS"));
+    let status = node.ask("GET /v1/kv/k HTTP/1.1\r\nHost: localhost\r\n");
+    assert!(status.starts_with("HTTP/1.1 401"), "{status}");
+}
+
+#[test]
+fn a_first_start_never_mistakes_damaged_or_unusual_files_for_an_empty_database() {
+    let service = Service::new();
+    let refusal = |args| {
+        let ended = run_command(&mut service.command(args));
+        assert!(ended.code == Some(1) && !service.path("quorate").exists(), "{ended:?}");
+        ended.err
+    };
+    fs::write(service.path("dump.rdb"), "").unwrap();
+    assert!(refusal("").contains("dump.rdb has zero bytes"));
+    fs::remove_file(service.path("dump.rdb")).unwrap();
+
+    let commands = service.write_increments(3);
+    let manifest = "file journal seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n";
+    fs::write(service.path("appendonlydir/appendonly.aof.manifest"), manifest).unwrap();
+    fs::write(service.path(INCREMENTS), "").unwrap();
+    assert!(refusal("--appendonly yes").contains("appendonlydir/journal"));
+
+    fs::write(service.path("appendonlydir/journal"), commands).unwrap();
+    for _start in 0..2 {
+        assert_eq!(service.start("--appendonly yes").ask("GET counter"), "3");
+    }
+
+    let empty = Service::new();
+    empty.write_increments(0);
+    assert_eq!(empty.start("--appendonly yes").ask("DBSIZE"), ":0");
+}
+
+#[test]
+fn the_node_listens_on_exactly_the_addresses_of_bind_and_reports_them() {
+    if !(cfg!(target_os = "linux") && TcpListener::bind("[::1]:0").is_ok()) {
+        return eprintln!("skipped: this test needs the addresses 127.0.0.2 and ::1");
+    }
+    for (bind, reported, expected) in [
+        ("127.0.0.1 ::", "127.0.0.1 ::", [true, false, true]),
+        ("127.0.0.1", "127.0.0.1", [true, false, false]),
+        ("127.0.0.1 -127.0.0.2 -192.0.2.1", "127.0.0.1 127.0.0.2", [true, true, false]),
+        ("*", "0.0.0.0", [true, true, false]),
+    ] {
+        let service = Service::new();
+        let mut command = service.command("--requirepass hunter2");
+        let _node = service.start_command(command.arg("--bind").args(bind.split(' ')));
+        let port = service.addr.rsplit(':').next().unwrap();
+        let is_open = |host| TcpStream::connect(format!("{host}:{port}")).is_ok();
+        assert_eq!(["127.0.0.1", "127.0.0.2", "[::1]"].map(is_open), expected, "{bind}");
+        assert_eq!(service.converse(&["AUTH hunter2", "CONFIG GET bind"], 6)[5], reported);
+    }
+}
+
+#[test]
 fn an_unsupported_directive_or_a_damaged_file_creates_nothing() {
     let service = Service::new();
     let ended = run_command(&mut service.command("--replicaof primary 6379"));

@@ -2,11 +2,13 @@
 //! `valkey-server` (`docs/use/redis-server.md`).
 //!
 //! `directives` reads Redis' arguments and configuration file, and `translation` converts them to
-//! settings. `data_files` locates Redis' data files, `known_files` decides whether they must be
-//! imported, and `first_start` imports them. The process then runs `quorate serve`.
+//! settings, with `bind` for the listen addresses. `data_files` locates Redis' data files,
+//! `known_files` decides whether they must be imported, and `first_start` imports them. The process
+//! then runs `quorate serve`.
 //! `shared_settings` stores the replicated settings before clients are served, and `saves` replaces
 //! the RDB file for SAVE and BGSAVE, and at a shutdown.
 
+mod bind;
 mod data_files;
 mod directives;
 mod first_start;
@@ -18,13 +20,13 @@ mod translation;
 use std::cell::Cell;
 use std::ffi::OsString;
 use std::io::Write as _;
-use std::net::TcpListener;
 use std::path::Path;
 use std::pin::Pin;
 
 use quorate::{Env, JoinMode, Server};
 use quorate_api::status::REDIS_VERSION;
 use quorate_env::mux::Protocol;
+use quorate_env::net::EXACT_SCHEME;
 use quorate_resp::ConfigParameter;
 use tokio::sync::oneshot;
 
@@ -92,7 +94,7 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     // Order matters: a process that `tune` executes must inherit the operator's umask.
     config.files.umask = private::make_new_files_private();
     // Order matters: if Redis still has the port, it may also still write to its files.
-    check_ports(&settings)?;
+    quorate_env::real::run(async { check_ports(&settings) })??;
     let _lock = config.files.lock().map_err(Failure::Other)?;
     let may_import = settings.server.node.entrance == JoinMode::Bootstrap;
     let StartPlan { import, known } =
@@ -115,16 +117,19 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Checks that the listen addresses are free, so that the error can name the right setting.
+/// Checks that the listen addresses are free, so that the error can name the right setting. Needs a
+/// runtime.
 fn check_ports(settings: &Settings) -> Result<(), Failure> {
+    let net = quorate::env::real::env().net;
     for listen in &settings.server.listeners {
-        let Err(error) = TcpListener::bind(&listen.addr) else { continue };
+        let Err(error) = net.listen(&listen.addr) else { continue };
         let advice = if listen.takes(Protocol::Resp) {
             "stop the server that uses this port, or change the directives port and bind"
         } else {
             "this address is for HTTP clients and other nodes; set QUORATE_LISTEN to another one"
         };
-        return Err(Failure::other(format!("can't listen on {}: {error}; {advice}", listen.addr)));
+        let addr = listen.addr.trim_start_matches(EXACT_SCHEME);
+        return Err(Failure::other(format!("can't listen on {addr}: {error}; {advice}")));
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ mod clients;
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ use quorate_api::versioned::first;
 use quorate_api::{Api, Handle, handle};
 use quorate_env::io_threads::IoThreads;
 use quorate_env::mux::Protocol;
-use quorate_env::net::UNIX_SCHEME;
+use quorate_env::net::{EXACT_SCHEME, UNIX_SCHEME};
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
 use quorate_http::{Certificates, Mounted, Pipe};
@@ -48,7 +49,7 @@ pub struct ServerConfig {
     /// example through [`Server::handle`].
     pub listeners: Vec<Listen>,
     /// The client password, or `None` to require no password. Once `ACL SETUSER` has modified the
-    /// user `default`, that user's passwords override this setting.
+    /// user `default`, that user's passwords override this setting. The rule `nopass` does not.
     pub password: Option<String>,
     /// The maximum number of concurrent Redis client connections.
     pub connections_max: usize,
@@ -218,7 +219,15 @@ fn beside(env: &Env, bound: &[BoundListener]) -> Vec<BoundListener> {
             }
         }
     };
-    bound.iter().filter_map(listen).collect()
+    let is_widened = |(listen, _): &&BoundListener| !listen.addr.starts_with(EXACT_SCHEME);
+    bound.iter().filter(is_widened).filter_map(listen).collect()
+}
+
+/// Returns the IP addresses of the listeners for Redis clients, in the format of Redis' `bind`.
+fn bound_hosts(bound: &[BoundListener]) -> String {
+    let for_redis = bound.iter().filter(|(listen, _)| listen.takes(Protocol::Resp));
+    let addrs = for_redis.filter_map(|(_, listener)| listener.local_addr().parse().ok());
+    Vec::from_iter(addrs.map(|addr: SocketAddr| addr.ip().to_string())).join(" ")
 }
 
 /// The address of the first TCP listener that accepts `protocol`.
@@ -346,7 +355,7 @@ impl Server {
             password: password.clone(),
             connections_max: clients,
             raise_file_limit: Some(Rc::new(move |clients| for_clients.make_for(clients, true))),
-            settings: settings(&node, &member, &keep_alive),
+            settings: settings(&node, &bound, &member, &keep_alive),
             audit: audit.clone(),
             certificates: Some(certificates(env, &node)),
             ..resp_options(&node)
@@ -716,14 +725,14 @@ fn pacer_for(env: &Env, config: &Config) -> Rc<ConnectionTaskThrottle> {
 /// Returns the `CONFIG GET` settings that apply only to this node.
 fn settings(
     config: &Config,
+    bound: &[BoundListener],
     member: &NodeApiProxy,
     keep_alive: &TcpKeepAliveSetting,
 ) -> Vec<ConfigParameter> {
     let port = config.client_addr.rsplit(':').next().unwrap_or_default();
-    let host = config.client_addr.rsplit_once(':').map_or("", |(host, _)| host);
     let socket = config.unix_socket.as_ref().map(|path| path.display().to_string());
     let mut settings = vec![
-        ConfigParameter::fixed("bind", host),
+        ConfigParameter::fixed("bind", bound_hosts(bound)),
         ConfigParameter::fixed("dir", config.data_dir.display().to_string()),
         ConfigParameter::fixed("port", port),
         ConfigParameter::fixed("unixsocket", socket.unwrap_or_default()),

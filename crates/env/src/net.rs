@@ -14,6 +14,11 @@ use crate::peer::PeerState;
 
 /// Precedes the path in the address of a Unix socket listener.
 pub const UNIX_SCHEME: &str = "unix://";
+/// The prefix of a listen address that must not be widened. With this prefix, `[::]` accepts no
+/// IPv4 clients, and a server adds no listener on `::1` to 127.0.0.1. Only the real network
+/// supports the prefix.
+#[doc(hidden)]
+pub const EXACT_SCHEME: &str = "exact:";
 
 /// One connection, with tokio's poll-style I/O traits, which need no runtime of their own.
 ///

@@ -175,6 +175,12 @@ fn parts(path: &Path) -> Outcome<Vec<Part>> {
     names.iter().map(|name| Part::open(&manifest.with_file_name(name))).collect()
 }
 
+/// Returns the files that an import of `path` would read, or `None` if the manifest is invalid or
+/// one of the files cannot be opened.
+pub fn source_files(path: &Path) -> Option<Vec<PathBuf>> {
+    Some(parts(path).ok()?.into_iter().map(|part| part.path).collect())
+}
+
 pub(crate) struct Files<'a> {
     board: &'a Board,
     selection: &'a Selection,

@@ -74,6 +74,7 @@ use quorate_client::halt::{Halt, Outcome};
 
 use self::board::{Board, Display};
 pub use self::etcd::{EtcdReport, coverage as etcd_coverage, run as from_etcd};
+pub use self::files::source_files;
 #[doc(hidden)]
 pub use self::fuzzing::check_append_only;
 pub use self::mapping::{Mapping, Selection};

@@ -164,6 +164,12 @@ impl User {
         Arc::make_mut(&mut self.others).extend(other.selectors().cloned());
     }
 
+    /// Replaces the passwords and the flag `nopass` with those of `other`.
+    pub(super) fn copy_passwords_of(&mut self, other: &Self) {
+        self.has_no_password = other.has_no_password;
+        self.digests = Arc::clone(&other.digests);
+    }
+
     fn add_password(&mut self, digest: String) {
         self.has_no_password = false;
         if !self.digests.contains(&digest) {

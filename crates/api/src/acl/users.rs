@@ -2,7 +2,7 @@
 //! on all members.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -212,12 +212,25 @@ impl Users {
         known
     }
 
-    /// A copy in which `implied`, which has this node's password, replaces the guest `default`.
-    /// `None` if `default` has a record or is not among the users.
-    fn with_implied(&self, implied: &User) -> Option<Self> {
-        let guest = self.get(DEFAULT_USER).filter(|_| self.record(DEFAULT_USER).is_none())?;
+    /// Returns a copy in which `default` requires this node's password, which `implied` has.
+    /// Returns `None` if the stored passwords of `default` apply, or if `default` is implicit.
+    /// Stored passwords do not apply if the record was last changed by `overridden_until`.
+    fn with_node_password(&self, implied: &User, overridden_until: Option<u64>) -> Option<Self> {
+        let mut default = Known::clone(self.get(DEFAULT_USER)?);
+        if let Some(record) = self.record(DEFAULT_USER) {
+            let is_overridden = overridden_until.is_some_and(|until| record.changed <= until);
+            if !is_overridden && !record.user.has_no_password() {
+                return None;
+            }
+            default.user.copy_passwords_of(implied);
+            default.user.is_guest = false;
+            default.born = record.born;
+        } else {
+            default.user = implied.clone();
+            default.born = 0;
+        }
         let mut users = self.clone();
-        users.enter(Known { user: implied.clone(), born: 0, ..Known::clone(guest) });
+        users.enter(default);
         Some(users)
     }
 
@@ -243,6 +256,9 @@ impl Users {
 }
 
 /// Publishes a member's currently applied ACL users to the front-ends on the member's thread.
+///
+/// Invariant: on a node with a password, the published `default` always requires a password. The
+/// checks of the listen addresses rely on this, because they run before the users are loaded.
 #[derive(Default)]
 pub struct Roster {
     applied: RefCell<Arc<Users>>,
@@ -250,6 +266,8 @@ pub struct Roster {
     users: RefCell<Arc<Users>>,
     /// `default` without a record, if this node has a password for it.
     implied: RefCell<Option<User>>,
+    /// This node's password overrides the passwords that were stored up to this revision.
+    overridden_until: Cell<Option<u64>>,
     listeners: RefCell<Vec<Rc<dyn Fn()>>>,
 }
 
@@ -281,17 +299,31 @@ impl Roster {
         self.publish();
     }
 
-    /// Sets this node's password for `default`, which applies while no rules are stored for that
-    /// user. Call this before serving clients. Otherwise, with etcd authentication enabled,
-    /// `default` would be restricted as a user without a password.
+    /// Sets this node's password for `default`, which applies unless that user is stored without
+    /// the flag `nopass`. Call this before serving clients.
     pub fn set_password(&self, password: &[u8]) {
         self.implied.replace(Some(User::implied(Some(password))));
         self.publish();
     }
 
+    /// Makes this node's password replace the stored passwords of `default`.
+    pub fn override_stored_passwords(&self) {
+        self.overridden_until.set(Some(u64::MAX));
+        self.publish();
+    }
+
+    /// Makes the next change to `default` end the effect of [`Roster::override_stored_passwords`].
+    /// The member must have caught up, because a replayed change would otherwise count as new.
+    pub fn end_override_at_next_change(&self) {
+        let changed = self.applied.borrow().record(DEFAULT_USER).map(|record| record.changed);
+        self.overridden_until.set(changed);
+    }
+
     fn publish(&self) {
         let applied = Arc::clone(&self.applied.borrow());
-        let own = self.implied.borrow().as_ref().and_then(|it| applied.with_implied(it));
+        let until = self.overridden_until.get();
+        let own =
+            self.implied.borrow().as_ref().and_then(|it| applied.with_node_password(it, until));
         self.users.replace(own.map_or(applied, Arc::new));
         // Cloned, because a listener may read the users or add another listener.
         let listeners = self.listeners.borrow().clone();
@@ -301,8 +333,6 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-
     use super::*;
 
     fn known(name: &'static str, acl_version: u64) -> Known {
@@ -335,6 +365,48 @@ mod tests {
             users.iter().map(|known| known.name.clone()).collect::<Vec<_>>(),
             ["bob", "default"]
         );
+    }
+
+    /// Applies a record of `default` with `rules`, and returns the passwords that then work.
+    fn store_default(roster: &Roster, revision: u64, rules: &str) -> Vec<&'static str> {
+        let mut users = Users::clone(&roster.users());
+        users.put(Known { user: User::decode(rules.as_bytes()), ..known("default", revision) });
+        roster.follow(&Arc::new(users));
+        let users = roster.users();
+        let default = &users.get(DEFAULT_USER).unwrap().user;
+        Vec::from_iter(["node", "stored"].into_iter().filter(|it| default.accepts(it.as_bytes())))
+    }
+
+    #[test]
+    fn a_node_with_a_password_never_publishes_a_default_user_without_one() {
+        for enabled in [0, 5] {
+            let (roster, mut users) = (Roster::default(), Users::default());
+            let mut roles = Roles::default();
+            roles.enabled = enabled;
+            users.set_roles(roles);
+            roster.follow(&Arc::new(users));
+            assert_eq!(store_default(&roster, 10, "on nopass"), ["node", "stored"]);
+            roster.set_password(b"node");
+            assert_eq!(store_default(&roster, 11, "on nopass"), ["node"]);
+            let default = Arc::clone(roster.users().get(DEFAULT_USER).unwrap());
+            // The version stays that of the applied user, which can be a guest.
+            assert_eq!(default.acl_version == AclVersion(11), enabled == 0);
+            assert!(!default.user.is_guest() && !default.user.is_unrestricted());
+            assert_eq!(store_default(&roster, 12, "on >stored"), ["stored"]);
+            assert_eq!(store_default(&roster, 13, "off nopass"), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn an_override_covers_replayed_passwords_and_ends_at_the_next_change() {
+        let roster = Roster::default();
+        roster.set_password(b"node");
+        roster.override_stored_passwords();
+        assert_eq!(store_default(&roster, 10, "on >stored"), ["node"]);
+        assert_eq!(store_default(&roster, 11, "on >stored >node"), ["node"]);
+        roster.end_override_at_next_change();
+        assert_eq!(store_default(&roster, 11, "on >stored >node"), ["node"]);
+        assert_eq!(store_default(&roster, 12, "on >stored"), ["stored"]);
     }
 
     #[test]

@@ -57,6 +57,22 @@ fn entries(dir: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(entries)
 }
 
+/// Identifies the contents of `files`. Returns `None` if all of them are empty.
+fn fingerprint_of(files: &[PathBuf]) -> Result<Option<String>, String> {
+    let mut parts = Vec::new();
+    for path in files {
+        let file = File::open(path).map_err(at(path))?;
+        let length = file.metadata().map_err(at(path))?.len();
+        let start = length.saturating_sub(TAIL_BYTES);
+        let mut tail = vec![0; usize::try_from(length - start).unwrap_or_default()];
+        file.read_exact_at(&mut tail, start).map_err(at(path))?;
+        if length > 0 {
+            parts.push(format!("{length}:{:016x}", xxh3_64(&tail)));
+        }
+    }
+    Ok((!parts.is_empty()).then(|| parts.join(" ")))
+}
+
 impl DataFiles {
     /// Returns the node's data directory.
     pub(super) fn data_dir(&self) -> PathBuf {
@@ -103,26 +119,23 @@ impl DataFiles {
         if !fs::exists(path).map_err(at(path))? {
             return Ok(None);
         }
-        let mut files = vec![path.to_owned()];
-        if path.is_dir() {
-            files = self.append_only_parts(path)?;
-            if files.is_empty() {
-                // The directory is damaged rather than empty. The import reports what is missing.
-                return Ok(Some("no files".to_owned()));
-            }
+        if !path.is_dir() {
+            return fingerprint_of(&[path.to_owned()]);
         }
-        let mut parts = Vec::new();
-        for path in &files {
-            let file = File::open(path).map_err(at(path))?;
-            let length = file.metadata().map_err(at(path))?.len();
-            let start = length.saturating_sub(TAIL_BYTES);
-            let mut tail = vec![0; usize::try_from(length - start).unwrap_or_default()];
-            file.read_exact_at(&mut tail, start).map_err(at(path))?;
-            if length > 0 {
-                parts.push(format!("{length}:{:016x}", xxh3_64(&tail)));
-            }
+        let files = self.append_only_parts(path)?;
+        if files.is_empty() {
+            // The directory is damaged, or has only a base with another extension.
+            return Ok(Some("no files".to_owned()));
         }
-        Ok((!parts.is_empty()).then(|| parts.join(" ")))
+        if let Some(fingerprint) = fingerprint_of(&files)? {
+            return Ok(Some(fingerprint));
+        }
+        // Only the manifest proves that there is no data, because the base can have any name, or
+        // can be missing. The import reports the damage.
+        match quorate_import::source_files(&self.import_path(path)) {
+            Some(listed) => fingerprint_of(&listed),
+            None => Ok(Some("damaged".to_owned())),
+        }
     }
 
     pub(super) fn is_first_start(&self) -> Result<bool, String> {

@@ -87,7 +87,15 @@ impl StartPlan {
                 known.append_only = files.fingerprint(&append_only)?;
                 known.append_only.is_some().then_some(append_only)
             }
-            None => known.original.is_some().then_some(dump),
+            None if known.original.is_some() => Some(dump),
+            None if may_import && fs::exists(&dump).map_err(at(&dump))? => {
+                return Err(format!(
+                    "{} has zero bytes, which is not a valid RDB file. Copy or restore the file \
+                     again. To start with an empty database, delete the file",
+                    dump.display()
+                ));
+            }
+            None => None,
         };
         if let Some(source) = import.as_ref().filter(|_| !may_import) {
             let source = source.display();

@@ -1,9 +1,12 @@
-//! Applies the directives whose values the Raft log replicates: `maxmemory-policy` and
-//! `notify-keyspace-events`.
+//! Applies the directives that compete with replicated state: `maxmemory-policy`,
+//! `notify-keyspace-events` and `requirepass`.
 //!
 //! Redis forgets CONFIG SET at a restart, so a single node also restores the default of an omitted
 //! directive. A member of a larger cluster applies only the directives that it has. Its restart is
 //! not a restart of the service, and must not disable notifications that an application enabled.
+//!
+//! `requirepass` is not written to the log. It overrides the stored passwords of `default` on this
+//! node only, so an old password stops working even without a quorum or disk space.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,17 +25,29 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_TIME: Duration = Duration::from_secs(300);
 
 /// The values in the configuration. An omitted directive is `None`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SharedSettings {
     pub(super) policy: Option<EvictionPolicy>,
     pub(super) key_events: Option<KeyEvents>,
+    pub(super) has_requirepass: bool,
 }
 
 impl SharedSettings {
     /// Stores the settings in the background. Until then, `server` reports that it is loading.
     pub(super) fn apply(self, env: &Env, server: &Server) {
         let (env, api, node) = (env.clone(), server.api(), server.handle());
+        let roster = server.node().roster();
+        if self.has_requirepass {
+            roster.override_stored_passwords();
+        }
         server.hold_clients(HOLD_TIME, async move {
+            if self.has_requirepass {
+                // Order matters: only after catching up is a change to `default` a new one.
+                while api.catch_up().await.is_err() {
+                    env.clock.sleep(RETRY_PAUSE).await;
+                }
+                roster.end_override_at_next_change();
+            }
             let deadline = env.clock.now() + RETRY_TIME;
             while let Err(why) = self.store(&api, &node).await {
                 if env.clock.now() >= deadline && !api.is_loading() {
@@ -47,7 +62,7 @@ impl SharedSettings {
     }
 
     async fn store(mut self, api: &Rc<dyn Api>, node: &Handle) -> Result<(), String> {
-        if self == Self::default() && api.status().members.len() > 1 {
+        if self.policy.is_none() && self.key_events.is_none() && api.status().members.len() > 1 {
             return Ok(());
         }
         api.catch_up().await.map_err(|error| error.to_string())?;

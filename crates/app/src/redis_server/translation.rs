@@ -1,21 +1,22 @@
 //! Translates the directives of Redis into the settings of a node.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use quorate::address::{self, Address};
+use quorate::address::Address;
 use quorate_api::limits::DATABASES;
 use quorate_api::settings::{self, Definition, Target};
 use quorate_api::{EvictionPolicy, KeyEvents, size};
-use rustix::net::{AddressFamily, SocketType, sockopt};
 
+use super::bind::{self, Bind};
 use super::data_files::DataFiles;
 use super::directives::Directive;
 use super::shared_settings::SharedSettings;
 use crate::flags::foreign;
 use crate::serve::defaults::MULTI_NODE_SETTINGS;
 use crate::settings::layers::{Layer, Layers, Source};
-use crate::settings::{REQUIREPASS, UNPROTECTED, choice, number};
+use crate::settings::{BIND, REQUIREPASS, UNPROTECTED, choice, number};
 
 const REDIS_PORT: u16 = 6379;
 const QUORATE_PORT: u16 = 7400;
@@ -39,11 +40,11 @@ pub(super) struct RedisConfig {
     pub(super) shared: SharedSettings,
     /// As in Redis, a shutdown saves the RDB file unless the directive `save` is empty.
     pub(super) saves_at_exit: bool,
-    host: String,
+    bind: Bind,
     port: u16,
     socket: Option<PathBuf>,
     is_protected: bool,
-    /// Protected mode has replaced a wildcard address with the loopback address.
+    /// Protected mode has restricted `bind` to loopback addresses.
     is_confined: bool,
     ignored: Vec<String>,
 }
@@ -60,7 +61,7 @@ impl RedisConfig {
             node_settings: Vec::new(),
             shared: SharedSettings::default(),
             saves_at_exit: true,
-            host: host(DEFAULT_BIND, has_dual_stack())?,
+            bind: Bind::parse(DEFAULT_BIND)?,
             port: REDIS_PORT,
             socket: None,
             is_protected: true,
@@ -87,7 +88,7 @@ impl RedisConfig {
         let is_yes = || choice(value()?, &[("yes", true), ("no", false)]);
         match directive.name.as_str() {
             "port" => self.port = port(value()?)?,
-            "bind" => self.host = host(&directive.values.join(" "), has_dual_stack())?,
+            "bind" => self.bind = Bind::parse(&directive.values.join(" "))?,
             "protected-mode" => self.is_protected = is_yes()?,
             "requirepass" if value()?.is_empty() => {}
             "requirepass" => self.flags.put(REQUIREPASS, value()?),
@@ -175,22 +176,26 @@ impl RedisConfig {
             let policy = given.parse("max-memory-policy", |it| choice(it, EvictionPolicy::NAMES));
             self.shared.policy = policy.map_err(|failure| failure.to_string())?;
         }
-        let has_guard = [REQUIREPASS, "password-file", "tls-client-ca"].into_iter().any(is_given);
-        let mut address = Address { host: self.host.clone(), port: self.port };
+        self.shared.has_requirepass = is_given(REQUIREPASS);
         if !self.is_protected {
             self.flags.put(UNPROTECTED, "");
-        } else if !has_guard && address.is_everywhere() {
-            // Redis would listen on all interfaces, but serve only local clients.
-            LOOPBACK.clone_into(&mut address.host);
-            self.is_confined = true;
-        } else if !has_guard && !address.is_loopback()? {
-            return Err(format!(
-                "bind is {}, but protected mode admits no clients from other hosts without a \
-                 password; set requirepass, or set protected-mode no",
-                address.host
-            ));
+        } else if ![REQUIREPASS, "password-file", "tls-client-ca"].into_iter().any(is_given) {
+            // Redis would listen on every address, but serve only local clients. This only avoids
+            // an error: `Addresses::check` decides whether the resulting listeners are protected.
+            self.is_confined = self.bind.confine();
         }
-        self.flags.put("resp-listen", address.to_string());
+        let addrs = self.bind.addrs(self.port);
+        let Some(first) = addrs.first() else {
+            return Err(if self.is_confined {
+                "bind has no loopback address, but protected mode admits no clients from other \
+                 hosts without a password; set requirepass, or set protected-mode no"
+            } else {
+                "this host has none of the addresses of bind"
+            }
+            .to_owned());
+        };
+        self.flags.put("resp-listen", first.to_string());
+        self.flags.put(BIND, Vec::from_iter(addrs.iter().map(SocketAddr::to_string)).join(" "));
         let has_own_listeners = is_given("http-listen") && is_given("peer-listen");
         if !is_given("listen") && !has_own_listeners {
             // Several servers on one host differ in their Redis ports, and so in these ports too.
@@ -199,13 +204,16 @@ impl RedisConfig {
             self.flags.put("listen", format!("{LOOPBACK}:{port}"));
         }
         let may_have_peers = MULTI_NODE_SETTINGS.into_iter().any(is_given);
-        if !is_given("advertise") && address.is_everywhere() {
+        if !is_given("advertise") && addrs.iter().any(|addr| addr.ip().is_unspecified()) {
             if may_have_peers {
                 return Err("set QUORATE_ADVERTISE to the host name under which the other nodes \
                             reach this node"
                     .to_owned());
             }
-            self.flags.put("advertise", LOOPBACK);
+            if first.ip().is_unspecified() {
+                let host = bind::loopback_like(*first).to_string();
+                self.flags.put("advertise", Address { host, port: self.port }.to_string());
+            }
         }
         // A node with peers must not bootstrap a second cluster after the loss of its disk.
         if !may_have_peers && !is_given("bootstrap") {
@@ -259,35 +267,6 @@ fn key_events(text: &str) -> Result<KeyEvents, &'static str> {
     })
 }
 
-/// Returns true if this host supports IPv6, and a listener on `::` also accepts IPv4 clients.
-fn has_dual_stack() -> bool {
-    let socket = rustix::net::socket(AddressFamily::INET6, SocketType::STREAM, None);
-    socket.and_then(sockopt::ipv6_v6only) == Ok(false)
-}
-
-/// Selects the one host that covers the addresses of `bind`. An address with a leading `-` is
-/// optional. A listener on 127.0.0.1 also accepts `::1`, and one on `::` also accepts IPv4.
-fn host(addresses: &str, is_dual_stack: bool) -> Result<String, String> {
-    let all = Vec::from_iter(addresses.split_whitespace());
-    let mut hosts = Vec::from_iter(all.iter().copied().filter(|host| !host.starts_with('-')));
-    if hosts.is_empty() {
-        hosts.extend(all.first().map(|host| host.trim_start_matches('-')));
-    }
-    if hosts.contains(&LOOPBACK) {
-        hosts.retain(|host| *host != "::1");
-    }
-    let is_everywhere = |host: &&str| host.ends_with('*') || address::is_unspecified(host);
-    let is_all_ipv6 = |host: &&str| is_everywhere(host) && host.contains(':');
-    let adds_ipv6 = is_dual_stack && all.iter().any(|host| ["-::*", "-::"].contains(host));
-    match hosts.as_slice() {
-        _ if hosts.iter().any(is_all_ipv6) => Ok("::".into()),
-        _ if adds_ipv6 && hosts.iter().any(is_everywhere) => Ok("::".into()),
-        _ if hosts.iter().any(is_everywhere) => Ok("0.0.0.0".into()),
-        [host] => Ok((*host).to_owned()),
-        _ => Err("specify one address, or 0.0.0.0 for all interfaces".to_owned()),
-    }
-}
-
 /// Converts a file mode to `--unix-socket-access`. Connecting requires write permission.
 fn socket_access(text: &str) -> Result<&'static str, String> {
     match u32::from_str_radix(text, 8) {
@@ -326,17 +305,15 @@ mod tests {
 
     #[test]
     fn directives_become_flags() {
-        let everywhere = if has_dual_stack() { "[::]:6379" } else { "0.0.0.0:6379" };
         for (text, flag, expected) in [
             ("", "resp-listen", Some("127.0.0.1:6379")),
             ("", "listen", Some("127.0.0.1:7400")),
             ("port 1;port 6380", "listen", Some("127.0.0.1:7401")),
             ("requirepass ''", "resp-listen", Some("127.0.0.1:6379")),
             ("requirepass a;requirepass ''", REQUIREPASS, None),
-            ("requirepass a", "resp-listen", Some(everywhere)),
-            ("protected-mode no;bind * -::*", "resp-listen", Some(everywhere)),
-            ("protected-mode no;bind 0.0.0.0 ::", "resp-listen", Some("[::]:6379")),
-            ("protected-mode no;bind 127.0.0.1 ::1", "resp-listen", Some("127.0.0.1:6379")),
+            ("requirepass a", "resp-listen", Some("0.0.0.0:6379")),
+            ("requirepass a", "advertise", Some("127.0.0.1:6379")),
+            ("requirepass a;bind ::", "advertise", Some("[::1]:6379")),
             ("maxmemory 2m", "max-memory", Some("2000000")),
             ("maxmemory 2MB", "max-memory", Some("2mb")),
             ("maxmemory 0", "max-memory", None),
@@ -353,16 +330,22 @@ mod tests {
     }
 
     #[test]
-    fn an_optional_ipv6_wildcard_applies_only_if_it_keeps_the_ipv4_clients_the_same() {
-        for (bind, is_dual_stack, expected) in [
-            (DEFAULT_BIND, true, "::"),
-            (DEFAULT_BIND, false, "0.0.0.0"),
-            ("0.0.0.0 -::", true, "::"),
-            ("0.0.0.0", true, "0.0.0.0"),
-            ("127.0.0.1 -::*", true, LOOPBACK),
+    fn the_listeners_never_exceed_the_addresses_of_bind() {
+        for (text, expected) in [
+            ("requirepass a;bind 127.0.0.1 ::", "127.0.0.1:1 [::]:1"),
+            ("requirepass a;bind ::* *", "0.0.0.0:1 [::]:1"),
+            ("requirepass a;bind ::", "[::]:1"),
+            ("requirepass a;bind 127.0.0.1 0.0.0.0 10.0.0.1", "0.0.0.0:1"),
+            ("requirepass a;bind 10.0.0.1 127.0.0.1 10.0.0.1", "10.0.0.1:1 127.0.0.1:1"),
+            ("requirepass a;bind -192.0.2.1 -127.0.0.1", "127.0.0.1:1"),
+            ("protected-mode no;bind 0.0.0.0", "0.0.0.0:1"),
+            ("bind 10.0.0.1 0.0.0.0 127.0.0.1", "127.0.0.1:1"),
         ] {
-            assert_eq!(host(bind, is_dual_stack).unwrap(), expected, "{bind}");
+            let config = translate(&format!("port 1;{text}"), &[]).unwrap();
+            assert_eq!(config.flags.get(BIND), Some(expected), "{text}");
         }
+        let error = translate("requirepass a;bind -192.0.2.1", &[]).err().unwrap();
+        assert!(error.contains("none of the addresses"), "{error}");
     }
 
     #[test]
@@ -388,7 +371,7 @@ mod tests {
             ("requirepass", "is missing"),
             ("requirepass my secret", "one value"),
             ("port 0", "bind 127.0.0.1"),
-            ("bind 127.0.0.1 10.0.0.1", "one address"),
+            ("bind ''", "1 to 16 addresses"),
             ("databases 32", "--db"),
             ("daemonize yes", "foreground"),
             ("maxmemory 1m", "at least 1mb"),

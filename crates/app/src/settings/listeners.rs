@@ -5,6 +5,7 @@ use quorate::Listen;
 use quorate::address::Address;
 use quorate::guard::{Advertised, Exposure, Guards, Setting, Words};
 use quorate_env::mux::Protocol;
+use quorate_env::net::EXACT_SCHEME;
 
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
@@ -45,16 +46,39 @@ impl Addresses {
     /// # Errors
     /// An address is malformed or missing, or strangers could reach it.
     pub(crate) fn check(layers: &Layers, guards: Guards) -> Result<Self, Failure> {
-        let exposures = exposures(layers)?;
+        let mut exposures = exposures(layers)?;
+        let exact = layers.parse(super::BIND, addresses)?.unwrap_or_default();
+        for address in &exact {
+            add_redis_listener(&mut exposures, address);
+        }
         let advertised = advertised(layers, &exposures, guards).map_err(Failure::usage)?;
-        let listen =
-            |exposure: Exposure| Listen::only(exposure.address.to_string(), exposure.protocols);
+        let listen = |Exposure { address, protocols, .. }| {
+            let scheme = if exact.contains(&address) { EXACT_SCHEME } else { "" };
+            Listen::only(format!("{scheme}{address}"), protocols)
+        };
         Ok(Self {
             listeners: exposures.into_iter().map(listen).collect(),
             client_addr: advertised.client,
             peer_addr: advertised.peer,
             http_hosts: super::http_hosts::names(layers),
         })
+    }
+}
+
+fn addresses(text: &str) -> Result<Vec<Address>, String> {
+    text.split_whitespace().map(Address::parse).collect()
+}
+
+/// Makes `address` accept Redis clients, on an existing listener if there is one.
+fn add_redis_listener(exposures: &mut Vec<Exposure>, address: &Address) {
+    match exposures.iter_mut().find(|exposure| exposure.address == *address) {
+        Some(exposure) if exposure.protocols.contains(&Protocol::Resp) => {}
+        Some(exposure) => exposure.protocols.push(Protocol::Resp),
+        None => exposures.push(Exposure {
+            place: super::BIND.to_owned(),
+            address: address.clone(),
+            protocols: vec![Protocol::Resp],
+        }),
     }
 }
 
@@ -197,6 +221,15 @@ mod tests {
                 assert!(text.contains("without authentication"), "{name} {address}: {text}");
             }
         }
+    }
+
+    #[test]
+    fn every_address_of_bind_is_exact_and_needs_protection() {
+        let flags = [("resp-listen", "127.0.0.1:1"), (crate::settings::BIND, "127.0.0.1:1 [::]:1")];
+        assert!(refusal(&flags).starts_with("bind is [::]:1: clients"));
+        let listeners = check(&flags, OPEN).unwrap().listeners;
+        let addrs = Vec::from_iter(listeners.iter().map(|listen| listen.addr.as_str()));
+        assert_eq!(addrs, ["127.0.0.1:7400", "exact:127.0.0.1:1", "exact:[::]:1"]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::unix_socket;
-use crate::net::{Connecting, Listener, Net, Resolving, Stream};
+use crate::net::{Connecting, EXACT_SCHEME, Listener, Net, Resolving, Stream};
 use crate::peer::PeerState;
 
 /// How many connections may wait to be accepted: the most that Linux allows by default. Further
@@ -43,8 +43,10 @@ impl Net for RealNet {
             io::ErrorKind::InvalidInput,
             "the host name does not resolve to any address",
         );
-        for addr in addr.to_socket_addrs()? {
-            match bind(addr) {
+        let exact = addr.strip_prefix(EXACT_SCHEME);
+        for addr in exact.unwrap_or(addr).to_socket_addrs()? {
+            let socket = if exact.is_some() { exact_socket(addr) } else { socket(addr) };
+            match socket.and_then(|socket| bind(socket, addr)) {
                 Ok(listener) => return Ok(Box::new(RealListener(listener))),
                 Err(error) => failure = error,
             }
@@ -95,10 +97,22 @@ pub(super) fn raise_limit(current: u64, wanted: u64, try_set: impl Fn(u64) -> bo
     candidates.into_iter().find(|&files| files > current && try_set(files)).unwrap_or(current)
 }
 
+fn socket(addr: std::net::SocketAddr) -> io::Result<TcpSocket> {
+    if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
+}
+
+/// Creates a socket that accepts only the address family of `addr`.
+fn exact_socket(addr: std::net::SocketAddr) -> io::Result<TcpSocket> {
+    let socket = socket(addr)?;
+    if addr.is_ipv6() {
+        sockopt::set_ipv6_v6only(&socket, true)?;
+    }
+    Ok(socket)
+}
+
 /// Binds with `SO_REUSEADDR`, so that a restarted node gets its port back at once. It does not
 /// allow two listeners on one port.
-fn bind(addr: std::net::SocketAddr) -> io::Result<TcpListener> {
-    let socket = if addr.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+fn bind(socket: TcpSocket, addr: std::net::SocketAddr) -> io::Result<TcpListener> {
     socket.set_reuseaddr(true)?;
     socket.bind(addr)?;
     socket.listen(BACKLOG)
