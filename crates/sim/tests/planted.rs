@@ -53,6 +53,7 @@ const RARE: &[Planted] = &[
     Planted::MembersWithoutJoint,
     Planted::TornTailAccepted,
     Planted::ReadPlacedTooLate,
+    Planted::DeposedLeaderForwardsFirst,
 ];
 
 /// Bugs that the tests in `scenarios` find, because they need clients that these campaigns do not
@@ -191,6 +192,12 @@ const fn place(bug: Planted) -> Place {
         Planted::LogCutTooEarly => Place::new("cut", 150, &["whole"]),
         // An unsynced write is lost only if the power fails on a majority before the sync.
         Planted::ReplyBeforeFsync => Place { profile: Some("power"), seeds: 60, ..everywhere },
+        // The leader must hold a draft or run a trial, which registers and counters never cause.
+        Planted::DeposedLeaderForwardsFirst => Place {
+            families: Some("scripts,queues,pipelines"),
+            properties: &["honest", "once", "order"],
+            ..everywhere
+        },
         Planted::DoubtIgnored => Place { profile: Some("doubt"), ..everywhere },
         Planted::TimestampsAhead => {
             Place { profile: Some("power"), properties: &["lifetime"], ..everywhere }
