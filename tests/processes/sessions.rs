@@ -9,11 +9,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use quorate_env::tasks::Task;
 use quorate_env::{Env, Rng};
+use quorate_sim::check::tokens::{self, Incidents};
 use quorate_sim::check::{Judgement, Violation, judge};
 use quorate_sim::client::probe::{Progress, Roll, probe};
 use quorate_sim::client::workload::session;
-use quorate_sim::client::{Clients, Trust, web};
+use quorate_sim::client::{Clients, Trust, swarm, web};
 use quorate_sim::world::Now;
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
@@ -46,6 +48,8 @@ pub(crate) struct Verdict {
     pub(crate) done: u64,
     pub(crate) not_applied: u64,
     pub(crate) unknown: u64,
+    /// Requests of the swarm's command families that were done.
+    pub(crate) swarm_done: usize,
 }
 
 /// Sessions at work.
@@ -81,7 +85,7 @@ impl Sessions {
         nodes: Vec<String>,
         count: u32,
         seed: u64,
-        configure: fn(Clients) -> Clients,
+        configure: impl FnOnce(Clients) -> Clients + Send + 'static,
     ) -> Self {
         let stop: Arc<Stop> = Arc::default();
         let asked = Arc::clone(&stop);
@@ -141,26 +145,33 @@ async fn play(
     nodes: Vec<String>,
     count: u32,
     seed: u64,
-    configure: fn(Clients) -> Clients,
+    configure: impl FnOnce(Clients) -> Clients,
     stop: &Stop,
 ) -> Verdict {
     let rng = Arc::new(Seeded(Mutex::new(Random::new(seed))));
     let env = Env { rng, ..quorate_env::real::env() };
     let clients = configure(Clients::new(Now::of_machine(Arc::clone(&env.clock)), nodes));
-    let at_work = Rc::new(Cell::new(count));
-    for number in 1..=count {
-        // Some take what their node has; nobody trusts a clock, for processes are stopped here.
-        let trust = if number % 4 == 3 { Trust::Nobody } else { Trust::Quorum };
-        let (clients, window) = (clients.clone(), env.clone());
-        let session = match number % WEB_EVERY {
-            0 => web::session(clients, number, trust, window),
-            _ => session(clients, number, trust, window),
-        };
-        let at_work = Rc::clone(&at_work);
+    let (at_work, swarming) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
+    let start = |at_work: &Rc<Cell<u32>>, session: Task| {
+        at_work.set(at_work.get() + 1);
+        let at_work = Rc::clone(at_work);
         env.tasks.spawn(Box::pin(async move {
             session.await;
             at_work.set(at_work.get() - 1);
         }));
+    };
+    for number in 1..=count {
+        // Some take what their node has; nobody trusts a clock, for processes are stopped here.
+        let trust = if number % 4 == 3 { Trust::Nobody } else { Trust::Quorum };
+        let (clients, window) = (clients.clone(), env.clone());
+        start(&swarming, swarm::session(clients.clone(), env.clone()));
+        start(
+            &at_work,
+            match number % WEB_EVERY {
+                0 => web::session(clients, number, trust, window),
+                _ => session(clients, number, trust, window),
+            },
+        );
     }
     while !stop.said.load(Ordering::Acquire) {
         let (done, ..) = clients.history.borrow().outcomes();
@@ -170,6 +181,11 @@ async fn play(
     clients.stopping.set(true);
     let deadline = env.clock.now() + LAST_REPLIES;
     while at_work.get() > 0 && env.clock.now() < deadline {
+        env.clock.sleep(LOOK).await;
+    }
+    // A pop that is still blocked could take an element while the probe reads the queues.
+    let deadline = env.clock.now() + LIVENESS;
+    while swarming.get() > 0 && env.clock.now() < deadline {
         env.clock.sleep(LOOK).await;
     }
     let progress = Rc::new(Cell::new(Progress::default()));
@@ -182,11 +198,16 @@ async fn play(
     // What is still under way stays unknown.
     let history = clients.history.take();
     let mut judgement = judge(&history);
+    // These clients cannot see which node has died, or which replies were written.
+    let incidents = Incidents { affect_all: true, ..Incidents::default() };
+    let ledger = clients.ledger.take();
+    judgement.violations.extend(tokens::check(&ledger, &incidents));
+    let swarm_done = ledger.records.iter().filter(|record| record.is_done()).count();
     if !progress.get().done {
         let evidence = format!("the probe is at {:?} after {LIVENESS:?}", progress.get());
         judgement.violations.push(Violation::new("live", evidence));
     }
     let (done, not_applied, unknown) = history.outcomes();
     let Judgement { violations, undecided, placed, loose } = judgement;
-    Verdict { violations, undecided, placed, loose, done, not_applied, unknown }
+    Verdict { violations, undecided, placed, loose, done, not_applied, unknown, swarm_done }
 }

@@ -1,5 +1,5 @@
 //! Tests real processes under random faults that a seed selects. The simulator's clients send
-//! requests to all nodes, and the simulator's checks verify the recorded history.
+//! the seed's command families to all nodes, and the simulator's checks verify the replies.
 //!
 //! Each *episode* starts a new cluster, injects faults for a period (the *storm*), lets the cluster
 //! recover, reads the final values and runs the checks. While processes, network links, clocks and
@@ -19,6 +19,9 @@ mod operator;
 mod roster;
 
 use std::time::{Duration, Instant};
+
+use quorate_sim::client::Clients;
+use quorate_sim::client::swarm::Families;
 
 use self::kept::Kept;
 use self::nemesis::{Nemesis, SPARES};
@@ -65,6 +68,12 @@ impl Plan {
         format!("cargo xtask torture --seed {} --nodes {}{engine}", self.seed, self.nodes)
     }
 
+    /// The command families that the clients use besides registers and counters. One seed in four,
+    /// including the default seed, uses all families.
+    fn families(&self) -> Families {
+        if self.seed % 4 == 1 { Families::all() } else { Families::drawn(self.seed) }
+    }
+
     fn choose_engine(&self, node: usize, recipe: &mut Recipe) {
         let engine = match self.engine.as_deref() {
             Some("mixed") if node % 2 == 1 => "disk",
@@ -88,7 +97,9 @@ fn episode(plan: &Plan) {
 fn play(plan: &Plan, wire: Option<&mut Wire>, library: Option<&str>) {
     let mut nemesis = Nemesis::new(plan, wire, library);
     let kept = Kept::set(&nemesis.cluster);
-    let sessions = Sessions::start(nemesis.cluster.addrs(), SESSIONS, plan.seed);
+    let families = plan.families();
+    let configure = |clients| Clients { families, ..clients };
+    let sessions = Sessions::start_with(nemesis.cluster.addrs(), SESSIONS, plan.seed, configure);
     let least = DONE_A_SECOND * plan.storm.as_secs();
     nemesis.rage(plan.storm, STRETCH_MAX * plan.storm, || sessions.done() >= least);
     nemesis.make_peace();
@@ -107,6 +118,8 @@ fn play(plan: &Plan, wire: Option<&mut Wire>, library: Option<&str>) {
         nemesis.tally,
         nemesis.verdicts
     ));
+    say(&format!("{} requests of the families {} done", verdict.swarm_done, plan.families()));
+    assert!(plan.families().is_empty() || verdict.swarm_done > 0, "the swarm did nothing");
     let mut wrong: Vec<_> = verdict.violations.iter().map(ToString::to_string).collect();
     wrong.extend(kept.violations(&nemesis.cluster));
     wrong.extend(nemesis.violations());
