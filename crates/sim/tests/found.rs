@@ -1,4 +1,4 @@
-//! Contains regression tests for bugs that the simulator found. Each test runs the affected crate
+//! Contains regression tests for bugs that the simulator found. Most tests run the affected crate
 //! directly on a simulated host.
 
 use std::cell::RefCell;
@@ -16,6 +16,11 @@ use quorate_consensus::{
 };
 use quorate_env::tasks::Task;
 use quorate_env::{Env, OpenMode};
+use quorate_sim::client::swarm::Families;
+use quorate_sim::fault::Profile;
+use quorate_sim::member::boot;
+use quorate_sim::run::run;
+use quorate_sim::setup::Setup;
 use quorate_sim::world::{Ending, Recording, World};
 
 /// Runs `main` on a machine of its own, and returns how it ended.
@@ -239,4 +244,18 @@ fn a_leader_that_was_removed_takes_what_its_followers_say_about_later_entries() 
         })
     });
     assert_eq!(ending, Ending::Exited);
+}
+
+/// Most seeds of the first swarm campaign: a member that had just joined checked commands against
+/// format 1, and answered `RPUSH` with an `ERR` that asked for an upgrade of the other members.
+#[test]
+fn a_member_that_has_not_applied_the_cluster_format_answers_loading() {
+    let storm = Duration::from_millis(1)..Duration::from_millis(2);
+    let profile = Profile { calm: Duration::ZERO, storm, ..Profile::calm() };
+    let families = Families::parse("pipelines").expect("a family");
+    let setup = Setup { nodes: 5, sessions: 9, profile, families, ..Setup::new(boot()) };
+    let report = run(0, &setup, Recording::Digest);
+    assert_eq!(report.judgement.violations, []);
+    let is_loading = |branch: &String| branch.starts_with("LOADING");
+    assert!(report.branches.keys().any(is_loading), "no command reached a new member in time");
 }
