@@ -298,7 +298,7 @@ fn a_cluster_of_an_earlier_format_that_stops_in_a_split_upgrades_by_a_full_resta
             match is_made {
                 true => until_split(&mut sim),
                 false => {
-                    right_when(&mut sim, "a learner", |it| !stages(it, ShardId::FIRST).is_empty())
+                    right_when(&mut sim, "a learner", |it| !stages(it, ShardId::FIRST).is_empty());
                 }
             }
             assert_eq!(sim.status(1).format, format);

@@ -63,6 +63,8 @@ pub(crate) struct Sim {
     shards: Rc<Cell<u16>>,
     /// With shards: the Raft group that [`Sim::node`], [`Sim::leader`] and the statuses are about.
     pub(crate) group: ShardId,
+    /// Captures the nodes' logs if the test is traced.
+    _logs: Option<tracing::subscriber::DefaultGuard>,
 }
 
 impl Sim {
@@ -186,12 +188,10 @@ impl Sim {
         let is_traced = std::env::var_os("QUORATE_TEST_TRACE").is_some();
         let recording = if is_traced { Recording::Story } else { Recording::Digest };
         let mut world = World::new(seed, recording);
-        if is_traced {
-            std::mem::forget(world.capture_logs());
-        }
+        let logs = is_traced.then(|| world.capture_logs());
         let cluster = Cluster::new(&mut world, count, spares, boot, Sizes::default());
         let client = world.add_host("client");
-        Self { world, cluster, nodes, client, shards, group: ShardId::ROOT }
+        Self { world, cluster, nodes, client, shards, group: ShardId::ROOT, _logs: logs }
     }
 
     /// The members of the chosen group, by the numbers of their hosts.
@@ -442,6 +442,7 @@ pub(crate) fn ok() -> Frame {
 
 impl Drop for Sim {
     /// With `QUORATE_TEST_TRACE=1`, prints the nodes' logs of a failed test.
+    #[expect(clippy::print_stderr, reason = "the test harness shows the output of a failed test")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprint!("{}", self.world.trace_text());
