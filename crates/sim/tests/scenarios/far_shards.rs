@@ -71,6 +71,7 @@ fn subscribers_with_and_without_a_member_hear_each_event_of_a_split_once() {
         keys.push(key);
     }
     write(&mut sim, &mut keys, 20);
+    sim.until("all events have arrived", |_| asked.iter().all(|it| heard(it).len() >= keys.len()));
     keys.sort();
     for mut heard in asked.iter().map(heard) {
         heard.sort();
