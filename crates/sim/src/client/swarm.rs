@@ -140,7 +140,9 @@ impl Families {
     pub(super) fn cause_refusal(&self, error: &str) -> bool {
         // Every family can cause a long trial. A script that starts while the disk is nearly full
         // fails with OOM at its first write.
-        let is_disk_full = error.starts_with("OOM the disk of") && error.contains(" script: ");
+        let is_disk_full = error.starts_with("OOM ")
+            && error.contains("free disk space")
+            && error.contains(" script: ");
         (!self.is_empty() && (error.starts_with("BUSY ") || is_disk_full))
             || (self.contains(Family::Eviction) && error.starts_with("OOM "))
     }
