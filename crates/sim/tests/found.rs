@@ -16,6 +16,7 @@ use quorate_consensus::{
 };
 use quorate_env::tasks::Task;
 use quorate_env::{Env, OpenMode};
+use quorate_sim::campaign::Campaign;
 use quorate_sim::client::swarm::Families;
 use quorate_sim::fault::Profile;
 use quorate_sim::member::boot;
@@ -258,4 +259,12 @@ fn a_member_that_has_not_applied_the_cluster_format_answers_loading() {
     assert_eq!(report.judgement.violations, []);
     let is_loading = |branch: &String| branch.starts_with("LOADING");
     assert!(report.branches.keys().any(is_loading), "no command reached a new member in time");
+}
+
+/// Seed 276: an I/O error closed a follower's log while no batch was pending. The node kept running
+/// without ever storing another entry, and its clients' writes timed out.
+#[test]
+fn a_node_stops_if_its_log_fails_between_batches() {
+    let (_, report) = Campaign::default().run(276, Recording::Digest).expect("no profile");
+    assert_eq!(report.judgement.violations, []);
 }

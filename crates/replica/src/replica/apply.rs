@@ -454,7 +454,7 @@ fn stop_for_entry(entry: &CommittedEntry, error: &ApplyError) -> FatalError {
     FatalError(format!("entry {} can't be applied: {error}", entry.index.0))
 }
 
-fn stop_for_log(failed: &FatalLogError) -> FatalError {
+pub(super) fn stop_for_log(failed: &FatalLogError) -> FatalError {
     FatalError(format!(
         "{failed}. Fix the disk, then restart the node: it recovers the data that was synced to \
          disk"

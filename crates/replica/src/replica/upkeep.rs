@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_consensus::codec::WireReader;
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{Group, NodeId};
+use quorate_consensus::{FatalLogError, Group, NodeId};
 
 use crate::commands::propose::NextEntry;
 use crate::commands::read::reads::ReceivedReadIndexRequest;
@@ -76,6 +76,11 @@ impl Replica {
     /// On each tick: maintains the state, the snapshots and the log.
     pub fn tick_state(&mut self) -> Result<(), FatalError> {
         let on = &mut self.local;
+        // The failed write may have contained no batch. A closed log never has space again, so no
+        // later batch would report the failure either.
+        if let Some(failure) = on.log.borrow().failure() {
+            return Err(super::apply::stop_for_log(&FatalLogError(failure.to_string())));
+        }
         self.sender.on_tick(on);
         self.receiver.on_tick(on);
         self.catching_up.on_tick(on, &mut self.sender, &self.durability);
