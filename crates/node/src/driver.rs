@@ -7,6 +7,7 @@ pub(crate) mod admission;
 pub mod directory;
 mod inbox;
 pub(crate) mod join_memory;
+mod leader;
 pub(crate) mod load;
 pub(crate) mod open;
 mod turn;
@@ -16,8 +17,7 @@ use quorate_consensus::peers::Inbox;
 use quorate_env::Lane;
 use quorate_replica::Replica;
 
-use crate::clients::compaction::Compaction;
-use crate::clients::lease_clock::LeaseClock;
+use crate::clients::compaction::History;
 use crate::clients::pubsub::Hub;
 use crate::clients::tracking::Tracking;
 use crate::clients::watchers::Watchers;
@@ -30,6 +30,7 @@ use crate::cluster::take_over::TakeOver;
 use crate::context::local::LocalNode;
 use crate::context::mailbox::Mailbox;
 use crate::context::volume::Volume;
+use crate::driver::leader::Leadership;
 
 pub(crate) struct Driver {
     pub(crate) local: LocalNode,
@@ -53,8 +54,8 @@ pub(crate) struct Driver {
     pub(crate) channels: Hub,
     pub(crate) tracking: Tracking,
     pub(crate) watchers: Watchers,
-    pub(crate) lease_clock: LeaseClock,
-    pub(crate) compaction: Compaction,
+    pub(crate) history: History,
+    pub(crate) leadership: Leadership,
 }
 
 impl AsRef<Replica> for Driver {

@@ -243,13 +243,10 @@ impl Node {
 
     fn is_drained(&self, flushed: Index) -> bool {
         let driver = self.driver.borrow();
-        let alone = driver.replica.group().is_none_or(Group::is_alone);
-        let leads = driver.replica.is_elected();
-        let idle = driver.replica.is_idle();
-        let settled = alone || !leads || driver.replica.configuration().voters.len() < 2;
+        let is_idle = driver.replica.is_idle() && !driver.must_hand_over();
         let is_archived = driver.health.archive.is_drained(&driver.replica);
         driver.replica.stopped().is_some()
-            || (idle && settled && is_archived && driver.replica.is_flushed(flushed))
+            || (is_idle && is_archived && driver.replica.is_flushed(flushed))
     }
 
     async fn join_member(

@@ -64,9 +64,11 @@ enum Stage {
     Compacting,
 }
 
+/// The ages of recent revisions. Every member tracks them, so that a new leader can compact at once.
 #[derive(Default)]
-pub(crate) struct Compaction {
-    session: InternalSession<(Cause, Stage)>,
+pub(crate) struct History {
+    /// The current revision as of the latest tick.
+    latest: i64,
     /// The current revision as of the previous tick. Later changes are not compacted, because
     /// watchers may not have read them yet.
     settled: i64,
@@ -75,12 +77,18 @@ pub(crate) struct Compaction {
     aged: i64,
     /// The next value of `aged`, and the time at which that revision becomes older than [`GRACE`].
     aging: (i64, Mono),
+    /// The number of completed compactions, indexed by [`Cause`].
+    counts: [u64; CAUSES.len()],
+}
+
+/// The leader's compaction in progress.
+#[derive(Default)]
+pub(crate) struct Compactor {
+    session: InternalSession<(Cause, Stage)>,
     check_age_at: Mono,
     /// While set, changes older than this timestamp are being compacted, which may take several
     /// compactions.
     cutoff_ms: Option<u64>,
-    /// The number of completed compactions, indexed by [`Cause`].
-    counts: [u64; CAUSES.len()],
 }
 
 /// The inputs that determine the size limit of the history. All sizes are in bytes.
@@ -124,32 +132,34 @@ impl Sizes {
     }
 }
 
-impl Compaction {
+impl Compactor {
     /// Handles the reply to the pending compaction command without waiting for a tick, because
     /// writes keep adding history. Returns true if another event loop iteration is needed.
     #[inline]
-    pub(crate) fn end_turn(&mut self, replica: &mut Replica) -> bool {
+    pub(crate) fn end_turn(&mut self, history: &mut History, replica: &mut Replica) -> bool {
         if self.session.is_idle() {
             return false;
         }
         let Some((answer, (cause, stage))) = self.session.take(replica) else { return false };
-        self.handle_reply(replica, &answer, cause, &stage);
+        self.handle_reply(history, replica, &answer, cause, &stage);
         !self.session.is_idle()
     }
 
     /// Starts a compaction if one is due. The cluster format needs no check, because history only
     /// exists in formats that support the compaction commands.
-    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, free: Option<u64>) {
+    pub(crate) fn on_tick(
+        &mut self,
+        history: &History,
+        local: &LocalNode,
+        replica: &mut Replica,
+        free: Option<u64>,
+    ) {
         let state = replica.keyspace().versioned();
-        let settled = std::mem::replace(&mut self.settled, state.revision);
-        if local.now() >= self.aging.1 {
-            self.aged = self.aging.0;
-            self.aging = (state.revision, local.now() + GRACE);
-        }
+        let settled = history.settled;
         // Wait until the previous compaction has been cleaned up, because the history size includes
         // compacted changes until they are removed.
         let can_start = self.session.is_idle() && !state.is_cleaning && !state.is_importing;
-        if !can_start || state.history_bytes == 0 || !replica.is_leading() {
+        if !can_start || state.history_bytes == 0 {
             return;
         }
         let retention = local.config.history_time;
@@ -178,7 +188,7 @@ impl Compaction {
             // The grace period applies only without eviction, because a cache would evict keys to
             // make space for the history.
             (Some((Cause::Size, bytes)), _) if !sizes.evicts => {
-                (Cause::Size, [0, bytes], self.aged)
+                (Cause::Size, [0, bytes], history.aged)
             }
             (Some((cause, bytes)), _) => (cause, [0, bytes], settled),
             (None, Some(cutoff_ms)) => (Cause::Time, [cutoff_ms, 0], settled),
@@ -196,6 +206,7 @@ impl Compaction {
     /// starts over.
     fn handle_reply(
         &mut self,
+        history: &mut History,
         replica: &mut Replica,
         answer: &Answer,
         cause: Cause,
@@ -204,7 +215,7 @@ impl Compaction {
         match (stage, answer) {
             (Stage::Finding(settled), Ok(Reply::Int(found))) => {
                 let revision = *found.min(settled);
-                if revision > replica.keyspace().versioned().compacted && replica.is_leading() {
+                if revision > replica.keyspace().versioned().compacted {
                     let compact = Compact { revision }.call();
                     self.session.begin(replica, &compact, (cause, Stage::Compacting));
                 } else if cause == Cause::Time {
@@ -212,11 +223,22 @@ impl Compaction {
                 }
             }
             (Stage::Compacting, Ok(Reply::Map(_))) => {
-                if let Some(count) = self.counts.get_mut(cause as usize) {
+                if let Some(count) = history.counts.get_mut(cause as usize) {
                     *count += 1;
                 }
             }
             _ => tracing::debug!(?cause, ?answer, "the history was not compacted"),
+        }
+    }
+}
+
+impl History {
+    pub(crate) fn on_tick(&mut self, replica: &Replica) {
+        let (revision, now) = (replica.keyspace().versioned().revision, replica.now());
+        self.settled = std::mem::replace(&mut self.latest, revision);
+        if now >= self.aging.1 {
+            self.aged = self.aging.0;
+            self.aging = (revision, now + GRACE);
         }
     }
 

@@ -25,8 +25,8 @@ const STEP_MAX: Duration = Duration::from_millis(LEASE_STEP_MS_MAX.cast_unsigned
 
 #[derive(Default)]
 pub(crate) struct LeaseClock {
-    /// The applied value of the lease clock in milliseconds, and the time at which this node first
-    /// observed that value as the leader.
+    /// The applied value of the lease clock in milliseconds, and the time at which this leader first
+    /// observed that value.
     observed: Option<(u64, Mono)>,
     session: InternalSession<()>,
     /// The last `VKV.TICK` expired some leases. Each command expires a limited number, so more
@@ -50,7 +50,7 @@ impl LeaseClock {
 
     fn observe(&mut self, replica: &Replica) {
         let state = replica.keyspace().versioned();
-        if state.leases == 0 || !replica.is_leading() {
+        if state.leases == 0 {
             self.observed = None;
         } else if self.observed.is_none_or(|(clock_ms, _)| clock_ms != state.lease_clock_ms) {
             let observed_at = match self.observed {

@@ -13,7 +13,7 @@ pub(crate) mod splits;
 pub(crate) mod stalls;
 pub(crate) mod votes;
 pub(crate) mod zone_spread;
-mod zones;
+pub(crate) mod zones;
 
 use quorate_api::error::cause::Cause;
 use quorate_api::{AdminReply, Error};
@@ -29,16 +29,14 @@ use tokio::sync::oneshot;
 
 use crate::clients::pubsub::Hub;
 use crate::cluster::events::Events;
-use crate::cluster::health::Health;
 use crate::cluster::health::gossip::Gossip;
 use crate::cluster::membership::addresses::AddressBook;
 use crate::cluster::membership::departure::Departure;
 use crate::cluster::membership::duplicates::DuplicateDetector;
 use crate::cluster::membership::formats::MemberFormats;
-use crate::cluster::membership::healing::Healing;
-use crate::cluster::membership::stalls::Stalls;
+use crate::cluster::membership::healing::ManualTransfer;
 use crate::cluster::membership::votes::promotion;
-use crate::cluster::membership::zones::Zones;
+use crate::cluster::membership::zones::{ReportedZones, ZoneReporter};
 use crate::cluster::registration::{LINGER, Registration};
 use crate::context::local::LocalNode;
 use crate::context::outcome::{Outcome, UNCONFIRMED, request_timeout, respond};
@@ -70,9 +68,8 @@ pub(crate) struct Membership {
     pub(crate) addresses: AddressBook,
     pub(crate) formats: MemberFormats,
     pub(crate) processes: DuplicateDetector,
-    pub(crate) healing: Healing,
-    pub(crate) stalls: Stalls,
-    pub(crate) zones: Zones,
+    pub(crate) manual_transfer: ManualTransfer,
+    pub(crate) zone: ZoneReporter,
     pending: Vec<PendingChange>,
     departure: Departure,
 }
@@ -101,18 +98,14 @@ impl Membership {
         change: &ConfigurationChange,
         reply_to: oneshot::Sender<Outcome>,
     ) {
-        if !replica.is_leading() {
-            return respond(reply_to, Err(replica.no_leader()));
-        }
         let since = replica.now();
         match replica.change_members(change) {
             Ok((index, term)) => {
                 let awaits = AwaitedEntry::Change;
                 self.await_change(replica, PendingChange { index, term, awaits, reply_to, since });
             }
-            Err(ProposeError::Busy) => {
-                respond(reply_to, Err(Cause::ChangeInProgress.error()));
-            }
+            Err(ProposeError::NotLeader) => respond(reply_to, Err(replica.no_leader())),
+            Err(ProposeError::Busy) => respond(reply_to, Err(Cause::ChangeInProgress.error())),
             Err(error) => respond(reply_to, Err(Error::not_applied(error.to_string()))),
         }
         replica.wake();
@@ -189,7 +182,8 @@ impl Membership {
         registration.follow_layout(local, replica);
         self.note_departure(replica, &before.configuration);
         if before.members.policy() != replica.members().policy() {
-            self.healing.policy_changed();
+            // A new policy overrides an operator's earlier choice of leader.
+            self.manual_transfer = ManualTransfer::default();
         }
         events.tell_of_change(local, replica, before);
         self.send_removal_notices(replica, self.addresses.others_in(replica, &before.members));
@@ -253,23 +247,9 @@ impl Membership {
         self.addresses.departing = departing;
     }
 
-    /// Times out pending requests and disconnects removed members. On the leader, also proposes
-    /// automatic membership changes and enforces the member policy.
-    pub(crate) fn on_tick(
-        &mut self,
-        local: &LocalNode,
-        replica: &mut Replica,
-        health: &Health,
-        events: &mut Events,
-    ) {
-        let gossip = &health.gossip;
+    /// Times out pending requests, confirms removals and disconnects removed members.
+    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica) {
         self.confirm_departures(replica);
-        self.zones.on_tick(local, replica);
-        let has_backups = health.archive.coverage.has_location();
-        if local.is_shard() || replica.members().policy().is_some() || has_backups {
-            self.stalls.observe(replica, gossip);
-        }
-        self.healing.observe(replica, health, &self.stalls);
         let now = replica.now();
         let before = self.addresses.departing.len();
         let mut departing = std::mem::take(&mut self.addresses.departing);
@@ -289,21 +269,17 @@ impl Membership {
                 Err(Error::unknown("no majority confirmed the change in time")),
             );
         }
-        let own = replica.node();
-        let is_leader = replica.is_elected();
-        if is_leader && !replica.configuration().is_voter(own) {
-            // This node was elected before it learned that it is no longer a voter. Raft would let
-            // it remain leader, so transfer leadership explicitly.
-            gossip.hand_over(replica);
-        } else if replica.is_leading() {
-            self.next_change(local, replica, gossip);
-            self.healing.step(local, replica, events);
-        }
     }
 
     /// Proposes the next automatic membership change, such as a promotion or an address update, if
     /// one is due.
-    fn next_change(&mut self, local: &LocalNode, replica: &mut Replica, gossip: &Gossip) {
+    pub(crate) fn next_change(
+        &mut self,
+        local: &LocalNode,
+        replica: &mut Replica,
+        gossip: &Gossip,
+        zones: &mut ReportedZones,
+    ) {
         let configuration = replica.configuration();
         let change = if configuration.is_joint() {
             // Leave the joint configuration explicitly. After a leader change, raft-rs may never do
@@ -316,7 +292,7 @@ impl Membership {
             promotion(replica, gossip)
                 .or_else(|| self.addresses.new_address(local, replica))
                 .or_else(|| self.formats.next_format(local, replica))
-                .or_else(|| self.zones.next_change(replica))
+                .or_else(|| zones.next_change(replica))
                 .or_else(|| splits::remove_leftover_learner(replica))
         };
         let Some(change) = change else { return };

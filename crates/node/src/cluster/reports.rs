@@ -133,15 +133,13 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    /// Merges a status report from the node `from` and responds with the full table, if this member
-    /// is the root group's leader.
+    /// Merges a status report from the node `from` and responds with the full table.
     pub(crate) fn on_report(&mut self, replica: &Replica, from: NodeId, report: Bytes) {
         match Table::decode(report) {
-            Ok(report) if replica.is_leading() && replica.members().get(from).is_some() => {
+            Ok(report) => {
                 self.merge(report, replica.now());
                 replica.send_frame(from, LinkKind::Bulk, &self.frame());
             }
-            Ok(_) => {}
             Err(error) => tracing::warn!(from = from.0, %error, "malformed report of a machine"),
         }
     }

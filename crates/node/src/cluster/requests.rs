@@ -189,9 +189,9 @@ impl Requests {
             AdminRequest::Promote { member } => promote(replica, &member),
             AdminRequest::Demote { member, caution } => demote(replica, &member, caution),
             AdminRequest::Transfer { to } => {
-                let healing = &mut membership.healing;
+                let manual = &mut membership.manual_transfer;
                 let to = to.as_deref();
-                return self.transfers.transfer(replica, &health.gossip, healing, to, reply_to);
+                return self.transfers.transfer(replica, &health.gossip, manual, to, reply_to);
             }
             AdminRequest::SetPolicy(policy) => policy::set_policy(replica, policy),
             AdminRequest::SetLayout(bytes) => layout::set_layout(replica, bytes),
@@ -330,7 +330,7 @@ impl Requests {
     ) {
         let now = replica.now();
         let leading = replica.is_leading();
-        let elected = replica.leader() == Some(replica.node());
+        let elected = replica.is_elected();
         for (request, reply_to, since) in std::mem::take(&mut self.early) {
             if leading {
                 self.execute(local, replica, membership, health, request, reply_to);

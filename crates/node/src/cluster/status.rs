@@ -48,9 +48,7 @@ pub(crate) fn status(
         status.is_refused = is_refused;
     }
     status.other_clusters = health.split_brain.other_clusters();
-    if replica.is_leading() {
-        status.rejected_join = health.rejected_join.describe(replica.now());
-    }
+    status.rejected_join = health.rejected_join.describe(replica.term(), replica.now());
     status.disk_slow = health.disk.disk_trouble(replica);
     status.backup = backup_status(local, replica, &health.archive);
     status.alarms = health.alarms.raised().to_vec();

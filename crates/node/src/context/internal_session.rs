@@ -26,6 +26,14 @@ impl<T> Default for InternalSession<T> {
     }
 }
 
+impl<T> Drop for InternalSession<T> {
+    fn drop(&mut self) {
+        if let Some((session, _)) = &self.0 {
+            session.abandon();
+        }
+    }
+}
+
 impl<T> InternalSession<T> {
     pub(crate) fn is_idle(&self) -> bool {
         self.0.is_none()

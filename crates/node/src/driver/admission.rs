@@ -208,53 +208,53 @@ fn fence_node(driver: &mut Driver, by: ClusterId) {
 /// The request may succeed on a retry, or may already have succeeded. A permanent rejection is
 /// returned as `AdminReply::Refused` instead of an error.
 pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outcome {
-    let name = info.name.clone();
-    let outcome = admit_or_forward(driver, info).await;
+    let leads = {
+        let Driver { local, replica, leadership, .. } = &*driver.borrow();
+        if replica.group().is_none() || replica.is_forking() {
+            return refused(PeerRejection::InNoCluster);
+        }
+        if let Some(reason) = take_over::refusal(local, replica, info.cluster) {
+            return refused(reason);
+        }
+        leadership.get(replica).is_some().then(|| replica.term())
+    };
+    let Some(term) = leads else { return forward(driver, info).await };
+    let outcome = admit(driver, &info).await;
     let Driver { replica, health, .. } = &mut *driver.borrow_mut();
-    if replica.is_leading() {
-        health.rejected_join.record(name, &outcome, replica.now());
-    }
+    health.rejected_join.record(info.name, &outcome, term, replica.now());
     outcome
 }
 
-async fn admit_or_forward(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outcome {
-    if let Some(reason) = join_memory::refusal(driver, &info).await? {
+async fn admit(driver: &RefCell<Driver>, info: &NodeInfo) -> Outcome {
+    if let Some(reason) = join_memory::refusal(driver, info).await? {
         return refused(reason);
     }
     let (reply_to, answer) = oneshot::channel();
-    let forward_to = {
-        let driver = &mut *driver.borrow_mut();
-        if driver.replica.group().is_none() || driver.replica.is_forking() {
-            return refused(PeerRejection::InNoCluster);
-        }
-        if let Some(reason) = take_over::refusal(&driver.local, &driver.replica, info.cluster) {
-            return refused(reason);
-        }
-        if driver.replica.is_leading() {
-            driver.membership.add_member(&driver.local, &mut driver.replica, &info, reply_to);
-            None
-        } else {
-            let leader =
-                driver.replica.leader().filter(|leader| *leader != driver.local.identity.node);
-            let addr = leader
-                .and_then(|leader| driver.membership.addresses.peer_addr(&driver.replica, leader));
-            let addr = addr.ok_or_else(|| driver.replica.no_leader())?;
-            Some((addr, driver.local.env.clone(), driver.local.config.secret.clone()))
-        }
-    };
-    if let Some((addr, env, secret)) = forward_to {
-        let hello = Hello { purpose: ConnectionPurpose::Join, info, to: NodeId(0), to_instance: 0 };
-        return match dial(&env, &secret, &addr, hello).await {
-            Ok(_) => Ok(AdminReply::Done),
-            Err(DialError::Refused(reason)) => parse_refusal(reason),
-            // The leader may have received the join request, so the outcome is unknown. Retrying is
-            // safe.
-            Err(error) => {
-                Err(Error::unknown(format!("the request to the leader at {addr} failed: {error}")))
-            }
-        };
+    {
+        let Driver { local, replica, leadership, membership, .. } = &mut *driver.borrow_mut();
+        let leader = leadership.get(replica).ok_or_else(|| replica.no_leader())?;
+        membership.add_member(local, replica, &leader.healing, info, reply_to);
     }
     answer.await.unwrap_or_else(|_| {
         Err(Error::unknown("the request was lost; check the member list and retry"))
     })
+}
+
+async fn forward(driver: &RefCell<Driver>, info: NodeInfo) -> Outcome {
+    let (addr, env, secret) = {
+        let Driver { local, replica, membership, .. } = &*driver.borrow();
+        let leader = replica.leader().filter(|leader| *leader != local.identity.node);
+        let addr = leader.and_then(|leader| membership.addresses.peer_addr(replica, leader));
+        (addr.ok_or_else(|| replica.no_leader())?, local.env.clone(), local.config.secret.clone())
+    };
+    let hello = Hello { purpose: ConnectionPurpose::Join, info, to: NodeId(0), to_instance: 0 };
+    match dial(&env, &secret, &addr, hello).await {
+        Ok(_) => Ok(AdminReply::Done),
+        Err(DialError::Refused(reason)) => parse_refusal(reason),
+        // The leader may have received the join request, so the outcome is unknown. Retrying is
+        // safe.
+        Err(error) => {
+            Err(Error::unknown(format!("the request to the leader at {addr} failed: {error}")))
+        }
+    }
 }

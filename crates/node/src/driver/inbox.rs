@@ -99,13 +99,12 @@ impl Driver {
             Frame::Archive { report } => {
                 self.health.archive.on_report(from, report, self.local.now());
             }
-            Frame::Report { report } => self.health.reports.on_report(&self.replica, from, report),
+            Frame::Report { .. } | Frame::Zone { .. } => self.hear_as_leader(from, frame),
             Frame::Table { table } => self.health.reports.on_table(&self.replica, from, table),
             // A split's learner ignores removal from the parent: it leaves when the split ends.
             Frame::Removed if self.replica.is_forking() => {}
             Frame::Removed => self.registration.on_removal_notice(&mut self.local, from),
-            Frame::Zone { zone } => self.membership.zones.told(&self.replica, from, zone),
-            Frame::LeaderChosen => self.membership.healing.leader_was_chosen(self.replica.now()),
+            Frame::LeaderChosen => self.membership.manual_transfer.record(self.replica.now()),
             Frame::Missed { node } => self.health.gossip_interval.doubt(node, self.local.now()),
             Frame::AdminAsk { number, request } => {
                 if let Some(request) = decode_request(request) {

@@ -41,8 +41,8 @@ struct MemoryCheck {
 }
 
 impl MemoryCheck {
-    /// Collects the inputs of the memory check. Returns `None` unless this node leads the root
-    /// group, and the joining node is new and has a memory limit.
+    /// Collects the inputs of the memory check. Returns `None` unless this is the root group, and
+    /// the joining node is new and has a memory limit.
     fn of(driver: &Driver, info: &NodeInfo) -> Option<Self> {
         let Driver { local, replica, health, .. } = driver;
         let members = replica.members();
@@ -50,7 +50,7 @@ impl MemoryCheck {
             && !matches!(info.sharding, NodeShardingRole::Split { .. })
             && members.by_name(&info.name).is_none_or(|(_, it)| it.instance != info.instance);
         let has_limit = info.max_memory_bytes != u64::MAX;
-        if !is_new || !has_limit || local.is_shard() || !replica.is_leading() {
+        if !is_new || !has_limit || local.is_shard() {
             return None;
         }
         let machines = &health.gossip.machines;
@@ -150,7 +150,7 @@ pub(crate) fn check_adoption(driver: &Driver, limit: u64) -> Result<(), String> 
     }
 }
 
-/// Returns the reason if the node that `info` describes has too little memory to join.
+/// On the leader: returns the reason if the node that `info` describes has too little memory.
 ///
 /// # Errors
 /// The joining node is unreachable. The join request can be retried.

@@ -23,8 +23,7 @@ use quorate_replica::{
     ApplyError, Replica, ReplicaInit, StateMachine, WorkerThreads, fit_log, format,
 };
 
-use crate::clients::compaction::Compaction;
-use crate::clients::lease_clock::LeaseClock;
+use crate::clients::compaction::History;
 use crate::clients::pubsub::Hub;
 use crate::clients::tracking::Tracking;
 use crate::clients::watchers::Watchers;
@@ -45,6 +44,7 @@ use crate::context::start_error::StartError;
 use crate::context::volume::{self, Volume};
 use crate::driver::Driver;
 use crate::driver::directory;
+use crate::driver::leader::Leadership;
 
 /// The Raft log and the state machine data found in the data directory.
 struct DiskContents {
@@ -542,7 +542,7 @@ fn assemble(
         channels,
         tracking: Tracking::default(),
         watchers,
-        lease_clock: LeaseClock::default(),
-        compaction: Compaction::default(),
+        history: History::default(),
+        leadership: Leadership::default(),
     })
 }

@@ -75,8 +75,7 @@ impl Driver {
                 break;
             }
         }
-        self.lease_clock.end_turn(&mut self.replica);
-        has_more_work |= self.compaction.end_turn(&mut self.replica);
+        has_more_work |= self.end_leader_turn();
         has_more_work |= self.replica.end_turn(|| {
             let mut spent = self.channels.spent();
             spent += self.watchers.spent();
@@ -106,7 +105,10 @@ impl Driver {
         let addresses = &self.membership.addresses;
         self.take_over.on_tick(&self.local, &mut self.replica, addresses, &self.registration)?;
         self.requests.on_tick(&self.local, &mut self.replica, &mut self.membership, &self.health);
-        self.membership.on_tick(&self.local, &mut self.replica, &self.health, &mut self.events);
+        self.membership.on_tick(&self.local, &mut self.replica);
+        self.report_zone();
+        self.history.on_tick(&self.replica);
+        self.tick_leader();
         if self.health.detector.check_members(&self.local, &self.replica, &mut self.events) {
             self.health.isolation.members_changed();
         }
@@ -128,8 +130,6 @@ impl Driver {
         }
         self.tracking.on_tick(&mut self.replica);
         self.watchers.on_tick(&self.local, &mut self.replica);
-        self.lease_clock.on_tick(&mut self.replica, self.local.config.pace.tick);
-        self.compaction.on_tick(&self.local, &mut self.replica, self.volume.free_bytes);
         self.events.on_tick(&self.local);
         self.health.disk.watch_disk(
             &self.local,
@@ -144,7 +144,7 @@ impl Driver {
         self.health.round_trips.on_tick(&self.replica, &self.health.gossip_interval);
         let Health { alarms, archive, gossip, isolation, reports, gossip_interval, .. } =
             &mut self.health;
-        let stalls = &self.membership.stalls;
+        let stalls = self.leadership.stalls(&self.replica);
         archive.check_coverage(&self.local, &self.replica, gossip_interval, &reports.table, stalls);
         let committed = gossip.machines.highest_applied();
         archive.on_tick(&self.local, &mut self.replica, gossip_interval, committed);
@@ -206,7 +206,7 @@ impl Driver {
                     )?;
                 }
                 if leads {
-                    self.replica.begin_to_lead();
+                    self.begin_to_lead();
                 }
             }
             NodeEffect::Installed(installed) => {

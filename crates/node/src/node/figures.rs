@@ -93,7 +93,7 @@ fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
     cpu_load(local.env.tasks.cpu_load(), figures);
 }
 
-fn versioned(Driver { replica, watchers, compaction, .. }: &Driver, figures: &mut Figures) {
+fn versioned(Driver { replica, watchers, history, .. }: &Driver, figures: &mut Figures) {
     let state = replica.keyspace().versioned();
     figures.gauge("versioned_keys", "Number of versioned keys.", state.keys);
     figures.gauge(
@@ -112,7 +112,7 @@ fn versioned(Driver { replica, watchers, compaction, .. }: &Driver, figures: &mu
         "Size of the history of versioned keys.",
         state.history_bytes,
     );
-    compaction.describe(figures);
+    history.describe(figures);
     watchers.describe(figures);
 }
 

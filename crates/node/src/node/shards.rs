@@ -256,8 +256,8 @@ impl Node {
     /// Collects the state that this shard member reports to the node that runs it.
     pub fn shard_report(&self) -> ShardReport {
         let status = Arc::new(self.status());
-        let Driver { local, replica, health, membership, .. } = &*self.driver.borrow();
-        let stalls = &membership.stalls;
+        let Driver { local, replica, health, leadership, .. } = &*self.driver.borrow();
+        let stalls = leadership.stalls(replica);
         let names = |fits: &dyn Fn(NodeId, DesiredRole) -> bool| {
             let fitting =
                 replica.members().iter().filter(|(node, it)| fits(*node, it.desired_role));
@@ -267,8 +267,7 @@ impl Node {
             replica.configuration().is_voter(node) || role != DesiredRole::StaysLearner
         };
         let is_fit = |node, _| {
-            replica.is_leading()
-                && health.gossip.successor_that(replica, |it| it == node).is_some()
+            health.gossip.successor_that(replica, |it| it == node).is_some()
                 && replica.disk_state_of(node) == DiskState::Healthy
                 && has_caught_up(replica, node)
                 && !health.isolation.catching_up.has(replica, node)
@@ -321,8 +320,8 @@ impl Node {
     /// Returns the nodes that the member policy should replace, each with a reason. Call this on
     /// the root group's leader.
     pub fn failed_nodes(&self) -> BTreeMap<u64, String> {
-        let Driver { replica, membership, .. } = &*self.driver.borrow();
-        membership.healing.failed(replica)
+        let Driver { replica, leadership, .. } = &*self.driver.borrow();
+        leadership.get(replica).map(|leader| leader.healing.failed(replica)).unwrap_or_default()
     }
 
     /// Returns this member's data directory.

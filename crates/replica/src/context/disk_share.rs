@@ -19,7 +19,7 @@ use quorate_consensus::{Group, Index, SnapshotMetadata};
 use quorate_engine::EngineStats;
 use quorate_env::Mono;
 
-use crate::context::disk_state::{DiskState, Disks};
+use crate::context::disk_state::Disks;
 use crate::context::effects::FatalError;
 use crate::context::local::{ReplicaContext, reserve};
 use crate::context::memory_share::ReplicaMemoryBudget;
@@ -283,43 +283,6 @@ impl ReplicaContext {
         self.disk_share.log_bytes()
     }
 
-    /// The state of this member's disk, according to its free space alone.
-    #[inline]
-    pub(crate) fn space_state(&self) -> DiskState {
-        let (log, share, group) = (self.log.borrow(), &self.disk_share, self.group());
-        let is_engine_full = || self.keyspace().engine().stats().disk_full;
-        // A log that has reached its size limit attempts no allocation, so it never learns that the
-        // disk is full.
-        let is_stopped_by_limit = group.is_some_and(Group::is_starved)
-            && log.is_limited()
-            && (share.is_stuck || is_engine_full());
-        let has_refused_snapshot =
-            share.no_space_at.is_some() && share.has_refused_snapshot(self.now());
-        if log.is_stuck() || (!self.machine.has_space() && is_engine_full()) {
-            DiskState::Unwritable
-        } else if (is_stopped_by_limit || has_refused_snapshot) && !self.is_leading() {
-            DiskState::Full
-        } else if let Some(group) = group.filter(|group| log.is_disk_full() && group.is_short()) {
-            if group.lacks_space() { DiskState::Full } else { DiskState::LowOnSpace }
-        } else if share.is_short() {
-            DiskState::LowOnSpace
-        } else {
-            DiskState::Healthy
-        }
-    }
-
-    /// Explains a lack of space for the node's status. A segment that could not be created is
-    /// reported even while the log still accepts every write.
-    pub(crate) fn explain_lack_of_space(&self) -> Option<&'static str> {
-        let state = self.space_state();
-        if state >= DiskState::Full || self.log.borrow().is_disk_full() {
-            return Some("the disk is full");
-        }
-        let why =
-            "the disk is too small for more data: the next snapshot and the log would fill it";
-        (state == DiskState::LowOnSpace).then_some(why)
-    }
-
     /// Returns the limits, in bytes and in entries, on the log retained for a member or the
     /// archive.
     pub fn log_kept_max(&self) -> (u64, u64) {
@@ -350,7 +313,7 @@ impl ReplicaContext {
     pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), FatalError> {
         let ends = self.log.borrow().is_disk_full()
             || self.log.borrow().is_limited()
-            || (!self.is_leading() && self.disk_share.has_refused_snapshot(self.now()));
+            || self.disk_share.has_refused_snapshot(self.now());
         let is_asked_for = self.snapshot_asked_after().is_some_and(|index| index < durable);
         match &mut self.group {
             Some(group) if ends && group.first() <= durable => {

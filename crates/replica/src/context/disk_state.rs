@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_api::error::cause::Cause;
-use quorate_consensus::{Index, NodeId};
+use quorate_consensus::{Group, Index, NodeId};
 use quorate_env::Mono;
 
 use crate::context::local::ReplicaContext;
@@ -85,6 +85,43 @@ impl ReplicaContext {
     #[inline]
     pub fn disk_state(&self) -> DiskState {
         self.space_state().max(self.disk_share.disks.speed)
+    }
+
+    /// The state of this member's disk, according to its free space alone.
+    #[inline]
+    fn space_state(&self) -> DiskState {
+        let (log, share, group) = (self.log.borrow(), &self.disk_share, self.group());
+        let is_engine_full = || self.keyspace().engine().stats().disk_full;
+        // A log that has reached its size limit attempts no allocation, so it never learns that the
+        // disk is full.
+        let is_stopped_by_limit = group.is_some_and(Group::is_starved)
+            && log.is_limited()
+            && (share.is_stuck || is_engine_full());
+        let has_refused_snapshot =
+            share.no_space_at.is_some() && share.has_refused_snapshot(self.now());
+        if log.is_stuck() || (!self.machine.has_space() && is_engine_full()) {
+            DiskState::Unwritable
+        } else if has_refused_snapshot || (is_stopped_by_limit && !self.is_leading()) {
+            DiskState::Full
+        } else if let Some(group) = group.filter(|group| log.is_disk_full() && group.is_short()) {
+            if group.lacks_space() { DiskState::Full } else { DiskState::LowOnSpace }
+        } else if share.is_short() {
+            DiskState::LowOnSpace
+        } else {
+            DiskState::Healthy
+        }
+    }
+
+    /// Explains a lack of space for the node's status. A segment that could not be created is
+    /// reported even while the log still accepts every write.
+    pub(crate) fn explain_lack_of_space(&self) -> Option<&'static str> {
+        let state = self.space_state();
+        if state >= DiskState::Full || self.log.borrow().is_disk_full() {
+            return Some("the disk is full");
+        }
+        let why =
+            "the disk is too small for more data: the next snapshot and the log would fill it";
+        (state == DiskState::LowOnSpace).then_some(why)
     }
 
     /// The state of the disk of `node`. Another member reports its worst latency of the last few

@@ -381,13 +381,13 @@ impl ReplicaMemoryBudget {
     /// With eviction, a leader's limit is below its share until the node's other replicas have
     /// freed that memory. Those replicas exceed their shares while they evict, so half of the
     /// node's memory reserve counts as free.
-    pub(crate) fn take_limit(&mut self, evicts: bool, is_leading: bool) -> u64 {
+    pub(crate) fn take_limit(&mut self, evicts: bool, admits_writes: bool) -> u64 {
         let (limit, before) = (self.limit(evicts), self.granted_bytes.take().unwrap_or(u64::MAX));
         let fullest @ NodeMemoryUsage { limit_bytes, shards, .. } = self.fullest();
         self.eviction_bytes = limit;
         self.relies_on_neighbours =
             evicts && !self.can_evict && !self.is_root && self.can_neighbours_evict();
-        if !evicts || !is_leading || limit_bytes == u64::MAX {
+        if !evicts || !admits_writes || limit_bytes == u64::MAX {
             return limit;
         }
         let room = fullest.room(false) + i128::from(reserve(limit_bytes) / 2);

@@ -70,6 +70,7 @@ impl Replica {
         change: &ConfigurationChange,
     ) -> Result<(Index, Term), ProposeError> {
         // A change based on an outdated member table could assign a node ID or a vote twice.
+        self.role.leader(&self.local).ok_or(ProposeError::NotLeader)?;
         if self.is_changing_members() {
             return Err(ProposeError::Busy);
         }
@@ -108,11 +109,6 @@ impl Replica {
     /// more.
     pub fn release(&mut self, members: Vec<NodeId>) {
         self.local.leavers.released = members;
-    }
-
-    /// Transfers leadership to the member `to`.
-    pub fn transfer(&mut self, to: NodeId) {
-        self.local.group.iter_mut().for_each(|group| group.transfer(to));
     }
 
     /// Sets whether this node may campaign in elections. Initially it may not.

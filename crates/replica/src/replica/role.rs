@@ -256,9 +256,24 @@ impl Replica {
     /// Starts acting as leader, once the first entry of this node's own term is applied.
     pub fn begin_to_lead(&mut self) {
         self.local.dispel_doubts();
+        self.local.disk_share.no_space_at = None;
         let highest_ms = self.keyspace().timestamp_ms();
         self.local.timestamp.lead_from(highest_ms, &*self.local.env.clock);
         self.tickets().call_for_all_tickets();
+    }
+
+    /// Starts a leadership transfer. Returns false if this node is not the leader.
+    pub fn transfer(&mut self, to: NodeId) -> bool {
+        let (Role::Leader(_), Some(group)) = (&self.role, &mut self.local.group) else {
+            return false;
+        };
+        group.transfer(to);
+        true
+    }
+
+    /// True if this node leads, and no membership change is in progress.
+    pub fn may_change_members(&self) -> bool {
+        self.is_leading() && !self.is_changing_members() && !self.configuration().is_joint()
     }
 
     /// On a leader, temporarily stops delaying appends for batching, for all members.

@@ -179,12 +179,11 @@ impl DiskWatch {
             }
             return;
         };
-        let is_leader = replica.is_elected();
         let is_recent = |at: Mono| now.since(at) < HANDOVER_INTERVAL;
         let must_wait = now.since(since) < GRACE_PERIOD
             || self.last_transfer_at.is_some_and(is_recent)
             || (!is_urgent && self.degradation.is_cooling_down(now));
-        if !is_leader || must_wait {
+        if must_wait {
             return;
         }
         let target = gossip.successor_that(replica, |node| {

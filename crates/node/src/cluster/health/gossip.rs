@@ -397,7 +397,7 @@ impl Gossip {
     }
 
     /// The best target for a leadership transfer: the reachable voter with a verified clock and the
-    /// longest log. Voters with slow disks rank last.
+    /// longest log. Voters with slow disks rank last. Only a leader has a successor.
     pub(crate) fn best_successor(&self, replica: &Replica) -> Option<NodeId> {
         self.successor_that(replica, |_| true)
     }

@@ -32,8 +32,6 @@ pub(crate) struct GossipInterval {
     other_learners: Vec<NodeId>,
     /// The learners that may have failed, and when each was last suspected.
     suspected: BTreeMap<NodeId, Mono>,
-    /// When the leader next announces unreachable learners.
-    next_announcement: Mono,
 }
 
 impl GossipInterval {
@@ -60,33 +58,52 @@ impl GossipInterval {
         }
     }
 
-    /// Updates the list of learners to contact at a reduced rate. On the leader, also announces
-    /// unreachable learners.
+    /// Updates the list of learners to contact at a reduced rate.
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &Replica) {
-        if !local.is_shard() && replica.layout().is_none() {
+        if !is_sharded(local, replica) {
             return;
         }
         let now = replica.now();
         let own = replica.node();
         let suspicion_time = ANNOUNCE_INTERVAL + replica.election_timeout() * SUSPICION_TIMEOUTS;
         self.suspected.retain(|_, since| now.since(*since) < suspicion_time);
-        let members = || replica.members().iter().map(|(node, _)| node);
-        let learners = || members().filter(|node| !replica.configuration().is_voter(*node));
         self.other_learners.clear();
         // Reduce the gossip rate only while the leader is reachable. Otherwise this learner may
         // have been promoted without knowing it, and an election would need its health reports.
-        if learners().any(|it| it == own)
+        if learners(replica).any(|it| it == own)
             && replica.leader().is_some_and(|it| replica.is_reachable(it))
         {
-            self.other_learners.extend(learners().filter(|node| *node != own));
+            self.other_learners.extend(learners(replica).filter(|node| *node != own));
         }
-        if replica.is_leading() && now >= self.next_announcement {
-            self.next_announcement = now + ANNOUNCE_INTERVAL;
-            for node in learners().filter(|node| *node != own && !replica.is_reachable(*node)) {
-                for to in learners() {
-                    replica.send_frame(to, LinkKind::Control, &Frame::Missed { node });
-                }
+    }
+}
+
+/// The leader's announcements of unreachable learners.
+#[derive(Debug, Default)]
+pub(crate) struct Announcer {
+    next: Mono,
+}
+
+impl Announcer {
+    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &Replica) {
+        if !is_sharded(local, replica) || replica.now() < self.next {
+            return;
+        }
+        self.next = replica.now() + ANNOUNCE_INTERVAL;
+        let is_missed = |node: &NodeId| *node != replica.node() && !replica.is_reachable(*node);
+        for node in learners(replica).filter(is_missed) {
+            for to in learners(replica) {
+                replica.send_frame(to, LinkKind::Control, &Frame::Missed { node });
             }
         }
     }
+}
+
+fn is_sharded(local: &LocalNode, replica: &Replica) -> bool {
+    local.is_shard() || replica.layout().is_some()
+}
+
+fn learners(replica: &Replica) -> impl Iterator<Item = NodeId> {
+    let members = replica.members().iter().map(|(node, _)| node);
+    members.filter(|node| !replica.configuration().is_voter(*node))
 }

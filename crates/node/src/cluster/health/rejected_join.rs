@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::AdminReply;
+use quorate_consensus::Term;
 use quorate_env::Mono;
 
 use crate::context::outcome::Outcome;
@@ -15,6 +16,7 @@ const REPORTED_FOR: Duration = Duration::from_secs(60);
 struct Rejection {
     name: String,
     reason: String,
+    term: Term,
     at: Mono,
 }
 
@@ -23,13 +25,13 @@ pub(crate) struct RejectedJoin(Option<Rejection>);
 
 impl RejectedJoin {
     /// Records the outcome of a join request from the node `name`.
-    pub(crate) fn record(&mut self, name: String, outcome: &Outcome, now: Mono) {
+    pub(crate) fn record(&mut self, name: String, outcome: &Outcome, term: Term, now: Mono) {
         match outcome {
             // This rejection is how a member normally learns of its removal.
             Ok(AdminReply::Refused(reason))
                 if PeerRejection::of(reason) != Some(PeerRejection::Removed) =>
             {
-                self.0 = Some(Rejection { name, reason: reason.clone(), at: now });
+                self.0 = Some(Rejection { name, reason: reason.clone(), term, at: now });
             }
             Ok(AdminReply::Done) if self.0.as_ref().is_some_and(|last| last.name == name) => {
                 self.0 = None;
@@ -38,9 +40,11 @@ impl RejectedJoin {
         }
     }
 
-    /// Describes the last rejection, unless it has expired or the node has joined since.
-    pub(crate) fn describe(&self, now: Mono) -> Option<String> {
-        let Rejection { name, reason, at } = self.0.as_ref()?;
+    /// Describes the last rejection, unless it has expired, the node has joined since, or a later
+    /// leader may have admitted the node.
+    pub(crate) fn describe(&self, term: Term, now: Mono) -> Option<String> {
+        let Rejection { name, reason, at, .. } =
+            self.0.as_ref().filter(|last| last.term == term)?;
         (now.since(*at) < REPORTED_FOR).then(|| format!("{name} could not join: {reason}"))
     }
 }
@@ -52,14 +56,15 @@ mod tests {
 
     #[test]
     fn a_rejection_is_reported_until_it_expires_or_the_node_joins() {
-        let now = Mono::default();
+        let (term, now) = (Term(1), Mono::default());
         let mut last = RejectedJoin::default();
-        last.record("n4".to_owned(), &refused("too small"), now);
-        last.record("n5".to_owned(), &Ok(AdminReply::Done), now);
-        last.record("n6".to_owned(), &refused(PeerRejection::Removed), now);
-        assert_eq!(last.describe(now).as_deref(), Some("n4 could not join: too small"));
-        assert_eq!(last.describe(now + REPORTED_FOR), None);
-        last.record("n4".to_owned(), &Ok(AdminReply::Done), now);
-        assert_eq!(last.describe(now), None);
+        last.record("n4".to_owned(), &refused("too small"), term, now);
+        last.record("n5".to_owned(), &Ok(AdminReply::Done), term, now);
+        last.record("n6".to_owned(), &refused(PeerRejection::Removed), term, now);
+        assert_eq!(last.describe(term, now).as_deref(), Some("n4 could not join: too small"));
+        assert_eq!(last.describe(term, now + REPORTED_FOR), None);
+        assert_eq!(last.describe(Term(2), now), None);
+        last.record("n4".to_owned(), &Ok(AdminReply::Done), term, now);
+        assert_eq!(last.describe(term, now), None);
     }
 }

@@ -218,9 +218,11 @@ impl SplitBrain {
             self.cause = cause;
             self.update_client_access(replica);
         }
-        // Only the leader logs the warning, because any other node's member table may be outdated.
-        if let Some(cause @ (Cause::ExpectsMembers(_) | Cause::OtherCluster)) = cause
-            && replica.is_leading()
+    }
+
+    /// Logs once why this node rejects clients, if the reason concerns the whole cluster.
+    pub(crate) fn log_cause(&mut self) {
+        if let Some(cause @ (Cause::ExpectsMembers(_) | Cause::OtherCluster)) = self.cause
             && !std::mem::replace(&mut self.is_cause_logged, true)
         {
             tracing::warn!("not ready: {}", explain(cause));

@@ -73,10 +73,8 @@ impl Membership {
     /// change is in progress. Members treat any empty entry that is not the first of its term as a
     /// confirmation.
     pub(crate) fn confirm_departures(&mut self, replica: &mut Replica) {
-        let leading = replica.is_leading();
         let term = replica.term();
         let now = replica.now();
-        let is_joint = replica.configuration().is_joint();
         let departure = &mut self.departure;
         let (expired, mut pending_removals): (Vec<_>, Vec<_>) =
             std::mem::take(&mut departure.pending_removals).into_iter().partition(|it| {
@@ -88,10 +86,8 @@ impl Membership {
         let is_unconfirmed =
             departure.unconfirmed_index.is_some() && departure.confirmation_term != Some(term);
         let needs_confirmation = is_unconfirmed || replica.wants_confirmation();
-        let is_stable = replica.group().is_some_and(|group| !is_joint && !group.is_changing());
-        if leading
-            && is_stable
-            && (needs_confirmation || !pending_removals.is_empty())
+        if (needs_confirmation || !pending_removals.is_empty())
+            && replica.may_change_members()
             && let Ok((index, term)) = replica.confirm_removals()
         {
             departure.confirmation_term = Some(term);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_api::EventKind;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{ConfigurationChange, Index, MemberChange, NodeId, Term};
+use quorate_consensus::{ConfigurationChange, Index, MemberChange, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::disk_state::DiskState;
@@ -58,9 +58,9 @@ impl HealthTimers {
 
 /// The leader's observations of member health in its current term. A new leader starts from zero.
 #[derive(Debug, Default)]
-struct Observations {
-    term: Term,
-    at: Mono,
+pub(crate) struct Healing {
+    /// The time of the last observation, while a member policy is set.
+    at: Option<Mono>,
     members: BTreeMap<NodeId, HealthTimers>,
     since_swap: Duration,
     /// The time since the policy last attempted a leadership transfer. Attempts are rate-limited,
@@ -68,14 +68,9 @@ struct Observations {
     since_transfer: Option<Duration>,
 }
 
+/// When an operator last requested a leadership transfer.
 #[derive(Debug, Default)]
-pub(crate) struct Healing {
-    /// The observed health of the members. `None` unless this node is the leader and a member
-    /// policy is set.
-    observations: Option<Observations>,
-    /// When an operator last requested a leadership transfer.
-    manual_transfer_at: Option<Mono>,
-}
+pub(crate) struct ManualTransfer(Option<Mono>);
 
 /// True if `node` is a learner that waits for promotion, but the member policy already has enough
 /// voters or excludes the learner's zone.
@@ -103,89 +98,65 @@ pub(super) fn forget(node: NodeId, reason: String) -> ConfigurationChange {
     ConfigurationChange { steps: vec![MemberChange::Remove(node)], context }
 }
 
-impl Healing {
+impl ManualTransfer {
     /// Notifies all members that an operator has requested a leadership transfer, so that the next
     /// leader does not undo the transfer to satisfy the member policy.
-    pub(crate) fn announce_manual_transfer(&mut self, replica: &Replica) {
+    pub(crate) fn announce(&mut self, replica: &Replica) {
         if replica.members().policy().is_some() {
-            self.leader_was_chosen(replica.now());
+            self.record(replica.now());
             for (node, _) in replica.members().iter().filter(|(node, _)| *node != replica.node()) {
                 replica.send_frame(node, LinkKind::Control, &Frame::LeaderChosen);
             }
         }
     }
 
-    pub(crate) fn leader_was_chosen(&mut self, now: Mono) {
-        self.manual_transfer_at = Some(now);
+    pub(crate) fn record(&mut self, now: Mono) {
+        self.0 = Some(now);
     }
+}
 
-    /// Lets a new member policy override an operator's earlier manual choice of leader.
-    pub(super) fn policy_changed(&mut self) {
-        self.manual_transfer_at = None;
-    }
-
+impl Healing {
     /// How long `node` has been unreachable. Returns `None` unless the member policy allows another
     /// node to replace it.
     pub(super) fn replaceable_downtime(&self, replica: &Replica, node: NodeId) -> Option<Duration> {
         let members = replica.members();
-        let observations = self.observations.as_ref()?;
         let policy = members.policy()?;
-        if observations.term != replica.term() {
-            return None;
-        }
         role(replica, node, members.get(node)?)?;
-        observations
-            .members
-            .get(&node)?
-            .unreachable_for
-            .filter(|time| *time >= policy.replace_after)
+        self.members.get(&node)?.unreachable_for.filter(|time| *time >= policy.replace_after)
     }
 
     /// The members that the policy should replace, with the reason for each. Empty unless a
     /// majority responds, because the leader itself may be partitioned.
     pub(crate) fn failed(&self, replica: &Replica) -> BTreeMap<u64, String> {
-        let observations =
-            self.observations.as_ref().filter(|observations| observations.term == replica.term());
-        let Some((observations, policy)) = observations.zip(replica.members().policy()) else {
-            return BTreeMap::new();
-        };
+        let Some(policy) = replica.members().policy() else { return BTreeMap::new() };
         let responds =
-            |node| observations.members.get(&node).is_some_and(|it| it.unreachable_for.is_none());
+            |node| self.members.get(&node).is_some_and(|it| it.unreachable_for.is_none());
         if !replica.configuration().has_quorum(responds) {
             return BTreeMap::new();
         }
         let failed = replica.members().iter().filter_map(|(node, member)| {
             role(replica, node, member)?;
-            let failure = observations.members.get(&node)?.failure(policy.replace_after)?;
+            let failure = self.members.get(&node)?.failure(policy.replace_after)?;
             Some((node.0, failure.describe(&member.name, policy)))
         });
         failed.collect()
     }
 
     /// Updates the leader's health timers for each member. Called on each tick.
-    pub(super) fn observe(&mut self, replica: &Replica, health: &Health, stalls: &Stalls) {
-        let policy = match replica.members().policy() {
-            Some(policy) if replica.is_leading() => Some(policy),
-            Some(_) | None => None,
-        };
-        let Some((group, policy)) = replica.group().zip(policy) else {
-            self.observations = None;
+    pub(crate) fn observe(&mut self, replica: &Replica, health: &Health, stalls: &Stalls) {
+        let Some((group, policy)) = replica.group().zip(replica.members().policy()) else {
+            *self = Self::default();
             return;
         };
-        let gossip = &health.gossip;
-        let term = replica.term();
-        let now = replica.now();
-        self.observations.take_if(|observations| observations.term != term);
-        let begin = || Observations { term, at: now, ..Observations::default() };
-        let observations = self.observations.get_or_insert_with(begin);
+        let (gossip, now) = (&health.gossip, replica.now());
         // Cap the elapsed time, so that a pause of the leader's process does not count as downtime
         // of the other members.
         let elapsed =
-            now.since(std::mem::replace(&mut observations.at, now)).min(replica.election_timeout());
+            now.since(self.at.replace(now).unwrap_or(now)).min(replica.election_timeout());
         let advance = |time: Option<Duration>| time.map_or(Duration::ZERO, |time| time + elapsed);
-        observations.since_swap += elapsed;
-        observations.since_transfer = observations.since_transfer.map(|time| time + elapsed);
-        let before = std::mem::take(&mut observations.members);
+        self.since_swap += elapsed;
+        self.since_transfer = self.since_transfer.map(|time| time + elapsed);
+        let before = std::mem::take(&mut self.members);
         // An idle root group may not notice a disk problem that stalls the node's shards.
         let in_shards = health.reports.table.stalled_nodes();
         let is_stalled = |node| {
@@ -223,19 +194,22 @@ impl Healing {
                 is_stalled,
                 downtime: downtime.min(policy.replace_after),
             };
-            observations.members.insert(node, timers);
+            self.members.insert(node, timers);
         }
     }
 
     /// Collects the policy's inputs. Returns `None` while a membership change is in progress.
-    fn situation<'a>(&self, replica: &'a Replica) -> Option<Situation<'a>> {
+    fn situation<'a>(
+        &self,
+        replica: &'a Replica,
+        manual: &ManualTransfer,
+    ) -> Option<Situation<'a>> {
         let members = replica.members();
-        let observations = self.observations.as_ref()?;
         if replica.is_changing_members() {
             return None;
         }
         let observed = members.iter().filter_map(|(node, member)| {
-            let timers = observations.members.get(&node)?;
+            let timers = self.members.get(&node)?;
             let failure = timers.failure(members.policy()?.replace_after);
             let HealthTimers {
                 unreachable_for,
@@ -259,26 +233,28 @@ impl Healing {
                 is_receiving_snapshot,
             })
         });
-        let is_chosen = self
-            .manual_transfer_at
-            .is_some_and(|at| replica.now().since(at) < MANUAL_TRANSFER_HOLD);
+        let is_chosen = manual.0.is_some_and(|at| replica.now().since(at) < MANUAL_TRANSFER_HOLD);
         Some(Situation {
             policy: members.policy()?,
             leader: replica.node(),
             members: observed.collect(),
-            since_swap: observations.since_swap,
+            since_swap: self.since_swap,
             may_shrink: has_placement(replica),
             may_transfer: !is_chosen
-                && observations.since_transfer.is_none_or(|it| it >= REBALANCE_INTERVAL),
+                && self.since_transfer.is_none_or(|it| it >= REBALANCE_INTERVAL),
         })
     }
 
     /// Executes the member policy's next step, if one is due.
-    pub(super) fn step(&mut self, local: &LocalNode, replica: &mut Replica, events: &mut Events) {
-        let decision = self.situation(replica).and_then(|situation| decide(&situation));
-        let (Some((step, reason)), Some(observations)) = (decision, &mut self.observations) else {
-            return;
-        };
+    pub(crate) fn step(
+        &mut self,
+        local: &LocalNode,
+        replica: &mut Replica,
+        manual: &ManualTransfer,
+        events: &mut Events,
+    ) {
+        let situation = self.situation(replica, manual);
+        let Some((step, reason)) = situation.and_then(|it| decide(&it)) else { return };
         let change = match step {
             Step::Swap { old, new } => {
                 assert_ne!(old, replica.node(), "the policy never swaps out the leader");
@@ -286,7 +262,7 @@ impl Healing {
                 if planted::is(Planted::SwapInTwoSteps) {
                     steps.remove(0);
                 }
-                observations.since_swap = Duration::ZERO;
+                self.since_swap = Duration::ZERO;
                 ConfigurationChange {
                     steps,
                     context: ConfChangeMetadata::Reason(new, reason).encode(),
@@ -305,9 +281,10 @@ impl Healing {
             Step::Forget(old) => forget(old, reason),
             Step::TransferLeadership(new) => {
                 assert_ne!(new, replica.node(), "the leader can't be its own transfer target");
-                observations.since_transfer = Some(Duration::ZERO);
+                self.since_transfer = Some(Duration::ZERO);
                 events.tell(local, EventKind::PolicyStep, Index(0), &replica.name_of(new), reason);
-                return replica.transfer(new);
+                replica.transfer(new);
+                return;
             }
         };
         if let Err(error) = replica.change_members(&change) {

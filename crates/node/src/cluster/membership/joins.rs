@@ -12,7 +12,7 @@ use crate::cluster::membership::Membership;
 use crate::cluster::membership::addresses::member_of;
 use crate::cluster::membership::formats::check_format;
 use crate::cluster::membership::has_placement;
-use crate::cluster::membership::healing::forget;
+use crate::cluster::membership::healing::{Healing, forget};
 use crate::context::directories::check_number;
 use crate::context::local::LocalNode;
 use crate::context::outcome::{Outcome, refused, respond};
@@ -29,6 +29,7 @@ impl Membership {
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
+        healing: &Healing,
         info: &NodeInfo,
         reply_to: oneshot::Sender<Outcome>,
     ) {
@@ -72,7 +73,7 @@ impl Membership {
                 return respond(reply_to, Ok(AdminReply::Done));
             }
             let desired_role = member.desired_role;
-            return match self.check_same_name_replacement(replica, (node, member), info) {
+            return match self.check_same_name_replacement(replica, healing, (node, member), info) {
                 Ok(()) => self.replace(replica, node, info, desired_role, reply_to),
                 Err(outcome) => respond(reply_to, outcome),
             };
@@ -111,7 +112,7 @@ impl Membership {
             );
             return respond(reply_to, refused(text));
         }
-        self.add_new_member(local, replica, info.clone(), reply_to);
+        self.add_new_member(local, replica, healing, info.clone(), reply_to);
     }
 
     /// Adds a node whose name no current member uses. The node starts as a learner.
@@ -119,10 +120,11 @@ impl Membership {
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
+        healing: &Healing,
         mut info: NodeInfo,
         reply_to: oneshot::Sender<Outcome>,
     ) {
-        match self.blocking_failed_member(local, replica, &info) {
+        match self.blocking_failed_member(local, replica, healing, &info) {
             Some(old)
                 if !replica.configuration().is_voter(old) && !replica.is_needed_by_shards(old) =>
             {
@@ -166,11 +168,12 @@ impl Membership {
         &self,
         local: &LocalNode,
         replica: &Replica,
+        healing: &Healing,
         info: &NodeInfo,
     ) -> Option<NodeId> {
         let members = replica.members();
         let lost = members.iter().filter_map(|(node, member)| {
-            let unreachable_for = self.healing.replaceable_downtime(replica, node)?;
+            let unreachable_for = healing.replaceable_downtime(replica, node)?;
             if info.replaces.0 != 0 {
                 return None;
             }
@@ -223,6 +226,7 @@ impl Membership {
     fn check_same_name_replacement(
         &self,
         replica: &Replica,
+        healing: &Healing,
         (old, member): (NodeId, &Member),
         info: &NodeInfo,
     ) -> Result<(), Outcome> {
@@ -233,7 +237,7 @@ impl Membership {
         // written to the log.
         let may_be_same_node =
             is_at_member_addr || member_addr.is_empty() || info.sharding.shard() != 0;
-        let is_lost = self.healing.replaceable_downtime(replica, old).is_some() && !info.learner;
+        let is_lost = healing.replaceable_downtime(replica, old).is_some() && !info.learner;
         let is_requested = info.replaces == old
             || (info.replaces == MEMBER_WITH_SAME_NAME && may_be_same_node)
             || (info.replaces.0 == 0 && is_lost);

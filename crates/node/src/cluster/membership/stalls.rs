@@ -27,14 +27,17 @@ pub(crate) struct Stalls {
 }
 
 impl Stalls {
-    /// Recomputes the set of stalled members on each tick. The set is empty unless this node is the
-    /// leader.
-    pub(super) fn observe(&mut self, replica: &Replica, gossip: &Gossip) {
+    pub(crate) const NONE: Self = Self {
+        observed_at: Mono(Duration::ZERO),
+        waiting: BTreeMap::new(),
+        stalled: BTreeSet::new(),
+        has_healthy_majority: false,
+    };
+
+    /// Recomputes the set of stalled members on each tick.
+    pub(crate) fn observe(&mut self, replica: &Replica, gossip: &Gossip) {
         let before = std::mem::take(self);
         let Some(group) = replica.group() else { return };
-        if !replica.is_leading() {
-            return;
-        }
         self.observed_at = replica.now();
         // Cap the elapsed time, so that a pause of the leader's process does not make members
         // appear stalled.

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_api::name::check_name;
-use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
@@ -19,44 +18,40 @@ use crate::context::local::LocalNode;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(crate) struct Zones {
-    /// On the leader: the zones that members have reported and that are not proposed yet.
-    reported: BTreeMap<NodeId, String>,
+pub(crate) struct ZoneReporter {
     next_report: Mono,
 }
 
-impl Zones {
-    /// On the leader, queues an update of the member table after the member `from` has reported its
-    /// `zone`.
-    pub(crate) fn told(&mut self, replica: &Replica, from: NodeId, zone: String) {
-        let is_valid = zone.is_empty() || check_name(&zone).is_ok();
-        if is_valid && replica.is_leading() && replica.members().get(from).is_some() {
-            self.reported.insert(from, zone);
-        }
-    }
-
-    pub(super) fn on_tick(&mut self, local: &LocalNode, replica: &Replica) {
-        let own = replica.node();
+impl ZoneReporter {
+    /// Returns this member's report for the leader, if one is due.
+    pub(crate) fn due_report(&mut self, local: &LocalNode, replica: &Replica) -> Option<Frame> {
         let zone = &local.config.zone;
-        if replica.members().zone(own) == zone.as_str() || replica.now() < self.next_report {
-            return;
+        if replica.members().zone(replica.node()) == zone || replica.now() < self.next_report {
+            return None;
         }
-        let Some(leader) = replica.leader() else { return };
         self.next_report = replica.now() + REPORT_INTERVAL;
-        if leader == own {
-            self.told(replica, own, zone.clone());
-        } else {
-            replica.send_frame(leader, LinkKind::Control, &Frame::Zone { zone: zone.clone() });
+        Some(Frame::Zone { zone: zone.clone() })
+    }
+}
+
+/// The zones that members have reported to the leader, and that are not proposed yet.
+#[derive(Debug, Default)]
+pub(crate) struct ReportedZones(BTreeMap<NodeId, String>);
+
+impl ReportedZones {
+    pub(crate) fn insert(&mut self, from: NodeId, zone: String) {
+        if zone.is_empty() || check_name(&zone).is_ok() {
+            self.0.insert(from, zone);
         }
     }
 
     /// Returns the change that updates one member's zone in the member table. If the proposal
     /// fails, the member reports its zone again.
     pub(super) fn next_change(&mut self, replica: &Replica) -> Option<ConfigurationChange> {
-        if self.reported.is_empty() || replica.is_changing_members() {
+        if self.0.is_empty() || replica.is_changing_members() {
             return None;
         }
-        while let Some((node, zone)) = self.reported.pop_first() {
+        while let Some((node, zone)) = self.0.pop_first() {
             if replica.members().zone(node) != zone && replica.format() >= POLICY_FORMAT {
                 // Promoting the leader, which is already a voter, is a no-op. The change only
                 // replicates the zone.

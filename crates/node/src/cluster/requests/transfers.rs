@@ -7,7 +7,7 @@ use quorate_replica::Replica;
 use tokio::sync::oneshot;
 
 use crate::cluster::health::gossip::Gossip;
-use crate::cluster::membership::healing::Healing;
+use crate::cluster::membership::healing::ManualTransfer;
 use crate::context::outcome::{Outcome, refused, respond, transfer_timeout};
 
 /// A requested leadership transfer whose caller is waiting for the result.
@@ -59,7 +59,7 @@ impl Transfers {
         &mut self,
         replica: &mut Replica,
         gossip: &Gossip,
-        healing: &mut Healing,
+        manual: &mut ManualTransfer,
         to: Option<&str>,
         reply_to: oneshot::Sender<Outcome>,
     ) {
@@ -78,7 +78,7 @@ impl Transfers {
                     );
                 }
                 Some(node) if node == replica.node() => {
-                    healing.announce_manual_transfer(replica);
+                    manual.announce(replica);
                     return respond(reply_to, Ok(AdminReply::Done));
                 }
                 Some(node) if !replica.configuration().is_voter(node) => {
@@ -99,7 +99,7 @@ impl Transfers {
             );
         };
         assert_ne!(target, replica.node(), "the leader can't be its own transfer target");
-        healing.announce_manual_transfer(replica);
+        manual.announce(replica);
         let start_term = replica.term();
         let since = replica.now();
         let transfer = Transfer {
@@ -145,9 +145,8 @@ impl Transfers {
             let may_lead = !gossip.has_untrusted_clock(pending.to);
             if may_lead
                 && pending.tried_at.is_none_or(|at| now.since(at) > retry_interval)
-                && replica.is_elected()
+                && replica.transfer(pending.to)
             {
-                replica.transfer(pending.to);
                 pending.tried_at = Some(now);
             }
             self.waiting.push(pending);

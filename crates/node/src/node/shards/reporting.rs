@@ -7,7 +7,6 @@ use quorate_api::growth::SplitProgress;
 use quorate_api::placement::MachineLoad;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::LinkKind;
-use quorate_replica::frames::Frame;
 
 use crate::cluster::reports::{Row, Table};
 use crate::driver::Driver;
@@ -28,20 +27,13 @@ impl Node {
         shards: BTreeMap<ShardId, Row>,
         progress: Option<SplitProgress>,
     ) {
-        let Driver { replica, health, volume, .. } = &mut *self.driver.borrow_mut();
-        let max_memory_bytes = replica.own_memory_limit();
+        let driver = &mut *self.driver.borrow_mut();
+        let max_memory_bytes = driver.replica.own_memory_limit();
         let with_limits =
             |free_disk_bytes| MachineLoad { max_memory_bytes, free_disk_bytes, ..load };
-        let own_load = volume.reported_free_bytes().map(with_limits);
+        let own_load = driver.volume.reported_free_bytes().map(with_limits);
         let loads = own_load.into_iter().map(|load| (load.name.clone(), load)).collect();
-        let report = Table { loads, shards, progress, ..Table::default() };
-        if replica.is_leading() {
-            health.reports.merge(report, replica.now());
-            health.reports.expire(replica.now(), |name| replica.members().by_name(name).is_some());
-        } else if let Some(leader) = replica.leader() {
-            let frame = Frame::Report { report: report.encode() };
-            replica.send_frame(leader, LinkKind::Control, &frame);
-        }
+        driver.report_status(Table { loads, shards, progress, ..Table::default() });
     }
 
     /// Asks the shard leaders to confirm their voters (see [`Table::asked`]). A new request is

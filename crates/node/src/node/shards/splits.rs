@@ -186,9 +186,7 @@ fn next_step(
     layout: &Layout,
     now_ms: u64,
 ) -> Option<SplitConfChange> {
-    let configuration = replica.configuration();
-    let is_stable = !replica.is_changing_members() && !configuration.is_joint();
-    if !(replica.is_leading() && configuration.is_voter(replica.node()) && is_stable) {
+    if !replica.may_change_members() || !replica.configuration().is_voter(replica.node()) {
         return None;
     }
     let record = replica.catalog().split();

@@ -119,7 +119,9 @@ impl ScriptRunner {
         let cluster = &mut self.cluster;
         match *words {
             ["pass", ms] => cluster.pass(ms.parse().unwrap()),
-            ["transfer", from, to] => cluster.nodes[position(from)].replica.transfer(id(to)),
+            ["transfer", from, to] => {
+                assert!(cluster.nodes[position(from)].replica.transfer(id(to)))
+            }
             ["kill", node] => assert!(cluster.nodes[position(node)].replica.kill_script()),
             ["isolate", node] => cluster.isolated = Some(id(node)),
             // Isolates the node later, before another node gets the entry or piece with this text.

@@ -169,7 +169,8 @@ impl CatchUpTracker {
         let awaited = self.members.values().filter(needs_log);
         let needed = awaited.map(|member| member.needs_after).chain(on.kept_for_split());
         on.disk_share.kept_after = needed.filter(|index| on.can_keep(*index)).min();
-        if on.is_elected() {
+        // Raft tracks the progress of other members only on the leader.
+        if !all.is_empty() {
             self.tell(on, &reasons);
         }
     }
