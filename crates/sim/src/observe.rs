@@ -75,6 +75,10 @@ pub struct Watch {
     /// A parent that has taken slots back.
     adopted: Cell<Option<ShardId>>,
     moments: RefCell<Vec<(HostId, Moment)>>,
+    /// The hosts whose members have loaded a state or installed a snapshot since the last look.
+    installs: RefCell<Vec<HostId>>,
+    /// True if a leader was elected since the last look.
+    has_election: Cell<bool>,
     /// How often a leader in each state has met each change of role.
     role_changes: RefCell<BTreeMap<String, u64>>,
     leased: Cell<u64>,
@@ -116,6 +120,16 @@ impl Watch {
     /// The moments since the last call, and their hosts.
     pub fn take_moments(&self) -> Vec<(HostId, Moment)> {
         self.moments.take()
+    }
+
+    /// The hosts whose members have loaded a state or installed a snapshot since the last call.
+    pub fn take_installs(&self) -> Vec<HostId> {
+        self.installs.take()
+    }
+
+    /// True if a leader was elected since the last call.
+    pub fn take_election(&self) -> bool {
+        self.has_election.take()
     }
 
     /// True when there was a moment since the last call.

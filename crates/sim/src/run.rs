@@ -167,6 +167,10 @@ struct Run<'a> {
     waiting: Vec<(Ambush, (usize, FaultKind))>,
     /// Hears the moments that only the logs show.
     listener: Listener,
+    /// When each host last installed a snapshot.
+    installs: BTreeMap<HostId, SimTime>,
+    /// When a leader was last elected.
+    election: SimTime,
     /// When the checks have last looked at the members.
     looked: SimTime,
     way: Option<Way>,
@@ -223,6 +227,8 @@ impl<'a> Run<'a> {
             effects: Effects::default(),
             violations: Vec::new(),
             waiting: Vec::new(),
+            installs: BTreeMap::new(),
+            election: SimTime::ZERO,
         }
     }
 
@@ -392,6 +398,11 @@ impl<'a> Run<'a> {
         let (watch, waits) = (self.cluster.watch(), !self.waiting.is_empty());
         let has_come = || waits && (watch.has_moments() || self.listener.has_heard());
         let passed = self.world.run_until_or(until, has_come);
+        let now = self.world.now();
+        self.installs.extend(watch.take_installs().into_iter().map(|host| (host, now)));
+        if watch.take_election() {
+            self.election = now;
+        }
         if self.world.now() >= self.looked + LOOK / 2 {
             self.looked = self.world.now();
             if self.way.is_some() {
@@ -492,10 +503,15 @@ impl<'a> Run<'a> {
     fn incidents(&self, setup: &Setup, plan: &Plan) -> Incidents {
         let happened = |kind| self.effects.tally.count(kind) > 0;
         let was_full = happened(FaultKind::FullDisk) || happened(FaultKind::FullDisks);
-        let nodes = self.cluster.addresses().into_iter().zip(self.cluster.hosts());
+        let times = |time_of: &dyn Fn(HostId) -> Option<SimTime>| {
+            let nodes = self.cluster.addresses().into_iter().zip(self.cluster.hosts());
+            nodes.filter_map(|(addr, host)| Some((addr, time_of(host)?))).collect()
+        };
         Incidents {
-            affect_all: was_full || !plan.rests().is_zero(),
-            deaths: nodes.filter_map(|(addr, it)| Some((addr, self.world.died_at(it)?))).collect(),
+            affect_all: !plan.rests().is_zero(),
+            deaths: times(&|host| self.world.died_at(host)),
+            installs: times(&|host| self.installs.get(&host).copied()),
+            log_lost_until: if was_full { self.world.now() } else { self.election },
             repeats_frames: happened(FaultKind::DoubleFrames),
             has_relays: setup.may_have_shards(),
             written: self.world.take_written(),

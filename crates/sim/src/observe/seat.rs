@@ -162,6 +162,7 @@ impl GroupObserver for Seat {
     }
 
     fn elected(&self, node: NodeId, term: Term, term_at: &dyn Fn(Index) -> Option<Term>) {
+        self.watch.has_election.set(true);
         self.check(|checks| checks.elections.elected(node, term));
         self.check(|checks| checks.committed.elected(node, term, term_at));
     }
@@ -210,6 +211,7 @@ impl SimulationObserver for Seat {
     fn stood(&self, node: NodeId, state: &Keyspace) {
         let held = State { digest: state.digest(), content: content(state) };
         let (index, is_own) = (Index(state.applied()), self.has_own_state());
+        self.watch.installs.borrow_mut().push(self.host);
         self.before.take();
         // A learner has its number from the parent, and the next plan may have another one.
         if self.is_bootstrapped() {

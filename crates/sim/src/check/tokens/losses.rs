@@ -13,11 +13,16 @@ use crate::world::SimTime;
 /// The events of a run that limit a guarantee. Most allow a blocking pop to lose its elements.
 #[derive(Clone, Debug, Default)]
 pub struct Incidents {
-    /// Every interrupted pop may lose its elements: a disk was full, a node was unreachable for
-    /// more than a minute, or the run cannot observe the nodes.
+    /// Every interrupted pop may lose its elements: a node was unreachable for more than a minute,
+    /// or the run cannot observe the nodes.
     pub affect_all: bool,
     /// The address of each node whose process has ended, with the time of its last end.
     pub deaths: BTreeMap<String, SimTime>,
+    /// The address of each node that has installed a snapshot, with the time of its last one.
+    pub installs: BTreeMap<String, SimTime>,
+    /// The leader may lack the log entry of a pop that was sent before this time, because a later
+    /// leader had already compacted the entry, or because a disk was full.
+    pub log_lost_until: SimTime,
     /// A pop may pass through a second node, whose death also loses the element.
     pub has_relays: bool,
     /// The network has repeated frames between members, which TCP never does. Pub/sub messages
@@ -37,7 +42,11 @@ impl Incidents {
 
     fn has_interrupted(&self, pop: &Record) -> bool {
         let serves = |node: &str| self.has_relays || node == &*pop.route.node;
-        self.affect_all || self.deaths.iter().any(|(node, at)| serves(node) && *at >= pop.sent.at)
+        let follows = |times: &BTreeMap<String, SimTime>| {
+            times.iter().any(|(node, at)| serves(node) && *at >= pop.sent.at)
+        };
+        let is_skipped = pop.sent.at <= self.log_lost_until && follows(&self.installs);
+        self.affect_all || follows(&self.deaths) || is_skipped
     }
 }
 

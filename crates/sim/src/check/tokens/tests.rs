@@ -137,6 +137,16 @@ fn an_interrupted_blocking_pop_loses_a_token_only_after_an_incident() {
         assert_eq!(case.violated(&[b]), expected);
     }
     assert_eq!(case.violated(&[]), ["durable"; 2], "one pop excuses one token");
+    for (installed_ms, lost_ms, expected) in
+        [(9, 9, &[][..]), (1, 9, &["durable"]), (9, 1, &["durable"])]
+    {
+        case.incidents = Incidents {
+            installs: [("n1".to_owned(), SimTime::from_ms(installed_ms))].into(),
+            log_lost_until: SimTime::from_ms(lost_ms),
+            ..Incidents::default()
+        };
+        assert_eq!(case.violated(&[b]), expected, "a snapshot alone excuses nothing");
+    }
     case.incidents = Incidents::default();
     case.incidents.written.insert("c2".to_owned(), format!("$2\r\n{a}\r\n").into_bytes());
     assert_eq!(case.violated(&[b]), NONE);
