@@ -178,7 +178,7 @@ impl SharedSessionState {
     /// A retry does not count as withdrawn, because a leadership transfer must cause no errors.
     pub(crate) fn is_next_held_withdrawn(&self) -> bool {
         let state = self.0.borrow();
-        let withdrawn = state.wait.retried_until..state.permits.withdrawn_until;
+        let withdrawn = state.wait.retried.end..state.permits.withdrawn_until;
         state.held.front().is_some_and(|held| withdrawn.contains(&held.number))
     }
 

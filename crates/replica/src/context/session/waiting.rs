@@ -11,6 +11,8 @@
 //!
 //! A session's commands therefore never take effect out of order, however they were batched.
 
+use std::ops::Range;
+
 use quorate_api::{Consistency, Error};
 use quorate_env::Mono;
 
@@ -34,8 +36,8 @@ pub(super) struct Wait {
     is_unsorted: bool,
     /// When the session's oldest returned command began to wait.
     since: Mono,
-    /// The commands below this number have already waited, and keep `since` if they return again.
-    pub(super) retried_until: u64,
+    /// The numbers of the commands that had waited when the session last resumed.
+    pub(super) retried: Range<u64>,
 }
 
 impl CommandAwaitingPredecessors {
@@ -98,7 +100,8 @@ impl SharedSessionState {
             return false;
         }
         state.wait.is_suspended = false;
-        state.wait.retried_until = state.next_number();
+        let end = state.next_number();
+        state.wait.retried = state.held.front().map_or(end, |first| first.number)..end;
         true
     }
 }
@@ -159,7 +162,8 @@ impl ReplicaContext {
         let Some(first) = state.held.front().map(|held| held.number) else { return };
         let wait = &mut state.wait;
         let was_suspended = std::mem::replace(&mut wait.is_suspended, true);
-        let has_waited = was_suspended || first < wait.retried_until;
+        // A pipeline that has made progress since its last wait gets a new timeout.
+        let has_waited = was_suspended || wait.retried.clone().next() == Some(first);
         wait.since = if has_waited { wait.since.min(since) } else { since };
         if !std::mem::replace(&mut wait.is_listed, true) {
             self.waiting.push(session.clone());

@@ -76,6 +76,22 @@ fn a_returned_command_fails_only_if_a_later_command_took_effect_or_may_have() {
 }
 
 #[test]
+fn a_pipeline_that_has_made_progress_gets_a_new_timeout() {
+    let (mut world, session) = leader();
+    let writes = ["INCR n", "INCR n"].map(|it| start(&session, CommandKind::Write, it));
+    let now = world.replica.now();
+    world.replica.local.take_back(writes.into(), now);
+    assert!(session.may_proceed(&world.replica.local));
+    let [first, second] =
+        [(); 2].map(|()| session.release(false, &world.replica.reads.views).unwrap());
+    world.replica.local.answer(first.0, Ok(Reply::Ok));
+    world.pass_ms(31_000);
+    let now = world.replica.now();
+    world.replica.local.take_back(vec![second], now);
+    assert_eq!(answers(&mut world, &session), [Ok(Reply::Ok), Ok(Reply::Int(1))]);
+}
+
+#[test]
 fn a_write_whose_client_has_timed_out_is_not_retried() {
     let (mut world, session) = leader();
     let mut write = start(&session, CommandKind::Write, "INCR n");
