@@ -24,6 +24,7 @@ mod streams;
 
 use std::fmt;
 
+use quorate_api::error::cause::Cause;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 
@@ -140,9 +141,8 @@ impl Families {
     pub(super) fn cause_refusal(&self, error: &str) -> bool {
         // Every family can cause a long trial. A script that starts while the disk is nearly full
         // fails with OOM at its first write.
-        let is_disk_full = error.starts_with("OOM ")
-            && error.contains("free disk space")
-            && error.contains(" script: ");
+        let names = |cause: Cause| error.starts_with(&format!("OOM {} script: ", cause.text()));
+        let is_disk_full = names(Cause::DiskFull) || names(Cause::FollowerDisksFull);
         (!self.is_empty() && (error.starts_with("BUSY ") || is_disk_full))
             || (self.contains(Family::Eviction) && error.starts_with("OOM "))
     }
