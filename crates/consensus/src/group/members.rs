@@ -73,17 +73,20 @@ impl Group {
         let progress = self.raw.raft.prs().iter().map(|(id, progress)| ReplicationProgress {
             node: NodeId(*id),
             matched: Index(progress.matched),
-            needs_after: Index(match progress.state {
-                ProgressState::Replicate => progress.matched,
-                ProgressState::Probe => progress.next_idx.saturating_sub(1),
-                ProgressState::Snapshot => progress.pending_snapshot,
-            }),
+            needs_after: needs_after(progress),
             active: *id == own.0 || progress.recent_active || self.answered.contains(&NodeId(*id)),
             snapshot: progress.state == ProgressState::Snapshot,
         });
         let mut all: Vec<_> = progress.collect();
         all.sort_unstable_by_key(|progress| progress.node);
         all
+    }
+
+    /// On the leader: true if `node` is a member that needs no snapshot, as far as the leader knows.
+    pub fn is_in_log(&self, node: NodeId) -> bool {
+        self.raw.raft.prs().get(node.0).is_some_and(|progress| {
+            progress.state != ProgressState::Snapshot && self.reaches_back_to(needs_after(progress))
+        })
     }
 
     /// True for a leader that was elected less than an election timeout ago. Members that have not
@@ -164,4 +167,13 @@ impl Group {
     pub fn is_change(entry_kind: u8) -> bool {
         entry_kind == kind::CHANGE
     }
+}
+
+/// Returns the index after which the leader will send entries to a member.
+fn needs_after(progress: &raft::Progress) -> Index {
+    Index(match progress.state {
+        ProgressState::Replicate => progress.matched,
+        ProgressState::Probe => progress.next_idx.saturating_sub(1),
+        ProgressState::Snapshot => progress.pending_snapshot,
+    })
 }

@@ -117,7 +117,8 @@ pub enum Frame {
 /// Why a forwarded batch was not proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForwardRefusal {
-    /// The receiver is not the leader of the batch's term. The next leader may accept the batch.
+    /// The receiver is not the leader of the batch's term, or the sender needs a snapshot first.
+    /// The sender should retry later.
     NotLeader,
     /// The leader's disk is full.
     Full,

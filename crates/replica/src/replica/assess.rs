@@ -59,7 +59,7 @@ impl ReplicaContext {
         match self.disk_state() {
             DiskState::Full | DiskState::Unwritable => ServiceState::Relaying(DiskFault::Full),
             _ if needs_snapshot => ServiceState::Unavailable(Outage::CatchingUp),
-            _ if follower.is_leader_deposed => ServiceState::Delayed,
+            _ if follower.refused_at.is_some() => ServiceState::Delayed,
             DiskState::LowOnSpace => ServiceState::Relaying(DiskFault::LowOnSpace),
             DiskState::Stalled => ServiceState::Relaying(DiskFault::Stalled),
             DiskState::Healthy | DiskState::Degraded => ServiceState::Serving,

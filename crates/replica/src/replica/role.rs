@@ -13,6 +13,7 @@ use bytes::Bytes;
 use quorate_api::Error;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{NodeId, Term};
+use quorate_env::Mono;
 
 use crate::commands::propose::{NextEntry, Proposer};
 use crate::commands::tickets::Tickets;
@@ -52,10 +53,9 @@ pub(crate) struct Leader {
 pub(crate) struct Follower {
     pub(crate) leader: NodeId,
     pub(crate) term: Term,
-    /// True if the leader has rejected a batch since the last tick, because it no longer leads.
-    /// Forwarding pauses, or batches would be refused and resent at the speed of the network until
-    /// the new term is known.
-    pub(crate) is_leader_deposed: bool,
+    /// When the leader last asked for a batch to be sent again later. Forwarding pauses, or batches
+    /// would be refused and resent at the speed of the network.
+    pub(crate) refused_at: Option<Mono>,
 }
 
 impl Role {
@@ -85,9 +85,7 @@ impl Role {
             Some((leader, term)) if leader == on.node => {
                 Self::Leader(Box::new(Leader { term, ..Leader::default() }))
             }
-            Some((leader, term)) => {
-                Self::Follower(Follower { leader, term, is_leader_deposed: false })
-            }
+            Some((leader, term)) => Self::Follower(Follower { leader, term, refused_at: None }),
             None => Self::Leaderless,
         }
     }
@@ -231,8 +229,10 @@ impl Replica {
         number: u64,
         parts: Bytes,
     ) {
+        // A member replies to a write by applying it, and a snapshot would skip that reply.
+        let can_reply = self.group().is_some_and(|group| group.is_in_log(from));
         let queued = match &mut self.role {
-            Role::Leader(leader) if leader.term == term => {
+            Role::Leader(leader) if leader.term == term && can_reply => {
                 leader.inbound.receive(&self.local, from, number, parts)
             }
             Role::Leader(_) | Role::Follower(_) | Role::Leaderless => {
@@ -246,8 +246,10 @@ impl Replica {
 
     /// Handles the rejection of the forwarded batch `number` by the member `from`.
     pub(crate) fn forward_refused(&mut self, from: NodeId, number: u64, why: ForwardRefusal) {
-        if let (Role::Follower(follower), ForwardRefusal::NotLeader) = (&mut self.role, why) {
-            follower.is_leader_deposed |= follower.leader == from;
+        if let (Role::Follower(follower), ForwardRefusal::NotLeader) = (&mut self.role, why)
+            && follower.leader == from
+        {
+            follower.refused_at = Some(self.local.now());
             self.local.update_service(&self.role);
         }
         self.writes.refused(&mut self.local, number, why);

@@ -32,7 +32,7 @@ impl Replica {
             self.is_needed_for_quorum = !group.configuration().has_quorum(is_another);
         }
         if let Role::Follower(follower) = &mut self.role {
-            follower.is_leader_deposed = false;
+            follower.refused_at.take_if(|at| on.now().since(*at) >= on.election_timeout() / 4);
         }
         on.watch_disks();
         on.tick_service(&self.role);

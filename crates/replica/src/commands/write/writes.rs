@@ -134,8 +134,10 @@ impl PendingWrites {
     /// Sends the queued batches to the leader, if possible. Returns true if any batch was sent.
     pub(crate) fn forward(&mut self, on: &ReplicaContext, leader: NodeId, term: Term) -> bool {
         // Writes that went to an earlier leader can only be retried if no later write of their
-        // session has been sent, so wait until their outcome is known.
-        if self.in_flight.awaits_other_leader(term) {
+        // session has been sent, so wait until their outcome is known. Until this node has an entry
+        // of the leader's term, not even the leader knows whether this node needs a snapshot.
+        let is_in_log = on.group().is_some_and(|group| group.last().1 == term);
+        if !is_in_log || self.in_flight.awaits_other_leader(term) {
             return false;
         }
         self.group_commit.reset();
