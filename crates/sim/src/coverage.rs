@@ -91,11 +91,13 @@ const BRANCHES: &[&str] = &[
     "BUSY",
     "OOM",
     "ERR Error running script: Script killed",
+    "swarm: a blocked read received an entry",
     "swarm: a blocking pop received a job",
     "swarm: a client left before its reply",
     "swarm: a consumer group delivered an entry",
     "swarm: a permit was held",
     "swarm: a staged write was complete",
+    "swarm: a stored script ran",
     "swarm: a subscriber received messages",
 ];
 

@@ -54,6 +54,8 @@ pub enum Shape {
     SortedQueue,
     /// A set that one command stores as a whole. It stands for the token at the end of its name.
     StoredSet,
+    /// A search index, whose documents are never deleted.
+    Index,
     /// A pub/sub channel, which may drop messages.
     Channel,
 }
@@ -78,7 +80,9 @@ pub enum Effect {
     BlockingTake(usize),
     /// Replies with the number of tokens.
     Count,
-    /// Replies with the messages that one subscription has received.
+    /// Replies with this token, if the container holds it.
+    Find(Token),
+    /// Replies with some tokens in their order, such as the messages of one subscription.
     Listen,
     /// Replies with all tokens, after all other clients have stopped.
     ReadLast,
@@ -118,9 +122,9 @@ impl Request {
         all
     }
 
-    /// True unless the request only counts tokens.
+    /// True unless the request only reads.
     pub fn may_write(&self) -> bool {
-        !matches!(*self.effects, [(_, Effect::Count)])
+        !matches!(*self.effects, [(_, Effect::Count | Effect::Find(_) | Effect::Listen)])
     }
 
     /// The commands, abbreviated for reports.

@@ -138,7 +138,7 @@ async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
     if let Some(clients) = spec.watch.versioned.get() {
         clients.start(&env, &server.api());
     }
-    let stop = server.run(std::future::pending()).await;
+    let stop = server.run(spec.watch.termination(spec.host)).await;
     tracing::error!(?stop, "stopped");
 }
 

@@ -15,6 +15,7 @@ use quorate_api::{Api, Status};
 use quorate_consensus::Index;
 use quorate_node::Node;
 use quorate_node::shards::Layout;
+use tokio::sync::oneshot;
 
 pub use self::seat::Seat;
 use crate::check::bootstrap::Numbers;
@@ -65,6 +66,8 @@ pub struct Watch {
     groups: RefCell<BTreeMap<ShardId, Checks>>,
     violations: RefCell<Vec<Violation>>,
     processes: RefCell<BTreeMap<HostId, Weak<Members>>>,
+    /// The signal that makes the process on each host shut down.
+    terminators: RefCell<BTreeMap<HostId, oneshot::Sender<()>>>,
     /// The newest layout of the root at the last look.
     layout: RefCell<Option<Arc<Layout>>>,
     /// The newest layout that any root has applied. After a power failure, all running roots may
@@ -180,6 +183,18 @@ impl Watch {
         let members = Rc::default();
         self.processes.borrow_mut().insert(host, Rc::downgrade(&members));
         members
+    }
+
+    /// Returns a future that completes when the process on `host` should shut down.
+    pub(crate) fn termination(&self, host: HostId) -> impl Future<Output = ()> + use<> {
+        let (sender, receiver) = oneshot::channel();
+        self.terminators.borrow_mut().insert(host, sender);
+        async { receiver.await.expect("the sender is replaced only after its process has ended") }
+    }
+
+    /// Asks the process on `host` to shut down. Returns false if no process serves there.
+    pub(crate) fn terminate(&self, host: HostId) -> bool {
+        self.terminators.borrow_mut().remove(&host).is_some_and(|it| it.send(()).is_ok())
     }
 
     /// With shards: the members that run, with their hosts and groups.

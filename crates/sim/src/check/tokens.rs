@@ -29,6 +29,7 @@ struct Uses<'a> {
     takes: Vec<(&'a Record, Effect)>,
     counts: Vec<&'a Record>,
     subscriptions: Vec<&'a Record>,
+    searches: Vec<(&'a Record, Token)>,
     /// The final read. Without one, the liveness check fails instead.
     last: Option<&'a Record>,
 }
@@ -40,7 +41,8 @@ impl<'a> Uses<'a> {
 
     /// All requests whose replies contain tokens.
     fn readers(&self) -> impl Iterator<Item = &'a Record> {
-        self.deliveries().chain(self.subscriptions.iter().copied()).chain(self.last)
+        let searches = self.searches.iter().map(|(record, _)| *record);
+        self.deliveries().chain(self.subscriptions.iter().copied()).chain(searches).chain(self.last)
     }
 }
 
@@ -53,6 +55,7 @@ fn uses_by_container(ledger: &Ledger) -> BTreeMap<&Container, Uses<'_>> {
                 Effect::Put(token) => drop(uses.puts.insert(token, record)),
                 Effect::Take(_) | Effect::BlockingTake(_) => uses.takes.push((record, *effect)),
                 Effect::Count => uses.counts.push(record),
+                Effect::Find(token) => uses.searches.push((record, token)),
                 Effect::Listen => uses.subscriptions.push(record),
                 Effect::ReadLast if record.is_done() => uses.last = Some(record),
                 Effect::ReadLast => {}
@@ -109,8 +112,8 @@ fn duplicates(shape: Shape, uses: &Uses<'_>) -> Vec<Violation> {
     let groups: Vec<Vec<&Record>> = match shape {
         Shape::Channel => uses.subscriptions.iter().map(|it| vec![*it]).collect(),
         Shape::Stream => vec![uses.deliveries().collect(), Vec::from_iter(uses.last)],
-        Shape::Log | Shape::Queue | Shape::SortedQueue | Shape::StoredSet => {
-            vec![uses.readers().collect()]
+        Shape::Log | Shape::Queue | Shape::SortedQueue | Shape::StoredSet | Shape::Index => {
+            vec![uses.deliveries().chain(uses.last).collect()]
         }
     };
     let mut found = Vec::new();

@@ -17,6 +17,7 @@ mod pipelines;
 mod pubsub;
 mod queues;
 mod scripts;
+mod search;
 mod semaphore;
 mod session;
 mod staged;
@@ -76,7 +77,7 @@ families! {
     Queues: queues, 4;
     /// A semaphore that is built on a list.
     Semaphore: semaphore, 2;
-    /// Streams with a consumer group.
+    /// Streams, with and without a consumer group.
     Streams: streams, 2;
     /// Pipelines of writes and reads, which may contain the requests of other families.
     Pipelines: pipelines, 3;
@@ -92,6 +93,8 @@ families! {
     Bulk: bulk, 1;
     /// Clients that disconnect before they have read their replies.
     Departures: departures, 1;
+    /// Hashes in a search index.
+    Search: search, 1;
 }
 
 /// The families that a run uses.

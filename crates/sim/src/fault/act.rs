@@ -19,6 +19,8 @@ use crate::world::{Chance, HostId, Kill, Pause, World};
 pub enum Act {
     /// The process ends.
     Kill(HostId, Kill),
+    /// The process begins a graceful shutdown. It is restarted like any process that exits.
+    Terminate(HostId),
     /// The process starts, unless it runs.
     Start(HostId),
     /// The power fails after this many disk operations.
@@ -140,6 +142,7 @@ impl Act {
             | Self::BreakLate(one, two, _)
             | Self::RepeatFrames(one, two) => vec![*one, *two],
             Self::Kill(host, _)
+            | Self::Terminate(host)
             | Self::Start(host)
             | Self::FailPowerAfter(host, _)
             | Self::SlowLinks(host, _)
@@ -187,6 +190,7 @@ impl Act {
         match self {
             Self::Kill(host, Kill::Process) => world.kill(host, Kill::Process),
             Self::Kill(host, Kill::Power) => world.power_off(host),
+            Self::Terminate(host) => return cluster.watch().terminate(host),
             Self::Cut(links) => return cut(world, None, links),
             Self::CutGroup(shard, links) => return cut(world, Some(shard.0), links),
             Self::SlowLinks(host, factor) => {
@@ -282,6 +286,7 @@ impl Act {
             Self::Order(order) => cluster.order(world, order, office),
             Self::Wait(ambush) => waiting.push(ambush),
             Self::Kill(..)
+            | Self::Terminate(_)
             | Self::Cut(_)
             | Self::CutGroup(..)
             | Self::SlowLinks(..)

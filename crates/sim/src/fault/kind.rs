@@ -23,6 +23,8 @@ kinds! {
     Kill,
     /// All processes are killed at once.
     KillAll,
+    /// A process shuts down gracefully, as after SIGTERM.
+    Terminate,
     /// One machine loses power.
     PowerOff,
     /// All machines lose power at once.

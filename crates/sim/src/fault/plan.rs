@@ -147,6 +147,7 @@ impl Drawing<'_> {
         let over = at + lasting;
         match kind {
             FaultKind::Kill => self.crash(at, over, host, Kill::Process),
+            FaultKind::Terminate => self.add(at, Act::Terminate(host)),
             FaultKind::PowerOff => self.crash(at, over, host, Kill::Power),
             FaultKind::KillAll => self.crash_all(at, Kill::Process),
             FaultKind::PowerOffAll => self.crash_all(at, Kill::Power),

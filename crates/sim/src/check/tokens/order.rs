@@ -24,6 +24,14 @@ pub(super) fn check(shape: Shape, uses: &Uses<'_>) -> Vec<Violation> {
         let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token).copied());
         found.extend(inversion(puts.collect(), Scope::Connection));
     }
+    for (search, token) in &uses.searches {
+        let Some(put) = uses.puts.get(token).filter(|put| put.is_done()) else { continue };
+        let is_later = put.answered < Some(search.sent)
+            || (put.route == search.route && put.sent < search.sent);
+        if is_later && search.is_done() && !search.tokens().contains(token) {
+            found.push(Violation::new("order", format!("{search} took effect before {put}")));
+        }
+    }
     let Some(last) = uses.last.filter(|_| matches!(shape, Shape::Log | Shape::Stream)) else {
         return found;
     };

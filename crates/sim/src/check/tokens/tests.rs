@@ -165,3 +165,20 @@ fn a_subscriber_may_miss_messages_but_receives_none_twice_or_out_of_order() {
         assert_eq!(Vec::from_iter(found.iter().map(|it| it.property)), expected);
     }
 }
+
+#[test]
+fn a_search_finds_every_acknowledged_document_and_no_refused_one() {
+    let (_, [a, _]) = Case::new(Shape::Index);
+    let refused = Answer::Refused("full".into());
+    for (stored, found, left, expected) in [
+        (done(&[]), &[a][..], &[a][..], &[][..]),
+        (done(&[]), &[], &[a], &["order"]),
+        (unknown(), &[], &[a], &[]),
+        (refused, &[a], &[], &["honest"]),
+    ] {
+        let (mut case, _) = Case::new(Shape::Index);
+        case.ask("c1", Effect::Put(a), stored);
+        case.ask("c2", Effect::Find(a), done(found));
+        assert_eq!(case.violated(left), expected);
+    }
+}

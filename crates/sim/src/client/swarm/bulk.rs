@@ -2,7 +2,7 @@
 //! batches, and in a sharded cluster, several shards.
 
 use super::Session;
-use crate::ledger::Shape;
+use crate::ledger::{Effect, Request, Shape};
 
 const WRITES_MAX: u64 = 1_500;
 
@@ -12,6 +12,9 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     for _ in 0..session.below(WRITES_MAX) {
         session.post(session.push(&session.container(&session.tag(), "load", Shape::Log)));
     }
+    // This read is too large to run between the writes of an entry.
+    let load = session.container(&session.tag(), "load", Shape::Log);
+    session.post(Request::new(&["LRANGE", &load.name, "0", "-1"]).with(&load, Effect::Listen));
     session.exchange(session.moment(400)).await;
     Some(())
 }

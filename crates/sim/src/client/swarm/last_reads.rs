@@ -3,7 +3,7 @@
 
 use quorate_env::Env;
 
-use super::{Session, staged, streams};
+use super::{Session, search, staged, streams};
 use crate::client::Clients;
 use crate::ledger::{Container, Effect, Request, Shape};
 
@@ -24,6 +24,7 @@ async fn read(session: &mut Session, container: &Container) -> Option<()> {
         Shape::Channel => return Some(()),
         Shape::Log | Shape::Queue => Request::new(&["LRANGE", &container.name, "0", "-1"]),
         Shape::SortedQueue => Request::new(&["ZRANGE", &container.name, "0", "-1"]),
+        Shape::Index => search::find(container, "*"),
         Shape::StoredSet => staged::read(container),
         // The pending entries are the whole stream, unless the consumer group has skipped an entry.
         Shape::Stream => {

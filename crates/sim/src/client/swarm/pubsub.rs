@@ -1,9 +1,20 @@
-//! Publishes messages, alone and in transactions, and subscribes on any node.
+//! Publishes messages, alone, in transactions and from scripts, and subscribes on any node.
 
 use std::time::Duration;
 
 use super::Session;
 use crate::ledger::{Container, Effect, Request, Shape};
+
+const APPEND_AND_PUBLISH: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[1]) \
+    redis.call('PUBLISH', ARGV[2], ARGV[3]) return length";
+
+fn publish_from_script(session: &Session, tag: &str, channel: &Container) -> Request {
+    let (log, stored, sent) = (session.log(tag), session.token(), session.token());
+    let args = [&*log.name, &stored.to_string(), &channel.name, &sent.to_string()];
+    Request::new(&[&["EVAL", APPEND_AND_PUBLISH, "1"], &args[..]].concat())
+        .with(&log, Effect::Put(stored))
+        .with(channel, Effect::Put(sent))
+}
 
 fn publish(session: &Session, channel: &Container) -> Request {
     let token = session.token();
@@ -11,7 +22,10 @@ fn publish(session: &Session, channel: &Container) -> Request {
 }
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
-    let channel = Container { name: "news".into(), shape: Shape::Channel };
+    // Messages are ordered by the node that sends them, which for a script is its shard's leader.
+    let (tag, uses_scripts) = (session.tag(), session.one_in(4));
+    let name = if uses_scripts { format!("{tag}scripted") } else { "news".to_owned() };
+    let channel = Container { name: name.into(), shape: Shape::Channel };
     if session.one_in(8) {
         let duration = Duration::from_millis(session.below(1_500));
         return session.sibling().listen(&channel, duration).await;
@@ -20,6 +34,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         let message = publish(session, &channel);
         // A message from a transaction proves that the whole transaction has taken effect.
         session.post(match session.one_in(2) {
+            _ if uses_scripts => publish_from_script(session, &tag, &channel),
             true => Request::transaction([session.push(&session.log(&session.tag())), message]),
             false => message,
         });

@@ -2,7 +2,7 @@
 //! a worker thread, so that other writes and faults meet the trial.
 
 use super::{Session, queues};
-use crate::ledger::{Effect, Request};
+use crate::ledger::{Answer, Effect, Request};
 
 /// The number of calls after which a script has exceeded its budget on the event loop.
 const LONG_CALLS: u64 = 2_200;
@@ -10,6 +10,7 @@ const LONG_CALLS: u64 = 2_200;
 const WORK: &str = "for _ = 1, ARGV[1] + 0 do redis.call('TYPE', KEYS[1]) end";
 
 const APPEND: &str = "return redis.call('RPUSH', KEYS[1], ARGV[2])";
+const APPEND_SHA: &str = "7e500b48987d18210b3a14ff870cf04e95879d60";
 const APPEND_AND_PUSH: &str = "redis.call('RPUSH', KEYS[2], ARGV[3]) \
     return redis.call('RPUSH', KEYS[1], ARGV[2])";
 const POP: &str = "return redis.call('LPOP', KEYS[1])";
@@ -41,6 +42,21 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         5..=7 => script(session, "EVAL", APPEND_AND_PUSH, &[&log.name, &queue.name], &tokens)
             .with(&log, Effect::Put(first))
             .with(&queue, Effect::Put(second)),
+        8 => {
+            let pop = Request::new(&["EVAL", POP, "1", &queue.name]).with(&queue, Effect::Take(1));
+            Request::transaction([pop, Request::new(&["LLEN", &log.name])])
+        }
+        9 | 10 => {
+            let call = Request::new(
+                &[&["EVALSHA", APPEND_SHA, "1", &log.name, "0"], &tokens[..]].concat(),
+            );
+            match session.ask(call.with(&log, Effect::Put(first))).await {
+                Answer::Refused(_) => Request::new(&["SCRIPT", "LOAD", APPEND]),
+                answer => {
+                    return answer.number().map(|_| session.count("swarm: a stored script ran"));
+                }
+            }
+        }
         _ => script(session, "EVAL", APPEND, &[&log.name], &tokens).with(&log, Effect::Put(first)),
     };
     session.post(request);

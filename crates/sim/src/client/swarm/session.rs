@@ -19,7 +19,16 @@ const PATIENT_LIMIT: Duration = Duration::from_secs(12);
 /// A session moves to another node after about this many steps.
 const STEPS_PER_CONNECTION: u64 = 20;
 /// Parts of the errors with which a command of the swarm itself fails without an effect.
-const HARMLESS: &[&str] = &["BUSYGROUP ", "NOGROUP ", "NOTBUSY ", "Script killed by user"];
+const HARMLESS: &[&str] = &[
+    "BUSYGROUP ",
+    "NOGROUP ",
+    "NOSCRIPT ",
+    "NOTBUSY ",
+    "Script killed by user",
+    "Index already exists",
+    "Unknown index name",
+    "no such index",
+];
 
 /// A request that waits for its reply.
 struct Pending {

@@ -1,4 +1,4 @@
-//! Adds entries to a stream, and reads them through a consumer group.
+//! Adds entries to a stream, and reads them with and without a consumer group.
 
 use super::Session;
 use crate::ledger::{Answer, Container, Effect, Request, Shape};
@@ -16,12 +16,18 @@ pub(super) fn read_group(stream: &Container, options: &[&str], id: &str) -> Requ
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
     let stream = session.container(&session.tag(), "events", Shape::Stream);
-    match session.below(8) {
+    match session.below(9) {
         0 => session.post(Request::new(&["XLEN", &stream.name]).with(&stream, Effect::Count)),
         1..=4 => {
             let token = session.token();
             let add = Request::new(&["XADD", &stream.name, "*", "token", &token.to_string()]);
             session.post(add.with(&stream, Effect::Put(token)));
+        }
+        5 => {
+            let timeout = session.pick(&["2", "100", "500"]);
+            let read = Request::new(&["XREAD", "BLOCK", timeout, "STREAMS", &stream.name, "$"]);
+            session.ask_tokens(read.with(&stream, Effect::Listen)).await?.first()?;
+            session.count("swarm: a blocked read received an entry");
         }
         _ => {
             let options = ["COUNT", "2", "BLOCK", session.pick(&["2", "100", "500"])];
