@@ -24,7 +24,7 @@ const LARGE_BYTES: usize = 16 * 1024;
 
 /// The connections to the other members.
 pub trait Transport {
-    /// Queues a frame, whose payload `write` appends.
+    /// Queues a frame. `write` appends its payload, and `tail`, which need not be copied, follows.
     ///
     /// An implementation must keep the order of the frames on one link, and must return false only
     /// if the member will never receive this frame.
@@ -34,21 +34,8 @@ pub trait Transport {
         link: LinkKind,
         kind: FrameKind,
         write: FramePayloadWriter<'_>,
-    ) -> bool;
-    /// Like `send`, for a payload that ends with `tail`. An implementation need not copy `tail`.
-    fn send_with_tail(
-        &self,
-        to: NodeId,
-        link: LinkKind,
-        kind: FrameKind,
-        write: FramePayloadWriter<'_>,
         tail: Option<&bytes::Bytes>,
-    ) -> bool {
-        self.send(to, link, kind, &|out| {
-            write(out);
-            out.extend(tail.into_iter().flatten());
-        })
-    }
+    ) -> bool;
     /// True when the link is connected.
     fn is_up(&self, to: NodeId, link: LinkKind) -> bool;
     /// The bytes that wait to be sent on the link.
@@ -60,16 +47,6 @@ pub type FramePayloadWriter<'a> = &'a dyn Fn(&mut Vec<u8>);
 
 impl Transport for Peers {
     fn send(
-        &self,
-        to: NodeId,
-        link: LinkKind,
-        kind: FrameKind,
-        write: FramePayloadWriter<'_>,
-    ) -> bool {
-        self.send(to, link, kind, write)
-    }
-
-    fn send_with_tail(
         &self,
         to: NodeId,
         link: LinkKind,
@@ -131,7 +108,7 @@ impl PeerLinks {
         kind: FrameKind,
         write: FramePayloadWriter<'_>,
     ) -> bool {
-        self.transport.as_ref().is_some_and(|it| it.send(to, link, kind, write))
+        self.transport.as_ref().is_some_and(|it| it.send(to, link, kind, write, None))
     }
 
     /// Queues `frame` for `to`. Returns false if the link is down.
@@ -246,7 +223,7 @@ impl PeerLinks {
                 message.encode_head(out);
             };
             let sent = self.transport.as_ref().is_some_and(|it| {
-                it.send_with_tail(message.to, link, FrameKind::Raft, &head, message.tail())
+                it.send(message.to, link, FrameKind::Raft, &head, message.tail())
             });
             if !sent
                 && message.bulk

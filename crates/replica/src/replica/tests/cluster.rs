@@ -36,12 +36,14 @@ impl Transport for TestTransport {
         link: LinkKind,
         kind: FrameKind,
         write: FramePayloadWriter<'_>,
+        tail: Option<&Bytes>,
     ) -> bool {
         if !self.is_up(to, link) {
             return false;
         }
         let mut payload = Vec::new();
         write(&mut payload);
+        payload.extend(tail.into_iter().flatten());
         self.1.frames.borrow_mut().push_back((self.0, to, kind, payload));
         true
     }
