@@ -10,11 +10,12 @@ use std::task::Context;
 
 use quorate_consensus::codec::put_varint;
 use quorate_consensus::peers::{FrameKind, LinkKind, Peers};
-use quorate_consensus::{Group, GroupId, GroupRole, Index, NodeId, OutgoingMessage, SharedLog};
-use quorate_env::{Clock, Mono};
+use quorate_consensus::{Group, GroupId, GroupRole, Index, NodeId, OutgoingMessage};
+use quorate_env::Mono;
 
 use self::commits::CommitNotifier;
 use crate::context::links::bundles::DelayedAppends;
+use crate::context::local::ReplicaContext;
 use crate::encoding::frames::Frame;
 
 /// While a link has more bytes queued than this, no snapshot chunks or old entries are read for it.
@@ -116,36 +117,6 @@ impl PeerLinks {
         self.send(to, link, FrameKind::Node, &|out| frame.encode(self.group, out))
     }
 
-    /// Sends Raft's `messages`, except for appends that are delayed so that several can be sent
-    /// together.
-    pub(crate) fn send_raft(
-        &mut self,
-        messages: &mut Vec<OutgoingMessage>,
-        clock: &dyn Clock,
-        group: &mut Option<Group>,
-    ) {
-        if self.transport.is_none() {
-            return;
-        }
-        let mut due = Vec::new();
-        for message in messages.drain(..) {
-            if message.bulk {
-                let bytes = message.entry_bytes();
-                if bytes >= LARGE_BYTES && self.is_repeated_too_soon(&message) {
-                    continue;
-                }
-                let waiting_bytes = message.may_wait.then_some(bytes);
-                self.bundles.add(message.to, message, waiting_bytes, clock.now(), &mut due);
-            } else {
-                if message.is_heartbeat() {
-                    self.bundles.heartbeat(message.to, clock, &mut due);
-                }
-                due.push(message);
-            }
-        }
-        self.send_now(due, group);
-    }
-
     /// True if `append` repeats the last large append while the link still has bytes queued. Until
     /// a member has acknowledged its first append, Raft repeats it after each heartbeat, and on a
     /// slow link the copies would take far longer than the entries that the member is missing.
@@ -155,105 +126,132 @@ impl PeerLinks {
         self.last_large.insert(append.to, first) == Some(first) && self.queued_bytes(append.to) > 0
     }
 
-    /// Sends the delayed appends if a commit is overdue, or if this node is not the leader.
-    pub(crate) fn send_bundles(
-        &mut self,
-        clock: &dyn Clock,
-        cx: &mut Context<'_>,
-        group: &mut Option<Group>,
-    ) {
-        let mut due = Vec::new();
-        match group.as_ref().and_then(Group::awaits_followers) {
-            Some(awaited) => self.bundles.poll(awaited, clock, cx, &mut due),
-            None => self.bundles.release(|_| true, clock, &mut due),
+    /// Schedules a notification to `node` for the moment at which the entry at `index` commits.
+    pub(crate) fn owe_commit(&mut self, node: NodeId, index: Index) {
+        self.commits.owe(node, index);
+    }
+}
+
+/// Sending of Raft messages and commit notifications.
+impl ReplicaContext {
+    /// Sends Raft's `messages`, except for appends that are delayed so that several can be sent
+    /// together.
+    pub(crate) fn send_raft(&mut self, messages: &mut Vec<OutgoingMessage>) {
+        if self.links.transport.is_none() {
+            return;
         }
-        self.send_now(due, group);
+        let mut due = Vec::new();
+        for message in messages.drain(..) {
+            if message.bulk {
+                let bytes = message.entry_bytes();
+                if bytes >= LARGE_BYTES && self.links.is_repeated_too_soon(&message) {
+                    continue;
+                }
+                let waiting_bytes = message.may_wait.then_some(bytes);
+                self.links.bundles.add(
+                    message.to,
+                    message,
+                    waiting_bytes,
+                    self.env.clock.now(),
+                    &mut due,
+                );
+            } else {
+                if message.is_heartbeat() {
+                    self.links.bundles.heartbeat(message.to, &*self.env.clock, &mut due);
+                }
+                due.push(message);
+            }
+        }
+        self.send_now(due);
+    }
+
+    /// Sends the delayed appends if a commit is overdue, or if this node is not the leader.
+    pub(crate) fn send_bundles(&mut self, cx: &mut Context<'_>) {
+        let mut due = Vec::new();
+        match self.group().and_then(Group::awaits_followers) {
+            Some(awaited) => self.links.bundles.poll(awaited, &*self.env.clock, cx, &mut due),
+            None => self.links.bundles.release(|_| true, &*self.env.clock, &mut due),
+        }
+        self.send_now(due);
     }
 
     /// On a leader that delays appends, lets the log write in progress complete without a wake-up
     /// if the entry also needs a follower's response. The timer for overdue commits limits the
     /// time until the leader notices the completion.
-    pub(crate) fn skip_log_wake_up(
-        &mut self,
-        log: &SharedLog,
-        group: Option<&Group>,
-        clock: &dyn Clock,
-        cx: &mut Context<'_>,
-    ) {
-        if !self.bundles.is_empty()
-            && let Some(index) = group.and_then(Group::awaits_disk_and_followers)
+    pub(crate) fn skip_log_wake_up(&mut self, cx: &mut Context<'_>) {
+        if !self.links.bundles.is_empty()
+            && let Some(index) = self.group().and_then(Group::awaits_disk_and_followers)
         {
-            let mut log = log.borrow_mut();
-            if self.bundles.start_timer(index, log.delay(), clock, cx) {
+            let mut log = self.log.borrow_mut();
+            if self.links.bundles.start_timer(index, log.delay(), &*self.env.clock, cx) {
                 log.suppress_wake_up();
             }
         }
     }
 
     /// Sends all appends that were delayed for batching.
-    pub(crate) fn send_all_bundles(&mut self, clock: &dyn Clock, group: &mut Option<Group>) {
+    pub(crate) fn send_all_bundles(&mut self) {
         let mut due = Vec::new();
-        self.bundles.release(|_| true, clock, &mut due);
-        self.send_now(due, group);
+        self.links.bundles.release(|_| true, &*self.env.clock, &mut due);
+        self.send_now(due);
     }
 
     /// Stops delaying the appends for `node` for a while, because its own clients wait for them.
-    pub(crate) fn hurry(&mut self, node: NodeId, now: Mono, group: &mut Option<Group>) {
+    pub(crate) fn hurry(&mut self, node: NodeId, now: Mono) {
         let mut due = Vec::new();
-        self.bundles.hurry(node, now, &mut due);
-        self.send_now(due, group);
+        self.links.bundles.hurry(node, now, &mut due);
+        self.send_now(due);
     }
 
     /// Handles the loss of the bulk link to `node`, and sends all delayed appends.
-    pub(crate) fn lose(&mut self, node: NodeId, clock: &dyn Clock, group: &mut Option<Group>) {
+    pub(crate) fn bulk_link_down(&mut self, node: NodeId) {
         let mut due = Vec::new();
-        self.last_large.remove(&node);
-        self.bundles.lose(node, clock, &mut due);
-        self.send_now(due, group);
+        self.links.last_large.remove(&node);
+        self.links.bundles.lose(node, &*self.env.clock, &mut due);
+        self.send_now(due);
     }
 
-    fn send_now(&self, messages: Vec<OutgoingMessage>, group: &mut Option<Group>) {
+    fn send_now(&mut self, messages: Vec<OutgoingMessage>) {
         for mut message in messages {
-            if let Some(group) = group.as_ref().filter(|_| message.may_wait) {
+            if let Some(group) = self.group().filter(|_| message.may_wait) {
                 group.renew_commit(&mut message);
             }
             let link = if message.bulk { LinkKind::Bulk } else { LinkKind::Control };
             let head = |out: &mut Vec<u8>| {
-                put_varint(out, self.group.0);
+                put_varint(out, self.id.0);
                 message.encode_head(out);
             };
-            let sent = self.transport.as_ref().is_some_and(|it| {
+            let sent = self.links.transport.as_ref().is_some_and(|it| {
                 it.send(message.to, link, FrameKind::Raft, &head, message.tail())
             });
             if !sent
                 && message.bulk
-                && let Some(group) = group
+                && let Some(group) = &mut self.group
             {
                 group.unreachable(message.to);
             }
         }
     }
 
-    /// Schedules a notification to `node` for the moment at which the entry at `index` commits.
-    pub(crate) fn owe_commit(&mut self, node: NodeId, index: Index) {
-        self.commits.owe(node, index);
-    }
-
     /// Sends the commit index to the members that wait for it.
-    pub(crate) fn announce_commit(&mut self, clock: &dyn Clock, group: &mut Option<Group>) {
-        if self.commits.is_empty() {
+    pub(crate) fn announce_commit(&mut self) {
+        if self.links.commits.is_empty() {
             return;
         }
         // Send the delayed appends first: a member cannot use a commit index without the entries.
         let mut held = Vec::new();
-        self.bundles.release(|node| self.commits.is_owed(node), clock, &mut held);
-        self.send_now(held, group);
-        let Some(group) = group.as_ref().filter(|group| group.role() == GroupRole::Leader) else {
-            return self.commits.clear();
+        self.links.bundles.release(
+            |node| self.links.commits.is_owed(node),
+            &*self.env.clock,
+            &mut held,
+        );
+        self.send_now(held);
+        let Some(group) = self.group().filter(|group| group.role() == GroupRole::Leader) else {
+            return self.links.commits.clear();
         };
         let (index, term) = (group.commit(), group.term());
-        for node in self.commits.take_due(index) {
-            self.send_frame(node, LinkKind::Control, &Frame::Committed { index, term });
+        for node in self.links.commits.take_due(index) {
+            self.links.send_frame(node, LinkKind::Control, &Frame::Committed { index, term });
         }
     }
 }

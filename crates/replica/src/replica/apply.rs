@@ -71,7 +71,7 @@ impl Replica {
     }
 
     fn carry_out(&mut self) -> Result<(), FatalError> {
-        self.send_messages();
+        self.local.send_raft(&mut self.out.messages);
         if !self.local.effects.are_pausing()
             && let Some(mark) = self.out.install.take()
         {

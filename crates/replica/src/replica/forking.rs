@@ -148,7 +148,7 @@ impl Replica {
         asked.retain(|it| it.node != on.node && (on.is_across(it.node) || group.has_caught_up(it)));
         self.awaited_learners = asked.iter().map(|it| (it.node, index)).collect();
         for node in self.awaited_learners.keys().copied() {
-            on.links.hurry(node, now, &mut on.group);
+            on.hurry(node, now);
             on.links.owe_commit(node, index);
             on.send_frame(node, LinkKind::Control, &Frame::UsersAsk { index });
         }

@@ -9,33 +9,24 @@ impl Replica {
     /// Sends the Raft messages that have waited for a log write, and the batched appends that are
     /// due.
     pub fn send_due(&mut self, cx: &mut Context<'_>) {
-        self.send_messages();
-        self.local.links.send_bundles(&*self.local.env.clock, cx, &mut self.local.group);
+        self.local.send_raft(&mut self.out.messages);
+        self.local.send_bundles(cx);
     }
 
     /// Avoids a wake-up by the log that could not commit anything. Call this last in an event loop
     /// iteration, because using the log restores the wake-up.
     pub fn skip_log_wake_up(&mut self, cx: &mut Context<'_>) {
-        let on = &mut self.local;
-        on.links.skip_log_wake_up(&on.log, on.group.as_ref(), &*on.env.clock, cx);
-    }
-
-    pub(crate) fn send_messages(&mut self) {
-        self.local.links.send_raft(
-            &mut self.out.messages,
-            &*self.local.env.clock,
-            &mut self.local.group,
-        );
+        self.local.skip_log_wake_up(cx);
     }
 
     /// Announces a commit immediately to the members that wait for it.
     pub fn announce_commit(&mut self) {
-        self.local.links.announce_commit(&*self.local.env.clock, &mut self.local.group);
+        self.local.announce_commit();
     }
 
     /// Sends all appends that were delayed for batching. Call this when an operation waits for all
     /// members to have the committed entries.
     pub fn send_all_bundles(&mut self) {
-        self.local.links.send_all_bundles(&*self.local.env.clock, &mut self.local.group);
+        self.local.send_all_bundles();
     }
 }

@@ -283,7 +283,7 @@ impl Replica {
         let (now, on) = (self.local.now(), &mut self.local);
         if let Role::Leader(_) = self.role {
             for node in on.others().collect::<Vec<_>>() {
-                on.links.hurry(node, now, &mut on.group);
+                on.hurry(node, now);
             }
         }
     }

@@ -148,9 +148,8 @@ impl Replica {
     /// Handles the loss of a link to member `node`.
     pub fn link_down(&mut self, node: NodeId, link: LinkKind) {
         if link == LinkKind::Bulk {
-            let on = &mut self.local;
-            on.links.lose(node, &*on.env.clock, &mut on.group);
-            self.sender.link_down(on, node);
+            self.local.bulk_link_down(node);
+            self.sender.link_down(&self.local, node);
             self.tickets().member_lost(node);
         }
         if link == LinkKind::Control {
@@ -166,7 +165,7 @@ impl Replica {
     pub fn hear(&mut self, from: NodeId, frame: Frame) {
         let Self { local: on, writes, reads, .. } = self;
         if self.role.leader(on).is_some() && frame.is_for_clients() {
-            on.links.hurry(from, on.env.clock.now(), &mut on.group);
+            on.hurry(from, on.now());
         }
         match frame {
             Frame::Forward { term, number, parts } => {
