@@ -119,20 +119,14 @@ fn parts(bytes: &[u8]) -> String {
             out.push_str("; ...");
             break;
         }
+        let all_words =
+            || Vec::from_iter(part.commands().iter().map(|it| words(&parts, it))).join(", ");
         // Writing to a string can't fail.
         let written = match &part {
-            Part::Command(command) => write!(out, "; {}", words(&parts, command)),
-            Part::Attempt { command, .. } => {
-                write!(out, "; for one who waits: {}", words(&parts, command))
-            }
-            Part::Transaction { commands, .. } => {
-                let inner: Vec<_> = commands.iter().map(|command| words(&parts, command)).collect();
-                write!(out, "; MULTI {} EXEC", inner.join(", "))
-            }
-            Part::Tried { commands, .. } => {
-                let inner: Vec<_> = commands.iter().map(|command| words(&parts, command)).collect();
-                write!(out, "; a script: {}", inner.join(", "))
-            }
+            Part::Command(_) => write!(out, "; {}", all_words()),
+            Part::Attempt { .. } => write!(out, "; for one who waits: {}", all_words()),
+            Part::Transaction { .. } => write!(out, "; MULTI {} EXEC", all_words()),
+            Part::Tried { .. } => write!(out, "; a script: {}", all_words()),
             Part::Once { client, sequence, .. } => {
                 write!(out, "; once {} {sequence}", parts.client(*client).escape_ascii())
             }

@@ -121,8 +121,7 @@ pub(crate) fn put_words(
     put_varint(out, words.len() as u64);
     for word in words {
         put_bytes(out, word.as_ref());
-        let end = u32::try_from(out.len());
-        let Ok(end) = end else { return false };
+        let Ok(end) = u32::try_from(out.len()) else { return false };
         // This can't underflow: `out` ends with the word.
         let start = end - u32::try_from(word.as_ref().len()).unwrap_or(end);
         spans.push(Span { start, end });

@@ -12,11 +12,7 @@ pub fn encode(error: &Error, out: &mut Vec<u8>) {
         Error::Overloaded { .. } => 12,
         Error::Stopped { .. } => 13,
     });
-    let (Error::NotApplied { reason, .. }
-    | Error::Unknown { reason }
-    | Error::Overloaded { reason }
-    | Error::Stopped { reason }) = error;
-    put_bytes(out, reason.as_bytes());
+    put_bytes(out, error.reason().as_bytes());
 }
 
 /// Reads what [`encode`] wrote after `tag`.

@@ -114,41 +114,30 @@ pub enum Frame {
     Table { table: Bytes },
 }
 
-/// Why a forwarded batch was not proposed.
+/// Why a forwarded batch was not proposed. The discriminants are the tags in [`Frame::Refused`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForwardRefusal {
     /// The receiver is not the leader of the batch's term, or the sender needs a snapshot first.
     /// The sender should retry later.
-    NotLeader,
+    NotLeader = 1,
     /// The leader's disk is full.
-    Full,
+    Full = 2,
     /// The leader is overloaded.
-    Busy,
+    Busy = 3,
     /// The batch does not fit into a log segment, so a retry can't succeed.
-    TooLarge,
+    TooLarge = 5,
     /// The batch arrived after a later batch, or is malformed. It must not be sent again.
-    Unusable,
+    Unusable = 4,
     /// A script has blocked writes for longer than the busy reply threshold.
-    Script,
+    Script = 6,
 }
 
 impl ForwardRefusal {
-    const ALL: [(u8, Self); 6] = [
-        (1, Self::NotLeader),
-        (2, Self::Full),
-        (3, Self::Busy),
-        (4, Self::Unusable),
-        (5, Self::TooLarge),
-        (6, Self::Script),
-    ];
-
-    fn tag(self) -> u8 {
-        Self::ALL.iter().find(|(_, why)| *why == self).map_or(0, |(tag, _)| *tag)
-    }
+    const ALL: [Self; 6] =
+        [Self::NotLeader, Self::Full, Self::Busy, Self::Unusable, Self::TooLarge, Self::Script];
 
     fn from_tag(tag: u8) -> Result<Self, DecodeError> {
-        let found = Self::ALL.iter().find(|(known, _)| *known == tag).map(|(_, why)| *why);
-        found.ok_or(DecodeError::Tag(tag.into()))
+        Self::ALL.into_iter().find(|why| *why as u8 == tag).ok_or(DecodeError::Tag(tag.into()))
     }
 }
 
@@ -183,7 +172,7 @@ impl Frame {
         };
         match self {
             Self::Forward { term, number, .. } => head(1, &[term.0, *number]),
-            Self::Refused { number, why } => head(2, &[*number, why.tag().into()]),
+            Self::Refused { number, why } => head(2, &[*number, *why as u64]),
             Self::ReadAsk { number, lease, term } => head(3, &[*number, (*lease).into(), term.0]),
             Self::ReadAnswer { number, index, now_ms, term } => {
                 head(4, &[*number, index.0, *now_ms, term.0]);
@@ -371,17 +360,13 @@ fn read_health(reader: &mut WireReader) -> Result<Frame, DecodeError> {
     })
 }
 
-fn kind_tag(kind: TopicKind) -> u8 {
-    match kind {
+/// Appends a topic.
+pub fn put_topic(out: &mut Vec<u8>, topic: &Topic) {
+    out.push(match topic.kind {
         TopicKind::Channel => 1,
         TopicKind::Pattern => 2,
         TopicKind::ShardChannel => 3,
-    }
-}
-
-/// Appends a topic.
-pub fn put_topic(out: &mut Vec<u8>, topic: &Topic) {
-    out.push(kind_tag(topic.kind));
+    });
     put_bytes(out, &topic.name);
 }
 

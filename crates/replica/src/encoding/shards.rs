@@ -193,21 +193,14 @@ pub enum GroupShardingRole {
 impl GroupShardingRole {
     /// Returns the record of a root group that is bootstrapped with `shards` in cluster `format`.
     pub fn of_root(shards: u16, initial_members: &[(NodeId, Member)], format: u64) -> Self {
-        let bare = initial_members.iter().map(|(node, member)| {
-            (
-                *node,
-                Member {
-                    name: member.name.clone(),
-                    instance: member.instance,
-                    ..Member::default()
-                },
-            )
-        });
+        let bare = |(node, Member { name, instance, .. }): &(NodeId, Member)| {
+            (*node, Member { name: name.clone(), instance: *instance, ..Member::default() })
+        };
         let map = Arc::new(ShardMap::even(shards));
         Self::Root(Arc::new(Layout {
             version: 1,
             map,
-            initial_members: bare.collect(),
+            initial_members: initial_members.iter().map(bare).collect(),
             initial_shards: shards,
             initial_format: (format >= RECORDED_FORMAT_MIN).then_some(format),
             ..Layout::default()

@@ -13,21 +13,8 @@ pub struct BlockedClientRegistrationEpoch {
     pub(crate) number: u64,
 }
 
-impl BlockedClientRegistrationEpoch {
-    fn put(self, out: &mut Vec<u8>) {
-        put_varint(out, self.term.0);
-        put_varint(out, self.number);
-    }
-
-    fn put_with_ticket(self, out: &mut Vec<u8>, tag: u8, ticket: u64) {
-        out.push(tag);
-        self.put(out);
-        put_varint(out, ticket);
-    }
-
-    fn read(reader: &mut WireReader) -> Result<Self, DecodeError> {
-        Ok(Self { term: Term(reader.varint()?), number: reader.varint()? })
-    }
+fn read_epoch(reader: &mut WireReader) -> Result<BlockedClientRegistrationEpoch, DecodeError> {
+    Ok(BlockedClientRegistrationEpoch { term: Term(reader.varint()?), number: reader.varint()? })
 }
 
 /// A message about blocked commands.
@@ -65,26 +52,21 @@ impl BlockedCommandMessage {
 
     /// Appends the wire encoding of this message to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        let mut put = |tag: u8, numbers: &[u64]| {
+            out.push(tag);
+            numbers.iter().for_each(|number| put_varint(out, *number));
+        };
         match self {
-            Self::Ask => out.push(1),
-            Self::Call { epoch, index } => {
-                out.push(2);
-                epoch.put(out);
-                put_varint(out, index.0);
-            }
+            Self::Ask => put(1, &[]),
+            Self::Call { epoch, index } => put(2, &[epoch.term.0, epoch.number, index.0]),
             Self::HandIn { epoch, tickets } => {
-                out.push(3);
-                epoch.put(out);
+                put(3, &[epoch.term.0, epoch.number]);
                 out.extend_from_slice(tickets);
             }
-            Self::Back { epoch, ticket } => epoch.put_with_ticket(out, 4, *ticket),
-            Self::Probe { epoch, ticket } => epoch.put_with_ticket(out, 6, *ticket),
-            Self::Present { epoch, ticket } => epoch.put_with_ticket(out, 7, *ticket),
-            Self::Forgotten { ticket, index } => {
-                out.push(5);
-                put_varint(out, *ticket);
-                put_varint(out, index.0);
-            }
+            Self::Back { epoch, ticket } => put(4, &[epoch.term.0, epoch.number, *ticket]),
+            Self::Forgotten { ticket, index } => put(5, &[*ticket, index.0]),
+            Self::Probe { epoch, ticket } => put(6, &[epoch.term.0, epoch.number, *ticket]),
+            Self::Present { epoch, ticket } => put(7, &[epoch.term.0, epoch.number, *ticket]),
         }
     }
 
@@ -92,27 +74,12 @@ impl BlockedCommandMessage {
     pub fn decode(reader: &mut WireReader) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             1 => Self::Ask,
-            2 => Self::Call {
-                epoch: BlockedClientRegistrationEpoch::read(reader)?,
-                index: Index(reader.varint()?),
-            },
-            3 => Self::HandIn {
-                epoch: BlockedClientRegistrationEpoch::read(reader)?,
-                tickets: reader.rest(),
-            },
-            4 => Self::Back {
-                epoch: BlockedClientRegistrationEpoch::read(reader)?,
-                ticket: reader.varint()?,
-            },
+            2 => Self::Call { epoch: read_epoch(reader)?, index: Index(reader.varint()?) },
+            3 => Self::HandIn { epoch: read_epoch(reader)?, tickets: reader.rest() },
+            4 => Self::Back { epoch: read_epoch(reader)?, ticket: reader.varint()? },
             5 => Self::Forgotten { ticket: reader.varint()?, index: Index(reader.varint()?) },
-            6 => Self::Probe {
-                epoch: BlockedClientRegistrationEpoch::read(reader)?,
-                ticket: reader.varint()?,
-            },
-            7 => Self::Present {
-                epoch: BlockedClientRegistrationEpoch::read(reader)?,
-                ticket: reader.varint()?,
-            },
+            6 => Self::Probe { epoch: read_epoch(reader)?, ticket: reader.varint()? },
+            7 => Self::Present { epoch: read_epoch(reader)?, ticket: reader.varint()? },
             other => return Err(DecodeError::Tag(other.into())),
         })
     }
