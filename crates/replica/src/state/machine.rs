@@ -129,17 +129,11 @@ pub(crate) const HELD_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 impl StateMachine {
     /// Opens the state machine whose state is stored in `engine`.
-    ///
-    /// # Errors
-    /// [`ApplyError`].
     pub fn open(engine: Box<dyn Engine>) -> Result<Self, ApplyError> {
         Self::of(Keyspace::open(engine)?)
     }
 
     /// Creates a state machine from a keyspace, such as one restored from a snapshot.
-    ///
-    /// # Errors
-    /// [`ApplyError`].
     pub fn of(keyspace: Keyspace) -> Result<Self, ApplyError> {
         let mut machine = Self {
             catalog: ReplicatedGroupMetadata::load(&keyspace)?,
@@ -175,16 +169,9 @@ impl StateMachine {
             keyspace,
             catalog: self.catalog.clone(),
             configuration: self.configuration.clone(),
-            applied_term: self.applied_term,
             spans: Vec::new(),
             checkpoints: self.checkpoints.clone(),
-            writes: self.writes,
-            entries: self.entries,
-            blocking_results: self.blocking_results,
-            entry_bytes: self.entry_bytes,
-            last_records: self.last_records,
-            more_to_clean: self.more_to_clean,
-            held_bytes_max: self.held_bytes_max,
+            ..*self
         })
     }
 
@@ -280,8 +267,7 @@ impl StateMachine {
         self.keyspace.begin(Moment { index: 1, timestamp_ms: 0, seed: 0 });
         self.catalog.bootstrap(&mut self.keyspace, initial_members)?;
         let voters = initial_members.iter().map(|(node, _)| *node).collect();
-        self.configuration = MembershipConfig { voters, ..MembershipConfig::default() };
-        self.save_configuration()?;
+        self.set_configuration(MembershipConfig { voters, ..MembershipConfig::default() })?;
         self.catalog.raise_format(&mut self.keyspace, format)?;
         if let Some(presentation) = presentation {
             self.catalog.store_presentation(&mut self.keyspace, presentation)?;
@@ -296,9 +282,6 @@ impl StateMachine {
     /// Makes `node` the only member from entry `index` on, and returns its new ID. `note` describes
     /// the old cluster, and `taken_over` lists the clusters that must stop serving. If `node` had
     /// been removed, it is added again with the given member record.
-    ///
-    /// # Errors
-    /// [`ApplyError`].
     pub fn recover(
         &mut self,
         node: (NodeId, &members::Member),
@@ -307,12 +290,10 @@ impl StateMachine {
         taken_over: Option<ReplacedClusters>,
         now_ms: u64,
     ) -> Result<Option<NodeId>, ApplyError> {
-        self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
+        self.begin_beyond(index);
         self.keyspace.skip_lost_revisions(now_ms)?;
         let successor = self.catalog.recover(&mut self.keyspace, node, taken_over)?;
-        self.configuration =
-            successor.map_or_else(MembershipConfig::default, MembershipConfig::of_one);
-        self.save_configuration()?;
+        self.set_configuration(successor.map(MembershipConfig::of_one).unwrap_or_default())?;
         self.keyspace.system_put(members::RECOVERED, note)?;
         self.keyspace.finish()?;
         Ok(successor)
@@ -320,9 +301,6 @@ impl StateMachine {
 
     /// Turns another cluster's state into the initial state of a new single-node cluster. `index`
     /// is far above all old indexes. The old members are forgotten.
-    ///
-    /// # Errors
-    /// [`ApplyError`].
     pub fn bootstrap_beyond(
         &mut self,
         index: Index,
@@ -330,11 +308,10 @@ impl StateMachine {
         member: &members::Member,
         now_ms: u64,
     ) -> Result<(), ApplyError> {
-        self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
+        self.begin_beyond(index);
         self.keyspace.skip_lost_revisions(now_ms)?;
         self.catalog.bootstrap(&mut self.keyspace, &[(node, member.clone())])?;
-        self.configuration = MembershipConfig::of_one(node);
-        self.save_configuration()?;
+        self.set_configuration(MembershipConfig::of_one(node))?;
         self.keyspace.finish()?;
         Ok(())
     }
@@ -345,11 +322,7 @@ impl StateMachine {
     /// # Errors
     /// The engine failed.
     pub fn settle_shard(&mut self, owner: &Ownership) -> Result<(), ApplyError> {
-        self.keyspace.begin_beyond(Moment {
-            index: self.applied().next().0,
-            timestamp_ms: 0,
-            seed: 0,
-        });
+        self.begin_beyond(self.applied().next());
         self.catalog.settle(&mut self.keyspace, owner)?;
         self.keyspace.finish()?;
         Ok(())
@@ -364,11 +337,7 @@ impl StateMachine {
         if map.count() == 0 && self.catalog.layout().is_none() {
             return Ok(());
         }
-        self.keyspace.begin_beyond(Moment {
-            index: self.applied().next().0,
-            timestamp_ms: 0,
-            seed: 0,
-        });
+        self.begin_beyond(self.applied().next());
         self.catalog.settle_root(&mut self.keyspace, map)?;
         self.keyspace.finish()?;
         Ok(())
@@ -393,15 +362,17 @@ impl StateMachine {
         })
     }
 
-    fn save_configuration(&mut self) -> Result<(), EngineError> {
-        let configuration = self.configuration.encode();
-        self.keyspace.system_put(members::CONFIGURATION, configuration.into())
+    /// Begins a write at `index` that is not a log entry, for a recovery or a restore.
+    fn begin_beyond(&mut self, index: Index) {
+        self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
+    }
+
+    fn set_configuration(&mut self, configuration: MembershipConfig) -> Result<(), EngineError> {
+        self.configuration = configuration;
+        self.keyspace.system_put(members::CONFIGURATION, self.configuration.encode().into())
     }
 
     /// Applies one entry, and discards its replies.
-    ///
-    /// # Errors
-    /// [`ApplyError`].
     pub fn replay(&mut self, entry: &CommittedEntry) -> Result<(), ApplyError> {
         self.apply(entry, &[], &mut |_, _| ())
     }
@@ -435,8 +406,7 @@ impl StateMachine {
                 let note = ConfChangeMetadata::decode(change.context.clone());
                 let note = note.map_err(|error| ApplyError::Record("change", error))?;
                 self.catalog.apply(&mut self.keyspace, &note)?;
-                self.configuration = configuration.clone();
-                self.save_configuration()?;
+                self.set_configuration(configuration.clone())?;
             }
         }
         self.finish(entry, open)
