@@ -64,7 +64,10 @@ impl Tickets<'_> {
             BlockedCommandMessage::Back { epoch, ticket } => {
                 self.forget_ticket(from, epoch, ticket);
             }
-            BlockedCommandMessage::Forgotten { ticket, index } => self.forgotten(ticket, index),
+            BlockedCommandMessage::Forgotten { ticket, index } => {
+                self.clients.set_last_attempt(ticket, index);
+                self.on.wake();
+            }
             // A follower with a full disk could not apply the pop and deliver its element. Without
             // an answer, the leader serves another client.
             BlockedCommandMessage::Probe { .. }

@@ -15,6 +15,7 @@ use quorate_consensus::{
 use quorate_env::Mono;
 
 use super::Replica;
+use crate::commands::tickets::clients::UnblockReason;
 use crate::context::disk_share::DiskUsage;
 use crate::context::disk_state::DiskState;
 use crate::context::effects::FatalError;
@@ -175,12 +176,12 @@ impl Replica {
     /// Records that the client of `pipeline` has disconnected, and ends its blocking commands.
     pub fn session_left(&mut self, pipeline: &SharedSessionState) {
         self.clients = self.clients.saturating_sub(1);
-        self.tickets().session_left(pipeline);
+        self.tickets().end_waits_of(pipeline, UnblockReason::Disconnected);
     }
 
     /// Ends the blocking commands of the session `pipeline` as if they had timed out.
     pub fn cut_short(&mut self, pipeline: &SharedSessionState) {
-        self.tickets().cut_short(pipeline);
+        self.tickets().end_waits_of(pipeline, UnblockReason::TimeOut);
     }
 
     /// True if a leader may pop, or may have popped, an element for a blocked command of the

@@ -36,14 +36,9 @@ pub(crate) struct BlockedRetrySelector<'a> {
 }
 
 impl<'a> BlockedRetrySelector<'a> {
-    /// Starts an entry whose initial retries cost `work`. The `supplied` keys already have
-    /// elements.
-    pub(crate) fn new(
-        waiting: &'a BlockedCommandIndex,
-        work: WorkEstimate,
-        supplied: &'a [AwaitedKey],
-    ) -> Self {
-        let (chosen, passed, due) = Default::default();
+    /// Starts an entry. The `supplied` keys already have elements.
+    pub(crate) fn new(waiting: &'a BlockedCommandIndex, supplied: &'a [AwaitedKey]) -> Self {
+        let (chosen, work, passed, due) = Default::default();
         let mut carrier = Self { waiting, chosen, work, passed, due };
         supplied.iter().for_each(|place| carrier.add_due(place));
         carrier
@@ -125,10 +120,8 @@ impl BlockedCommandRetries {
         if !work.pushes {
             return Some(carried);
         }
-        let mut pushes = UnblockingWriteScanner {
-            carrier: BlockedRetrySelector::new(waiting, WorkEstimate::default(), &[]),
-            keyspace,
-        };
+        let mut pushes =
+            UnblockingWriteScanner { carrier: BlockedRetrySelector::new(waiting, &[]), keyspace };
         for bytes in batches {
             let (mut parts, mut is_named) = (PartDecoder::bare(bytes, Vec::new()), false);
             while let Ok(Some(part)) = parts.next() {

@@ -134,6 +134,7 @@ pub(crate) fn make_entry(
         }
         keyspace.listen_to_all(inputs.clients.is_some());
         let calls = RefCell::new(TrialCommandExecutor::new(keyspace, inputs.space.memory));
+        let carrier = inputs.clients.map(|it| BlockedRetrySelector::new(&it.waiting, &it.supplied));
         lua.session(|lua| {
             let mut run = TrialExecutionState {
                 lua,
@@ -141,7 +142,7 @@ pub(crate) fn make_entry(
                 input,
                 calls: &calls,
                 out: Vec::with_capacity(input.len() + 256),
-                carrier: inputs.clients.map(BlockedClientsView::carrier),
+                carrier,
                 served: ServedBlockedClients::default(),
                 reply: Vec::with_capacity(256),
                 requests: 0,

@@ -46,7 +46,7 @@ pub(super) enum LeaderRegistrationState {
 
 /// Why a blocked client's wait ends without an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum UnblockReason {
+pub(crate) enum UnblockReason {
     TimeOut,
     Disconnected,
     /// The node is shutting down.
@@ -103,16 +103,6 @@ struct BlockedClient {
     _load: Charge,
 }
 
-/// The blocked command of a client.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct BlockedRequest<'a> {
-    /// The command, in its log entry encoding.
-    pub(super) part: &'a [u8],
-    pub(super) keys: usize,
-    /// When the command times out, or `None` if it waits indefinitely.
-    pub(super) until: Option<Mono>,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct BlockedClients {
     all: BTreeMap<u64, BlockedClient>,
@@ -165,11 +155,14 @@ impl BlockedClients {
         is_full.then(|| Err(Error::Overloaded { reason: reason.into() }))
     }
 
+    /// Adds the encoded command `part`, which times out at `until`, or never if that is `None`.
     pub(super) fn enter(
         &mut self,
         ticket: u64,
         waiter: ReplyHandle,
-        BlockedRequest { part, keys, until }: BlockedRequest<'_>,
+        part: &[u8],
+        keys: usize,
+        until: Option<Mono>,
     ) {
         let _load = self.put(part.len(), keys);
         self.deadlines.extend(until.map(|until| (until, ticket)));
@@ -196,11 +189,8 @@ impl BlockedClients {
 
     /// Returns the IDs of the blocked commands for whose encoding `fits` returns true.
     pub(super) fn with_command(&self, fits: impl Fn(&[u8]) -> bool) -> Vec<u64> {
-        self.all
-            .iter()
-            .filter(|(_, client)| fits(&client.part))
-            .map(|(ticket, _)| *ticket)
-            .collect()
+        let found = self.all.iter().filter(|(_, client)| fits(&client.part));
+        found.map(|(ticket, _)| *ticket).collect()
     }
 
     pub(super) fn state(&self, ticket: u64) -> Option<BlockedClientState> {
@@ -212,11 +202,7 @@ impl BlockedClients {
         self.all.get(&ticket).map_or(Presence::Known(false), |client| client.waiter.presence())
     }
 
-    /// Returns the IDs of the blocked commands that a leader may have retried.
-    pub(super) fn registered(&self) -> Vec<u64> {
-        self.all.keys().copied().filter(|ticket| self.is_registered(*ticket)).collect()
-    }
-
+    /// Returns whether a leader may have retried the blocked command `ticket`.
     pub(super) fn is_registered(&self, ticket: u64) -> bool {
         self.state(ticket).is_some_and(|state| state != BlockedClientState::Unregistered)
     }

@@ -105,8 +105,10 @@ impl BlockedClients {
     /// clients' blocked commands, so their waits can end without a message from the next leader,
     /// which a partitioned node would never get.
     pub(crate) fn stop_leading(&mut self, on: &mut ReplicaContext, queue: BlockedCommandQueue) {
-        for ticket in queue.unattempted(on.node) {
-            self.unregister(ticket);
+        for (ticket, record) in &queue.waiting.tickets {
+            if record.node == on.node && !record.is_attempted() {
+                self.unregister(*ticket);
+            }
         }
         queue.close(on.machine.keyspace_mut());
     }

@@ -15,8 +15,7 @@ use quorate_keyspace::{awaited_keys, blocked_on};
 
 use super::Tickets;
 use super::clients::{
-    BlockedClientState, BlockedRequest, LeaderRegistrationState, RelayedLivenessProbe,
-    UnblockReason,
+    BlockedClientState, LeaderRegistrationState, RelayedLivenessProbe, UnblockReason,
 };
 use crate::context::availability::shutting_down;
 use crate::context::local::ReplicaContext;
@@ -69,7 +68,7 @@ impl Tickets<'_> {
         if !waiter.wait_under(ticket) {
             return;
         }
-        self.clients.enter(ticket, waiter, BlockedRequest { part, keys, until });
+        self.clients.enter(ticket, waiter, part, keys, until);
         match self.clients.stage {
             LeaderRegistrationState::Away => self.ask_for_call(),
             LeaderRegistrationState::Called { .. } => {}
@@ -113,9 +112,8 @@ impl Tickets<'_> {
         match self.clients.presence(ticket) {
             Presence::Known(is_present) => self.report((leader, epoch), ticket, is_present),
             Presence::Asked(answer) => {
-                self.clients
-                    .remote_checks
-                    .insert(ticket, RelayedLivenessProbe { leader, epoch, answer });
+                let probe = RelayedLivenessProbe { leader, epoch, answer };
+                self.clients.remote_checks.insert(ticket, probe);
             }
         }
     }
@@ -240,17 +238,10 @@ impl Tickets<'_> {
         self.ask_for_call();
     }
 
-    /// Ends the blocking commands of the session `pipeline`, whose client has disconnected.
-    pub(crate) fn session_left(&mut self, pipeline: &SharedSessionState) {
+    /// Ends the blocking commands of the session `pipeline`.
+    pub(crate) fn end_waits_of(&mut self, pipeline: &SharedSessionState, how: UnblockReason) {
         for ticket in pipeline.tickets() {
-            self.end_wait(ticket, UnblockReason::Disconnected);
-        }
-    }
-
-    /// Ends the blocking commands of the session `pipeline` as if they had timed out.
-    pub(crate) fn cut_short(&mut self, pipeline: &SharedSessionState) {
-        for ticket in pipeline.tickets() {
-            self.end_wait(ticket, UnblockReason::TimeOut);
+            self.end_wait(ticket, how);
         }
     }
 
@@ -294,13 +285,6 @@ impl Tickets<'_> {
         self.on.wake();
     }
 
-    /// Records the leader's promise that no entry after `index` retries the blocked command
-    /// `ticket`.
-    pub(super) fn forgotten(&mut self, ticket: u64, index: Index) {
-        self.clients.set_last_attempt(ticket, index);
-        self.on.wake();
-    }
-
     /// Replies to a client whose wait has ended without an element. Call this only when nothing was
     /// popped for the client, and nothing will be.
     fn release(&mut self, ticket: u64, how: UnblockReason) {
@@ -329,7 +313,9 @@ impl Tickets<'_> {
     /// Fails all blocked commands that are registered with a leader, because the installed snapshot
     /// has skipped entries that may have popped elements for them.
     pub(crate) fn snapshot_installed(&mut self) {
-        for ticket in self.clients.registered() {
+        let mut tickets = self.clients.all();
+        tickets.retain(|ticket| self.clients.is_registered(*ticket));
+        for ticket in tickets {
             let unknown = "this node fell behind and caught up from a snapshot, so it can't \
                 tell whether this blocking command consumed an element";
             self.settle_wait(ticket, Err(Error::unknown(unknown)));

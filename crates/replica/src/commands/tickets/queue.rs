@@ -150,14 +150,11 @@ impl BlockedCommandQueue {
         let place = |at| ((command.db, args.at(at).into()), kind.clone());
         let keys: Vec<AwaitedKey> = awaited_keys(command.spec, args).map(place).collect();
         self.leave(ticket, keyspace);
+        let waiting = Arc::make_mut(&mut self.waiting);
         for place in &keys {
             let ((db, key), _) = place;
             keyspace.listen(*db, key);
-            Arc::make_mut(&mut self.waiting)
-                .places
-                .entry(place.clone())
-                .or_default()
-                .insert(ticket);
+            waiting.places.entry(place.clone()).or_default().insert(ticket);
             if matches!(kind, AwaitedKind::EntriesOrIdle(..)) {
                 self.idle_checks.entry(place.clone()).or_default();
             }
@@ -174,27 +171,22 @@ impl BlockedCommandQueue {
             may_miss: false,
             goes_first: false,
         };
-        Arc::make_mut(&mut self.waiting).tickets.insert(ticket, ticket_of);
+        waiting.tickets.insert(ticket, ticket_of);
         Ok(())
     }
 
     /// Removes a blocked command from the queue, and stops watching its keys.
     pub(crate) fn leave(&mut self, ticket: u64, keyspace: &mut Keyspace) {
-        let Some(BlockedCommandRecord { keys, .. }) =
-            Arc::make_mut(&mut self.waiting).tickets.remove(&ticket)
-        else {
-            return;
-        };
+        let BlockedCommandIndex { tickets, places, .. } = Arc::make_mut(&mut self.waiting);
+        let Some(BlockedCommandRecord { keys, .. }) = tickets.remove(&ticket) else { return };
         self.ready.remove(&ticket);
         self.probes.forget(ticket);
         for place in keys {
             keyspace.unlisten(place.0.0, &place.0.1);
-            let Some(waiting) = Arc::make_mut(&mut self.waiting).places.get_mut(&place) else {
-                continue;
-            };
+            let Some(waiting) = places.get_mut(&place) else { continue };
             waiting.remove(&ticket);
             if waiting.is_empty() {
-                Arc::make_mut(&mut self.waiting).places.remove(&place);
+                places.remove(&place);
                 self.stirred.remove(&place);
                 self.idle_checks.remove(&place);
             } else {
@@ -203,16 +195,6 @@ impl BlockedCommandQueue {
                 self.stirred.insert(place);
             }
         }
-    }
-
-    /// Returns the IDs of the blocked commands of `node` that have no retry in progress.
-    pub(crate) fn unattempted(&self, node: NodeId) -> impl Iterator<Item = u64> {
-        let found = self
-            .waiting
-            .tickets
-            .iter()
-            .filter(move |(_, it)| it.node == node && !it.is_attempted());
-        found.map(|(ticket, _)| *ticket)
     }
 
     /// True when a retry of the blocked command `ticket` is in progress, so that its outcome is not
@@ -354,10 +336,8 @@ impl BlockedCommandQueue {
     /// Makes the next retry of the blocked command `ticket` the first item of an entry, because the
     /// retry did not fit behind other requests.
     pub(crate) fn let_go_first(&mut self, ticket: u64) {
-        Arc::make_mut(&mut self.waiting)
-            .tickets
-            .entry(ticket)
-            .and_modify(|it| it.goes_first = true);
+        let entry = Arc::make_mut(&mut self.waiting).tickets.entry(ticket);
+        entry.and_modify(|it| it.goes_first = true);
     }
 
     /// Returns false if a blocked command in `attempts` has been suspended or dropped since the

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use quorate_consensus::planted::{self, Planted};
 
 use super::{TrialClientRequest, TrialExecutionState, TrialStopReason};
-use crate::commands::propose::carried::BlockedRetrySelector;
 use crate::commands::tickets::waiting::{AwaitedKey, BlockedCommandIndex, BlockedCommandRecord};
-use crate::encoding::entry::{self, PartDecoder, WorkEstimate};
+use crate::encoding::entry::{self, PartDecoder};
 use crate::state::machine::is_nothing;
 
 /// The blocked clients, as they were when the speculative execution began.
@@ -35,12 +34,6 @@ pub(crate) struct ServedBlockedClients {
     pub(crate) has_refused: bool,
 }
 
-impl BlockedClientsView {
-    pub(super) fn carrier(&self) -> BlockedRetrySelector<'_> {
-        BlockedRetrySelector::new(&self.waiting, WorkEstimate::default(), &self.supplied)
-    }
-}
-
 impl<'c> TrialExecutionState<'_, '_, 'c, '_> {
     /// Retries all blocked commands that can be served after `request`, the oldest first. If a
     /// retry does not fit, the entry ends, so that no later write takes that client's element.
@@ -53,10 +46,8 @@ impl<'c> TrialExecutionState<'_, '_, 'c, '_> {
             let ending = self.mark_ending();
             self.served.has_left = true;
             if !self.has_space(request, ticket) || !self.attempt(request, number, ticket)? {
-                return self
-                    .mark_ending()
-                    .or(ending)
-                    .map_or(Ok(()), |it| Err(TrialStopReason::Ends(it)));
+                let ending = self.mark_ending().or(ending);
+                return ending.map_or(Ok(()), |it| Err(TrialStopReason::Ends(it)));
             }
             self.served.has_left = had_left;
         }
