@@ -63,15 +63,9 @@ pub(crate) enum LuaCode<'a> {
 pub(crate) struct ScriptKeysAndArgs<'a> {
     args: Args<'a>,
     keys: usize,
+    /// The start time for FUNCTION STATS if the call runs on a worker thread. A call on the event
+    /// loop needs none, because FUNCTION STATS can't be served while the function runs.
     on_lane_us: Option<u64>,
-}
-
-impl ScriptKeysAndArgs<'_> {
-    /// Sets the start time for FUNCTION STATS if the call runs on a worker thread. A call on the
-    /// event loop needs none, because FUNCTION STATS can't be served while the function runs.
-    pub(crate) fn on_lane(self, on_lane_us: Option<u64>) -> Self {
-        Self { on_lane_us, ..self }
-    }
 }
 
 impl LuaCode<'_> {
@@ -90,8 +84,12 @@ impl LuaCode<'_> {
         }
     }
 
-    /// Checks the number of keys in `args`.
-    pub(crate) fn invocation<'a>(&self, args: Args<'a>) -> Result<ScriptKeysAndArgs<'a>, Reply> {
+    /// Checks the number of keys in `args`. For `on_lane_us`, see [`ScriptKeysAndArgs`].
+    pub(crate) fn invocation<'a>(
+        &self,
+        args: Args<'a>,
+        on_lane_us: Option<u64>,
+    ) -> Result<ScriptKeysAndArgs<'a>, Reply> {
         let count: Option<i64> =
             std::str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok());
         let count = count.ok_or_else(|| match self {
@@ -103,7 +101,7 @@ impl LuaCode<'_> {
         if keys > args.len() - 3 {
             return Err(Reply::err("Number of keys can't be greater than number of args"));
         }
-        Ok(ScriptKeysAndArgs { args, keys, on_lane_us: None })
+        Ok(ScriptKeysAndArgs { args, keys, on_lane_us })
     }
 
     /// Runs the code, and returns its result together with `host`. `library` reads the source of a

@@ -19,6 +19,7 @@ use crate::commands::cross_slot::{
     CrossSlotStats, ObservedCrossSlotCommand, example, keys_of, name_of_script,
 };
 use crate::commands::scripts::code::{LuaCode, LuaCodeRef};
+use crate::commands::scripts::context::ScriptContext;
 use crate::commands::scripts::lane_lua::ReplicaLuaVmHandle;
 use crate::commands::scripts::running_functions::RunningFunctions;
 use crate::context::listeners::{PubSubQueryFn, SubscriberCounts};
@@ -123,14 +124,6 @@ impl ScriptNodeInfo {
         }
     }
 
-    /// Call this before every script, so that the script's calls can be reported to the traffic
-    /// monitor ([`Tap`]).
-    #[inline]
-    pub(crate) fn begin_script(&self, db: u8, spec: &Spec, args: Args<'_>) {
-        let describe = || Box::new((name_of_script(spec, args), ScriptRun::of(db, spec, args)));
-        self.tapped.replace(self.shared.tap.is_active().then(describe));
-    }
-
     #[cold]
     fn tap_call(&self, db: u8, spec: &'static Spec, words: &[Bytes]) {
         if let Some((name, run)) = self.tapped.borrow().as_deref() {
@@ -141,11 +134,23 @@ impl ScriptNodeInfo {
         }
     }
 
-    /// Called before a script runs in an unsharded cluster. If this run is sampled for the
+    /// Call this before every script, so that the script's calls can be reported to the traffic
+    /// monitor ([`Tap`]). If the run is sampled for the
     /// [cross-slot check](crate::commands::cross_slot), returns the number of runs that the sample
     /// represents. The caller must then call [`ScriptNodeInfo::end_judging`].
     #[inline]
-    pub(crate) fn begin_judging(&self, db: u8, spec: &Spec, args: Args<'_>) -> Option<u64> {
+    pub(crate) fn begin_script(
+        &self,
+        context: &ScriptContext,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> Option<u64> {
+        let db = context.db;
+        let describe = || Box::new((name_of_script(spec, args), ScriptRun::of(db, spec, args)));
+        self.tapped.replace(self.shared.tap.is_active().then(describe));
+        if context.scope.is_some() {
+            return None;
+        }
         let count = self.shared.cross_slots.sample_script(args.at(1))?;
         self.scope.set(match Need::of(db, spec, args) {
             Ok(Need::One(scope)) => Some(scope),

@@ -131,9 +131,10 @@ impl ReadScriptRunner {
         };
         let mut around = ScriptContext { db: command.db, ..self.context.clone() };
         let admitted = wanted.find(state.code)?.and_then(|code| {
-            let invocation = code.invocation(args)?;
+            let invocation =
+                code.invocation(args, state.on_loop.is_none().then_some(around.time_us))?;
             around.heed(code.flags()?)?;
-            Ok((code, invocation.on_lane(state.on_loop.is_none().then_some(around.time_us))))
+            Ok((code, invocation))
         });
         let (code, invocation) = match admitted {
             Ok(admitted) => admitted,
@@ -143,9 +144,8 @@ impl ReadScriptRunner {
             state.on_loop.map(|(keyspace, since)| (keyspace, ScriptBudget::new(keyspace, since)));
         let (node, killed, seed) = (&self.node, self.killed.as_deref(), self.seed);
         self.seed = seed.wrapping_add(1);
-        let (Command { db, spec, .. }, time_us) = (command, around.time_us);
-        node.begin_script(*db, spec, args);
-        let judged = around.scope.is_none().then(|| node.begin_judging(*db, spec, args)).flatten();
+        let (spec, time_us) = (command.spec, around.time_us);
+        let judged = node.begin_script(&around, spec, args);
         let caller = ReadScriptHost { state, node, around, budget, killed, seed, why: None };
         let lua = limited(lua, self.limits);
         let library = |function: &_| state.code.library_of(function);

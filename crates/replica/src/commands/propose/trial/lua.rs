@@ -81,17 +81,16 @@ impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
         args: Args<'_>,
     ) -> Result<Reply, RequestAbortReason> {
         let code = self.find(db, spec, wanted)?;
-        let invocation = code.invocation(args)?;
         let mut around = self.surroundings(db, spec);
+        let on_lane_us = self.inputs.loop_since.is_none().then_some(around.time_us);
+        let invocation = code.invocation(args, on_lane_us)?;
         self.inputs.time_us.set(around.time_us + 1);
         around.heed(code.flags()?)?;
-        let on_lane_us = self.inputs.loop_since.is_none().then_some(around.time_us);
         let (node, time_us) = (self.inputs.node, around.time_us);
-        node.begin_script(db, spec, args);
-        let judged = self.scope.is_none().then(|| node.begin_judging(db, spec, args)).flatten();
+        let judged = node.begin_script(&around, spec, args);
         let (calls, host) = (self.calls, (node, self.caller(around)));
         let library = |function: &_| calls.borrow().keyspace.code().library_of(function);
-        let (ran, mut caller) = code.run(self.lua, invocation.on_lane(on_lane_us), library, host);
+        let (ran, mut caller) = code.run(self.lua, invocation, library, host);
         judged.into_iter().for_each(|count| node.end_judging(spec, args, count, time_us));
         ran.map_err(|halt| why(halt, &mut caller))
     }
