@@ -52,9 +52,10 @@ impl ReadQueues {
         queue: &ApplyQueue,
     ) -> Result<bool, FatalError> {
         let mut any = false;
-        if let Some((term, batch)) = self.take_leased() {
+        if !self.leased.is_empty() {
             any = true;
-            if term == on.term() && on.may_lead_reads() {
+            let batch = std::mem::replace(&mut self.leased, self.spare.pop().unwrap_or_default());
+            if self.leased_in == on.term() && on.may_lead_reads() {
                 if let Some(observer) = &on.observer
                     && !on.group().is_some_and(Group::is_alone)
                 {
@@ -88,7 +89,8 @@ impl ReadQueues {
             return None;
         }
         self.freshness.end_wait(on);
-        self.take_immediate()
+        let take = || std::mem::replace(&mut self.immediate, self.spare.pop().unwrap_or_default());
+        (reads > 0).then(take)
     }
 
     /// True if a session has both a read that needs no read index and a read that has one. The
@@ -202,13 +204,8 @@ impl ReadQueues {
             last.batch.push(|| on.now(), waiter, |out| out.extend_from_slice(part));
         } else {
             let batch = ReadBatch::of(waiter, part, on.now());
-            self.indexed.push_back(ReadsAwaitingApply {
-                index,
-                timestamp_ms,
-                now_ms,
-                batch,
-                is_judged: false,
-            });
+            let reads = ReadsAwaitingApply { index, timestamp_ms, now_ms, batch, is_judged: false };
+            self.indexed.push_back(reads);
         }
         for ReadToReexecute { waiter, now_ms, part, answer } in later {
             on.free(Box::new(answer.0));

@@ -179,7 +179,8 @@ impl ReadQueues {
         let (Some(leader), Some(group)) = (on.other_leader(), on.group()) else {
             return false;
         };
-        let (number, is_strict) = (self.next_question(), self.strict);
+        self.next_question += 1;
+        let (number, is_strict) = (self.next_question, self.strict);
         // The response may also serve earlier requests, so let the leader use its lease only if all
         // those requests allow a lease too.
         let lease = !is_strict && !self.questions.iter().any(|question| question.is_strict);
@@ -262,12 +263,8 @@ impl ReadQueues {
 }
 
 /// Sends the requesting member its read index, which this node has committed.
-fn answer(
-    on: &ReplicaContext,
-    ReceivedReadIndexRequest { node, number }: ReceivedReadIndexRequest,
-    index: Index,
-    now_ms: u64,
-) {
+fn answer(on: &ReplicaContext, asker: ReceivedReadIndexRequest, index: Index, now_ms: u64) {
+    let ReceivedReadIndexRequest { node, number } = asker;
     // A leader may step down before it processes the result of its last heartbeat round.
     let term = if on.is_elected() { on.term() } else { Term(0) };
     on.send_frame(node, LinkKind::Control, &Frame::ReadAnswer { number, index, now_ms, term });

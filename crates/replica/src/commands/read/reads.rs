@@ -145,20 +145,11 @@ pub(crate) struct ReadQueues {
     pub(crate) views: PipelinedWideReadCounter,
     /// A buffer that is reused for decoding the arguments of reads.
     pub(crate) spans: Vec<quorate_api::Span>,
-    spare: Vec<ReadBatch>,
+    /// Empty batches whose buffers are reused.
+    pub(super) spare: Vec<ReadBatch>,
 }
 
 impl ReadQueues {
-    /// Takes the reads that may be served on the leader's lease, with the term in which they
-    /// arrived.
-    pub(crate) fn take_leased(&mut self) -> Option<(Term, ReadBatch)> {
-        if self.leased.is_empty() {
-            return None;
-        }
-        let next = self.spare.pop().unwrap_or_default();
-        Some((self.leased_in, std::mem::replace(&mut self.leased, next)))
-    }
-
     /// Queues reads that need a heartbeat round because the leader had no valid lease.
     pub(crate) fn gather_leased(&mut self, batch: ReadBatch) {
         batch.waiters.iter().for_each(ReplyHandle::take_detour);
@@ -173,15 +164,6 @@ impl ReadQueues {
         std::mem::replace(&mut self.gathering, next)
     }
 
-    /// Removes and returns the reads that wait only for the end of this event loop iteration.
-    pub(crate) fn take_immediate(&mut self) -> Option<ReadBatch> {
-        if self.immediate.is_empty() {
-            return None;
-        }
-        let next = self.spare.pop().unwrap_or_default();
-        Some(std::mem::replace(&mut self.immediate, next))
-    }
-
     /// Requeues reads that need a new read index, ahead of the newer reads in `gathering`.
     pub(crate) fn put_back(&mut self, mut batch: ReadBatch) {
         if batch.is_empty() {
@@ -192,11 +174,6 @@ impl ReadQueues {
         batch.waiters.extend(later.waiters);
         self.gathering = batch;
         self.strict = true;
-    }
-
-    pub(crate) fn next_question(&mut self) -> u64 {
-        self.next_question += 1;
-        self.next_question
     }
 
     pub(crate) fn recycle(&mut self, mut batch: ReadBatch) {
@@ -211,13 +188,9 @@ impl ReadQueues {
     /// unsorted.
     pub(crate) fn index(&mut self, index: Index, now_ms: u64, batch: ReadBatch) {
         if !batch.is_empty() {
-            self.indexed.push_back(ReadsAwaitingApply {
-                index,
-                timestamp_ms: 0,
-                now_ms,
-                batch,
-                is_judged: false,
-            });
+            let reads =
+                ReadsAwaitingApply { index, timestamp_ms: 0, now_ms, batch, is_judged: false };
+            self.indexed.push_back(reads);
         }
     }
 
