@@ -342,7 +342,7 @@ impl Proposer<'_> {
             EntryCommandSelection::WithWrites => self.writes.take_next(),
             EntryCommandSelection::RetriesOnly => None,
         };
-        let taken = batches.unwrap_or_default().with_attempts(attempts);
+        let taken = NextEntryBatches { attempts, ..batches.unwrap_or_default() };
         let known = match plan {
             EntryBuildStrategy::Direct(_, PredictedEntryEffects { carried, bounds }) => {
                 return Ok(self.build_directly(taken, carried, bounds, housekeeping));
@@ -369,11 +369,8 @@ impl Proposer<'_> {
             let mut entry = taken.encode_in_place(carried.work.cost);
             self.seal(&mut entry);
             self.queue.has_left_clients = false;
-            self.propose_entry(
-                taken,
-                BuiltEntry { entry, bounds, ..BuiltEntry::default() },
-                EntryBuildMethod::Arguments { housekeeping },
-            );
+            let made = BuiltEntry { entry, bounds, ..BuiltEntry::default() };
+            self.propose_entry(taken, made, EntryBuildMethod::Arguments { housekeeping });
             return true;
         }
         let mut entry = taken.encode(carried.work.cost);

@@ -133,9 +133,7 @@ impl AclChangeTracker {
             return false;
         }
         let (applied, now) = (on.applied(), on.now());
-        for (node, index) in
-            self.asked.extract_if(.., |(_, index)| *index <= applied).collect::<Vec<_>>()
-        {
+        for (node, index) in self.asked.extract_if(.., |(_, index)| *index <= applied) {
             // Ignore a failure: the requester also notices that the link is down.
             on.send_frame(node, LinkKind::Control, &Frame::UsersHave { index });
         }

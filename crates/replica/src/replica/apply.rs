@@ -353,12 +353,13 @@ impl Replica {
         }
         if let Some((answers, since)) = answered.filter(|(answers, _)| *answers > 0) {
             self.timings.commit.add(now.since(since), 1);
-            let mut expected = answers;
+            // The answered clients may soon write again, so the next entry waits for them.
+            let mut expected = self.writes.accumulated() + answers;
             if let Some(leader) = self.role.leader(&self.local) {
                 leader.blocked.record_commit_time(now.since(since));
                 expected += leader.inbound.writes();
             }
-            self.writes.expect_more(expected, since, now);
+            self.writes.group_commit.answered(expected, now.since(since), now);
         }
     }
 

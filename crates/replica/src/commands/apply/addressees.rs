@@ -18,6 +18,7 @@ use crate::context::session::ReplyHandle;
 use crate::state::machine::ReplyDestination;
 
 /// The clients of this node that wait for an entry's replies, in reply order.
+#[derive(Default)]
 pub(crate) struct ReplyRecipients {
     own: NodeId,
     /// The clients of an entry that this node has proposed.
@@ -43,21 +44,16 @@ pub(crate) struct ReplyRecipients {
 impl ReplyRecipients {
     /// Collects the local clients that wait for `entry`, which is about to be applied.
     pub(crate) fn new(own: NodeId, writes: &mut PendingWrites, entry: &CommittedEntry) -> Self {
-        let mut ours = writes.in_flight.take_applied_entry(entry.index, entry.term);
-        if let Some(ours) = &mut ours {
-            writes.recycle(std::mem::take(&mut ours.batch.parts));
-        }
-        let messages = ours.as_mut().map(|ours| std::mem::take(&mut ours.messages));
+        let Some(ours) = writes.in_flight.take_applied_entry(entry.index, entry.term) else {
+            return Self { own, ..Self::default() };
+        };
+        writes.recycle(ours.batch.parts);
         Self {
             own,
-            messages: messages.unwrap_or_default(),
-            answered: ours.as_ref().map(|proposed| (proposed.answers, proposed.since)),
-            proposer: ours.map(|proposed| proposed.batch.waiters).unwrap_or_default().into_iter(),
-            forward: Vec::new().into_iter(),
-            overtaken: Vec::new(),
-            flushes: Vec::new(),
-            authors: Vec::new(),
-            direct_writes: 0,
+            messages: ours.messages,
+            answered: Some((ours.answers, ours.since)),
+            proposer: ours.batch.waiters.into_iter(),
+            ..Self::default()
         }
     }
 

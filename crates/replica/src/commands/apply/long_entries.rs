@@ -77,6 +77,7 @@ pub(crate) struct LongEntryResult {
 
 /// The replies of an entry that a worker thread applies. They stay in memory until the entry is
 /// complete, so only the replies for this node's clients are kept.
+#[derive(Default)]
 struct BufferedReplies {
     answers: Vec<(ReplyDestination, ApplyOutput)>,
     node: NodeId,
@@ -94,15 +95,8 @@ impl BufferedReplies {
     /// limit: they were part of the data already, or the leader counted them before they were read
     /// from a disk. A lower limit would drop replies, and a dropped reply may be a lost job.
     fn new(node: NodeId, is_proposer: bool, max_memory_bytes: u64) -> Self {
-        Self {
-            answers: Vec::new(),
-            node,
-            is_proposer,
-            bytes: 0,
-            values: BTreeSet::new(),
-            value_bytes: 0,
-            value_bytes_max: max_memory_bytes.max(UNREAD_BYTES_MAX as u64),
-        }
+        let value_bytes_max = max_memory_bytes.max(UNREAD_BYTES_MAX as u64);
+        Self { node, is_proposer, value_bytes_max, ..Self::default() }
     }
 
     fn push(&mut self, owner: ReplyDestination, mut told: ApplyOutput) {

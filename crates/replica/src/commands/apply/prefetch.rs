@@ -99,19 +99,6 @@ struct ExpiryCleanupParams {
     limits: ExpiryCleanupLimits,
 }
 
-impl ExpiryCleanupParams {
-    /// Fetches the records that this round reads. The entry at `index` must be the next to be
-    /// applied: a dry run on an earlier state would find other records, and save no waiting.
-    fn fetch(self, on: &ReplicaContext, index: Index) {
-        let dry_run = on.keyspace().dry_run();
-        let ExpiryCleanupLimits { expire_max, clear_max, indexing } = self.limits;
-        on.read_elsewhere(move || {
-            let fetched = dry_run.housekeep(self.timestamp_ms, expire_max, clear_max, indexing);
-            CommandJob::KeysRead(index, fetched, KeyPrefetchReason::Now)
-        });
-    }
-}
-
 /// Calls `access` for each data access of an entry and of the pipelined reads (`placed`) between
 /// its writes, and returns the entry's housekeeping round. Malformed requests are reported when the
 /// entry is applied.
@@ -174,12 +161,10 @@ impl ApplyQueue {
         let mut early = std::mem::replace(&mut self.early, later);
         Some(match (early.remove(&entry.index), &entry.body) {
             (Some(read_set), _) => read_set,
-            (None, EntryBody::Normal(bytes)) => self.fetch_for(
-                on,
-                entry.index,
-                bytes,
-                &writes.in_flight.placed_in(on.node, entry.index, entry.term),
-            ),
+            (None, EntryBody::Normal(bytes)) => {
+                let placed = writes.in_flight.placed_in(on.node, entry.index, entry.term);
+                fetch_for(on, entry.index, bytes, &placed)
+            }
             (None, EntryBody::Empty | EntryBody::Change { .. }) => ReadSet::default(),
         })
     }
@@ -193,30 +178,8 @@ impl ApplyQueue {
         placed: &[BatchInterleavedReads],
     ) {
         if on.keyspace().may_be_cold() {
-            let read_set = self.fetch_for(on, index, bytes, placed);
-            self.early.insert(index, read_set);
+            self.early.insert(index, fetch_for(on, index, bytes, placed));
         }
-    }
-
-    /// Prefetches the read set of the entry `bytes` at `index`.
-    fn fetch_for(
-        &mut self,
-        on: &mut ReplicaContext,
-        index: Index,
-        bytes: &[u8],
-        placed: &[BatchInterleavedReads],
-    ) -> ReadSet {
-        let mut read_set = read_set_of(on.keyspace(), bytes, placed);
-        let keyspace = on.machine.keyspace_mut();
-        let fetches: Vec<_> =
-            read_set.needs.chunks(FETCHED_MAX).filter_map(|needs| keyspace.fetch(needs)).collect();
-        read_set.fetching = fetches.len();
-        for fetch in fetches {
-            on.read_elsewhere(move || {
-                CommandJob::KeysRead(index, fetch.run().into(), KeyPrefetchReason::Later)
-            });
-        }
-        read_set
     }
 
     /// True if the next entry can be applied without waiting for the disk.
@@ -227,17 +190,13 @@ impl ApplyQueue {
         cleanup: &mut ExpiryCleanupScheduler,
     ) -> bool {
         let Some(next) = self.entries.front_mut() else { return false };
-        let Some(mut read_set) = next.read_set.take_if(|it| it.fetching == 0 && !it.unreadable)
-        else {
-            return next.read_set.as_ref().is_none_or(|it| it.unreadable);
+        let Some(read_set) = next.read_set.as_mut().filter(|it| !it.unreadable) else {
+            return true;
         };
-        let entry = next.entry.clone();
-        let is_known = fetch_missing(on, writes, cleanup, &entry, &mut read_set);
-        read_set.fetching = usize::from(!is_known);
-        if let Some(next) = self.entries.front_mut() {
-            next.read_set = Some(read_set);
+        if read_set.fetching == 0 && !fetch_missing(on, writes, cleanup, &next.entry, read_set) {
+            read_set.fetching = 1;
         }
-        is_known
+        read_set.fetching == 0
     }
 
     /// Caches the records that a worker thread has fetched for the entry at `index`.
@@ -268,6 +227,26 @@ impl ApplyQueue {
             Err(_) => read_set.unreadable = true,
         }
     }
+}
+
+/// Prefetches the read set of the entry `bytes` at `index`.
+fn fetch_for(
+    on: &mut ReplicaContext,
+    index: Index,
+    bytes: &[u8],
+    placed: &[BatchInterleavedReads],
+) -> ReadSet {
+    let mut read_set = read_set_of(on.keyspace(), bytes, placed);
+    let keyspace = on.machine.keyspace_mut();
+    let fetches: Vec<_> =
+        read_set.needs.chunks(FETCHED_MAX).filter_map(|needs| keyspace.fetch(needs)).collect();
+    read_set.fetching = fetches.len();
+    for fetch in fetches {
+        on.read_elsewhere(move || {
+            CommandJob::KeysRead(index, fetch.run().into(), KeyPrefetchReason::Later)
+        });
+    }
+    read_set
 }
 
 /// Returns a job that reads the keys of the entry `bytes` from disk, unless all are in memory.
@@ -329,9 +308,17 @@ fn fetch_missing(
         });
         return false;
     }
-    let Some(housekeep) = read_set.housekeep else { return true };
+    let Some(ExpiryCleanupParams { timestamp_ms, limits }) = read_set.housekeep else {
+        return true;
+    };
     cleanup.fetch(index, on.now());
-    housekeep.fetch(on, index);
+    // A dry run on an earlier state would find other records, and save no waiting.
+    let dry_run = on.keyspace().dry_run();
+    let ExpiryCleanupLimits { expire_max, clear_max, indexing } = limits;
+    on.read_elsewhere(move || {
+        let fetched = dry_run.housekeep(timestamp_ms, expire_max, clear_max, indexing);
+        CommandJob::KeysRead(index, fetched, KeyPrefetchReason::Now)
+    });
     false
 }
 

@@ -38,6 +38,7 @@ pub(crate) struct EntryAwaitingApply {
     pub(super) read_set: Option<ReadSet>,
 }
 
+#[derive(Default)]
 pub(crate) struct ApplyQueue {
     /// The entry that a worker thread is applying. It precedes all queued entries.
     pub(crate) on_lane: Option<CommittedEntry>,
@@ -59,17 +60,7 @@ pub(crate) struct ApplyQueue {
 
 impl ApplyQueue {
     pub(crate) fn new(share: ReplicaResourceShare) -> Self {
-        Self {
-            on_lane: None,
-            entries: VecDeque::new(),
-            bytes: 0,
-            bytes_max: share.of(BYTES_MAX),
-            early: BTreeMap::new(),
-            crowded: false,
-            no_space_since: None,
-            stall_is_told: false,
-            answers: Vec::new(),
-        }
+        Self { bytes_max: share.of(BYTES_MAX), ..Self::default() }
     }
 
     pub(crate) fn keep_to(&mut self, share: ReplicaResourceShare) {

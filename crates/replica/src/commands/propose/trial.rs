@@ -351,12 +351,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         };
         let stored = ran.and_then(|reply| {
             if let Some((client, sequence, fingerprint)) = name {
-                self.calls.borrow_mut().keyspace.once_after(
-                    client,
-                    sequence,
-                    fingerprint,
-                    &reply,
-                )?;
+                let keyspace = &mut *self.calls.borrow_mut().keyspace;
+                keyspace.once_after(client, sequence, fingerprint, &reply)?;
             }
             Ok(reply)
         });
@@ -415,11 +411,8 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         })?;
         let calls = &*self.calls.borrow();
         self.reply.clear();
-        if !reply_codec::encode(
-            &reply,
-            &mut self.reply,
-            space.bytes.saturating_sub(calls.out.len()),
-        ) {
+        let bytes_max = space.bytes.saturating_sub(calls.out.len());
+        if !reply_codec::encode(&reply, &mut self.reply, bytes_max) {
             return Err(self.does_not_fit(too_much()));
         }
         if calls.is_long() && entry::cost(self.input) < ApplyDurationClass::Long {

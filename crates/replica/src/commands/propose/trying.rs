@@ -20,8 +20,9 @@ use crate::commands::apply::prefetch::fetch_named;
 use crate::commands::jobs::CommandJob;
 use crate::commands::propose::draft::EntryBuildMethod;
 use crate::commands::propose::free_space::{self, DataGrowthAllowance};
-use crate::commands::propose::trial::BlockedClientsView;
-use crate::commands::propose::trial::{self, BuiltEntry, TrialExecutionContext};
+use crate::commands::propose::trial::{
+    self, BlockedClientsView, BuiltEntry, TrialExecutionContext,
+};
 use crate::commands::propose::{NextEntry, Proposer};
 use crate::commands::scripts::node::ScriptNodeInfo;
 use crate::commands::scripts::{limited, limits};
@@ -93,14 +94,6 @@ impl NextEntry {
     pub(crate) fn script_running_for(&self, now: Mono) -> Option<Duration> {
         let Self::Trial(trial) = self else { return None };
         trial.waiting.is_none().then(|| now.since(trial.since))
-    }
-}
-
-/// Reports the execution time of each slow request of a speculative execution.
-fn report_times(on: &ReplicaContext, taken: &NextEntryBatches, made: &BuiltEntry) {
-    // An entry that begins with retries of blocked commands contains no other requests here.
-    if taken.attempts.is_empty() {
-        made.took.iter().for_each(|(nth, took)| tell_time(on, taken, *nth, *took));
     }
 }
 
@@ -185,7 +178,12 @@ impl Proposer<'_> {
     ) -> Result<bool, FatalError> {
         match made {
             Ok(made) => {
-                report_times(self.on, &taken, &made);
+                // An entry that begins with retries of blocked commands has no other requests here.
+                if taken.attempts.is_empty() {
+                    for &(nth, took) in &made.took {
+                        tell_time(self.on, &taken, nth, took);
+                    }
+                }
                 Ok(self.submit_draft(taken, made, EntryBuildMethod::Trial { is_killed }))
             }
             Err(error) => {

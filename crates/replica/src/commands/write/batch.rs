@@ -60,6 +60,25 @@ impl LocalWriteBatch {
         self.waiters.push(waiter);
     }
 
+    /// Inserts a pipelined read just before or after the last write.
+    fn insert_read(
+        &mut self,
+        side: PipelinedReadOrder,
+        waiter: ReplyHandle,
+        part: &[u8],
+        wants_keys: bool,
+    ) {
+        let placed = Arc::make_mut(self.placed.get_or_insert_default());
+        let before = usize::from(side == PipelinedReadOrder::Before);
+        let needs = match wants_keys {
+            _ if waiter.kind().is_wide() => InterleavedReadNeeds::View,
+            true => InterleavedReadNeeds::Keys,
+            false => InterleavedReadNeeds::Nothing,
+        };
+        placed.push(part, self.waiters.len() - placed.len() - before, needs);
+        self.waiters.insert(self.waiters.len() - before, waiter);
+    }
+
     /// Moves the writes for which `moves` returns true into a new batch. If `reads_follow` is set,
     /// each read moves with the write before it; otherwise all reads remain in this batch.
     fn split(&mut self, moves: impl Fn(usize) -> bool, reads_follow: bool) -> Self {
@@ -75,14 +94,7 @@ impl LocalWriteBatch {
                 let read = reads.next().unwrap_or_default();
                 // The read needs a prefetch, because the write that would have loaded its keys may
                 // be in the other half of the batch.
-                insert_read(
-                    &mut half.waiters,
-                    &mut half.placed,
-                    PipelinedReadOrder::After,
-                    waiter,
-                    read,
-                    true,
-                );
+                half.insert_read(PipelinedReadOrder::After, waiter, read, true);
             } else if let Some((nth, (bytes, part))) = writes.next() {
                 has_moved = moves(nth);
                 let half = if has_moved { &mut rest } else { &mut *self };
@@ -206,11 +218,6 @@ pub(crate) struct NextEntryBatches {
 }
 
 impl NextEntryBatches {
-    /// Adds the retries of blocked commands with which the entry begins.
-    pub(crate) fn with_attempts(self, attempts: BlockedRetryBatch) -> Self {
-        Self { attempts, ..self }
-    }
-
     /// Returns how many requests of these batches contain scripts, which the leader must execute
     /// speculatively.
     pub(crate) fn scripts(&self) -> usize {
@@ -351,24 +358,4 @@ pub(crate) fn class_of(waiter: &ReplyHandle, part: &[u8]) -> Class {
     } else {
         Class::FreeingWrite
     }
-}
-
-/// Inserts a pipelined read just before or after the last write of a batch.
-fn insert_read(
-    waiters: &mut Vec<ReplyHandle>,
-    placed: &mut Option<Arc<InterleavedReads>>,
-    side: PipelinedReadOrder,
-    waiter: ReplyHandle,
-    part: &[u8],
-    wants_keys: bool,
-) {
-    let placed = Arc::make_mut(placed.get_or_insert_default());
-    let before = usize::from(side == PipelinedReadOrder::Before);
-    let needs = match wants_keys {
-        _ if waiter.kind().is_wide() => InterleavedReadNeeds::View,
-        true => InterleavedReadNeeds::Keys,
-        false => InterleavedReadNeeds::Nothing,
-    };
-    placed.push(part, waiters.len() - placed.len() - before, needs);
-    waiters.insert(waiters.len() - before, waiter);
 }

@@ -125,12 +125,6 @@ impl PendingWrites {
         !self.is_sealed() && self.group_commit.should_wait(accumulated, in_flight, clock, cx)
     }
 
-    /// Reports to the group commit that `answers` clients, waiting since `since`, have received
-    /// replies and may soon write again.
-    pub(crate) fn expect_more(&mut self, answers: usize, since: Mono, now: Mono) {
-        self.group_commit.answered(self.accumulated() + answers, now.since(since), now);
-    }
-
     /// Sends the queued batches to the leader, if possible. Returns true if any batch was sent.
     pub(crate) fn forward(&mut self, on: &ReplicaContext, leader: NodeId, term: Term) -> bool {
         // Writes that went to an earlier leader can only be retried if no later write of their

@@ -8,7 +8,7 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-use super::{LocalWriteBatch, PipelinedReadOrder, SPARE_BYTES_MAX, insert_read};
+use super::{LocalWriteBatch, PipelinedReadOrder, SPARE_BYTES_MAX};
 use crate::commands::write::group_commit::GroupCommit;
 use crate::commands::write::in_flight::InFlight;
 use crate::commands::write::origins::WritesPerMember;
@@ -114,14 +114,14 @@ impl PendingWrites {
             && self.open.back().is_none_or(LocalWriteBatch::is_complete)
             && let Some(last) = self.in_flight.last_for_planted_bug()
         {
-            return insert_read(&mut last.waiters, &mut last.placed, side, waiter, part, true);
+            return last.insert_read(side, waiter, part, true);
         }
         // Without a batch, `waiter` is dropped, which sends an error to its client.
         let Some(batch) = self.open.back_mut() else { return };
         let keyspace = keyspace.filter(|_| !waiter.kind().is_wide());
         let wants_keys =
             keyspace.is_some_and(|keyspace| batch.count_cold_keys(side, part, keyspace));
-        insert_read(&mut batch.waiters, &mut batch.placed, side, waiter, part, wants_keys);
+        batch.insert_read(side, waiter, part, wants_keys);
     }
 
     /// Removes the oldest batch that is neither proposed nor forwarded.
