@@ -62,29 +62,6 @@ impl ReplicaMemoryRequest {
     }
 }
 
-impl ReplicaUsage {
-    /// Computes this replica's memory request on a node that has `limit` bytes for `members`
-    /// replicas.
-    fn claim(self, limit: u64, members: u64) -> ReplicaMemoryRequest {
-        let Self { used_bytes: used, kept_bytes: kept, evicts, can_evict, is_cut_off } = self;
-        let (least, most) = if evicts {
-            (kept + limit / members / GROWTH_PART, with_room_to_grow(used, limit, members))
-        } else {
-            let least = kept + limit.saturating_sub(kept) / ROOT_GROWTH_PART;
-            (least, least)
-        };
-        ReplicaMemoryRequest {
-            kept,
-            least,
-            most,
-            profile: None,
-            can_evict,
-            is_cut_off,
-            is_forking: false,
-        }
-    }
-}
-
 /// The memory requests of all replicas in a process. Clones share the same table.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemoryRequestTable(Arc<Mutex<BTreeMap<u64, ReplicaMemoryRequest>>>);
@@ -134,13 +111,19 @@ impl MemoryRequestHandle {
         self.claims.lock().insert(self.number, claim);
     }
 
+    /// Computes this replica's request on a node that has `limit` bytes for `members` replicas.
     fn claim(&self, limit: u64, members: u64) -> ReplicaMemoryRequest {
-        let mut claim = self.own.claim(limit, members);
-        claim.is_forking = self.is_forking;
-        if self.own.evicts {
-            claim.profile = self.profile.as_ref().map(|it| it.keeping(self.own.kept_bytes));
-        }
-        claim
+        let Self { own, is_forking, .. } = *self;
+        let ReplicaUsage { used_bytes: used, kept_bytes: kept, evicts, can_evict, is_cut_off } =
+            own;
+        let (least, most) = if evicts {
+            (kept + limit / members / GROWTH_PART, with_room_to_grow(used, limit, members))
+        } else {
+            let least = kept + limit.saturating_sub(kept) / ROOT_GROWTH_PART;
+            (least, least)
+        };
+        let profile = self.profile.as_ref().filter(|_| evicts).map(|it| it.keeping(kept));
+        ReplicaMemoryRequest { kept, least, most, profile, can_evict, is_cut_off, is_forking }
     }
 
     /// True if another replica on the node has both a leader and keys to evict.
