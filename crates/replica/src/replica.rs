@@ -285,7 +285,7 @@ impl Replica {
     /// True when no client waits for a write or is blocked.
     pub fn is_idle(&self) -> bool {
         !self.writes.has_open()
-            && self.admission.is_idle()
+            && self.admission.turns.is_empty()
             && !self.has_leader_work()
             && self.writes.in_flight.is_empty()
             && self.local.waiting.is_empty()

@@ -10,7 +10,7 @@ mod history;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_api::{Args, CommandId, Spec, Watch};
+use quorate_api::{Args, CommandId, Spec};
 use quorate_script::sha1_hex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -123,10 +123,6 @@ fn kind_of_script(name: &[u8]) -> usize {
 /// The keys of a command.
 pub(crate) fn keys_of<'a>(spec: &'a Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
     spec.key_positions(args).map(move |at| args.at(at))
-}
-
-pub(crate) fn watched_keys(watches: &[Watch]) -> impl Iterator<Item = &[u8]> {
-    watches.iter().map(|watch| &*watch.key)
 }
 
 /// The name of a script (its SHA-1) or function, for display to operators.

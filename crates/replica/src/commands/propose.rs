@@ -150,7 +150,7 @@ struct ReplicaLeaderStatus<'a> {
 impl LeaderStatus for ReplicaLeaderStatus<'_> {
     #[inline]
     fn awaits_disk_space(&self) -> bool {
-        self.proposer.on.disk_share.is_sparing()
+        self.proposer.on.disk_share.is_sparing
     }
 
     #[inline]
@@ -247,7 +247,8 @@ impl Proposer<'_> {
         let accepted = group.accepts(self.writes.next_bytes());
         // The log may just have found its disk short of space, which a speculative execution would
         // report as `OOM`. Apply the new state to the writes first.
-        if self.on.update_leader_service() {
+        let state = self.on.leader_state();
+        if self.on.set_service(state) {
             return Ok(true);
         }
         match accepted {

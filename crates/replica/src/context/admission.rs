@@ -59,10 +59,6 @@ impl AdmissionControl {
         Rc::clone(self.users.entry(name).or_insert_with_key(new))
     }
 
-    pub(crate) fn is_idle(&self) -> bool {
-        self.turns.is_empty()
-    }
-
     /// Empties the admission queue, and returns its sessions.
     pub(crate) fn take_all(&mut self) -> Vec<SharedSessionState> {
         let sessions = Vec::from_iter(self.turns.take_all());

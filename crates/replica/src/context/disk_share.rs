@@ -150,7 +150,8 @@ pub(crate) struct LogSpaceBudget {
 #[derive(Debug, Default)]
 pub(crate) struct DiskSpaceAllocator {
     volume: PeakAvailableDiskSpace,
-    pub(crate) free: Option<u64>,
+    /// The free bytes at the last measurement.
+    pub(crate) free_bytes: u64,
     told_at: Option<Mono>,
     division: Option<LogSpaceBudget>,
     /// The total bytes of applied entries when `division` was computed.
@@ -158,7 +159,8 @@ pub(crate) struct DiskSpaceAllocator {
     /// Since when the files of a disk engine, including deleted data that is not reclaimed yet,
     /// have been too large for the volume.
     spares_since: Option<Mono>,
-    is_sparing: bool,
+    /// True while writes wait briefly for the disk engine to reclaim space.
+    pub(crate) is_sparing: bool,
     /// Since when the log has been full with no snapshot in progress that would allow compaction.
     pub(crate) uncut_since: Option<Mono>,
     pub(crate) is_stuck: bool,
@@ -189,12 +191,7 @@ impl DiskSpaceAllocator {
     /// Records a measurement of the volume. `engine_bytes` is the size of the engine's files.
     pub(crate) fn note(&mut self, measured: DiskUsage, engine_bytes: u64, now: Mono) {
         self.volume.note(measured.bytes().saturating_add(engine_bytes), now);
-        self.free = Some(measured.free);
-    }
-
-    /// The free bytes at the last measurement.
-    pub(crate) fn free_bytes(&self) -> u64 {
-        self.free.unwrap_or(u64::MAX)
+        self.free_bytes = measured.free;
     }
 
     /// The space for the log.
@@ -212,11 +209,6 @@ impl DiskSpaceAllocator {
     /// deleted data that is not reclaimed yet.
     pub(crate) fn takes_too_much(&self) -> bool {
         self.division.is_some_and(|division| division.is_short)
-    }
-
-    /// True while writes wait briefly for the disk engine to reclaim space.
-    pub(crate) fn is_sparing(&self) -> bool {
-        self.is_sparing
     }
 
     /// True when so many bytes of entries were applied that the division of disk space between the
@@ -334,7 +326,9 @@ impl ReplicaContext {
     /// Compacts the log after the state has become durable up to `index`. Retains the entries that
     /// lagging members or the archive may need.
     pub(crate) fn cut_log(&mut self, index: Index) -> Result<(), FatalError> {
-        let bytes_kept = self.settings.bytes_kept().min(self.disk_share.log_bytes() / 8);
+        // Limit the retained bytes too, so that large values do not fill the disk.
+        let bytes_kept = (self.settings.snapshot_log_bytes / 4).max(1024 * 1024);
+        let bytes_kept = bytes_kept.min(self.disk_share.log_bytes() / 8);
         let kept = self.disk_share.kept_after.into_iter().chain(self.kept_for_archive());
         let asked_after = self.snapshot_asked_after();
         let Some(group) = &mut self.group else { return Ok(()) };

@@ -6,7 +6,6 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_api::Error;
 use quorate_consensus::{Index, MembershipConfig, NodeId};
 use quorate_env::disk::{read_file, replace_file};
 use quorate_env::{Disk, Mono};
@@ -117,11 +116,6 @@ impl DivergenceDetector {
     /// Returns the reason why this node must not serve its state at the moment, if there is one.
     pub(crate) fn trouble(&self) -> Option<&'static str> {
         (self.disputed || self.is_odd).then_some(DISPUTED)
-    }
-
-    /// The reason from `trouble`, as an error for clients.
-    pub(crate) fn refusal(&self) -> Option<Error> {
-        self.trouble().map(Error::not_applied)
     }
 
     /// Returns, for each other voter with a recent report, whether its state equals this node's.

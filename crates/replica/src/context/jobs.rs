@@ -15,13 +15,8 @@ pub(crate) enum ContextJob {
 }
 
 /// The result of a job, which the node passes to [`crate::Replica::take_report`].
+#[derive(Debug)]
 pub struct OpaqueJobResult(pub(crate) Box<dyn Any + Send>);
-
-impl std::fmt::Debug for OpaqueJobResult {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Report")
-    }
-}
 
 /// Runs jobs, and sends their results to the node's mailbox.
 #[derive(Clone)]

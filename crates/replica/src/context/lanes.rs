@@ -19,7 +19,7 @@ pub struct WorkerThreads {
     pub(crate) long_reads: Box<dyn Lane>,
     pub(crate) searches: Box<dyn Lane>,
     pub(crate) long_searches: Box<dyn Lane>,
-    garbage: Box<dyn Lane>,
+    pub(crate) garbage: Box<dyn Lane>,
     pub(crate) snapshot_make: Box<dyn Lane>,
     pub(crate) snapshot_receive: Box<dyn Lane>,
     pub(crate) old_entries: Box<dyn Lane>,
@@ -96,11 +96,6 @@ impl WorkerThreads {
     pub(crate) fn reader(&self) -> &dyn Lane {
         self.reader_jobs.set(self.reader_jobs.get().wrapping_add(1));
         &*self.readers[self.reader_jobs.get() % self.readers.len()]
-    }
-
-    /// Frees a large value on a worker thread.
-    pub(crate) fn free(&self, garbage: Box<dyn Send>) {
-        self.garbage.submit(Box::new(move || drop(garbage)));
     }
 }
 

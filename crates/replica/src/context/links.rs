@@ -128,7 +128,7 @@ impl PeerLinks {
 
     /// Schedules a notification to `node` for the moment at which the entry at `index` commits.
     pub(crate) fn owe_commit(&mut self, node: NodeId, index: Index) {
-        self.commits.owe(node, index);
+        self.commits.owed.insert(node, index);
     }
 }
 
@@ -241,7 +241,7 @@ impl ReplicaContext {
         // Send the delayed appends first: a member cannot use a commit index without the entries.
         let mut held = Vec::new();
         self.links.bundles.release(
-            |node| self.links.commits.is_owed(node),
+            |node| self.links.commits.owed.contains_key(&node),
             &*self.env.clock,
             &mut held,
         );

@@ -420,12 +420,18 @@ impl ReplicaContext {
 
     /// Frees a large value on a worker thread.
     pub fn free(&self, garbage: Box<dyn Send>) {
-        self.lanes.free(garbage);
+        self.lanes.garbage.submit(Box::new(move || drop(garbage)));
     }
 }
 
 /// Methods for the replica's components, not for the node.
 impl ReplicaContext {
+    /// The Raft instance, unless the node has stopped.
+    #[inline]
+    pub(crate) fn running_group(&self) -> Option<&Group> {
+        self.group().filter(|_| self.stopped().is_none())
+    }
+
     /// Wakes the node's event loop for another iteration.
     pub(crate) fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
@@ -581,9 +587,8 @@ impl ReplicaContext {
     /// are not counted, because they replace an existing state.
     pub(crate) fn count_arriving(&mut self, bytes: u64) {
         let counts = self.is_empty() && !self.keyspace().may_be_cold();
-        self.memory_share
-            .iter_mut()
-            .for_each(|it| it.arriving_bytes = if counts { bytes } else { 0 });
+        let bytes = if counts { bytes } else { 0 };
+        self.memory_share.iter_mut().for_each(|it| it.arriving_bytes = bytes);
     }
 
     /// With shards: this node's memory usage, to report to the leader. `None` while the replica has
@@ -596,10 +601,8 @@ impl ReplicaContext {
     /// leader would admit or reject the wrong writes.
     pub fn has_load_changed(&self, told: Option<NodeMemoryUsage>) -> bool {
         let (keyspace, load) = (self.keyspace(), self.machine_load());
-        let (told, evicts) = (
-            told.unwrap_or(NodeMemoryUsage::unknown(u64::MAX)),
-            keyspace.eviction_policy().evicts(),
-        );
+        let told = told.unwrap_or(NodeMemoryUsage::unknown(u64::MAX));
+        let evicts = keyspace.eviction_policy().evicts();
         load.is_some_and(|load| load.differs(told, keyspace.used_bytes(), evicts))
     }
 

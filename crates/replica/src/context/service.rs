@@ -132,13 +132,7 @@ impl ServiceState {
 }
 
 impl ReplicaContext {
-    /// Updates the service state of a leader, and returns whether the state has changed.
-    #[inline]
-    pub(crate) fn update_leader_service(&mut self) -> bool {
-        let state = self.leader_state();
-        self.set_service(state)
-    }
-
+    /// Sets the service state, and returns whether it has changed.
     #[inline]
     pub(crate) fn set_service(&mut self, state: ServiceState) -> bool {
         let has_changed = std::mem::replace(&mut self.service, state) != state;
@@ -174,6 +168,6 @@ impl ReplicaContext {
     /// Knowing a leader does not prove that the leader is alive: a learner remembers a dead leader
     /// forever.
     pub fn leader_silent_for(&self) -> Duration {
-        self.outage.silent_for(self.settings.pace)
+        self.settings.pace.tick.saturating_mul(self.outage.silent)
     }
 }

@@ -270,7 +270,7 @@ impl SharedSessionState {
     pub(crate) fn hold(&self, held: CommandAwaitingPredecessors) {
         let state = &mut *self.0.borrow_mut();
         let may_overtake = planted::is(Planted::ReadOvertakesWaitingWrite) && !held.kind.is_write();
-        if may_overtake && state.permits.is_queued() {
+        if may_overtake && state.permits.queued_in.is_some() {
             return state.held.push_front(held);
         }
         state.held.push_back(held);
@@ -479,7 +479,8 @@ impl SessionState {
             self.release_permit(waiter, reply);
             self.is_writing_alone = false;
         } else if waiter.is_placed() {
-            self.unplace(waiter.kind);
+            self.placed -= 1;
+            self.views.truncate(self.views.len() - usize::from(waiter.kind.is_wide()));
         } else {
             self.reads -= 1;
             self.held_back -= usize::from(waiter.is_held_back);
@@ -567,11 +568,6 @@ impl SessionState {
     fn place(&mut self, kind: CommandKind, views: &PipelinedWideReadCounter) {
         self.placed += 1;
         self.views.extend(kind.is_wide().then(|| Rc::clone(&views.0)));
-    }
-
-    fn unplace(&mut self, kind: CommandKind) {
-        self.placed -= 1;
-        self.views.truncate(self.views.len() - usize::from(kind.is_wide()));
     }
 
     /// True if all started commands have finished.

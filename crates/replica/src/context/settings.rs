@@ -47,10 +47,3 @@ pub struct Settings {
     /// The node's write load by user.
     pub ledger: Ledger,
 }
-
-impl Settings {
-    /// The most log bytes retained after a snapshot, so that large values do not fill the disk.
-    pub(crate) fn bytes_kept(&self) -> u64 {
-        (self.snapshot_log_bytes / 4).max(1024 * 1024)
-    }
-}

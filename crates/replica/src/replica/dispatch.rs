@@ -341,7 +341,7 @@ impl Replica {
         if let Some(why) = &self.availability.closed_to_clients {
             return Some(Error::not_applied(why.clone()));
         }
-        self.divergence.refusal()
+        self.divergence.trouble().map(Error::not_applied)
     }
 
     /// Validates a command before it is proposed, and returns the rejection, if any. Every replica

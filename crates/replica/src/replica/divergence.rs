@@ -110,10 +110,7 @@ impl Replica {
     /// Decides from the other members' reports whether this node has diverged, and stops it if so.
     /// Runs once a second, and when a mismatch is found.
     pub fn judge_state(&mut self) {
-        let Some(group) = self.group.as_ref().filter(|_| self.availability.stopped.is_none())
-        else {
-            return;
-        };
+        let Some(group) = self.running_group() else { return };
         let (now, own, configuration) = (self.now(), self.node, group.configuration());
         let members = configuration.members();
         self.divergence.told.retain(|node, _| members.contains(node));

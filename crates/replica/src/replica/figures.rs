@@ -100,17 +100,13 @@ impl Replica {
     /// True while this node replays entries that were committed before startup, and knows no other
     /// leader that could serve clients meanwhile.
     pub fn is_loading(&self) -> bool {
-        let Some(group) = self.group.as_ref().filter(|_| self.availability.stopped.is_none())
-        else {
-            return false;
-        };
+        let Some(group) = self.running_group() else { return false };
         self.machine.applied() < group.committed_at_start()
             && group.leader().is_none_or(|leader| leader == self.node)
     }
 
     fn role(&self) -> Role {
-        let Some(group) = self.group.as_ref().filter(|_| self.availability.stopped.is_none())
-        else {
+        let Some(group) = self.running_group() else {
             return if self.availability.stopped.is_some() { Role::Stopped } else { Role::Waiting };
         };
         match group.role() {

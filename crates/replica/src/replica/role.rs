@@ -28,13 +28,11 @@ use crate::context::service::ServiceState;
 use crate::encoding::frames::ForwardRefusal;
 use crate::replica::Replica;
 
-#[derive(Default)]
 pub(crate) enum Role {
     Leader(Box<Leader>),
     Follower(Follower),
     /// No leader is known: the node is a candidate, has not heard from the term's leader, or is in
     /// no cluster.
-    #[default]
     Leaderless,
 }
 
@@ -94,7 +92,7 @@ impl Role {
 /// Returns the leader that Raft knows, and its term.
 #[inline]
 fn leadership(on: &ReplicaContext) -> Option<(NodeId, Term)> {
-    let group = on.group().filter(|_| on.stopped().is_none())?;
+    let group = on.running_group()?;
     Some((group.leader()?, group.term()))
 }
 

@@ -4,7 +4,7 @@ use quorate_api::scope::{self, CrossSlot};
 use quorate_api::{Call, CommandId, Transaction};
 
 use super::Replica;
-use crate::commands::cross_slot::{CrossSlotHistory, example, keys_of, watched_keys};
+use crate::commands::cross_slot::{CrossSlotHistory, example, keys_of};
 use crate::commands::scripts::code::LuaCodeRef;
 use crate::context::session::SharedSessionState;
 use crate::encoding::entry::{Part, PartDecoder};
@@ -29,7 +29,7 @@ impl Replica {
     pub fn cross_slot_history(&self) -> CrossSlotHistory {
         let mut history = self.scripts.shared.cross_slots.history();
         if !history.kinds().is_empty() {
-            history.expire(self.wall_ms());
+            history.expire(self.env.clock.wall_ms());
         }
         history.clone()
     }
@@ -62,11 +62,8 @@ impl Replica {
             && self.scripts.shared.cross_slots.judge(CrossSlot::TRANSACTION, is_refused)
         {
             let keys = calls.flat_map(|(_, spec, args)| keys_of(spec, args));
-            self.record_cross_slot(
-                pipeline,
-                CrossSlot::TRANSACTION,
-                keys.chain(watched_keys(watches)),
-            );
+            let keys = keys.chain(watches.iter().map(|watch| &*watch.key));
+            self.record_cross_slot(pipeline, CrossSlot::TRANSACTION, keys);
         }
     }
 
@@ -79,7 +76,7 @@ impl Replica {
     ) {
         let describe = || example(keys, pipeline.current_sender().as_ref().map(|it| &it.actor));
         let mut history = self.scripts.shared.cross_slots.history();
-        history.record(CrossSlot::name_of(id), self.wall_ms(), describe);
+        history.record(CrossSlot::name_of(id), self.env.clock.wall_ms(), describe);
     }
 
     /// Records the cross-slot requests in an entry that is replayed after a restart. Only the
@@ -112,9 +109,5 @@ impl Replica {
                     .record_replayed(CrossSlot::name_of(id), at_ms, || example(keys, None));
             }
         }
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.env.clock.wall_ms()
     }
 }

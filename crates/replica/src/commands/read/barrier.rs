@@ -18,9 +18,7 @@ use crate::encoding::frames::Frame;
 impl ReplicaContext {
     /// Returns true if a read may be executed immediately, without contacting another member.
     pub(crate) fn may_read_now(&self, consistency: Consistency) -> Result<bool, Error> {
-        let (Some(group), true) = (&self.group, self.availability.stopped.is_none()) else {
-            return Err(self.no_leader());
-        };
+        let Some(group) = self.running_group() else { return Err(self.no_leader()) };
         match consistency {
             // A node that has not received any state yet waits as for a linearizable read: "no such
             // key" would be wrong, not just stale.

@@ -14,7 +14,7 @@ const WATCHING_TIME: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct CommitNotifier {
     /// The members to notify when the given index commits, because a client there waits for it.
-    owed: BTreeMap<NodeId, Index>,
+    pub(super) owed: BTreeMap<NodeId, Index>,
     /// The members subscribed to all commits, with the last renewal time and last index announced.
     watching: BTreeMap<NodeId, (Mono, Index)>,
     /// The leader with which this node last subscribed to all commits, and when.
@@ -31,14 +31,6 @@ impl CommitNotifier {
     pub(super) fn clear(&mut self) {
         self.owed.clear();
         self.watching.clear();
-    }
-
-    pub(super) fn owe(&mut self, node: NodeId, index: Index) {
-        self.owed.insert(node, index);
-    }
-
-    pub(super) fn is_owed(&self, node: NodeId) -> bool {
-        self.owed.contains_key(&node)
     }
 
     /// True while this node is subscribed to the leader's commit notifications.

@@ -1,8 +1,6 @@
 //! Times outages. Time is counted in ticks, as in Raft, so that a pause of this process is not
 //! mistaken for an outage.
 
-use std::time::Duration;
-
 use quorate_consensus::Pace;
 use quorate_env::Mono;
 
@@ -35,7 +33,7 @@ pub(crate) struct OutageClock {
     /// When this node last received a message from a leader whose entries it could apply.
     heard_at: Option<Mono>,
     /// Ticks since `heard_at`.
-    silent: u32,
+    pub(super) silent: u32,
 }
 
 impl OutageClock {
@@ -61,10 +59,6 @@ impl OutageClock {
         } else {
             self.silent = self.silent.saturating_add(1);
         }
-    }
-
-    pub(crate) fn silent_for(&self, pace: Pace) -> Duration {
-        pace.tick.saturating_mul(self.silent)
     }
 
     /// Returns for how many ticks this node has been cut off, that is, without a leader for longer

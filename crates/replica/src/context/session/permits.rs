@@ -29,17 +29,11 @@ pub(super) struct SessionAdmission {
     identified_as: Option<AclVersion>,
     /// The user and connection under which the session is in the admission queue. Set while the
     /// session waits there, and while its writes are being admitted.
-    queued_in: Option<UserConnectionKey>,
+    pub(super) queued_in: Option<UserConnectionKey>,
     /// The write cost that the session may still start in its current turn of the admission queue.
     credit: u64,
     /// The client no longer waits for the commands whose numbers are below this value.
     withdrawn_until: u64,
-}
-
-impl SessionAdmission {
-    pub(super) fn is_queued(&self) -> bool {
-        self.queued_in.is_some()
-    }
 }
 
 impl SessionState {
@@ -146,7 +140,7 @@ impl SharedSessionState {
         &self,
         views: &PipelinedWideReadCounter,
     ) -> Option<(UserConnectionKey, u64)> {
-        if self.0.borrow().permits.is_queued() {
+        if self.0.borrow().permits.queued_in.is_some() {
             return None;
         }
         let cost = self.next_write_cost(views)?;

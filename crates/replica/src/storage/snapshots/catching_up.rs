@@ -340,7 +340,7 @@ pub(crate) fn ask_for_smaller_snapshot(on: &ReplicaContext) {
     let (Some(leader), Some(group)) = (on.other_leader(), on.group()) else { return };
     if on.disk_state() >= DiskState::Full {
         let own_bytes = snapshot_bytes(&on.keyspace().engine().stats());
-        let bytes_max = on.disk_share.free_bytes().min(own_bytes / 4 * 3);
+        let bytes_max = on.disk_share.free_bytes.min(own_bytes / 4 * 3);
         let frame = Frame::SnapshotAsk { last: group.last().0, bytes_max };
         on.send_frame(leader, LinkKind::Control, &frame);
     }

@@ -86,7 +86,7 @@ impl EngineFlushScheduler {
         let limit =
             (most.min(share.log_bytes()) / REPLAYED_SHARE).max(most.min(REPLAYED_BYTES_MIN));
         // Deleted and overwritten data free their space only after a flush, and so does the log.
-        let is_time = now >= self.retry_at || share.is_sparing();
+        let is_time = now >= self.retry_at || share.is_sparing;
         let needs_space = share.takes_too_much()
             || on.log.borrow().is_limited()
             || on.snapshot_asked_after().is_some_and(|index| index >= self.durable);
@@ -101,7 +101,7 @@ impl EngineFlushScheduler {
             self.tidied_at = Some(now);
             if let Some(background) = on.machine.background() {
                 background.keep_to(on.settings.share.members());
-                background.tidy(on.disk_share.free_bytes());
+                background.tidy(on.disk_share.free_bytes);
             }
             on.start_engine_work();
         }

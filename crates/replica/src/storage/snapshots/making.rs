@@ -90,7 +90,7 @@ impl SnapshotFileMaker {
             || (log_bytes > on.disk_share.log_bytes() / 2 && !on.disk_share.is_short());
         // A snapshot that does not fit fills the disk during each attempt, so retry less often. It
         // may still fit, because the superuser has reserved space that is not reported as free.
-        let lacks_space = on.disk_share.free.is_some_and(|free| free < snapshot_bytes(&stats));
+        let lacks_space = on.disk_share.free_bytes < snapshot_bytes(&stats);
         let pause = if lacks_space { 12 * RETRY } else { RETRY };
         let failed = self.failed.as_ref();
         let recently = failed.is_some_and(|failed| now.since(failed.at) < pause);
