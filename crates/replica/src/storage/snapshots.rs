@@ -31,19 +31,9 @@ use crate::storage::snapshots::sending::SnapshotSender;
 pub use self::file::{RestoredState, SnapshotLoader, note_of, place_of, read, read_telling};
 pub use crate::context::disk_share::DiskUsage;
 
-/// The work, in records, of applying the entries since the last snapshot or flush. A restart would
-/// have to repeat this work.
-#[derive(Default)]
-struct LogReplayCost(u64);
-
-impl LogReplayCost {
-    /// Converts the work to the size of an ordinary log that takes as long to replay. A few bytes
-    /// of log can cause seconds of work.
-    fn bytes(&self) -> u64 {
-        const BYTES_PER_RECORD: u64 = 8;
-        self.0 * BYTES_PER_RECORD
-    }
-}
+/// The bytes of an ordinary log that take as long to replay as one record of work. A restart must
+/// repeat the work since the last snapshot or flush, and a short entry can take seconds.
+const REPLAY_BYTES_PER_RECORD: u64 = 8;
 
 /// How the state is persisted: in snapshot files, or by the engine's flushes. Fixed at startup.
 pub(crate) enum PersistenceMode {
@@ -70,7 +60,8 @@ impl PersistenceMode {
 
     /// Why the last snapshot file could not be made.
     fn failure(&self) -> Option<&str> {
-        if let Self::Files(files) = self { files.failure() } else { None }
+        let Self::Files(files) = self else { return None };
+        files.failed.as_ref().map(|failed| failed.why.as_str())
     }
 
     /// Saves the first state of a new cluster, and waits for the disk.
@@ -94,9 +85,9 @@ impl PersistenceMode {
     #[inline]
     pub(crate) fn entry_applied(&mut self, entry: &CommittedEntry, records: u64) {
         match self {
-            Self::Files(files) => files.replay.0 += records,
+            Self::Files(files) => files.replay_bytes += records * REPLAY_BYTES_PER_RECORD,
             Self::Engine(flushes) => {
-                flushes.replay.0 += records;
+                flushes.replay_bytes += records * REPLAY_BYTES_PER_RECORD;
                 if let EntryBody::Change { configuration, .. } = &entry.body {
                     flushes.configurations.push_back((entry.index, configuration.clone()));
                 }
@@ -167,13 +158,7 @@ impl PersistenceMode {
                 mark.index
             ));
         };
-        Ok((
-            SnapshotSource::View(Box::new(StreamingSnapshotEncoder::new(
-                on.id,
-                on.keyspace(),
-                &present,
-            ))),
-            present,
-        ))
+        let encoder = StreamingSnapshotEncoder::new(on.id, on.keyspace(), &present);
+        Ok((SnapshotSource::View(Box::new(encoder)), present))
     }
 }

@@ -37,14 +37,10 @@ pub(crate) fn write(
             std::ops::ControlFlow::Break(())
         }
     });
-    if let Some(error) = failed {
+    let of_engine = |source| SnapshotError::Io { file: "engine".to_owned(), source };
+    if let Some(error) = failed.or(exported.err().map(std::io::Error::other).map(of_engine)) {
         writer.abandon();
         return Err(error);
-    }
-    if let Err(error) = exported {
-        writer.abandon();
-        let source = std::io::Error::other(error);
-        return Err(SnapshotError::Io { file: "engine".to_owned(), source });
     }
     let bytes = writer.finish()?;
     store.prune()?;
@@ -126,10 +122,8 @@ impl SnapshotLoader {
         let keyspace = restore.finish().and_then(|keyspace| Ok(misread(keyspace, mark.index)?));
         let keyspace = keyspace.map_err(|error| malformed(file.clone(), error))?;
         if keyspace.applied() != mark.index.0 {
-            return Err(malformed(
-                file,
-                RestoreError::Malformed("the snapshot's content does not match its header"),
-            ));
+            let what = "the snapshot's content does not match its header";
+            return Err(SnapshotError::Damage { file, offset: 0, what });
         }
         Ok(RestoredState { mark, keyspace, bytes: reader.total_bytes()? })
     }

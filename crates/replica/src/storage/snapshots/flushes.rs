@@ -1,6 +1,5 @@
 //! Schedules flushes for an engine that persists its own state and so needs no snapshot files.
 
-use super::LogReplayCost;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -34,7 +33,8 @@ pub(crate) struct EngineFlushScheduler {
     retry_at: Mono,
     /// When the engine was last asked to reclaim disk space.
     tidied_at: Option<Mono>,
-    pub(super) replay: LogReplayCost,
+    /// The work since the last flush, as the size of a log that takes as long to replay.
+    pub(super) replay_bytes: u64,
 }
 
 impl EngineFlushScheduler {
@@ -91,9 +91,8 @@ impl EngineFlushScheduler {
             || on.log.borrow().is_limited()
             || on.snapshot_asked_after().is_some_and(|index| index >= self.durable);
         let frees = needs_space && is_time && applied > self.checkpoint;
-        if full || log_bytes.max(self.replay.bytes()) > limit || frees {
-            (self.checkpoint, self.replay, self.retry_at) =
-                (applied, LogReplayCost::default(), now + RETRY);
+        if full || log_bytes.max(self.replay_bytes) > limit || frees {
+            (self.checkpoint, self.replay_bytes, self.retry_at) = (applied, 0, now + RETRY);
             on.machine.flush_soon();
             on.start_engine_work();
         }

@@ -1,6 +1,5 @@
 //! Creates snapshot files for an engine that keeps its state only in memory.
 
-use super::LogReplayCost;
 use std::time::Duration;
 
 use quorate_api::size;
@@ -29,9 +28,9 @@ const FORCED_EVERY: Duration = Duration::from_secs(10);
 
 /// The last attempt to make a snapshot, if it has failed.
 #[derive(Debug)]
-struct FailedSnapshot {
+pub(super) struct FailedSnapshot {
     at: Mono,
-    why: String,
+    pub(super) why: String,
     state_bytes: u64,
 }
 
@@ -41,7 +40,7 @@ pub(crate) struct SnapshotFileMaker {
     /// progress.
     making: Option<u64>,
     pace: EarlySnapshotPacer,
-    failed: Option<FailedSnapshot>,
+    pub(super) failed: Option<FailedSnapshot>,
     /// When the last check of this node's newest snapshot file for damage began.
     checked_at: Option<Mono>,
     /// The index of a snapshot file of this node that was found to be damaged.
@@ -49,19 +48,15 @@ pub(crate) struct SnapshotFileMaker {
     /// The size of the newest snapshot file.
     pub(crate) bytes: u64,
     pub(crate) made: u64,
-    pub(super) replay: LogReplayCost,
+    /// The work since the last snapshot, as the size of a log that takes as long to replay.
+    pub(super) replay_bytes: u64,
 }
 
 impl SnapshotFileMaker {
     /// Creates the snapshot maker. `bytes` is the size of the newest snapshot file in `store`.
     pub(super) fn new(store: SnapshotStore, bytes: u64) -> Self {
-        let (making, pace, failed, checked_at, damaged, made, replay) = Default::default();
-        Self { store, making, pace, failed, checked_at, damaged, bytes, made, replay }
-    }
-
-    /// Why the last snapshot could not be made.
-    pub(super) fn failure(&self) -> Option<&str> {
-        self.failed.as_ref().map(|failed| failed.why.as_str())
+        let (making, pace, failed, checked_at, damaged, made, replay_bytes) = Default::default();
+        Self { store, making, pace, failed, checked_at, damaged, bytes, made, replay_bytes }
     }
 
     /// On each tick: starts a snapshot if the log has grown enough. `is_refused` is true if a
@@ -85,7 +80,7 @@ impl SnapshotFileMaker {
         let usual_bytes = on.settings.snapshot_log_bytes;
         // A snapshot is also due at half of the log's disk space, which leaves space for the
         // entries that are written while the snapshot is made.
-        let has_grown = log_bytes.max(self.replay.bytes()) > usual_bytes.max(state_bytes)
+        let has_grown = log_bytes.max(self.replay_bytes) > usual_bytes.max(state_bytes)
             || self.pace.is_due(now, LogAndStateSizes { log_bytes, state_bytes, usual_bytes })
             || (log_bytes > on.disk_share.log_bytes() / 2 && !on.disk_share.is_short());
         // A snapshot that does not fit fills the disk during each attempt, so retry less often. It
@@ -125,7 +120,7 @@ impl SnapshotFileMaker {
             return;
         };
         self.making = Some(on.keyspace().engine().stats().payload_bytes);
-        self.replay = LogReplayCost::default();
+        self.replay_bytes = 0;
         self.pace.begin(on.now());
         let mark =
             SnapshotMetadata { index, term, configuration: on.machine.configuration().clone() };

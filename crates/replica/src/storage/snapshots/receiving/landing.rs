@@ -107,7 +107,7 @@ impl IncomingSnapshotStorage {
                      that uses the disk engine",
                     size::rounded(memory_max)
                 );
-                return Err(ReceiveError::of(why, None));
+                return Err(ReceiveError { why, no_space: false });
             }
         }
         Ok(loading.finish(&reader)?)
@@ -123,14 +123,11 @@ impl IncomingSnapshotStorage {
         memory_max: u64,
     ) -> Result<Box<RestoredState>, ReceiveError> {
         let announced = |restored: RestoredState| {
-            let other = || {
-                ReceiveError::of(
-                    "the received snapshot differs from the one that the sender announced"
-                        .to_owned(),
-                    None,
-                )
-            };
-            (restored.mark.index == index).then(|| Box::new(restored)).ok_or_else(other)
+            if restored.mark.index == index {
+                return Ok(Box::new(restored));
+            }
+            let why = "the received snapshot differs from the one that the sender announced";
+            Err(ReceiveError { why: why.to_owned(), no_space: false })
         };
         match landing {
             SnapshotSink::File(mut temporary) => {
@@ -160,7 +157,7 @@ pub(crate) struct ReceiveError {
 }
 
 impl ReceiveError {
-    pub(super) fn of(why: String, error: Option<&io::Error>) -> Self {
+    fn of(why: String, error: Option<&io::Error>) -> Self {
         let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
         Self { why, no_space: error.is_some_and(|error| full.contains(&error.kind())) }
     }
