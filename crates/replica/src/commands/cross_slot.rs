@@ -120,7 +120,6 @@ fn kind_of_script(name: &[u8]) -> usize {
     KINDS + usize::try_from(hash).unwrap_or(0)
 }
 
-/// The keys of a command.
 pub(crate) fn keys_of<'a>(spec: &'a Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
     spec.key_positions(args).map(move |at| args.at(at))
 }

@@ -141,7 +141,6 @@ impl PeakAvailableDiskSpace {
 /// The log's share of the disk space, after the state's needs are subtracted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogSpaceBudget {
-    /// The space for the log.
     pub(crate) log_bytes: u64,
     /// True if the state leaves less than the minimum space for the log.
     pub(crate) is_short: bool,
@@ -194,7 +193,6 @@ impl DiskSpaceAllocator {
         self.free_bytes = measured.free;
     }
 
-    /// The space for the log.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.division.map_or(u64::MAX, |division| division.log_bytes)
     }

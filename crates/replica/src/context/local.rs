@@ -64,7 +64,6 @@ pub struct ReplicaContext {
     pub(crate) node: NodeId,
     /// The cluster ID, or 0 if the node has not joined a cluster.
     pub(crate) cluster: ClusterId,
-    /// The node's name.
     pub(crate) name: String,
     /// A random number, chosen at startup. Request numbers begin at this value, so that none
     /// repeats after a restart. It also identifies this process in handshakes.
@@ -77,7 +76,6 @@ pub struct ReplicaContext {
     /// The keyspace counters at the moment when a split made this replica a member of the new
     /// shard. The parent shard's replica already reports these counts.
     pub(crate) counted_for_parent: Counters,
-    /// Bookkeeping for the removal of members.
     pub(crate) leavers: MemberRemovalProgress,
     /// The smallest memory limit of all members; with shards, this replica's share of that limit.
     pub(crate) memory_limit: u64,
@@ -92,7 +90,6 @@ pub struct ReplicaContext {
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
     pub(crate) group: Option<Group>,
-    /// The state machine.
     pub(crate) machine: StateMachine,
     /// The work that this event loop iteration did on state machines that have since been replaced.
     pub(crate) spent_before_swap: Spent,

@@ -52,7 +52,6 @@ impl PeerClockAgreement {
     }
 }
 
-/// A reading of the wall clock.
 #[derive(Clone, Copy, Debug)]
 struct WallClockReading {
     wall_ms: u64,

@@ -142,7 +142,6 @@ pub(crate) fn put_call(out: &mut Vec<u8>, db: u8, spec: &'static Spec, args: Arg
     }
 }
 
-/// Appends a transaction.
 pub(crate) fn put_transaction(out: &mut Vec<u8>, transaction: &Transaction) {
     out.push(TRANSACTION);
     put_varint(out, transaction.watches.len() as u64);

@@ -35,9 +35,7 @@ impl Replica {
             CommandJob::KeysRead(index, fetched, purpose) => {
                 self.apply_queue.keys_read(on, index, fetched, purpose);
             }
-            CommandJob::Read(number, answered) => {
-                self.reads.came_back(on, number, answered?);
-            }
+            CommandJob::Read(number, answered) => self.reads.came_back(on, number, answered?),
             CommandJob::HousekeepingDue(due, fetched) => {
                 on.machine.keyspace_mut().admit(fetched);
                 self.cleanup.told(on, due?);
@@ -55,17 +53,13 @@ impl Replica {
                 }
             }
             CommandJob::Victims(chosen) => self.eviction.victims_chosen(on, chosen?),
-            CommandJob::UsageGrown(grown, old) => {
-                self.eviction.usage_grown(on, *grown, old);
-            }
+            CommandJob::UsageGrown(grown, old) => self.eviction.usage_grown(on, *grown, old),
             CommandJob::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
             CommandJob::WriteSet(set) => self.reads.write_set_known(set?),
             CommandJob::SourcesRead(number, fetched) => {
                 self.staging.sources_read(on, writes, number, fetched);
             }
-            CommandJob::Planned(object, plan) => {
-                self.staging.planned(on, writes, object, plan)?;
-            }
+            CommandJob::Planned(object, plan) => self.staging.planned(on, writes, object, plan)?,
         }
         Ok(())
     }
@@ -96,9 +90,7 @@ impl Replica {
                 }
             }
             StorageJob::LogScrubbed(read) => scrub.log_scrubbed(on, durability, read),
-            StorageJob::PieceTaken(bytes) => {
-                on.effects.push(NodeEffect::PieceTaken(bytes));
-            }
+            StorageJob::PieceTaken(bytes) => on.effects.push(NodeEffect::PieceTaken(bytes)),
             StorageJob::TransferAt { to, transfer, offset } => {
                 on.send_frame(to, LinkKind::Control, &Frame::TransferAt { transfer, offset });
             }

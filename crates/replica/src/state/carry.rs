@@ -57,7 +57,6 @@ pub(crate) fn watches_hold(keyspace: &Keyspace, watches: &[Watch]) -> Result<boo
     keyspace.watches_hold(watches.iter().map(WatchRef::from))
 }
 
-/// Applies one command.
 #[inline]
 pub(crate) fn command(
     keyspace: &mut Keyspace,

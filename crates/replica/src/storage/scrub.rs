@@ -54,7 +54,6 @@ impl KeyspaceHashScan {
     }
 }
 
-/// The stage of a scrub.
 #[derive(Default)]
 enum ScrubStage {
     #[default]

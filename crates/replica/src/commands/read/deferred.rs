@@ -85,7 +85,6 @@ struct ReadResult {
     took: Option<Duration>,
 }
 
-/// The result of one job.
 pub(crate) struct ReadJobResult {
     reads: Vec<ReadResult>,
     /// The keyspace view, if a read has to run again on it.

@@ -48,7 +48,6 @@ impl ReadBatch {
         self.waiters.iter().all(ReplyHandle::is_abandoned)
     }
 
-    /// Adds one read.
     pub(crate) fn push(
         &mut self,
         now: impl FnOnce() -> Mono,

@@ -29,7 +29,6 @@ pub(crate) struct ScriptContext {
     /// the reason: a script must not be stopped between popping a job and pushing the job
     /// elsewhere.
     pub(crate) full: Option<&'static str>,
-    /// The cluster's format.
     pub(crate) format: u64,
     /// The calling user, if the user's permissions are restricted.
     pub(crate) user: Option<Arc<Known>>,

@@ -16,7 +16,6 @@ pub(crate) struct SnapshotPiece {
     pub(super) total_bytes: u64,
 }
 
-/// Why a piece can't be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PieceReadError {
     #[error(transparent)]
