@@ -167,7 +167,7 @@ pub(crate) struct DiskSpaceAllocator {
     pub(crate) forced_at: Option<Mono>,
     /// When this node last refused the leader's snapshot because it had no disk space for it.
     pub(crate) no_space_at: Option<Mono>,
-    /// Lagging members need the entries after this index: see [`super::catching_up`].
+    /// Lagging members need the entries after this index (see `storage::snapshots::catching_up`).
     pub(crate) kept_after: Option<Index>,
     /// The last archived index. Later entries are retained for the log archive.
     pub(crate) archived: Option<Index>,

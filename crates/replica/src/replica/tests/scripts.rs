@@ -120,7 +120,7 @@ impl ScriptRunner {
         match *words {
             ["pass", ms] => cluster.pass(ms.parse().unwrap()),
             ["transfer", from, to] => {
-                assert!(cluster.nodes[position(from)].replica.transfer(id(to)))
+                assert!(cluster.nodes[position(from)].replica.transfer(id(to)));
             }
             ["kill", node] => assert!(cluster.nodes[position(node)].replica.kill_script()),
             ["isolate", node] => cluster.isolated = Some(id(node)),
