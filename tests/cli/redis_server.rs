@@ -61,7 +61,7 @@ impl Service {
 
     fn start_command(&self, command: &mut Command) -> Node {
         let mut node = self.spawn(command);
-        node.process.says("Only SAVE and BGSAVE");
+        node.process.says("Ready to accept connections");
         node
     }
 
@@ -101,14 +101,15 @@ fn text(path: &Path) -> &str {
 #[test]
 fn the_file_and_the_arguments_configure_the_node() {
     let service = Service::new();
-    let file = "save 60 1\ntimeout 5\nmaxmemory 100m\nmaxmemory-policy allkeys-lru\n\
+    let file = "hz 10\nsave 60 1\ntimeout 5\nmaxmemory 100m\nmaxmemory-policy allkeys-lru\n\
                 notify-keyspace-events Ex\n";
     fs::write(service.path("redis.conf"), file).unwrap();
     service.write_increments(3);
     let node = service.start("redis.conf --timeout 600 --appendonly yes");
 
     assert_eq!(node.ask("GET counter"), "3");
-    assert!(node.process.text().contains("these directives are ignored: save\n"));
+    assert!(node.process.text().contains("these directives are ignored: hz\n"));
+    assert_eq!(service.setting("save"), "60 1");
     assert_eq!(service.setting("timeout"), "600");
     assert_eq!(service.setting("maxmemory"), "100000000");
     assert_eq!(Path::new(&service.setting("dir")), service.path("").canonicalize().unwrap());
@@ -355,7 +356,8 @@ fn a_stop_saves_when_redis_would_and_warns_if_redis_would_load_old_data() {
         ("--save", Some("SHUTDOWN"), false, true),
         ("--save", Some("SHUTDOWN SAVE"), true, false),
         ("--save", None, false, true),
-        ("--appendonly yes --save 60 1", None, true, true),
+        ("--appendonly yes --save", None, true, false),
+        ("--appendonly yes", Some("SHUTDOWN NOSAVE"), true, false),
     ] {
         let (service, case) = (Service::new(), format!("{args}, {command:?}"));
         let mut node = service.start(args);
@@ -465,14 +467,79 @@ fn the_advice_for_a_shared_dir_lets_both_servers_start_with_their_own_data() {
 }
 
 #[test]
-fn a_rewrite_of_the_append_only_file_fails_in_the_reply_and_in_info_until_the_next_save() {
+fn a_rewrite_replaces_the_append_only_file_and_fails_visibly_if_that_is_disabled() {
     let service = Service::new();
-    let node = service.start("--appendonly yes");
+    service.write_increments(3);
+    let mut node = service.start("--appendonly yes");
+    assert_eq!(node.ask("INCR counter"), ":4");
+    assert_eq!(node.ask("BGREWRITEAOF"), "+Background append only file rewriting started");
+    let info = until("the rewrite ends", || {
+        Some(node.ask("INFO persistence")).filter(|it| it.contains("aof_rewrite_in_progress:0"))
+    });
+    assert!(info.contains("aof_last_bgrewrite_status:ok"), "{info}");
+    node.process.signal(Signal::KILL);
+    node.process.wait();
+    fs::remove_dir_all(service.path("quorate")).unwrap();
+    fs::remove_file(service.path("dump.rdb")).unwrap();
+    assert_eq!(service.start("--appendonly yes").ask("GET counter"), "4");
+
+    let service = Service::new();
+    let node = service.start("");
     let reply = node.ask("BGREWRITEAOF");
     assert!(reply.starts_with("-ERR") && reply.contains("send BGSAVE"), "{reply}");
     assert!(node.ask("INFO persistence").contains("aof_last_bgrewrite_status:err"));
     assert_eq!(node.ask("SAVE"), "+OK");
     assert!(node.ask("INFO persistence").contains("aof_last_bgrewrite_status:ok"));
+}
+
+#[test]
+fn a_save_rule_updates_the_rdb_file_after_enough_writes_and_retries_after_a_failure() {
+    let service = Service::new();
+    let node = service.start("--save 3600 1 --save 1 500");
+    let shows = |field: &str| {
+        until(field, || node.ask("INFO persistence").contains(field).then_some(()));
+    };
+    assert_eq!(service.converse(&["INCR counter"; 500], 500).pop().unwrap(), ":500");
+    shows("rdb_saves:1\r");
+    assert!(saved_value(&service, "counter").unwrap().parse::<u64>().unwrap() > 400);
+
+    fs::create_dir(service.path("dump.rdb.partial")).unwrap();
+    assert_eq!(node.ask("SET k v"), "+OK");
+    assert_eq!(node.ask("CONFIG SET save \"1 1\""), "+OK");
+    shows("rdb_last_bgsave_status:err");
+    fs::remove_dir(service.path("dump.rdb.partial")).unwrap();
+    shows("rdb_last_bgsave_status:ok");
+    assert_eq!(saved_value(&service, "k").as_deref(), Some("v"));
+}
+
+#[test]
+fn redis_and_valkey_load_every_write_after_a_graceful_stop() {
+    for variable in ["QUORATE_TEST_REDIS_SERVER", "QUORATE_TEST_VALKEY_SERVER"] {
+        let Some(program) = std::env::var_os(variable) else {
+            eprintln!("skipped: {variable} is not set");
+            continue;
+        };
+        for args in ["", "--appendonly yes", "--appendonly yes --save"] {
+            let (service, mut length) = (Service::new(), 0);
+            let mut push_and_stop = |command: &mut Command| {
+                let mut node = service.spawn(command);
+                let is_length = |reply: &String| reply.starts_with(':');
+                let reply = until("a read", || ask(&service.addr, "LLEN jobs").filter(is_length));
+                assert_eq!(reply, format!(":{length}"), "{variable} {args}");
+                length += 1;
+                assert_eq!(node.ask("RPUSH jobs job"), format!(":{length}"));
+                assert_eq!(node.ask("HSETEX session EX 9999 FIELDS 1 user ann"), ":1");
+                assert_eq!(node.process.terminate(), Some(0));
+            };
+            let mut original = Command::new(&program);
+            original.args(service.command(args).get_args()).current_dir(service.path(""));
+            push_and_stop(&mut original);
+            push_and_stop(&mut service.command(args));
+            push_and_stop(&mut service.command(args));
+            push_and_stop(&mut original);
+            push_and_stop(&mut original);
+        }
+    }
 }
 
 #[test]
@@ -482,7 +549,8 @@ fn a_new_rdb_file_follows_the_umask_even_after_an_import_and_the_data_stays_priv
     let mode = |name| fs::metadata(service.path(name)).unwrap().permissions().mode();
     assert_eq!(service.start("--appendonly yes").ask("SAVE"), "+OK");
     // The server has inherited the umask with which this test wrote the append-only file.
-    assert_eq!(mode("dump.rdb"), mode(INCREMENTS));
+    assert_eq!(mode("dump.rdb"), mode("appendonlydir/appendonly.aof.manifest"));
+    assert_eq!(mode("dump.rdb"), mode("appendonlydir/appendonly.aof.quorate-1.base.rdb"));
     assert_eq!(mode("quorate/redis-files.json") & 0o077, 0);
 }
 
@@ -529,9 +597,9 @@ fn the_error_for_a_large_incomplete_write_or_zero_padding_names_the_length_that_
 fn the_old_append_only_file_does_not_replace_the_data_of_a_save() {
     let service = Service::new();
     service.write_increments(3);
-    let mut node = service.start("--appendonly yes");
+    drop(service.start("--appendonly yes"));
+    let mut node = service.start("--appendonly no");
     assert_eq!(node.ask("INCR counter"), ":4");
-    assert_eq!(node.ask("SAVE"), "+OK");
     assert_eq!(node.process.terminate(), Some(0));
 
     fs::remove_dir_all(service.path("quorate")).unwrap();

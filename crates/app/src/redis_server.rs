@@ -5,8 +5,8 @@
 //! settings, with `bind` for the listen addresses. `data_files` locates Redis' data files,
 //! `known_files` decides whether they must be imported, and `first_start` imports them. The process
 //! then runs `quorate serve`.
-//! `shared_settings` stores the replicated settings before clients are served, and `saves` replaces
-//! the RDB file for SAVE and BGSAVE, and at a shutdown.
+//! `shared_settings` stores the replicated settings before clients are served, and `saves` keeps
+//! Redis' files current.
 
 mod bind;
 mod data_files;
@@ -22,12 +22,13 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::path::Path;
 use std::pin::Pin;
+use std::time::Duration;
 
 use quorate::{Env, JoinMode, Server};
 use quorate_api::status::REDIS_VERSION;
 use quorate_env::mux::Protocol;
 use quorate_env::net::EXACT_SCHEME;
-use quorate_resp::ConfigParameter;
+use quorate_resp::{ConfigParameter, SaveOptions};
 use tokio::sync::oneshot;
 
 use self::known_files::{KnownFiles, StartPlan};
@@ -39,6 +40,9 @@ use crate::settings::Settings;
 use crate::{USAGE_CODE, private};
 
 const NAMES: [&str; 2] = ["redis-server", "valkey-server"];
+
+/// How often a starting node checks whether it serves clients.
+const READY_PAUSE: Duration = Duration::from_millis(5);
 
 const HELP: &str = "\
 Runs a Quorate node in place of Redis or Valkey
@@ -108,9 +112,8 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     serve::run_in(Some(&node), config.flags.clone(), version, &mut std::io::stdout())?;
     if node.has_last_save_failed.get() {
         return Err(Failure::other(format!(
-            "the save at the shutdown failed, so {} is not current; the log shows the cause. \
-             Every write is still stored in {}",
-            config.files.dump_name,
+            "the save at the shutdown failed, so Redis' files are not current; the log shows the \
+             cause. Every write is still stored in {}",
             config.files.data_dir().display()
         )));
     }
@@ -152,11 +155,11 @@ impl Harness for RedisNode<'_> {
             resp.set(name, value).map_err(|why| format!("{name} is {value:?}: {why}"))?;
         }
         let files = self.config.files.clone();
-        let location = vec![
+        let settings = vec![
             ConfigParameter::fixed("dir", files.dir.display().to_string()),
             ConfigParameter::fixed("dbfilename", files.dump_name.clone()),
         ];
-        let saved_ms = files.saved_ms();
+        let (saved_ms, target) = (files.saved_ms(), files.export_target()?);
         let store: quorate_resp::StoreDump = Box::new(move |backup| {
             let (files, (sender, stored)) = (files.clone(), oneshot::channel());
             Box::pin(async move {
@@ -166,14 +169,24 @@ impl Harness for RedisNode<'_> {
                 stored.await.map_err(|error| error.to_string())?
             })
         });
-        resp.enable_saves(store, saved_ms, location, self.config.saves_at_exit);
+        let rules = self.config.save_rules.clone().unwrap_or_default();
+        let is_append_only = self.config.files.is_append_only;
+        resp.enable_saves(SaveOptions { store, target, saved_ms, rules, is_append_only, settings });
         Ok(())
     }
 
-    fn attach(&self, _: &Env, _: &Server) {
+    fn attach(&self, env: &Env, server: &Server) {
         for warning in self.config.warnings() {
             tracing::warn!("{warning}");
         }
+        let (clock, api) = (env.clock.clone(), server.api());
+        env.tasks.spawn(Box::pin(async move {
+            while api.is_loading() {
+                clock.sleep(READY_PAUSE).await;
+            }
+            // Testcontainers and many scripts wait for this line of Redis.
+            tracing::info!("Ready to accept connections");
+        }));
     }
 
     fn before_shutdown<'a>(&'a self, server: &'a Server) -> Pin<Box<dyn Future<Output = ()> + 'a>> {
@@ -186,8 +199,12 @@ impl Harness for RedisNode<'_> {
                 is_saved = resp.save_at_exit().await;
                 self.has_last_save_failed.set(!is_saved);
             }
-            if let Some(warning) = self.config.files.stale_warning(is_saved) {
-                tracing::warn!("{warning}");
+            if !is_saved {
+                tracing::warn!(
+                    "this stop has not saved, so Redis could lose writes if it started with the \
+                     files in {}. To return to Redis, start Quorate and send SHUTDOWN SAVE",
+                    self.config.files.dir.display()
+                );
             }
         })
     }

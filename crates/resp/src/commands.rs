@@ -22,6 +22,7 @@ pub(crate) mod pause;
 pub(crate) mod pubsub;
 pub(crate) mod role;
 pub(crate) mod save;
+pub(crate) mod save_rules;
 mod search;
 pub(crate) mod select;
 pub(crate) mod sentinel;

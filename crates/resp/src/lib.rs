@@ -55,7 +55,8 @@ mod words;
 use quorate_env::worker;
 
 pub use client::{Client, ClientError};
-pub use commands::save::StoreDump;
+pub use commands::save::{SaveOptions, StoreDump};
+pub use commands::save_rules::SaveRules;
 pub use diagnostics::secrets_from;
 pub use documentation::commands_markdown;
 pub use fronts::{ConnectionThreadApi, ConnectionThreadContext};

@@ -46,7 +46,7 @@ pub(crate) const PROTECTED_MODE_VARIABLE: &str = "QUORATE_REDIS_PROTECTED_MODE";
 /// Patterns for the directives that change neither replies nor access in Quorate: persistence,
 /// tuning, logging, and options of features that are absent or whose main directive is rejected.
 const IGNORED: &str = "\
-    save appendfsync aof[-_]* auto-aof-* no-appendfsync-on-rewrite rdb* sanitize-dump-payload \
+    appendfsync aof[-_]* auto-aof-* no-appendfsync-on-rewrite rdb* sanitize-dump-payload \
     stop-writes-on-bgsave-error \
     *-max-listpack-* *-max-ziplist-* set-max-intset-entries list-compress-depth array-* \
     hll-sparse-max-bytes stream-node-max-* active-* activedefrag activerehashing lazyfree-* hz \

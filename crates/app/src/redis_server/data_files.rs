@@ -11,6 +11,13 @@ use xxhash_rust::xxh3::xxh3_64;
 /// A fingerprint covers this much of the end of a file, where an RDB file has its checksum.
 const TAIL_BYTES: u64 = 64 * 1024;
 
+/// One of the two forms in which Redis stores its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FileKind {
+    Dump,
+    AppendOnly,
+}
+
 /// The names and permissions of Redis' data files.
 #[derive(Clone, Debug)]
 pub(super) struct DataFiles {
@@ -19,7 +26,7 @@ pub(super) struct DataFiles {
     pub(super) is_append_only: bool,
     pub(super) append_dir_name: String,
     pub(super) append_file_name: String,
-    /// The umask with which the process was started. As in Redis, it applies to a new RDB file.
+    /// The umask with which the process was started. As in Redis, it applies to new data files.
     pub(super) umask: Mode,
 }
 
@@ -47,7 +54,7 @@ pub(super) fn sync_dir(dir: &Path) -> Result<(), String> {
 }
 
 /// Returns the sorted entries of `dir`, or nothing if `dir` does not exist.
-fn entries(dir: &Path) -> Result<Vec<PathBuf>, String> {
+pub(super) fn entries(dir: &Path) -> Result<Vec<PathBuf>, String> {
     if !fs::exists(dir).map_err(at(dir))? {
         return Ok(Vec::new());
     }
@@ -90,15 +97,50 @@ impl DataFiles {
             return Ok(None);
         }
         let dir = self.dir.join(&self.append_dir_name);
-        if !entries(&dir)?.is_empty() {
+        // An interrupted first save can leave files without a manifest.
+        if entries(&dir)?.iter().any(|file| self.save_number(file).is_none()) {
             return Ok(Some(dir));
         }
         let file = self.dir.join(&self.append_file_name);
         Ok(fs::exists(&file).map_err(at(&file))?.then_some(file))
     }
 
-    /// Returns the data files in the append-only directory `dir`, except those that are named after
-    /// the manifest of another server. That server may change its files, or move them away.
+    /// Returns the enabled kinds of files, in the order in which a save replaces them. Redis
+    /// prefers the append-only file, which must therefore never be the older one.
+    pub(super) fn kinds(&self) -> impl Iterator<Item = FileKind> + use<> {
+        self.is_append_only.then_some(FileKind::AppendOnly).into_iter().chain([FileKind::Dump])
+    }
+
+    /// Returns the location of the data of this `kind`, if that exists and is enabled.
+    pub(super) fn locate(&self, kind: FileKind) -> Result<Option<PathBuf>, String> {
+        match kind {
+            FileKind::AppendOnly => self.append_only(),
+            FileKind::Dump => {
+                let dump = self.dump();
+                Ok(fs::exists(&dump).map_err(at(&dump))?.then_some(dump))
+            }
+        }
+    }
+
+    /// Returns the name of a file that the save `number` writes to the append-only directory. Redis
+    /// never uses such a name for a new file.
+    pub(super) fn saved_name(&self, number: u64, extension: &str) -> String {
+        format!("{}.quorate-{number}.{extension}", self.append_file_name)
+    }
+
+    /// The reverse of [`DataFiles::saved_name`]. Returns `None` for all other files.
+    pub(super) fn save_number(&self, file: &Path) -> Option<u64> {
+        let name = file.file_name()?.to_str()?.strip_prefix(&self.append_file_name)?;
+        name.strip_prefix(".quorate-")?.split_once('.')?.0.parse().ok()
+    }
+
+    /// Returns the files that Redis would load from `source`, or `None` if some are missing.
+    pub(super) fn loaded_files(&self, source: &Path) -> Option<Vec<PathBuf>> {
+        quorate_import::source_files(&self.import_path(source))
+    }
+
+    /// Returns Redis' data files in the append-only directory `dir`, except those that are named
+    /// after the manifest of another server. That server may change its files, or move them away.
     fn append_only_parts(&self, dir: &Path) -> Result<Vec<PathBuf>, String> {
         let mut files = entries(dir)?;
         let name = |file: &PathBuf| file.file_name().unwrap_or_default().display().to_string();
@@ -109,6 +151,7 @@ impl DataFiles {
             let owners = servers.clone().filter(|server| name.starts_with(server));
             owners.max_by_key(|server| server.len()).is_none_or(|it| it == self.append_file_name)
                 && file.extension().is_some_and(|it| it == "aof" || it == "rdb")
+                && self.save_number(file).is_none()
         });
         Ok(files)
     }
@@ -122,6 +165,13 @@ impl DataFiles {
         if !path.is_dir() {
             return fingerprint_of(&[path.to_owned()]);
         }
+        let listed = self.loaded_files(path);
+        // The manifest selects a save, because an interrupted save leaves other files behind.
+        if let Some(listed) = &listed
+            && listed.iter().any(|file| self.save_number(file).is_some())
+        {
+            return fingerprint_of(listed);
+        }
         let files = self.append_only_parts(path)?;
         if files.is_empty() {
             // The directory is damaged, or has only a base with another extension.
@@ -132,10 +182,15 @@ impl DataFiles {
         }
         // Only the manifest proves that there is no data, because the base can have any name, or
         // can be missing. The import reports the damage.
-        match quorate_import::source_files(&self.import_path(path)) {
+        match listed {
             Some(listed) => fingerprint_of(&listed),
             None => Ok(Some("damaged".to_owned())),
         }
+    }
+
+    /// Returns the fingerprint of the data of this `kind`, if there is any.
+    pub(super) fn fingerprint_of_kind(&self, kind: FileKind) -> Result<Option<String>, String> {
+        self.locate(kind)?.map_or(Ok(None), |path| self.fingerprint(&path))
     }
 
     pub(super) fn is_first_start(&self) -> Result<bool, String> {

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use quorate_rdb::{Item, Reader};
 use serde::{Deserialize, Serialize};
 
-use super::data_files::{DataFiles, at};
+use super::data_files::{DataFiles, FileKind, at};
 use crate::settings::stored::write_json;
 
 /// The file in the node's data directory that contains the [`KnownFiles`].
@@ -27,12 +27,16 @@ const RECORD: &str = "redis-files.json";
 pub(super) struct KnownFiles {
     /// The file names of the server that owns the data directory.
     names: String,
-    /// The fingerprint of the append-only file, if that file was enabled at the first start.
+    /// The fingerprint of the append-only file, if that file was enabled at the first start, until
+    /// a save has replaced that file.
     append_only: Option<String>,
     /// The fingerprint of the RDB file at the first start, until a save has replaced that file.
     original: Option<String>,
     /// The fingerprint of the last saved RDB file. During a save, both versions are listed.
-    pub(super) saved: Vec<String>,
+    saved: Vec<String>,
+    /// The same for the append-only file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    saved_append_only: Vec<String>,
 }
 
 /// What a start must do before it serves clients.
@@ -55,15 +59,12 @@ impl StartPlan {
         }
         let mut known = KnownFiles::read(files)?;
         known.check_names(files)?;
-        let dump = files.fingerprint(&files.dump())?;
-        known.keep_only(dump.as_ref());
-        if dump.is_some() && known.original.is_none() && known.saved.is_empty() {
-            return Err(unknown_file(files, &files.dump()));
-        }
-        if let Some(append_only) = files.append_only()? {
-            let found = files.fingerprint(&append_only)?;
-            if found.is_some() && found != known.append_only {
-                return Err(unknown_file(files, &append_only));
+        for kind in files.kinds() {
+            let found = files.fingerprint_of_kind(kind)?;
+            if !known.keep_only(kind, found.as_ref())
+                && let Some((_, path)) = found.zip(files.locate(kind)?)
+            {
+                return Err(unknown_file(files, &path));
             }
         }
         Ok(Self { import: None, known })
@@ -75,10 +76,10 @@ impl StartPlan {
         known.original = files.fingerprint(&dump)?;
         // Like Redis, prefer the append-only file, even if it is empty.
         let import = match files.append_only()? {
-            Some(append_only) if is_export(&dump)? => {
+            Some(append_only) if may_be_outdated(files, &append_only)? => {
                 return Err(format!(
-                    "Quorate has written {}, but never updates {}, which may therefore contain \
-                     older data. Move one of the two away, so that the other is imported",
+                    "Quorate has written {} without {}, which may therefore contain older data. \
+                     Move one of the two away, so that the other is imported",
                     dump.display(),
                     append_only.display()
                 ));
@@ -111,7 +112,8 @@ impl StartPlan {
 
 impl KnownFiles {
     fn empty(files: &DataFiles) -> Self {
-        Self { names: files.names(), append_only: None, original: None, saved: Vec::new() }
+        let (saved, saved_append_only) = (Vec::new(), Vec::new());
+        Self { names: files.names(), append_only: None, original: None, saved, saved_append_only }
     }
 
     /// Reads the record. A data directory without a record supersedes no file.
@@ -136,11 +138,25 @@ impl KnownFiles {
         write_json(data_dir, RECORD, self).map_err(at(data_dir))
     }
 
-    /// Forgets every RDB file except the one with the fingerprint `dump`, so that a start notices
-    /// if an earlier file is restored.
-    pub(super) fn keep_only(&mut self, dump: Option<&String>) {
-        self.original.take_if(|original| Some(&*original) != dump);
-        self.saved.retain(|saved| Some(saved) == dump);
+    /// Forgets every file of this `kind` except the one with the fingerprint `found`, so that a
+    /// start notices if an earlier file is restored. Returns true if that file is known.
+    pub(super) fn keep_only(&mut self, kind: FileKind, found: Option<&String>) -> bool {
+        let (original, saved) = self.versions(kind);
+        original.take_if(|original| Some(&*original) != found);
+        saved.retain(|saved| Some(saved) == found);
+        original.is_some() || !saved.is_empty()
+    }
+
+    /// Returns the fingerprints of the files of this `kind` that the node has written.
+    pub(super) fn saved(&mut self, kind: FileKind) -> &mut Vec<String> {
+        self.versions(kind).1
+    }
+
+    fn versions(&mut self, kind: FileKind) -> (&mut Option<String>, &mut Vec<String>) {
+        match kind {
+            FileKind::Dump => (&mut self.original, &mut self.saved),
+            FileKind::AppendOnly => (&mut self.append_only, &mut self.saved_append_only),
+        }
     }
 
     /// Checks that the data directory does not belong to another server with the same `dir`.
@@ -169,6 +185,17 @@ fn unknown_file(files: &DataFiles, path: &Path) -> String {
          may contain other data than {data_dir}. To import it, move {data_dir} and Redis' other \
          data files away. To keep Quorate's data, move {path} away"
     )
+}
+
+/// Returns true if Quorate has saved the RDB file, but that save is not the base of `append_only`.
+fn may_be_outdated(files: &DataFiles, append_only: &Path) -> Result<bool, String> {
+    if !is_export(&files.dump())? {
+        return Ok(false);
+    }
+    match files.loaded_files(append_only).as_deref() {
+        Some([base, ..]) => Ok(files.fingerprint(base)? != files.fingerprint(&files.dump())?),
+        _ => Ok(true),
+    }
 }
 
 /// Returns true if Quorate has written the RDB file at `path`. An export begins with its creation

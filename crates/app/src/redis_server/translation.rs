@@ -8,6 +8,7 @@ use quorate::address::Address;
 use quorate_api::limits::DATABASES;
 use quorate_api::settings::{self, Definition, Target};
 use quorate_api::{EvictionPolicy, KeyEvents, size};
+use quorate_resp::SaveRules;
 
 use super::bind::{self, Bind};
 use super::data_files::DataFiles;
@@ -22,6 +23,8 @@ const REDIS_PORT: u16 = 6379;
 const QUORATE_PORT: u16 = 7400;
 const LOOPBACK: &str = "127.0.0.1";
 const DEFAULT_BIND: &str = "* -::*";
+/// The directives that add to their earlier occurrences.
+const CUMULATIVE: [&str; 1] = ["save"];
 const LOG_LEVELS: &[(&str, &str)] = &[
     ("debug", "debug"),
     ("verbose", "info"),
@@ -38,8 +41,8 @@ pub(super) struct RedisConfig {
     /// The names and values of the per-node `CONFIG` settings that have no flag.
     pub(super) node_settings: Vec<(&'static str, String)>,
     pub(super) shared: SharedSettings,
-    /// As in Redis, a shutdown saves the RDB file unless the directive `save` is empty.
-    pub(super) saves_at_exit: bool,
+    /// The rules of all `save` directives, or `None` if there is no such directive.
+    pub(super) save_rules: Option<SaveRules>,
     bind: Bind,
     port: u16,
     socket: Option<PathBuf>,
@@ -50,7 +53,8 @@ pub(super) struct RedisConfig {
 }
 
 impl RedisConfig {
-    /// Translates `directives`. If a directive is repeated, its last value applies.
+    /// Translates `directives`. If a directive is repeated, its last value applies, unless the
+    /// directive is [`CUMULATIVE`].
     ///
     /// # Errors
     /// Lists every directive that is invalid or unsupported, with advice.
@@ -60,7 +64,7 @@ impl RedisConfig {
             files: DataFiles::default(),
             node_settings: Vec::new(),
             shared: SharedSettings::default(),
-            saves_at_exit: true,
+            save_rules: None,
             bind: Bind::parse(DEFAULT_BIND)?,
             port: REDIS_PORT,
             socket: None,
@@ -68,10 +72,12 @@ impl RedisConfig {
             is_confined: false,
             ignored: Vec::new(),
         };
+        let (cumulative, others): (Vec<_>, Vec<_>) =
+            directives.into_iter().partition(|it| CUMULATIVE.contains(&it.name.as_str()));
         let last: BTreeMap<String, Directive> =
-            directives.into_iter().map(|directive| (directive.name.clone(), directive)).collect();
+            others.into_iter().map(|directive| (directive.name.clone(), directive)).collect();
         let mut errors = Vec::new();
-        for directive in last.values() {
+        for directive in last.values().chain(&cumulative) {
             if let Err(why) = config.apply(directive) {
                 errors.push(directive.refused(&why));
             }
@@ -97,7 +103,7 @@ impl RedisConfig {
             "unixsocketperm" => self.flags.put("unix-socket-access", socket_access(value()?)?),
             "dir" => self.files.dir = value()?.into(),
             "dbfilename" => self.files.dump_name = file_name(value()?)?,
-            "save" if directive.values.iter().all(String::is_empty) => self.saves_at_exit = false,
+            "save" => self.add_save_rules(&directive.values.join(" "))?,
             "appendonly" => self.files.is_append_only = is_yes()?,
             "appenddirname" => self.files.append_dir_name = file_name(value()?)?,
             "appendfilename" => self.files.append_file_name = file_name(value()?)?,
@@ -132,6 +138,14 @@ impl RedisConfig {
                 }
             },
         }
+        Ok(())
+    }
+
+    /// As in Redis, the first directive replaces the default rules, and an empty one removes all.
+    fn add_save_rules(&mut self, text: &str) -> Result<(), String> {
+        let earlier = self.save_rules.as_ref().filter(|_| !text.trim().is_empty());
+        let earlier = earlier.map(SaveRules::to_string).unwrap_or_default();
+        self.save_rules = Some(SaveRules::parse(&format!("{earlier} {text}"))?);
         Ok(())
     }
 
@@ -239,12 +253,6 @@ impl RedisConfig {
                     .to_owned(),
             );
         }
-        warnings.push(format!(
-            "every write is stored in {}. Only SAVE and BGSAVE update {} while the server runs, \
-             and no append-only file is written",
-            self.files.data_dir().display(),
-            self.files.dump_name
-        ));
         warnings
     }
 }
@@ -349,12 +357,24 @@ mod tests {
     }
 
     #[test]
+    fn save_directives_add_up_until_an_empty_one() {
+        for (text, expected) in [
+            ("", "3600 1 300 100 60 10000"),
+            ("save 900 1;save '300 10' 60 0", "900 1 300 10 60 0"),
+            ("save 900 1;save ''", ""),
+            ("save 900 1;save '';save 5 5", "5 5"),
+        ] {
+            let rules = translate(text, &[]).unwrap().save_rules.unwrap_or_default();
+            assert_eq!(rules.to_string(), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn tuning_and_disabled_features_are_ignored() {
-        let text = "save 60 1;hz 10;cluster-enabled no;tls-port 0;hash-max-ziplist-value 1;\
+        let text = "hz 10;cluster-enabled no;tls-port 0;hash-max-ziplist-value 1;\
                     aof_rewrite_cpulist 1;daemonize yes;daemonize no;databases 16";
         let warnings = translate(text, &[]).unwrap().warnings();
-        let names =
-            "aof_rewrite_cpulist, cluster-enabled, hash-max-ziplist-value, hz, save, tls-port";
+        let names = "aof_rewrite_cpulist, cluster-enabled, hash-max-ziplist-value, hz, tls-port";
         assert_eq!(warnings[0], format!("these directives are ignored: {names}"));
     }
 
@@ -370,6 +390,7 @@ mod tests {
             ("requirepass=secret", "spelling"),
             ("requirepass", "is missing"),
             ("requirepass my secret", "one value"),
+            ("save 60", "pairs of seconds"),
             ("port 0", "bind 127.0.0.1"),
             ("bind ''", "1 to 16 addresses"),
             ("databases 32", "--db"),

@@ -20,7 +20,7 @@ use quorate_env::Usage;
 
 use crate::commands::hello::REDIS_VERSION;
 use crate::commands::role::{host_and_port, leading};
-use crate::commands::save::{SaveStatus, shard_entries};
+use crate::commands::save::{ChangeCounts, SaveStatus};
 use crate::commands::sentinel::summary;
 use crate::commands::text;
 use crate::denials::DenialReason;
@@ -286,13 +286,14 @@ fn save_status(facts: &InfoData<'_>) -> SaveStatus {
     }
     let backup = status.backup.as_ref().and_then(|backup| backup.history.last.as_ref());
     SaveStatus {
+        is_append_only: false,
         has_refused_rewrite: false,
         is_running: false,
         has_failed: status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::BackupFailed),
         // Without a backup, report the node's start time, as Redis does before its first save.
         saved_ms: backup.map_or(server.started_ms, |backup| backup.at_ms),
         saved_index: status.snapshot_index,
-        saved_shard_entries: shard_entries(status),
+        saved_counts: ChangeCounts::of(status),
         count: status.snapshots_made,
     }
 }
@@ -308,9 +309,9 @@ fn persistence(facts: &InfoData<'_>, lines: &mut InfoLines) {
     lines.put("rdb_last_bgsave_status", if saves.has_failed { "err" } else { "ok" });
     lines.put("rdb_saves", saves.count);
     lines.put("aof_enabled", 1);
-    lines.put("aof_rewrite_in_progress", 0);
+    lines.put("aof_rewrite_in_progress", u8::from(saves.is_rewriting()));
     lines.put("aof_rewrite_scheduled", 0);
-    lines.put("aof_last_bgrewrite_status", if saves.has_refused_rewrite { "err" } else { "ok" });
+    lines.put("aof_last_bgrewrite_status", if saves.has_rewrite_failed() { "err" } else { "ok" });
     let mut groups = status.shard_members().chain([status]);
     let writable = groups.all(|it| it.read_only.is_none() && it.stopped.is_none());
     lines.put("aof_last_write_status", if writable { "ok" } else { "err" });

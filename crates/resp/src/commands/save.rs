@@ -1,22 +1,25 @@
-//! Implements SAVE, BGSAVE and LASTSAVE for a node that has replaced a Redis server, whose backup
-//! scripts still copy an RDB file. Also refuses BGREWRITEAOF, and registers SHUTDOWN, which
+//! Implements SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE and automatic saves for a node that has replaced
+//! a Redis server, whose backup scripts still copy Redis' files. Also registers SHUTDOWN, which
 //! `shutdown` implements.
 //!
 //! Other nodes have no such file, so these commands are not in the command table. They use the ID
 //! of SYNC, which produces the same file. SYNC's ACL rules and statistics therefore cover them.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use quorate_api::audit::{Outcome, Record, Subject};
-use quorate_api::backup::{Backing, Backup, Export};
+use quorate_api::backup::{Backing, Backup, Export, Target};
 use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId, Consistency, Reply, Spec, Status};
+use quorate_env::{Clock, Mono};
 use tokio::sync::oneshot;
 
 use super::number;
+use super::save_rules::SaveRules;
 use crate::blocked::StallReason;
 use crate::options::ConfigParameter;
 use crate::replies::CommandKind;
@@ -29,9 +32,34 @@ use crate::words::is;
 pub type StoreDump = Box<dyn Fn(Backup) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
 
 /// The error for BGREWRITEAOF. After a success, a backup script would copy outdated files.
-const NO_REWRITE: &str = "BGREWRITEAOF is not supported: Quorate stores writes in its own log and \
-                          compacts that log automatically. It never updates the append-only \
-                          files, so do not back them up; send BGSAVE and copy the RDB file";
+const NO_REWRITE: &str = "BGREWRITEAOF requires the directive appendonly yes; send BGSAVE and copy \
+                          the RDB file instead";
+/// How often the rules for automatic saves are evaluated.
+const RULES_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after an automatic save has failed, as in Redis.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Describes the files that a node maintains in place of a Redis server.
+pub struct SaveOptions {
+    /// Replaces the files.
+    pub store: StoreDump,
+    /// The server that must be able to load the files.
+    pub target: Target,
+    /// The modification time of the existing RDB file, if there is one.
+    pub saved_ms: Option<u64>,
+    /// The initial value of the setting `save`.
+    pub rules: SaveRules,
+    /// `store` also replaces the append-only file.
+    pub is_append_only: bool,
+    /// The CONFIG settings with which scripts find the server and its files.
+    pub settings: Vec<ConfigParameter>,
+}
+
+impl std::fmt::Debug for SaveOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SaveOptions").field("rules", &self.rules).finish_non_exhaustive()
+    }
+}
 
 static COMMANDS: [Spec; 5] = [
     row("SAVE", 1),
@@ -49,41 +77,69 @@ const fn row(name: &'static str, arity: i32) -> Spec {
 
 /// The state of the node's RDB file, as INFO reports it.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent fields of INFO")]
 pub(crate) struct SaveStatus {
     pub(crate) is_running: bool,
     /// The most recent save has failed.
     pub(crate) has_failed: bool,
-    /// A client has sent BGREWRITEAOF, and no save has succeeded since then.
+    /// Each save also rewrites the append-only file.
+    pub(crate) is_append_only: bool,
+    /// A client's BGREWRITEAOF was refused, and no save has succeeded since then.
     pub(crate) has_refused_rewrite: bool,
     /// The Unix time of the most recent successful save.
     pub(crate) saved_ms: u64,
     /// The log index of the state in the file, or 0 before the first save of this process.
     pub(crate) saved_index: u64,
-    /// The result of [`shard_entries`] when that save began.
-    pub(crate) saved_shard_entries: u64,
+    /// The node's counters when that save began.
+    pub(crate) saved_counts: ChangeCounts,
     /// The number of successful saves of this process.
     pub(crate) count: u64,
 }
 
 impl SaveStatus {
-    /// Counts the log entries that were applied since the last successful save.
+    /// Counts the changes since the last successful save. One log entry can contain many write
+    /// commands, and other entries, such as expirations, contain none.
     pub(crate) fn changes(&self, status: &Status) -> u64 {
-        let in_shards = shard_entries(status).saturating_sub(self.saved_shard_entries);
-        status.applied.saturating_sub(self.saved_index).saturating_add(in_shards)
+        let (now, saved) = (ChangeCounts::of(status), self.saved_counts);
+        let in_shards = now.shard_entries.saturating_sub(saved.shard_entries);
+        let entries = status.applied.saturating_sub(self.saved_index).saturating_add(in_shards);
+        entries.max(now.writes.saturating_sub(saved.writes))
+    }
+
+    pub(crate) fn is_rewriting(&self) -> bool {
+        self.is_append_only && self.is_running
+    }
+
+    pub(crate) fn has_rewrite_failed(&self) -> bool {
+        self.has_refused_rewrite || (self.is_append_only && self.has_failed)
     }
 }
 
-/// Sums the applied log indexes of all shards, whose writes do not advance the root group's index.
-pub(crate) fn shard_entries(status: &Status) -> u64 {
-    status.shards.iter().fold(0, |sum, shard| shard.nearest().applied.saturating_add(sum))
+/// The counters that reveal changes which the root group's log index does not count.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ChangeCounts {
+    /// The sum of the applied log indexes of all shards.
+    shard_entries: u64,
+    writes: u64,
+}
+
+impl ChangeCounts {
+    pub(crate) fn of(status: &Status) -> Self {
+        let applied = status.shards.iter().map(|shard| shard.nearest().applied);
+        Self { shard_entries: applied.fold(0, u64::saturating_add), writes: status.writes }
+    }
 }
 
 /// Runs one save at a time.
 pub(crate) struct Saver {
     store: StoreDump,
+    target: Target,
     pub(crate) status: Cell<SaveStatus>,
-    /// Whether a graceful shutdown of a single node saves.
-    pub(super) saves_at_exit: Cell<bool>,
+    pub(super) rules: RefCell<SaveRules>,
+    /// The end of the last successful save, or the start of the node.
+    saved_at: Cell<Mono>,
+    /// Whether a client's SHUTDOWN has saved, which overrides the rules at the exit.
+    pub(super) has_shutdown_saved: Cell<Option<bool>>,
 }
 
 impl Saver {
@@ -94,42 +150,81 @@ impl Saver {
         (self.store)(backup).await.map(|()| index)
     }
 
-    fn finish(&self, result: &Result<u64, String>, shard_entries: u64, now_ms: u64) {
+    fn finish(&self, result: &Result<u64, String>, counts: ChangeCounts, clock: &dyn Clock) {
         let mut status = self.status.get();
         status.is_running = false;
         status.has_failed = result.is_err();
         match result {
             Ok(index) => {
-                status.saved_ms = now_ms;
+                status.saved_ms = clock.wall_ms();
                 status.saved_index = *index;
-                status.saved_shard_entries = shard_entries;
+                status.saved_counts = counts;
                 status.count += 1;
                 status.has_refused_rewrite = false;
+                self.saved_at.set(clock.now());
             }
             Err(why) => tracing::error!("the RDB file was not saved: {why}"),
         }
         self.status.set(status);
     }
+
+    /// Returns how many changes require an automatic save now, if any number does. Redis keeps an
+    /// append-only file current without rules, so the default rules apply to that file.
+    fn changes_due(&self, now: Mono) -> Option<u64> {
+        let (rules, status) = (self.rules.borrow(), self.status.get());
+        let since_save = now.since(self.saved_at.get());
+        if status.is_running {
+            None
+        } else if rules.is_empty() && status.is_append_only {
+            SaveRules::default().changes_due(since_save)
+        } else {
+            rules.changes_due(since_save)
+        }
+    }
 }
 
 impl PerThreadServer {
-    /// Enables SAVE, BGSAVE, LASTSAVE and SHUTDOWN. `saved_ms` is the modification time of the
-    /// existing RDB file, if any. `location` contains the CONFIG settings with which scripts find
-    /// that file. `saves_at_exit` applies unless SHUTDOWN specifies SAVE or NOSAVE.
-    pub fn enable_saves(
-        &self,
-        store: StoreDump,
-        saved_ms: Option<u64>,
-        location: Vec<ConfigParameter>,
-        saves_at_exit: bool,
-    ) {
+    /// Enables the commands of this module, and starts the task for automatic saves.
+    pub fn enable_saves(self: &Rc<Self>, options: SaveOptions) {
+        let SaveOptions { store, target, saved_ms, rules, is_append_only, mut settings } = options;
         let saved_ms = saved_ms.unwrap_or(self.started_ms);
-        let status = Cell::new(SaveStatus { saved_ms, ..SaveStatus::default() });
-        let saves_at_exit = Cell::new(saves_at_exit);
-        self.saver.replace(Some(Rc::new(Saver { store, status, saves_at_exit })));
-        let mut settings = self.settings.borrow_mut();
-        settings.retain(|known| location.iter().all(|new| new.name != known.name));
-        settings.extend(location);
+        let initial_rules = rules.to_string();
+        let saver = Rc::new(Saver {
+            store,
+            target,
+            status: Cell::new(SaveStatus { saved_ms, is_append_only, ..SaveStatus::default() }),
+            rules: RefCell::new(rules),
+            saved_at: Cell::new(self.env.clock.now()),
+            has_shutdown_saved: Cell::new(None),
+        });
+        self.saver.replace(Some(Rc::clone(&saver)));
+        self.env.tasks.spawn(Box::pin(Rc::clone(self).save_by_rules(Rc::clone(&saver))));
+        let set_rules = move |rules| drop(saver.rules.replace(rules));
+        settings.push(ConfigParameter::changeable(
+            "save",
+            initial_rules,
+            SaveRules::parse,
+            set_rules,
+        ));
+        let mut known = self.settings.borrow_mut();
+        known.retain(|old| settings.iter().all(|new| new.name != old.name));
+        known.extend(settings);
+    }
+
+    /// Saves whenever a rule requires that, until the shutdown begins.
+    async fn save_by_rules(self: Rc<Self>, saver: Rc<Saver>) {
+        let clock = &self.env.clock;
+        while !self.is_draining() {
+            if let Some(changes) = saver.changes_due(clock.now())
+                && !self.is_loading()
+                && saver.status.get().changes(&self.api().status()) >= changes
+                && self.begin_save(Rc::clone(&saver)).await.is_err()
+            {
+                clock.sleep(RETRY_PAUSE).await;
+            } else {
+                clock.sleep(RULES_PAUSE).await;
+            }
+        }
     }
 
     /// Returns the save command called `name`, if saves are enabled.
@@ -144,12 +239,13 @@ impl PerThreadServer {
         saver: Rc<Saver>,
     ) -> impl Future<Output = Result<u64, String>> + use<> {
         saver.status.set(SaveStatus { is_running: true, ..saver.status.get() });
-        let entries = shard_entries(&self.api().status());
-        let export = self.api().export(Export::default(), Consistency::Linearizable);
+        let counts = ChangeCounts::of(&self.api().status());
+        let options = Export { target: saver.target, ..Export::default() };
+        let export = self.api().export(options, Consistency::Linearizable);
         let env = self.env.clone();
         async move {
             let result = saver.store(export).await;
-            saver.finish(&result, entries, env.clock.wall_ms());
+            saver.finish(&result, counts, &*env.clock);
             result
         }
     }
@@ -170,7 +266,7 @@ impl Session {
             self.reply(number(status.saved_ms / 1000));
         } else if spec.name == "SHUTDOWN" {
             self.shutdown(args, saver);
-        } else if spec.name == "BGREWRITEAOF" {
+        } else if spec.name == "BGREWRITEAOF" && !status.is_append_only {
             // Many scripts discard the reply, so INFO and the log report the failure too.
             if !status.has_refused_rewrite {
                 tracing::error!(addr = %self.profile.addr, "{NO_REWRITE}");
@@ -179,6 +275,8 @@ impl Session {
             self.reply(Reply::err(NO_REWRITE));
         } else if args.len() > 2 || args.get(1).is_some_and(|option| !is(option, "SCHEDULE")) {
             self.reply(Reply::syntax());
+        } else if status.is_running && spec.name == "BGREWRITEAOF" {
+            self.reply(Reply::err("Background append only file rewriting already in progress"));
         } else if status.is_running {
             self.reply(Reply::err("Background save already in progress"));
         } else {
@@ -206,7 +304,11 @@ impl Session {
             self.wait_for_task(saved);
         } else {
             self.server.env.tasks.spawn(Box::pin(async move { drop(saved.await) }));
-            self.reply(Reply::Simple("Background saving started".into()));
+            let started = match spec.name {
+                "BGSAVE" => "Background saving started",
+                _ => "Background append only file rewriting started",
+            };
+            self.reply(Reply::Simple(started.into()));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Implements SHUTDOWN, and the save at the end of a process, for a node that has replaced a Redis
 //! server. `save` registers the command.
 //!
-//! The node's own data is always durable. These saves keep the RDB file current for a return to
+//! The node's own data is always durable. These saves keep Redis' files current for a return to
 //! Redis. A member of a larger cluster saves only on request, because the other members continue to
 //! accept writes.
 
@@ -52,7 +52,11 @@ impl PerThreadServer {
 
     /// Returns true if a shutdown must call [`PerThreadServer::save_at_exit`].
     pub fn saves_at_exit(&self) -> bool {
-        let is_enabled = self.saver.borrow().as_ref().is_some_and(|it| it.saves_at_exit.get());
+        let Some(saver) = self.saver.borrow().clone() else { return false };
+        let has_rules = !saver.rules.borrow().is_empty();
+        // Redis leaves a complete append-only file even after SHUTDOWN NOSAVE.
+        let is_enabled = saver.status.get().is_append_only
+            || saver.has_shutdown_saved.get().unwrap_or(has_rules);
         is_enabled && self.api().status().members.len() == 1
     }
 
@@ -105,7 +109,7 @@ impl Session {
             }
             record.end(Outcome::Ok);
             // Other clients may have written during the save, which then requires another.
-            saver.saves_at_exit.set(is_saved);
+            saver.has_shutdown_saved.set(Some(is_saved));
             server.is_shutdown_requested.send_replace(true);
             // Scripts expect the port to be closed once the command has returned.
             while !server.is_draining() {

@@ -28,8 +28,8 @@ struct Directives {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Save {
     Skipped,
-    KilledBeforeRename,
-    KilledAfterRename,
+    KilledBeforeRename(FileKind),
+    KilledAfterRename(FileKind),
     Complete,
 }
 
@@ -37,6 +37,8 @@ enum Save {
 enum Step {
     Redis {
         saves: bool,
+        /// Converts a single append-only file to a directory, as Redis 7 does.
+        uses_directory: bool,
     },
     Quorate {
         may_import: bool,
@@ -53,10 +55,13 @@ enum Step {
 fn steps() -> impl Strategy<Value = (Directives, Step)> {
     let directives = (prop::bool::weighted(0.1), any::<bool>())
         .prop_map(|(is_second, is_append_only)| Directives { is_second, is_append_only });
-    let saves = [Save::Skipped, Save::KilledBeforeRename, Save::KilledAfterRename, Save::Complete];
+    let mut saves = vec![Save::Skipped, Save::Complete, Save::Complete];
+    for kind in [FileKind::AppendOnly, FileKind::Dump] {
+        saves.extend([Save::KilledBeforeRename(kind), Save::KilledAfterRename(kind)]);
+    }
     let step = prop_oneof![
-        3 => any::<bool>().prop_map(|saves| Step::Redis { saves }),
-        8 => (prop::bool::weighted(0.9), prop::sample::select(saves.to_vec()))
+        3 => any::<[bool; 2]>().prop_map(|[saves, uses_directory]| Step::Redis { saves, uses_directory }),
+        8 => (prop::bool::weighted(0.9), prop::sample::select(saves))
             .prop_map(|(may_import, save)| Step::Quorate { may_import, save }),
         2 => any::<usize>().prop_map(Step::Restore),
         1 => Just(Step::EmptyAppendOnly),
@@ -114,9 +119,41 @@ fn append_file(files: &DataFiles) -> PathBuf {
     files.dir.join(&files.append_file_name)
 }
 
+fn append_dir(files: &DataFiles) -> PathBuf {
+    files.dir.join(&files.append_dir_name)
+}
+
+fn writes_at(files: &DataFiles, source: &Path) -> Writes {
+    files.loaded_files(source).unwrap().iter().flat_map(|file| writes_in(file)).collect()
+}
+
 fn loaded_by_redis(files: &DataFiles) -> Writes {
+    if files.is_append_only && files.loaded_files(&append_dir(files)).is_some() {
+        return writes_at(files, &append_dir(files));
+    }
     let has_append_only = files.is_append_only && append_file(files).exists();
     writes_in(&if has_append_only { append_file(files) } else { files.dump() })
+}
+
+/// Stores `writes` as Redis does, which appends to the last file of an existing manifest.
+fn append(files: &DataFiles, writes: &Writes, uses_directory: bool) {
+    let (dir, commands) = (append_dir(files), encode(b"commands\n", writes));
+    if let Some(listed) = files.loaded_files(&dir) {
+        replace(listed.last().unwrap(), Some(&commands));
+    } else if uses_directory {
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("redis.incr.aof"), commands).unwrap();
+        fs::write(files.import_path(&dir), "file redis.incr.aof seq 1 type i").unwrap();
+        replace(&append_file(files), None);
+    } else {
+        replace(&append_file(files), Some(&commands));
+    }
+}
+
+/// Returns true if a file below `dir` contains exactly `bytes`.
+fn has_file_with(dir: &Path, bytes: &[u8]) -> bool {
+    let mut paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.any(|it| if it.is_dir() { has_file_with(&it, bytes) } else { contents(&it) == bytes })
 }
 
 impl History {
@@ -132,6 +169,7 @@ impl History {
             dir: self.dir.path().to_owned(),
             dump_name: format!("{name}.rdb"),
             append_file_name: format!("{name}.aof"),
+            append_dir_name: name.to_owned(),
             is_append_only: directives.is_append_only,
             ..DataFiles::default()
         }
@@ -140,11 +178,11 @@ impl History {
     fn take_step(&mut self, write: usize, directives: Directives, step: Step) {
         let files = self.files(directives);
         match step {
-            Step::Redis { saves } => {
+            Step::Redis { saves, uses_directory } => {
                 let mut writes = loaded_by_redis(&files);
                 writes.insert(write);
                 if files.is_append_only {
-                    replace(&append_file(&files), Some(&encode(b"commands\n", &writes)));
+                    append(&files, &writes, uses_directory);
                 }
                 if saves {
                     replace(&files.dump(), Some(&encode(REDIS_HEADER, &writes)));
@@ -164,7 +202,12 @@ impl History {
                 }
             }
             Step::EmptyAppendOnly => replace(&append_file(&files), Some(b"")),
-            Step::RemoveAppendOnly => replace(&append_file(&files), None),
+            Step::RemoveAppendOnly => {
+                replace(&append_file(&files), None);
+                if append_dir(&files).exists() {
+                    fs::remove_dir_all(append_dir(&files)).unwrap();
+                }
+            }
             Step::RemoveDump => replace(&files.dump(), None),
             Step::RemoveDataDir => {
                 if self.node.take().is_some() {
@@ -186,7 +229,7 @@ impl History {
             node
         } else {
             fs::create_dir(files.data_dir()).unwrap();
-            let writes = plan.import.as_deref().map(writes_in).unwrap_or_default();
+            let writes = plan.import.as_ref().map(|it| writes_at(files, it)).unwrap_or_default();
             assert_eq!(writes, loaded_by_redis(files));
             let ignored = &writes_in(&files.dump()) - &writes;
             assert!(ignored.is_empty() || dump.starts_with(REDIS_HEADER), "a save was ignored");
@@ -199,26 +242,44 @@ impl History {
     }
 }
 
-/// Adds `write` to `node`, and saves. Checks that the save destroys no file of Redis.
+/// Adds `write` to `node`, and saves. Checks that the save destroys no file of Redis, and that
+/// Redis would load all writes after a complete save.
 fn run(files: &DataFiles, mut node: Node, write: usize, save: Save) -> Node {
     node.writes.insert(write);
     let (old, new) = (contents(&files.dump()), encode(QUORATE_HEADER, &node.writes));
+    let sources = files.kinds().filter_map(|kind| files.locate(kind).unwrap());
+    let parts = sources.flat_map(|source| files.loaded_files(&source).unwrap());
+    let mut originals = Vec::from_iter(parts.map(|part| contents(&part)));
+    originals.retain(|bytes| !bytes.is_empty() && !bytes.starts_with(QUORATE_HEADER));
     if save == Save::Complete {
         files.save(export(&[&new, b""])).unwrap();
+        assert_eq!(loaded_by_redis(files), node.writes, "a return to Redis would lose writes");
     } else if save != Save::Skipped {
-        let partial = files.dir.join("partial");
-        fs::write(&partial, &new).unwrap();
-        files.prepare_replacement(&partial).unwrap();
-        if save == Save::KilledAfterRename {
-            fs::rename(partial, files.dump()).unwrap();
+        save_until_killed(files, &new, save);
+    }
+    for original in originals {
+        assert!(has_file_with(&files.dir, &original), "a file of Redis was destroyed");
+    }
+    node.dump = contents(&files.dump());
+    node.replaced = (save == Save::KilledAfterRename(FileKind::Dump)).then_some(old);
+    node
+}
+
+fn save_until_killed(files: &DataFiles, bytes: &[u8], save: Save) {
+    let export = files.dir.join("partial");
+    fs::write(&export, bytes).unwrap();
+    for kind in files.kinds() {
+        match save {
+            Save::KilledBeforeRename(last) if last == kind => {
+                return drop(files.prepare_replacement(kind, &export).unwrap());
+            }
+            Save::KilledAfterRename(last) if last == kind => {
+                let replacement = files.prepare_replacement(kind, &export).unwrap();
+                return fs::rename(replacement.partial, replacement.target).unwrap();
+            }
+            _ => files.publish(kind, &export).unwrap(),
         }
     }
-    let mut entries = fs::read_dir(&files.dir).unwrap();
-    let is_kept = entries.any(|entry| contents(&entry.unwrap().path()) == old);
-    assert!(is_kept || !old.starts_with(REDIS_HEADER), "a file of Redis was destroyed");
-    node.dump = contents(&files.dump());
-    node.replaced = (save == Save::KilledAfterRename).then_some(old);
-    node
 }
 
 proptest! {
