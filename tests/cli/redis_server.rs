@@ -156,6 +156,12 @@ fn the_password_protects_the_data_and_the_saves_and_is_never_shown() {
     let listed = run(&["config", "--addr", &service.listen, "--password-file", text(&password)]);
     assert!(listed.out.contains("resp-listen"), "{listed:?}");
     assert!(!(listed.out + &node.process.text()).contains("hunter2"));
+    if cfg!(target_os = "linux") {
+        let info = service.converse(&["AUTH hunter2", "INFO server"], 16);
+        let id = info.iter().find_map(|line| line.strip_prefix("process_id:")).unwrap();
+        let title = fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap();
+        assert!(title.contains("redis-server") && !title.contains("hunter2"), "{title}");
+    }
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod bind;
 mod data_files;
 mod directives;
 mod first_start;
+mod hidden_arguments;
 mod known_files;
 mod saves;
 mod shared_settings;
@@ -31,6 +32,7 @@ use quorate_env::net::EXACT_SCHEME;
 use quorate_resp::{ConfigParameter, SaveOptions};
 use tokio::sync::oneshot;
 
+use self::hidden_arguments::Arguments;
 use self::known_files::{KnownFiles, StartPlan};
 use self::translation::RedisConfig;
 use crate::failure::Failure;
@@ -88,7 +90,9 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
         PROTECTED_MODE_VARIABLE,
         std::env::var(PROTECTED_MODE_VARIABLE).ok(),
     ));
-    directives.extend(directives::read(args).map_err(Failure::Usage)?);
+    let arguments = Arguments::of(args).map_err(Failure::Usage)?;
+    directives.extend(directives::read(&arguments.words).map_err(Failure::Usage)?);
+    arguments.hide_passwords(&directives).map_err(Failure::Other)?;
     let mut config = RedisConfig::of(directives).map_err(Failure::Usage)?;
     let layers = |flags| serve::layers(flags, |name| std::env::var_os(name));
     config.complete(&layers(config.flags.clone())?).map_err(Failure::Usage)?;

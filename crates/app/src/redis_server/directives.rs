@@ -2,7 +2,6 @@
 //!
 //! Errors never quote a value, because a value may be a password.
 
-use std::ffi::OsString;
 use std::fs;
 
 use quorate_resp::words_of;
@@ -27,6 +26,11 @@ impl Directive {
         format!("{name} ({}): {why}", self.origin)
     }
 
+    /// Returns true if the directive was specified on the command line.
+    pub(super) fn is_argument(&self) -> bool {
+        self.origin == COMMAND_LINE
+    }
+
     /// Returns the value of a directive that takes exactly one.
     pub(super) fn value(&self) -> Result<&str, String> {
         match self.values.as_slice() {
@@ -45,9 +49,8 @@ pub(super) fn of_variable(name: &str, variable: &str, value: Option<String>) -> 
 
 /// Returns the directives of the configuration file, if `args` begins with one, followed by the
 /// directives in `args`.
-pub(super) fn read(args: &[OsString]) -> Result<Vec<Directive>, String> {
-    let args: Option<Vec<&str>> = args.iter().map(|arg| arg.to_str()).collect();
-    let args = args.ok_or("the command line is not valid UTF-8")?;
+pub(super) fn read(args: &[String]) -> Result<Vec<Directive>, String> {
+    let args = Vec::from_iter(args.iter().map(String::as_str));
     if args.first() == Some(&"-") || args.last() == Some(&"-") {
         return Err("the configuration cannot be read from standard input; use a file".to_owned());
     }
