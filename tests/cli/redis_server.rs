@@ -69,12 +69,8 @@ impl Service {
         self.start_command(&mut self.command(args))
     }
 
-    /// Sends `commands` on one connection, and returns the first `lines` lines of the replies.
     fn converse(&self, commands: &[&str], lines: usize) -> Vec<String> {
-        let mut stream = TcpStream::connect(&self.addr).unwrap();
-        stream.set_read_timeout(Some(DEADLINE)).unwrap();
-        stream.write_all((commands.join("\r\n") + "\r\n").as_bytes()).unwrap();
-        BufReader::new(stream).lines().take(lines).map(Result::unwrap).collect()
+        converse(&self.addr, commands, lines)
     }
 
     fn setting(&self, name: &str) -> String {
@@ -92,6 +88,14 @@ impl Service {
             lines[0].starts_with(':').then(|| [lines[5].clone(), lines[10].clone()])
         })
     }
+}
+
+/// Sends `commands` on one connection, and returns the first `lines` lines of the replies.
+fn converse(addr: &str, commands: &[&str], lines: usize) -> Vec<String> {
+    let mut stream = TcpStream::connect(addr).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    stream.write_all((commands.join("\r\n") + "\r\n").as_bytes()).unwrap();
+    BufReader::new(stream).lines().take(lines).map(Result::unwrap).collect()
 }
 
 fn text(path: &Path) -> &str {
@@ -213,6 +217,34 @@ fn a_password_file_protects_every_protocol_although_the_stored_user_has_nopass()
     assert!(node.ask("AUTH default anything").starts_with("-WRONGPASS"));
     let status = node.ask("GET /v1/kv/k HTTP/1.1\r\nHost: localhost\r\n");
     assert!(status.starts_with("HTTP/1.1 401"), "{status}");
+}
+
+#[test]
+fn the_most_recent_change_decides_between_the_password_file_and_the_stored_password() {
+    let root = Directory::new();
+    let (dir, file) = (root.path().join("data"), root.path().join("password"));
+    let start = |password: &str| {
+        fs::write(&file, password).unwrap();
+        Node::start(&dir, &["--bootstrap", "--password-file", text(&file)])
+    };
+    let ask_with = |node: &Node, password: &str, command: &str| {
+        let reply = || converse(&node.addr, &[&format!("AUTH {password}"), command], 2).pop();
+        until("a reply", || reply().filter(|reply| !reply.starts_with("-LOADING")))
+    };
+    let mut node = start("leaked");
+    assert_eq!(ask_with(&node, "leaked", "ACL SETUSER default -flushall"), "+OK");
+    assert_eq!(node.process.terminate(), Some(0));
+
+    node = start("rotated");
+    assert!(ask_with(&node, "leaked", "EXISTS k").starts_with("-NOAUTH"));
+    node.process.says("has replaced the passwords");
+    assert!(ask_with(&node, "rotated", "FLUSHALL").starts_with("-NOPERM"));
+    assert_eq!(ask_with(&node, "rotated", "ACL SETUSER default resetpass >stored"), "+OK");
+    assert_eq!(node.process.terminate(), Some(0));
+
+    node = start("rotated");
+    until("the log is replayed", || (ask_with(&node, "stored", "EXISTS k") == ":0").then_some(()));
+    assert!(ask_with(&node, "rotated", "EXISTS k").starts_with("-NOAUTH"));
 }
 
 #[test]

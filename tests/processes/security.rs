@@ -96,11 +96,11 @@ fn a_node_warns_of_secrets_and_data_that_all_can_read() {
 }
 
 #[test]
-fn a_node_says_that_its_password_file_has_no_effect() {
+fn a_node_says_that_a_stored_password_overrides_its_unchanged_password_file() {
     const WARNING: &str = "has no effect, because ACL SETUSER";
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("password");
-    fs::write(&file, "old").unwrap();
+    fs::write(&file, "new").unwrap();
     let flags = ["--password-file", file.to_str().unwrap()];
     let node = cluster.add_with_flags(JoinMode::Bootstrap, &flags);
     let addr = cluster.addr(node).to_owned();
@@ -113,11 +113,11 @@ fn a_node_says_that_its_password_file_has_no_effect() {
             done.map_err(|error| error.to_string())
         });
     };
-    set_user("old", &["default", "-flushall"]);
+    set_user("new", &["default", "-flushall"]);
     cluster.terminate(node);
     assert!(!cluster.log_text(node).contains(WARNING));
-    fs::write(&file, "new").unwrap();
     cluster.restart(node);
+    set_user("new", &["default", "resetpass", ">old"]);
     cluster.wait_for_log(node, WARNING);
 
     // The log now has an entry with the old password, and a later one with that in the file.

@@ -6,12 +6,14 @@ pub(crate) mod credentials;
 pub(crate) mod defaults;
 #[cfg(feature = "failpoints")]
 pub(crate) mod failpoints;
+pub(crate) mod internal;
 pub(crate) mod joining;
 mod keeper;
 pub(crate) mod logging;
 pub(crate) mod memory;
 pub(crate) mod notify;
 pub(crate) mod open_files;
+mod password_change;
 pub(crate) mod variables;
 
 use std::io::Write;
@@ -32,11 +34,10 @@ use self::keeper::{Keeper, Running, Sources};
 use crate::commands::inspect;
 use crate::failure::Failure;
 use crate::flags::{FOR_TOOLS, SERVE};
-use crate::settings::Settings;
 use crate::settings::cluster_wide::ClusterWide;
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::stored::Stored;
-use crate::settings::{file, path};
+use crate::settings::{REQUIREPASS, Settings, file, path};
 use crate::stop::Stop;
 use crate::{private, stop};
 
@@ -211,6 +212,9 @@ async fn serve(
     let audit = audit.map(|log| log.open(&env, &id)).transpose();
     let audit = audit.map_err(|error| told(&error.to_string()))?.unwrap_or_default();
     let on_data_volume = config.node.backups_on_data_volume.clone();
+    // The password for `--unlock` may be temporary.
+    let is_from_file = sources.base.get(REQUIREPASS).is_none() && !config.node.unlock;
+    let password = config.password.clone().filter(|_| is_from_file);
     let server = Server::start_audited(&env, config, audit.clone()).await;
     let server = server.map_err(|error| {
         let failure = if is_of_settings(&error) { Failure::Settings } else { Failure::Told };
@@ -223,6 +227,7 @@ async fn serve(
         "listening on {}",
         server.addrs().join(", ")
     );
+    password.into_iter().for_each(|password| password_change::apply(&env, &server, &dir, password));
     let mut backups = Schedules::new(
         (server.handle(), server.node().archive_errands()),
         dir.clone(),

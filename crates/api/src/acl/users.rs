@@ -319,6 +319,12 @@ impl Roster {
         self.overridden_until.set(changed);
     }
 
+    /// Ends the effect of [`Roster::override_stored_passwords`].
+    pub fn end_override(&self) {
+        self.overridden_until.set(None);
+        self.publish();
+    }
+
     fn publish(&self) {
         let applied = Arc::clone(&self.applied.borrow());
         let until = self.overridden_until.get();

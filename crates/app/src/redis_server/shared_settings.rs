@@ -13,10 +13,9 @@ use std::time::Duration;
 
 use quorate::{Env, Server};
 use quorate_api::status::Role;
-use quorate_api::{
-    Api, CommandId, Consistency, EvictionPolicy, EvictionSettings, Handle, KeyEvents, OwnedArgs,
-    OwnedCall, Reply, command,
-};
+use quorate_api::{Api, CommandId, EvictionPolicy, EvictionSettings, Handle, KeyEvents};
+
+use crate::serve::internal;
 
 /// How long clients wait for the settings. A node without a quorum or without disk space cannot
 /// store them, and must still become available for diagnosis and repair.
@@ -88,14 +87,6 @@ impl SharedSettings {
     }
 }
 
-/// Executes the internal command `id` with the arguments `words`.
 async fn write(node: &Handle, id: CommandId, words: &[&str]) -> Result<(), String> {
-    let spec = command::spec(id);
-    let args = OwnedArgs::new([spec.name].iter().chain(words));
-    let consistency = Consistency::Linearizable;
-    match node.call(OwnedCall { spec, db: 0, args, consistency, idempotency: None }).await {
-        Ok(Reply::Error(error)) => Err(format!("{error:?}")),
-        Ok(_) => Ok(()),
-        Err(error) => Err(error.to_string()),
-    }
+    internal::write(node, id, internal::args(id, words)).await.map(drop)
 }
