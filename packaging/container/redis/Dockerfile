@@ -11,6 +11,7 @@ COPY --from=quorate /usr/bin/quorate /usr/bin/quorate
 COPY --from=quorate /usr/share/doc/quorate /usr/share/doc/quorate
 COPY --from=quorate /etc/ssl/certs /etc/ssl/certs
 COPY docker-entrypoint.sh /usr/local/bin/
+COPY cli.sh /usr/local/bin/redis-cli
 # 999 is the user of both images, and therefore owns existing volumes. A service may select that user by either name, or select any other ID.
 RUN groupmod --non-unique --gid 999 redis \
  && usermod --non-unique --uid 999 --gid 999 redis \
@@ -20,7 +21,7 @@ RUN groupmod --non-unique --gid 999 redis \
 # Debian's sh does not execute the command of `sh -c` in its own process, so the server would never receive SIGTERM. Bash does.
 RUN ln -s /usr/bin/quorate /usr/local/bin/redis-server \
  && ln -s /usr/bin/quorate /usr/local/bin/valkey-server \
- && ln -s /usr/bin/redis-cli /usr/local/bin/valkey-cli \
+ && ln -s redis-cli /usr/local/bin/valkey-cli \
  && ln -s /bin/bash /usr/local/bin/sh
 # As in both images, other containers can connect without a password unless the configuration says otherwise.
 ENV QUORATE_REDIS_PROTECTED_MODE=no

@@ -122,6 +122,7 @@ pub(super) const SUITES: &[Suite] = &[
     test("release", Full, Lines(&["packaging/release/test BINARY"])),
     test("deb", Full, Lines(&["packaging/deb/test BINARY"])),
     test("container", Full, Lines(&["packaging/container/test BINARY"])),
+    check("redis-entrypoint", Full, Lines(&["packaging/container/redis/test-entrypoint"])),
     test("redis-image", Full, Lines(&["packaging/container/redis/test BINARY"])),
     test("helm", Full, Lines(&["packaging/helm/test BINARY"])),
     test("scenarios-long", Full, Computed(|_| Ok(vec![TestList::slow_scenarios()?.listed()]))),
