@@ -672,6 +672,10 @@ fn the_node_grows_into_three_without_an_export() {
     services[0].write_increments(3);
     assert_eq!(services[0].start("--appendonly yes").process.terminate(), Some(0));
 
+    // Like Debian's package after its installation, this leaves files without keys.
+    assert_eq!(services[1].start("--appendonly yes").process.terminate(), Some(0));
+    fs::remove_dir_all(services[1].path("quorate")).unwrap();
+
     let secret = services[0].root.path().join("secret");
     fs::write(&secret, "a secret of sufficient length").unwrap();
     let members = services.each_ref().map(|service| service.listen.as_str()).join(",");
@@ -691,6 +695,13 @@ fn the_node_grows_into_three_without_an_export() {
         (list.lines().filter(is_voter).count() == 3).then_some(())
     });
     assert_eq!(nodes[0].ask("INCR counter"), ":4");
+    assert_eq!(ask(&services[1].listen, "GET counter").as_deref(), Some("4"));
+    let checked = run(&["doctor", "--addr", &services[0].listen]);
+    assert!(services.iter().all(|it| !checked.out.contains(&it.addr)), "{checked:?}");
+    for command in [&["status"][..], &["user", "list"], &["get", "counter"]] {
+        let ended = run_command(quorate().args(command).args(["--addr", &services[1].listen]));
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    }
 
     // The restart of one member must not undo what an application has set for the cluster.
     assert_eq!(nodes[0].ask("CONFIG SET notify-keyspace-events Ex"), "+OK");

@@ -27,9 +27,8 @@ use std::time::Duration;
 
 use quorate::{Env, JoinMode, Server};
 use quorate_api::status::REDIS_VERSION;
-use quorate_env::mux::Protocol;
 use quorate_env::net::EXACT_SCHEME;
-use quorate_resp::{ConfigParameter, SaveOptions};
+use quorate_resp::SaveOptions;
 use tokio::sync::oneshot;
 
 use self::hidden_arguments::Arguments;
@@ -130,10 +129,10 @@ fn check_ports(settings: &Settings) -> Result<(), Failure> {
     let net = quorate::env::real::env().net;
     for listen in &settings.server.listeners {
         let Err(error) = net.listen(&listen.addr) else { continue };
-        let advice = if listen.takes(Protocol::Resp) {
+        let advice = if listen.addr.starts_with(EXACT_SCHEME) {
             "stop the server that uses this port, or change the directives port and bind"
         } else {
-            "this address is for HTTP clients and other nodes; set QUORATE_LISTEN to another one"
+            "this address is for tools and other nodes; set QUORATE_LISTEN to another one"
         };
         let addr = listen.addr.trim_start_matches(EXACT_SCHEME);
         return Err(Failure::other(format!("can't listen on {addr}: {error}; {advice}")));
@@ -159,10 +158,7 @@ impl Harness for RedisNode<'_> {
             resp.set(name, value).map_err(|why| format!("{name} is {value:?}: {why}"))?;
         }
         let files = self.config.files.clone();
-        let settings = vec![
-            ConfigParameter::fixed("dir", files.dir.display().to_string()),
-            ConfigParameter::fixed("dbfilename", files.dump_name.clone()),
-        ];
+        let settings = self.config.location();
         let (saved_ms, target) = (files.saved_ms(), files.export_target()?);
         let store: quorate_resp::StoreDump = Box::new(move |backup| {
             let (files, (sender, stored)) = (files.clone(), oneshot::channel());

@@ -66,8 +66,8 @@ pub(crate) const REQUIREPASS: &str = "requirepass";
 /// The key of a layer that lets a Redis-only listener accept other hosts without a password. Like
 /// [`REQUIREPASS`], it is not a flag. Unlike `--insecure`, it exposes neither HTTP nor peers.
 pub(crate) const UNPROTECTED: &str = "protected-mode no";
-/// The key of a layer that lists every address for Redis clients, separated by spaces, starting
-/// with that of `resp-listen`. The node never widens these addresses. It is not a flag either.
+/// The key of a layer that lists the addresses of Redis' directives, separated by spaces. The node
+/// never widens these addresses. It is not a flag either.
 pub(crate) const BIND: &str = "bind";
 
 const MB: u64 = 1 << 20;

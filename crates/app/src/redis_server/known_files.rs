@@ -10,7 +10,7 @@
 mod tests;
 
 use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use quorate_rdb::{Item, Reader};
@@ -75,7 +75,7 @@ impl StartPlan {
         let mut known = KnownFiles::empty(files);
         known.original = files.fingerprint(&dump)?;
         // Like Redis, prefer the append-only file, even if it is empty.
-        let import = match files.append_only()? {
+        let mut import = match files.append_only()? {
             Some(append_only) if may_be_outdated(files, &append_only)? => {
                 return Err(format!(
                     "Quorate has written {} without {}, which may therefore contain older data. \
@@ -98,7 +98,9 @@ impl StartPlan {
             }
             None => None,
         };
-        if let Some(source) = import.as_ref().filter(|_| !may_import) {
+        if let Some(source) = import.take_if(|_| !may_import)
+            && !is_without_data(files, &source)
+        {
             let source = source.display();
             return Err(format!(
                 "{source} contains data, but a node that joins a cluster cannot import data. To \
@@ -185,6 +187,24 @@ fn unknown_file(files: &DataFiles, path: &Path) -> String {
          may contain other data than {data_dir}. To import it, move {data_dir} and Redis' other \
          data files away. To keep Quorate's data, move {path} away"
     )
+}
+
+/// Returns true if `source` has no keys, functions or commands, like the files of a Redis server
+/// that was never used. A damaged file may have data.
+fn is_without_data(files: &DataFiles, source: &Path) -> bool {
+    let is_empty = |path: &PathBuf| -> Option<bool> {
+        let mut file = BufReader::new(File::open(path).ok()?);
+        if !file.fill_buf().ok()?.is_empty() {
+            let mut reader = Reader::new(&mut file).ok()?;
+            while let Some(item) = reader.next_item().ok()? {
+                if matches!(item, Item::Key(_) | Item::Library(_)) {
+                    return Some(false);
+                }
+            }
+        }
+        Some(file.fill_buf().ok()?.is_empty())
+    };
+    files.loaded_files(source).is_some_and(|all| all.iter().all(|it| is_empty(it) == Some(true)))
 }
 
 /// Returns true if Quorate has saved the RDB file, but that save is not the base of `append_only`.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use quorate::address::Address;
+use quorate::address::{self, Address};
 use quorate_api::limits::DATABASES;
 use quorate_api::settings::{self, Definition, Target};
 use quorate_api::{EvictionPolicy, KeyEvents, size};
-use quorate_resp::SaveRules;
+use quorate_resp::{ConfigParameter, SaveRules};
 
 use super::bind::{self, Bind};
 use super::data_files::DataFiles;
@@ -44,6 +44,8 @@ pub(super) struct RedisConfig {
     /// The rules of all `save` directives, or `None` if there is no such directive.
     pub(super) save_rules: Option<SaveRules>,
     bind: Bind,
+    /// The listen addresses that result from `bind`.
+    addrs: Vec<SocketAddr>,
     port: u16,
     socket: Option<PathBuf>,
     is_protected: bool,
@@ -66,6 +68,7 @@ impl RedisConfig {
             shared: SharedSettings::default(),
             save_rules: None,
             bind: Bind::parse(DEFAULT_BIND)?,
+            addrs: Vec::new(),
             port: REDIS_PORT,
             socket: None,
             is_protected: true,
@@ -185,7 +188,7 @@ impl RedisConfig {
     /// # Errors
     /// Protected mode forbids the listen address, or the eviction policy is invalid.
     pub(super) fn complete(&mut self, given: &Layers) -> Result<(), String> {
-        let is_given = |name: &str| given.get(name).is_some_and(|it| *it.source != Source::Default);
+        let is_given = |name: &str| is_given(given, name);
         if is_given("max-memory-policy") {
             let policy = given.parse("max-memory-policy", |it| choice(it, EvictionPolicy::NAMES));
             self.shared.policy = policy.map_err(|failure| failure.to_string())?;
@@ -198,8 +201,22 @@ impl RedisConfig {
             // an error: `Addresses::check` decides whether the resulting listeners are protected.
             self.is_confined = self.bind.confine();
         }
-        let addrs = self.bind.addrs(self.port);
-        let Some(first) = addrs.first() else {
+        self.add_listeners(given)?;
+        self.add_advertised_addr(given)?;
+        // A node with peers must not bootstrap a second cluster after the loss of its disk.
+        if !may_have_peers(given) && !is_given("bootstrap") {
+            self.flags.put("bootstrap", "true");
+        }
+        // The application knows only this address, even after the node has become a follower.
+        if !is_given("always-primary") {
+            self.flags.put("always-primary", "true");
+        }
+        Ok(())
+    }
+
+    fn add_listeners(&mut self, given: &Layers) -> Result<(), String> {
+        self.addrs = self.bind.addrs(self.port);
+        if self.addrs.is_empty() {
             return Err(if self.is_confined {
                 "bind has no loopback address, but protected mode admits no clients from other \
                  hosts without a password; set requirepass, or set protected-mode no"
@@ -207,19 +224,35 @@ impl RedisConfig {
                 "this host has none of the addresses of bind"
             }
             .to_owned());
-        };
-        self.flags.put("resp-listen", first.to_string());
-        self.flags.put(BIND, Vec::from_iter(addrs.iter().map(SocketAddr::to_string)).join(" "));
-        let has_own_listeners = is_given("http-listen") && is_given("peer-listen");
-        if !is_given("listen") && !has_own_listeners {
+        }
+        let addrs = Vec::from_iter(self.addrs.iter().map(SocketAddr::to_string));
+        self.flags.put(BIND, addrs.join(" "));
+        let has_own_listeners = is_given(given, "http-listen") && is_given(given, "peer-listen");
+        if !is_given(given, "listen") && !has_own_listeners {
             // Several servers on one host differ in their Redis ports, and so in these ports too.
             let offset = QUORATE_PORT - REDIS_PORT;
             let port = self.port.checked_add(offset).unwrap_or_else(|| self.port - offset);
             self.flags.put("listen", format!("{LOOPBACK}:{port}"));
         }
-        let may_have_peers = MULTI_NODE_SETTINGS.into_iter().any(is_given);
-        if !is_given("advertise") && addrs.iter().any(|addr| addr.ip().is_unspecified()) {
-            if may_have_peers {
+        Ok(())
+    }
+
+    /// Selects the listener that the node advertises to clients. In a cluster, that is the listener
+    /// for all protocols, because tools use the advertised address for HTTP too, and `bind` may
+    /// admit only local clients. Otherwise, it is the Redis port.
+    fn add_advertised_addr(&mut self, given: &Layers) -> Result<(), String> {
+        let is_given = |name: &str| is_given(given, name);
+        let advertise = given.get("advertise").map(|it| address::split(it.text));
+        let has_port = matches!(advertise, Some(Ok((_, Some(_)))));
+        let has_one_listener =
+            is_given("listen") && !is_given("http-listen") && !is_given("resp-listen");
+        if may_have_peers(given) && has_one_listener && !has_port {
+            return Ok(());
+        }
+        let Some(first) = self.addrs.first() else { return Ok(()) };
+        self.flags.put("resp-listen", first.to_string());
+        if advertise.is_none() && self.addrs.iter().any(|addr| addr.ip().is_unspecified()) {
+            if may_have_peers(given) {
                 return Err("set QUORATE_ADVERTISE to the host name under which the other nodes \
                             reach this node"
                     .to_owned());
@@ -229,15 +262,20 @@ impl RedisConfig {
                 self.flags.put("advertise", Address { host, port: self.port }.to_string());
             }
         }
-        // A node with peers must not bootstrap a second cluster after the loss of its disk.
-        if !may_have_peers && !is_given("bootstrap") {
-            self.flags.put("bootstrap", "true");
-        }
-        // The application knows only this address, even after the node has become a follower.
-        if !is_given("always-primary") {
-            self.flags.put("always-primary", "true");
-        }
         Ok(())
+    }
+
+    /// Returns the CONFIG settings with which scripts find the server and its files.
+    pub(super) fn location(&self) -> Vec<ConfigParameter> {
+        let hosts = Vec::from_iter(self.addrs.iter().map(|addr| addr.ip().to_string()));
+        vec![
+            ConfigParameter::fixed("bind", hosts.join(" ")),
+            ConfigParameter::fixed("port", self.port.to_string()),
+            ConfigParameter::fixed("dir", self.files.dir.display().to_string()),
+            ConfigParameter::fixed("dbfilename", &self.files.dump_name),
+            ConfigParameter::fixed("appenddirname", &self.files.append_dir_name),
+            ConfigParameter::fixed("appendfilename", &self.files.append_file_name),
+        ]
     }
 
     /// Returns the differences from Redis that the node logs at startup.
@@ -255,6 +293,14 @@ impl RedisConfig {
         }
         warnings
     }
+}
+
+fn is_given(given: &Layers, name: &str) -> bool {
+    given.get(name).is_some_and(|it| *it.source != Source::Default)
+}
+
+fn may_have_peers(given: &Layers) -> bool {
+    MULTI_NODE_SETTINGS.into_iter().any(|name| is_given(given, name))
 }
 
 fn port(text: &str) -> Result<u16, String> {
@@ -294,21 +340,27 @@ fn file_name(text: &str) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use quorate::guard::Guards;
+
     use super::*;
     use crate::flags::SERVE;
     use crate::redis_server::directives;
+    use crate::settings::listeners::Addresses;
 
     /// Translates a configuration file whose lines are separated by semicolons.
     fn translate(text: &str, variables: &[(&'static str, &str)]) -> Result<RedisConfig, String> {
         let text = text.replace(';', "\n");
         let mut config = RedisConfig::of(directives::of_text("f", text.as_bytes())?)?;
+        config.complete(&layers(&config, variables))?;
+        Ok(config)
+    }
+
+    fn layers(config: &RedisConfig, variables: &[(&'static str, &str)]) -> Layers {
         let mut env = Layer::new(Source::Env);
         for (name, text) in variables {
             env.put(name, *text);
         }
-        let given = vec![config.flags.clone(), env, Layer::of_defaults(SERVE)];
-        config.complete(&Layers::new(SERVE, given))?;
-        Ok(config)
+        Layers::new(SERVE, vec![config.flags.clone(), env, Layer::of_defaults(SERVE)])
     }
 
     #[test]
@@ -411,6 +463,17 @@ mod tests {
         }
         assert_eq!(translate("include a;loadmodule b", &[]).err().unwrap().lines().count(), 2);
         assert!(translate("bind 10.0.0.1", &[]).err().unwrap().contains("set requirepass"));
+    }
+
+    #[test]
+    fn a_member_advertises_the_listener_for_all_protocols_unless_a_port_is_specified() {
+        let guards = Guards { password: true, cluster_secret: true, insecure: false };
+        for (advertise, client) in [("h", "h:7400"), ("h:6379", "h:6379")] {
+            let variables = [("listen", "0.0.0.0:7400"), ("join", "x"), ("advertise", advertise)];
+            let config = translate("requirepass a;bind 127.0.0.1", &variables).unwrap();
+            let addresses = Addresses::check(&layers(&config, &variables), guards).unwrap();
+            assert_eq!([addresses.client_addr, addresses.peer_addr], [client, "h:7400"]);
+        }
     }
 
     #[test]

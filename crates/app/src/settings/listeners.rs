@@ -48,6 +48,9 @@ impl Addresses {
     pub(crate) fn check(layers: &Layers, guards: Guards) -> Result<Self, Failure> {
         let mut exposures = exposures(layers)?;
         let exact = layers.parse(super::BIND, addresses)?.unwrap_or_default();
+        if !exact.is_empty() {
+            serve_redis_with_http(&mut exposures);
+        }
         for address in &exact {
             add_redis_listener(&mut exposures, address);
         }
@@ -67,6 +70,18 @@ impl Addresses {
 
 fn addresses(text: &str) -> Result<Vec<Address>, String> {
     text.split_whitespace().map(Address::parse).collect()
+}
+
+/// Makes the listener for HTTP accept Redis clients too, although `bind` gives them other
+/// listeners. Tools and load balancers then need only one address. The advertised listener stays
+/// the first.
+fn serve_redis_with_http(exposures: &mut [Exposure]) {
+    exposures.sort_by_key(|exposure| !exposure.protocols.contains(&Protocol::Resp));
+    for Exposure { protocols, .. } in exposures {
+        if protocols.contains(&Protocol::Http) && !protocols.contains(&Protocol::Resp) {
+            protocols.push(Protocol::Resp);
+        }
+    }
 }
 
 /// Makes `address` accept Redis clients, on an existing listener if there is one.
@@ -229,7 +244,8 @@ mod tests {
         assert!(refusal(&flags).starts_with("bind is [::]:1: clients"));
         let listeners = check(&flags, OPEN).unwrap().listeners;
         let addrs = Vec::from_iter(listeners.iter().map(|listen| listen.addr.as_str()));
-        assert_eq!(addrs, ["127.0.0.1:7400", "exact:127.0.0.1:1", "exact:[::]:1"]);
+        assert_eq!(addrs, ["exact:127.0.0.1:1", "127.0.0.1:7400", "exact:[::]:1"]);
+        assert!(OWN.iter().all(|(_, protocol)| listeners[1].takes(*protocol)));
     }
 
     #[test]
