@@ -201,6 +201,44 @@ fn requirepass_replaces_the_stored_password_at_a_start_and_keeps_the_stored_perm
 }
 
 #[test]
+fn each_start_applies_the_acl_file_and_keeps_the_users_that_clients_have_created() {
+    let service = Service::new();
+    fs::write(service.path("redis.conf"), "include *.part\n").unwrap();
+    fs::write(service.path("users.part"), "aclfile users.acl\n").unwrap();
+    let ask_as = |login: &str, command: &str| {
+        service.converse(&[&format!("AUTH {login}"), command], 2).remove(1)
+    };
+    let start = |users: &str| {
+        fs::write(service.path("users.acl"), users).unwrap();
+        service.start("redis.conf")
+    };
+    let admin = "user admin on >a ~* &* +@all\n";
+    let mut node = start(&format!("{admin}user default off\nuser app on >old ~app:* +@all\n"));
+    assert_eq!(ask_as("app old", "EVAL \"return redis.call('INCR', 'app:1')\" 0"), ":1");
+    assert!(ask_as("app old", "GET other").starts_with("-NOPERM"));
+    assert!(node.ask("GET app:1").starts_with("-NOAUTH"));
+    assert_eq!(ask_as("admin a", "ACL SETUSER extra on >e ~* +@all"), "+OK");
+    assert_eq!(ask_as("admin a", "ACL SETUSER app ~*"), "+OK");
+    assert!(!node.process.text().contains("has no effect"));
+    assert_eq!(node.process.terminate(), Some(0));
+
+    node = start("user default on >d ~* +exists\nuser app on >new ~app:* +@all\n");
+    for login in ["app old", "admin a"] {
+        assert!(ask_as(login, "EXISTS app:1").starts_with("-NOAUTH"), "{login}");
+    }
+    for login in ["app new", "extra e", "d"] {
+        assert_eq!(ask_as(login, "EXISTS app:1"), ":1", "{login}");
+    }
+    assert!(ask_as("app new", "GET other").starts_with("-NOPERM"));
+    assert!(!node.process.text().contains("has no effect"));
+    assert_eq!(node.process.terminate(), Some(0));
+
+    node = start("");
+    assert_eq!(node.ask("INCR app:1"), ":2");
+    assert!(service.converse(&["AUTH app new"], 1)[0].starts_with("-WRONGPASS"));
+}
+
+#[test]
 fn a_password_file_protects_every_protocol_although_the_stored_user_has_nopass() {
     let root = Directory::new();
     let (dir, password) = (root.path().join("data"), root.path().join("password"));

@@ -22,7 +22,7 @@ pub use proof::{Caller, Ended, Proof};
 pub use roles::{Permission, ROLES_FORMAT, ROOT, Role, Roles, gives_a_role};
 pub use selector::Wrong;
 pub use user::{Rules, User, digest, merge, sought};
-pub use users::{AclVersion, Known, Roster, Users};
+pub use users::{AclVersion, Known, Roster, UserChanges, Users};
 pub use watch_rights::WatchRights;
 
 /// Returns true if `name` contains only bytes that are allowed in a user or role name.
@@ -32,6 +32,11 @@ pub fn is_name(name: &[u8]) -> bool {
 
 /// The ACL user for clients that do not specify a user name.
 pub const DEFAULT_USER: &[u8] = b"default";
+
+/// The start of a random node password that no client knows. Such a password only keeps `default`
+/// closed until that user's own passwords are loaded.
+#[doc(hidden)]
+pub const PLACEHOLDER_PASSWORD_PREFIX: &str = "\0placeholder:";
 
 #[cfg(test)]
 mod tests;

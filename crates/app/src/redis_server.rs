@@ -2,11 +2,10 @@
 //! `valkey-server` (`docs/use/redis-server.md`).
 //!
 //! `directives` reads Redis' arguments and configuration file, and `translation` converts them to
-//! settings, with `bind` for the listen addresses. `data_files` locates Redis' data files,
-//! `known_files` decides whether they must be imported, and `first_start` imports them. The process
-//! then runs `quorate serve`.
-//! `shared_settings` stores the replicated settings before clients are served, and `saves` keeps
-//! Redis' files current.
+//! settings, with `bind`, `tls` and `users` for their topics. `data_files` locates Redis' data
+//! files, `known_files` decides whether they must be imported, and `first_start` imports them. The
+//! process then runs `quorate serve`. `shared_settings` stores the replicated settings before
+//! clients are served, and `saves` keeps Redis' files current.
 
 mod bind;
 mod data_files;
@@ -16,7 +15,9 @@ mod hidden_arguments;
 mod known_files;
 mod saves;
 mod shared_settings;
+mod tls;
 mod translation;
+mod users;
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -152,7 +153,8 @@ struct RedisNode<'a> {
 impl Harness for RedisNode<'_> {
     fn configure(&self, env: &Env, server: &Server) -> Result<(), String> {
         self.known.write(&self.config.files.data_dir())?;
-        self.config.shared.apply(env, server);
+        let users = self.config.users.update(&self.config.files.data_dir())?;
+        self.config.shared.apply(env, server, users);
         let (resp, _) = server.front_ends();
         for (name, value) in &self.config.node_settings {
             resp.set(name, value).map_err(|why| format!("{name} is {value:?}: {why}"))?;

@@ -69,6 +69,11 @@ pub(crate) const UNPROTECTED: &str = "protected-mode no";
 /// The key of a layer that lists the addresses of Redis' directives, separated by spaces. The node
 /// never widens these addresses. It is not a flag either.
 pub(crate) const BIND: &str = "bind";
+/// The key of a layer that lists the ports without TLS, separated by spaces, if Redis' directives
+/// specify both a plaintext port and a TLS port.
+pub(crate) const PLAIN_PORTS: &str = "plain ports";
+/// The key of a layer that holds a random cluster secret, with which no other node can join.
+pub(crate) const PRIVATE_SECRET: &str = "private cluster secret";
 
 const MB: u64 = 1 << 20;
 const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
@@ -105,7 +110,8 @@ impl Settings {
         server.http_hosts = addresses.http_hosts;
         server.node.client_addr = addresses.client_addr;
         server.node.peer_addr = addresses.peer_addr;
-        server.node.secret = secrets(layers, cluster_secret)?;
+        let private = layers.get(PRIVATE_SECRET).map(|given| given.text.into());
+        server.node.secret = secrets(layers, cluster_secret.or(private))?;
         joining(layers, &mut server)?;
         if let Some(conflict) = Conflict::all_in(&server).first() {
             return Err(Failure::usage(explain(*conflict)));

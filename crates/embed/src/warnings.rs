@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::Handle;
-use quorate_api::acl::{DEFAULT_USER, Users, digest};
+use quorate_api::acl::{DEFAULT_USER, PLACEHOLDER_PASSWORD_PREFIX, Users, digest};
 use quorate_env::clock::Mono;
 use quorate_env::net::Certificate;
 use quorate_env::tasks::Task;
@@ -28,6 +28,7 @@ pub(crate) fn of(options: &Options, node: &Handle, env: &Env) -> Vec<Task> {
         tasks.push(Box::pin(of_certificates(certificates, Arc::clone(&env.clock))));
     }
     let password = options.password.clone().filter(|_| !options.is_unlocked);
+    let password = password.filter(|password| !password.starts_with(PLACEHOLDER_PASSWORD_PREFIX));
     if let Some((password, users)) = password.zip(options.users.clone()) {
         tasks.push(Box::pin(of_password(password, users, node.clone(), Arc::clone(&env.clock))));
     }

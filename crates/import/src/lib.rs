@@ -81,6 +81,7 @@ pub use self::mapping::{Mapping, Selection};
 pub use self::omitted::coverage;
 pub use self::options::{Options, Place, UserOptions};
 pub use self::report::Report;
+pub use self::users::{acl_file_users, translate_user};
 
 /// How often the main thread looks for a signal, and draws.
 const TICK: Duration = Duration::from_millis(100);

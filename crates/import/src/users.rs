@@ -7,7 +7,7 @@ mod rules;
 
 use std::collections::BTreeMap;
 
-use quorate_api::acl::DEFAULT_USER;
+use quorate_api::acl::{DEFAULT_USER, User};
 use quorate_api::limits::USERS_MAX;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::connection::{Connection, items};
@@ -15,6 +15,7 @@ use quorate_client::shown;
 use quorate_rdb::Quoted;
 use quorate_resp::Value;
 
+pub use self::file::acl_file_users;
 use self::rules::Translated;
 use super::options::{Options, Place, UserOptions};
 use super::survey::Survey;
@@ -30,6 +31,16 @@ pub(crate) struct Users {
     pub(crate) count: u64,
     /// The rules of those that it lacks so far, by their names.
     changes: Listed,
+}
+
+/// Converts the ACL rules of the Redis user `name`. Also returns the rules that were left out,
+/// because they name commands that Quorate does not have.
+///
+/// # Errors
+/// A rule is invalid or unsupported. The text contains no password.
+pub fn translate_user(name: &[u8], words: &[Vec<u8>]) -> Result<(User, Vec<String>), String> {
+    let translated = rules::translate(name, words, &super::Mapping::default())?;
+    Ok((translated.user, translated.unknown))
 }
 
 fn listed(connection: &mut Connection) -> Outcome<Listed> {
@@ -87,9 +98,8 @@ impl Users {
         for (name, words) in wanted {
             let user = format!("the user {}", Quoted(&name));
             let skip = format!("--skip-user {}", shown::for_shell(&name));
-            let Translated { rules, text, unknown } = match rules::translate(&name, &words, mapping)
-            {
-                Ok(translated) => translated,
+            let (text, rules, unknown) = match rules::translate(&name, &words, mapping) {
+                Ok(Translated { user, rules, unknown }) => (user.text(), rules, unknown),
                 Err(why) => {
                     survey.problems.add(format!("{user}: {why}. Fix the user, or pass {skip}"));
                     continue;
@@ -159,7 +169,7 @@ impl Users {
 fn of_default(source: Option<&[Vec<u8>]>, existing: &Listed) -> Option<String> {
     let cluster = existing.get(DEFAULT_USER)?;
     let source = rules::translate(DEFAULT_USER, source?, &super::Mapping::default());
-    if source.is_ok_and(|it| it.text == cluster.join(&b' ')) {
+    if source.is_ok_and(|it| it.user.text() == cluster.join(&b' ')) {
         return None;
     }
     let has = |rule: &[u8]| cluster.iter().any(|word| word == rule);

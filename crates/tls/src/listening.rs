@@ -39,6 +39,8 @@ pub struct Tls {
     pub files: Files,
     /// What to do with clients without TLS.
     pub plain: Plain,
+    /// The ports whose listeners do not use TLS at all.
+    pub plain_ports: Vec<u16>,
     /// A handle that makes the server check its certificate files for changes immediately.
     pub renewal: Renewal,
 }
@@ -46,12 +48,13 @@ pub struct Tls {
 impl Tls {
     /// Uses these files, and refuses clients without TLS.
     pub fn new(files: Files) -> Self {
-        Self { files, plain: Plain::Refused, renewal: Renewal::default() }
+        Self { files, plain: Plain::Refused, plain_ports: Vec::new(), renewal: Renewal::default() }
     }
 
     /// Returns true if every client must present a certificate.
     pub fn demands_certificates(&self) -> bool {
-        self.plain == Plain::Refused && self.files.clients.as_ref().is_some_and(|it| !it.optional)
+        let is_required = self.plain == Plain::Refused && self.plain_ports.is_empty();
+        is_required && self.files.clients.as_ref().is_some_and(|it| !it.optional)
     }
 
     /// Returns a copy of `env` whose listeners accept TLS, and starts a task that reloads changed
@@ -60,10 +63,10 @@ impl Tls {
     /// # Errors
     /// Fails if a certificate or key file is unreadable or invalid.
     pub fn secure(self, env: &Env) -> Result<Env, TlsError> {
-        let Self { files, plain, renewal } = self;
+        let Self { files, plain, plain_ports, renewal } = self;
         let (acceptor, watched) = Acceptor::new(env, files)?;
         env.tasks.spawn(Box::pin(watched.renew(env.clone(), renewal)));
-        let net = Arc::new(Listening::new(Arc::clone(&env.net), acceptor, plain));
+        let net = Arc::new(Listening { net: Arc::clone(&env.net), acceptor, plain, plain_ports });
         Ok(Env { net, ..env.clone() })
     }
 }
@@ -74,6 +77,7 @@ pub struct Listening {
     net: Arc<dyn Net>,
     acceptor: Acceptor,
     plain: Plain,
+    plain_ports: Vec<u16>,
 }
 
 impl std::fmt::Debug for Listening {
@@ -85,13 +89,17 @@ impl std::fmt::Debug for Listening {
 impl Listening {
     /// Listens through `net`.
     pub fn new(net: Arc<dyn Net>, acceptor: Acceptor, plain: Plain) -> Self {
-        Self { net, acceptor, plain }
+        Self { net, acceptor, plain, plain_ports: Vec::new() }
     }
 }
 
 impl Net for Listening {
     fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
         let listener = self.net.listen(addr)?;
+        let port = addr.rsplit(':').next().and_then(|port| port.parse().ok());
+        if port.is_some_and(|port| self.plain_ports.contains(&port)) {
+            return Ok(listener);
+        }
         let (acceptor, plain) = (self.acceptor.clone(), self.plain);
         Ok(Box::new(Secure { listener, acceptor, plain }))
     }

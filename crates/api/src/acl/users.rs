@@ -54,6 +54,9 @@ pub struct Known {
     pub changed: u64,
 }
 
+/// The new rules of users by name. `None` deletes a user.
+pub type UserChanges = BTreeMap<Bytes, Option<User>>;
+
 /// The stored ACL users, with their effective permissions after applying roles and the state of
 /// etcd authentication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -234,6 +237,37 @@ impl Users {
         Some(users)
     }
 
+    /// Returns true if the user `name` is stored with the rules of `wanted`, or if neither exists.
+    pub fn has_stored(&self, name: &[u8], wanted: Option<&User>) -> bool {
+        self.record(name).map(|known| known.user.encode()) == wanted.map(User::encode)
+    }
+
+    /// Returns a copy with the `pending` changes, or `None` if all of them are stored. A changed
+    /// user gets an ACL version that no replica accepts, because the replicas check the commands in
+    /// scripts against the stored rules.
+    fn with_pending(&self, pending: &UserChanges) -> Option<Self> {
+        let mut changed: Option<Self> = None;
+        for ((name, wanted), number) in pending.iter().zip(0..) {
+            if self.has_stored(name, wanted.as_ref()) {
+                continue;
+            }
+            let users = changed.get_or_insert_with(|| self.clone());
+            let Some(user) = wanted else {
+                users.remove(name);
+                continue;
+            };
+            let record = self.record(name);
+            users.put(Known {
+                name: name.clone(),
+                user: user.clone(),
+                born: record.map_or(0, |known| known.born),
+                acl_version: AclVersion(u64::MAX - number),
+                changed: record.map_or(0, |known| known.changed),
+            });
+        }
+        changed
+    }
+
     fn enter(&mut self, known: Known) {
         self.leave(&known.name);
         let known = Arc::new(known);
@@ -262,12 +296,14 @@ impl Users {
 #[derive(Default)]
 pub struct Roster {
     applied: RefCell<Arc<Users>>,
-    /// The applied users, with this node's password for `default`.
+    /// The applied users, with the pending changes and this node's password for `default`.
     users: RefCell<Arc<Users>>,
     /// `default` without a record, if this node has a password for it.
     implied: RefCell<Option<User>>,
     /// This node's password overrides the passwords that were stored up to this revision.
     overridden_until: Cell<Option<u64>>,
+    /// The changes that this node's configuration requires, until they are stored.
+    pending: RefCell<UserChanges>,
     listeners: RefCell<Vec<Rc<dyn Fn()>>>,
 }
 
@@ -281,6 +317,18 @@ impl Roster {
     /// Returns the current users.
     pub fn users(&self) -> Arc<Users> {
         Arc::clone(&self.users.borrow())
+    }
+
+    /// Returns the users as the cluster has stored them, without this node's configuration.
+    pub fn applied(&self) -> Arc<Users> {
+        Arc::clone(&self.applied.borrow())
+    }
+
+    /// Makes this node authenticate and authorize clients as if `changes` were stored, so that old
+    /// rules stop working even if the cluster cannot store anything. Replaces the earlier changes.
+    pub fn set_pending(&self, changes: UserChanges) {
+        self.pending.replace(changes);
+        self.publish();
     }
 
     /// Registers `listener` to be called after each change to the users, before any further command
@@ -326,7 +374,8 @@ impl Roster {
     }
 
     fn publish(&self) {
-        let applied = Arc::clone(&self.applied.borrow());
+        let applied = self.applied();
+        let applied = applied.with_pending(&self.pending.borrow()).map_or(applied, Arc::new);
         let until = self.overridden_until.get();
         let own =
             self.implied.borrow().as_ref().and_then(|it| applied.with_node_password(it, until));
@@ -413,6 +462,29 @@ mod tests {
         roster.end_override_at_next_change();
         assert_eq!(store_default(&roster, 11, "on >stored >node"), ["node"]);
         assert_eq!(store_default(&roster, 12, "on >stored"), ["stored"]);
+    }
+
+    #[test]
+    fn a_pending_change_applies_to_logins_at_once_and_permits_no_write_until_it_is_stored() {
+        let roster = Roster::default();
+        let wanted = User::decode(b"on >node");
+        roster.set_pending(UserChanges::from([
+            (Bytes::from_static(DEFAULT_USER), Some(wanted)),
+            (Bytes::from_static(b"ann"), None),
+        ]));
+        for (rules, is_stored) in [("on >stored", false), ("on >node", true)] {
+            let mut users = Users::default();
+            users.put(known("ann", 9));
+            users.put(Known { user: User::decode(rules.as_bytes()), ..known("default", 10) });
+            roster.follow(&Arc::new(users));
+            let published = roster.users();
+            let default = published.get(DEFAULT_USER).unwrap();
+            assert!(default.user.accepts(b"node") && !default.user.accepts(b"stored"));
+            assert_eq!(roster.applied().uphold(default.acl_version), is_stored);
+            assert!(published.get(b"ann").is_none());
+        }
+        roster.set_pending(UserChanges::new());
+        assert_eq!(roster.users(), roster.applied());
     }
 
     #[test]

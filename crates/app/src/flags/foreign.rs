@@ -58,6 +58,7 @@ const IGNORED: &str = "\
     commandlog-* slowlog-entry-* key-memory-histograms watchdog-period debug-context enable-* \
     availability-zone extended-redis-compatibility hash-seed mptcp rdma-* vset-* stream-idmp-* \
     events-per-io-thread min-*-avoid-copy-reply* loading-process-events-interval-bytes \
+    lua-replicate-commands hash-*template* \
     dual-channel-replication-enabled propagation-error-behavior slot-migration-* \
     repl-* replica-* slave-* masterauth masteruser primaryauth primaryuser min-*-max-lag cluster-*";
 
@@ -86,26 +87,14 @@ const REJECTED: &[(&str, Option<&str>, &str)] = &[
     (
         "rename-command",
         None,
-        "deny the command with an ACL rule instead, such as ACL SETUSER default -flushall. The \
-         cluster stores the rule",
-    ),
-    (
-        "aclfile user",
-        None,
-        "the cluster stores its users. Remove the directive, set requirepass, and copy the users \
-         once with `quorate import FILE --users`",
+        "deny the command with an ACL rule instead, such as -flushall in the directive `user \
+         default`, or with ACL SETUSER",
     ),
     (
         "acl-pubsub-default",
         Some("resetchannels"),
         "add the rule allchannels to the users that need it",
     ),
-    (
-        "tls-*",
-        Some("0"),
-        "set QUORATE_TLS_CERT and QUORATE_TLS_KEY instead, which enable TLS on the regular port",
-    ),
-    ("include", None, "copy the included directives into the main file"),
     (
         "unixsocketgroup",
         Some(""),

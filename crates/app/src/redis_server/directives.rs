@@ -3,10 +3,15 @@
 //! Errors never quote a value, because a value may be a password.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
+use quorate_api::glob;
 use quorate_resp::words_of;
 
 const COMMAND_LINE: &str = "the command line";
+/// Only a file that includes itself is nested more deeply.
+const INCLUDE_DEPTH_MAX: usize = 16;
+const WILDCARDS: [char; 3] = ['*', '?', '['];
 
 /// One line of `redis.conf`, or one option with its values.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,28 +53,79 @@ pub(super) fn of_variable(name: &str, variable: &str, value: Option<String>) -> 
 }
 
 /// Returns the directives of the configuration file, if `args` begins with one, followed by the
-/// directives in `args`.
+/// directives in `args`. Each `include` is replaced by the directives in its files.
 pub(super) fn read(args: &[String]) -> Result<Vec<Directive>, String> {
     let args = Vec::from_iter(args.iter().map(String::as_str));
     if args.first() == Some(&"-") || args.last() == Some(&"-") {
         return Err("the configuration cannot be read from standard input; use a file".to_owned());
     }
-    match args.split_first() {
+    let directives = match args.split_first() {
         Some((file, options)) if !file.starts_with('-') => {
-            let mut directives = of_text(file, &read_file(file)?)?;
-            directives.extend(of_options(options)?);
-            Ok(directives)
+            [of_file(file.as_ref())?, of_options(options)?].concat()
         }
-        _ => of_options(&args),
-    }
+        _ => of_options(&args)?,
+    };
+    let mut expanded = Vec::new();
+    expand_includes(directives, &mut expanded, 0)?;
+    Ok(expanded)
 }
 
-fn read_file(file: &str) -> Result<Vec<u8>, String> {
-    let unreadable = |error| format!("can't read the configuration file {file}: {error}");
+/// Appends `directives` and the contents of their included files to `expanded`.
+fn expand_includes(
+    directives: Vec<Directive>,
+    expanded: &mut Vec<Directive>,
+    depth: usize,
+) -> Result<(), String> {
+    for directive in directives {
+        if directive.name != "include" {
+            expanded.push(directive);
+            continue;
+        }
+        let refused = |why: String| directive.refused(&why);
+        if depth == INCLUDE_DEPTH_MAX {
+            return Err(refused("a file includes itself; remove this directive".to_owned()));
+        }
+        // Redis changes its working directory as soon as it reads `dir`.
+        let dirs = expanded.iter().filter(|it| it.name == "dir").filter_map(|it| it.values.first());
+        let files = directive.value().and_then(|it| included_files(&PathBuf::from_iter(dirs), it));
+        for file in files.map_err(refused)? {
+            expand_includes(of_file(&file).map_err(refused)?, expanded, depth + 1)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the files that `pattern` names, in alphabetical order. A wildcard may match no file.
+fn included_files(dir: &Path, pattern: &str) -> Result<Vec<PathBuf>, String> {
+    if !pattern.contains(WILDCARDS) {
+        return Ok(vec![dir.join(pattern)]);
+    }
+    let (parent, name) = pattern.split_at(pattern.rfind('/').map_or(0, |slash| slash + 1));
+    if parent.contains(WILDCARDS) {
+        return Err("only the file name can have wildcards; include each directory".to_owned());
+    }
+    let mut files = super::data_files::entries(&dir.join(parent).join("."))?;
+    files.retain(|file| {
+        let found = file.file_name().unwrap_or_default().as_encoded_bytes();
+        let is_hidden = found.starts_with(b".") && !name.starts_with('.');
+        // A shell pattern negates a class with `!`.
+        !is_hidden && glob::matches(name.replace("[!", "[^").as_bytes(), found)
+    });
+    Ok(files)
+}
+
+fn of_file(file: &Path) -> Result<Vec<Directive>, String> {
+    of_text(&file.display().to_string(), &read_file(file)?)
+}
+
+/// Reads a configuration file or an ACL file.
+pub(super) fn read_file(file: &Path) -> Result<Vec<u8>, String> {
+    let name = file.display();
+    let unreadable = |error| format!("can't read the configuration file {name}: {error}");
     // The process executes itself again while it starts. A pipe would then appear empty, and the
     // node would run without its password.
     if !fs::metadata(file).map_err(unreadable)?.is_file() {
-        return Err(format!("the configuration file {file} must be a regular file"));
+        return Err(format!("the configuration file {name} must be a regular file"));
     }
     fs::read(file).map_err(unreadable)
 }
@@ -139,6 +195,26 @@ mod tests {
         assert_eq!(shown(of_text("f", text)), ["requirepass=a A#", "save="]);
         let error = of_text("f", b"\nrequirepass \"secret").unwrap_err();
         assert_eq!(error, "f, line 2: the quotes are unbalanced");
+    }
+
+    #[test]
+    fn included_files_are_read_in_place_and_relative_to_the_current_dir() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().to_str().unwrap();
+        for (name, text) in [
+            ("main", "port 1\ninclude *.conf\ninclude missing/*\nport 4"),
+            ("b.conf", "port 3"),
+            ("a.conf", "port 2"),
+            (".hidden.conf", "port 9"),
+            ("cycle", "include cycle"),
+        ] {
+            fs::write(dir.path().join(name), text).unwrap();
+        }
+        let include = |name: &str| read(&["--dir", root, "--include", name].map(str::to_owned));
+        assert_eq!(shown(include("main"))[1..], ["port=1", "port=2", "port=3", "port=4"]);
+        for (name, why) in [("cycle", "itself"), ("missing", "can't read"), ("*/a", "wildcards")] {
+            assert!(include(name).unwrap_err().contains(why), "{name}");
+        }
     }
 
     #[test]

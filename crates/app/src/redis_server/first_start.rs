@@ -22,6 +22,7 @@ use super::data_files::{DataFiles, at, sync_dir};
 use super::known_files::KnownFiles;
 use crate::failure::Failure;
 use crate::serve::memory;
+use crate::settings::secret;
 use crate::stop::{self, Stop};
 
 /// Imports `source` for the node that `config` describes, and then executes the binary again. The
@@ -93,8 +94,7 @@ fn create_data_dir(
 /// Returns the configuration of the node that receives the import. A random password makes its port
 /// private. A Unix socket would not work with long paths, or on some shared volumes.
 fn temporary_node(mut config: ServerConfig, dir: &Path) -> ServerConfig {
-    let rng = quorate::env::real::env().rng;
-    config.password = Some(format!("{:016x}{:016x}", rng.next_u64(), rng.next_u64()));
+    config.password = Some(secret::random());
     config.listeners = vec![Listen::only("127.0.0.1:0", [Protocol::Resp])];
     config.connections_max = quorate_api::limits::CONNECTIONS_MAX;
     let node = &mut config.node;

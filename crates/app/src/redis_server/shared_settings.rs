@@ -1,5 +1,5 @@
 //! Applies the directives that compete with replicated state: `maxmemory-policy`,
-//! `notify-keyspace-events` and `requirepass`.
+//! `notify-keyspace-events` and `requirepass`. It also stores the changes that `users` has planned.
 //!
 //! Redis forgets CONFIG SET at a restart, so a single node also restores the default of an omitted
 //! directive. A member of a larger cluster applies only the directives that it has. Its restart is
@@ -15,6 +15,7 @@ use quorate::{Env, Server};
 use quorate_api::status::Role;
 use quorate_api::{Api, CommandId, EvictionPolicy, EvictionSettings, Handle, KeyEvents};
 
+use super::users::UserUpdate;
 use crate::serve::internal;
 
 /// How long clients wait for the settings. A node without a quorum or without disk space cannot
@@ -33,12 +34,13 @@ pub(super) struct SharedSettings {
 
 impl SharedSettings {
     /// Stores the settings in the background. Until then, `server` reports that it is loading.
-    pub(super) fn apply(self, env: &Env, server: &Server) {
+    pub(super) fn apply(self, env: &Env, server: &Server, users: UserUpdate) {
         let (env, api, node) = (env.clone(), server.api(), server.handle());
         let roster = server.node().roster();
         if self.has_requirepass {
             roster.override_stored_passwords();
         }
+        roster.set_pending(users.changes.clone());
         server.hold_clients(HOLD_TIME, async move {
             if self.has_requirepass {
                 // Order matters: only after catching up is a change to `default` a new one.
@@ -50,13 +52,15 @@ impl SharedSettings {
             let deadline = env.clock.now() + RETRY_TIME;
             while let Err(why) = self.store(&api, &node).await {
                 if env.clock.now() >= deadline && !api.is_loading() {
-                    return tracing::error!(
+                    tracing::error!(
                         "maxmemory-policy and notify-keyspace-events were not applied: {why}; set \
                          them with CONFIG SET"
                     );
+                    break;
                 }
                 env.clock.sleep(RETRY_PAUSE).await;
             }
+            users.store(&env, &*api, &node, &roster).await;
         });
     }
 

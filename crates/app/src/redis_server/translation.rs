@@ -1,10 +1,14 @@
 //! Translates the directives of Redis into the settings of a node.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use quorate::address::{self, Address};
+use quorate_api::acl::PLACEHOLDER_PASSWORD_PREFIX;
 use quorate_api::limits::DATABASES;
 use quorate_api::settings::{self, Definition, Target};
 use quorate_api::{EvictionPolicy, KeyEvents, size};
@@ -14,17 +18,21 @@ use super::bind::{self, Bind};
 use super::data_files::DataFiles;
 use super::directives::Directive;
 use super::shared_settings::SharedSettings;
+use super::tls::TlsDirectives;
+use super::users::ConfiguredUsers;
 use crate::flags::foreign;
 use crate::serve::defaults::MULTI_NODE_SETTINGS;
 use crate::settings::layers::{Layer, Layers, Source};
-use crate::settings::{BIND, REQUIREPASS, UNPROTECTED, choice, number};
+use crate::settings::{
+    BIND, PLAIN_PORTS, PRIVATE_SECRET, REQUIREPASS, UNPROTECTED, choice, number, secret,
+};
 
 const REDIS_PORT: u16 = 6379;
 const QUORATE_PORT: u16 = 7400;
 const LOOPBACK: &str = "127.0.0.1";
 const DEFAULT_BIND: &str = "* -::*";
 /// The directives that add to their earlier occurrences.
-const CUMULATIVE: [&str; 1] = ["save"];
+const CUMULATIVE: [&str; 2] = ["save", "user"];
 const LOG_LEVELS: &[(&str, &str)] = &[
     ("debug", "debug"),
     ("verbose", "info"),
@@ -43,10 +51,14 @@ pub(super) struct RedisConfig {
     pub(super) shared: SharedSettings,
     /// The rules of all `save` directives, or `None` if there is no such directive.
     pub(super) save_rules: Option<SaveRules>,
+    pub(super) users: ConfiguredUsers,
+    acl_file: Option<PathBuf>,
     bind: Bind,
-    /// The listen addresses that result from `bind`.
+    /// The listen addresses that result from `bind`, with the main port.
     addrs: Vec<SocketAddr>,
+    /// The port without TLS, or 0 if there is none.
     port: u16,
+    tls_port: Option<u16>,
     socket: Option<PathBuf>,
     is_protected: bool,
     /// Protected mode has restricted `bind` to loopback addresses.
@@ -69,7 +81,10 @@ impl RedisConfig {
             save_rules: None,
             bind: Bind::parse(DEFAULT_BIND)?,
             addrs: Vec::new(),
+            users: ConfiguredUsers::default(),
+            acl_file: None,
             port: REDIS_PORT,
+            tls_port: None,
             socket: None,
             is_protected: true,
             is_confined: false,
@@ -79,9 +94,11 @@ impl RedisConfig {
             directives.into_iter().partition(|it| CUMULATIVE.contains(&it.name.as_str()));
         let last: BTreeMap<String, Directive> =
             others.into_iter().map(|directive| (directive.name.clone(), directive)).collect();
-        let mut errors = Vec::new();
+        let (mut errors, mut tls) = (Vec::new(), TlsDirectives::default());
         for directive in last.values().chain(&cumulative) {
-            if let Err(why) = config.apply(directive) {
+            if directive.name.starts_with("tls-") {
+                tls.add(directive);
+            } else if let Err(why) = config.apply(directive) {
                 errors.push(directive.refused(&why));
             }
         }
@@ -89,6 +106,20 @@ impl RedisConfig {
             return Err(errors.join("\nerror: "));
         }
         config.resolve_paths()?;
+        config.tls_port =
+            tls.translate(&config.files.dir, &mut config.flags, &mut config.ignored)?;
+        if config.tls_port.unwrap_or(0) == config.port {
+            let why = match config.port {
+                0 => "TCP cannot be disabled; choose a port, and set bind 127.0.0.1",
+                _ => "tls-port has the same number; to accept only TLS, set port 0",
+            };
+            return Err(last
+                .get("port")
+                .map_or_else(|| format!("port: {why}"), |it| it.refused(why)));
+        }
+        if let Some(file) = &config.acl_file {
+            config.users.add_file(&config.files.dir.join(file))?;
+        }
         Ok(config)
     }
 
@@ -96,11 +127,15 @@ impl RedisConfig {
         let value = || directive.value();
         let is_yes = || choice(value()?, &[("yes", true), ("no", false)]);
         match directive.name.as_str() {
-            "port" => self.port = port(value()?)?,
+            "port" => {
+                self.port = value()?.parse().map_err(|_| "it must be a number up to 65535")?;
+            }
             "bind" => self.bind = Bind::parse(&directive.values.join(" "))?,
             "protected-mode" => self.is_protected = is_yes()?,
             "requirepass" if value()?.is_empty() => {}
             "requirepass" => self.flags.put(REQUIREPASS, value()?),
+            "user" => self.users.add_directive(&directive.values)?,
+            "aclfile" => self.acl_file = Some(value()?).filter(|it| !it.is_empty()).map(Into::into),
             "unixsocket" if value()?.is_empty() => {}
             "unixsocket" => self.socket = Some(value()?.into()),
             "unixsocketperm" => self.flags.put("unix-socket-access", socket_access(value()?)?),
@@ -193,14 +228,7 @@ impl RedisConfig {
             let policy = given.parse("max-memory-policy", |it| choice(it, EvictionPolicy::NAMES));
             self.shared.policy = policy.map_err(|failure| failure.to_string())?;
         }
-        self.shared.has_requirepass = is_given(REQUIREPASS);
-        if !self.is_protected {
-            self.flags.put(UNPROTECTED, "");
-        } else if ![REQUIREPASS, "password-file", "tls-client-ca"].into_iter().any(is_given) {
-            // Redis would listen on every address, but serve only local clients. This only avoids
-            // an error: `Addresses::check` decides whether the resulting listeners are protected.
-            self.is_confined = self.bind.confine();
-        }
+        self.add_protection(given);
         self.add_listeners(given)?;
         self.add_advertised_addr(given)?;
         // A node with peers must not bootstrap a second cluster after the loss of its disk.
@@ -214,8 +242,44 @@ impl RedisConfig {
         Ok(())
     }
 
+    /// Decides who can connect. This only avoids errors, and applies Redis' additional
+    /// restrictions: `Addresses::check` decides whether the resulting listeners are protected.
+    fn add_protection(&mut self, given: &Layers) {
+        let requirepass = self.flags.get(REQUIREPASS).map(str::to_owned);
+        // In Redis, client certificates do not lift protected mode. Quorate's own settings do.
+        let is_own = |name| is_given(given, name) && self.flags.get(name).is_none();
+        let has_own_protection = is_own("password-file") || is_own("tls-client-ca");
+        if !self.is_protected {
+            self.flags.put(UNPROTECTED, "");
+        } else if self.users.is_default_open(requirepass.is_some()) && !has_own_protection {
+            // Redis would listen on every address, but serve only local clients.
+            self.is_confined = self.bind.confine();
+        }
+        self.users.drop_implied_default(requirepass.as_deref());
+        let default = self.users.default_user();
+        self.shared.has_requirepass = requirepass.is_some() && default.is_none();
+        if let Some(default) = default
+            && !default.has_no_password()
+            && !requirepass.is_some_and(|password| default.accepts(password.as_bytes()))
+        {
+            // The node needs a password of its own until it has loaded the users.
+            self.flags.put(REQUIREPASS, [PLACEHOLDER_PASSWORD_PREFIX, &secret::random()].concat());
+        }
+        // A node that joins is subject neither to ACL rules nor to client certificates.
+        let has_restrictions = default.is_some() || self.flags.get("tls-client-ca").is_some();
+        if has_restrictions && !may_have_peers(given) {
+            self.flags.put(PRIVATE_SECRET, secret::random());
+        }
+    }
+
+    /// Returns the port that the node advertises, and from which it derives its own port.
+    fn main_port(&self) -> u16 {
+        self.tls_port.filter(|_| self.port == 0).unwrap_or(self.port)
+    }
+
     fn add_listeners(&mut self, given: &Layers) -> Result<(), String> {
-        self.addrs = self.bind.addrs(self.port);
+        let port = self.main_port();
+        self.addrs = self.bind.addrs(port);
         if self.addrs.is_empty() {
             return Err(if self.is_confined {
                 "bind has no loopback address, but protected mode admits no clients from other \
@@ -225,14 +289,22 @@ impl RedisConfig {
             }
             .to_owned());
         }
-        let addrs = Vec::from_iter(self.addrs.iter().map(SocketAddr::to_string));
-        self.flags.put(BIND, addrs.join(" "));
+        let second_port = self.tls_port.filter(|tls_port| *tls_port != port);
+        let second_addrs = second_port.map(|port| self.bind.addrs(port)).unwrap_or_default();
+        let addrs = self.addrs.iter().chain(&second_addrs).map(SocketAddr::to_string);
+        self.flags.put(BIND, Vec::from_iter(addrs).join(" "));
+        let mut plain_ports = port.to_string();
         let has_own_listeners = is_given(given, "http-listen") && is_given(given, "peer-listen");
         if !is_given(given, "listen") && !has_own_listeners {
             // Several servers on one host differ in their Redis ports, and so in these ports too.
             let offset = QUORATE_PORT - REDIS_PORT;
-            let port = self.port.checked_add(offset).unwrap_or_else(|| self.port - offset);
-            self.flags.put("listen", format!("{LOOPBACK}:{port}"));
+            let own_port = port.checked_add(offset).unwrap_or_else(|| port - offset);
+            self.flags.put("listen", format!("{LOOPBACK}:{own_port}"));
+            // Local clients can use the plaintext port anyway.
+            plain_ports = format!("{port} {own_port}");
+        }
+        if second_port.is_some() {
+            self.flags.put(PLAIN_PORTS, plain_ports);
         }
         Ok(())
     }
@@ -259,7 +331,7 @@ impl RedisConfig {
             }
             if first.ip().is_unspecified() {
                 let host = bind::loopback_like(*first).to_string();
-                self.flags.put("advertise", Address { host, port: self.port }.to_string());
+                self.flags.put("advertise", Address { host, port: first.port() }.to_string());
             }
         }
         Ok(())
@@ -270,7 +342,8 @@ impl RedisConfig {
         let hosts = Vec::from_iter(self.addrs.iter().map(|addr| addr.ip().to_string()));
         vec![
             ConfigParameter::fixed("bind", hosts.join(" ")),
-            ConfigParameter::fixed("port", self.port.to_string()),
+            ConfigParameter::fixed("port", self.main_port().to_string()),
+            ConfigParameter::fixed("tls-port", self.tls_port.unwrap_or(0).to_string()),
             ConfigParameter::fixed("dir", self.files.dir.display().to_string()),
             ConfigParameter::fixed("dbfilename", &self.files.dump_name),
             ConfigParameter::fixed("appenddirname", &self.files.append_dir_name),
@@ -280,14 +353,14 @@ impl RedisConfig {
 
     /// Returns the differences from Redis that the node logs at startup.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = self.users.warnings.clone();
         if !self.ignored.is_empty() {
             warnings.push(format!("these directives are ignored: {}", self.ignored.join(", ")));
         }
         if self.is_confined {
             warnings.push(
-                "protected mode: only local clients can connect; set requirepass, or set \
-                 protected-mode no"
+                "protected mode: only local clients can connect; give the user default a \
+                 password, or set protected-mode no"
                     .to_owned(),
             );
         }
@@ -301,14 +374,6 @@ fn is_given(given: &Layers, name: &str) -> bool {
 
 fn may_have_peers(given: &Layers) -> bool {
     MULTI_NODE_SETTINGS.into_iter().any(|name| is_given(given, name))
-}
-
-fn port(text: &str) -> Result<u16, String> {
-    match text.parse() {
-        Ok(0) => Err("TCP cannot be disabled; choose a port, and set bind 127.0.0.1".to_owned()),
-        Ok(port) => Ok(port),
-        Err(_) => Err("it must be a number from 1 to 65535".to_owned()),
-    }
 }
 
 fn key_events(text: &str) -> Result<KeyEvents, &'static str> {
@@ -336,154 +401,4 @@ fn file_name(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     Err("it must be a name without a directory; set the directory with dir".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate::guard::Guards;
-
-    use super::*;
-    use crate::flags::SERVE;
-    use crate::redis_server::directives;
-    use crate::settings::listeners::Addresses;
-
-    /// Translates a configuration file whose lines are separated by semicolons.
-    fn translate(text: &str, variables: &[(&'static str, &str)]) -> Result<RedisConfig, String> {
-        let text = text.replace(';', "\n");
-        let mut config = RedisConfig::of(directives::of_text("f", text.as_bytes())?)?;
-        config.complete(&layers(&config, variables))?;
-        Ok(config)
-    }
-
-    fn layers(config: &RedisConfig, variables: &[(&'static str, &str)]) -> Layers {
-        let mut env = Layer::new(Source::Env);
-        for (name, text) in variables {
-            env.put(name, *text);
-        }
-        Layers::new(SERVE, vec![config.flags.clone(), env, Layer::of_defaults(SERVE)])
-    }
-
-    #[test]
-    fn directives_become_flags() {
-        for (text, flag, expected) in [
-            ("", "resp-listen", Some("127.0.0.1:6379")),
-            ("", "listen", Some("127.0.0.1:7400")),
-            ("port 1;port 6380", "listen", Some("127.0.0.1:7401")),
-            ("requirepass ''", "resp-listen", Some("127.0.0.1:6379")),
-            ("requirepass a;requirepass ''", REQUIREPASS, None),
-            ("requirepass a", "resp-listen", Some("0.0.0.0:6379")),
-            ("requirepass a", "advertise", Some("127.0.0.1:6379")),
-            ("requirepass a;bind ::", "advertise", Some("[::1]:6379")),
-            ("maxmemory 2m", "max-memory", Some("2000000")),
-            ("maxmemory 2MB", "max-memory", Some("2mb")),
-            ("maxmemory 0", "max-memory", None),
-            ("maxclients 5", "max-connections", Some("5")),
-            ("lua-time-limit 70", "busy-reply-threshold", Some("70")),
-            ("loglevel warning", "log-level", Some("warn")),
-            ("dir /;unixsocket s", "unix-socket", Some("/s")),
-            ("dir /", "data-dir", Some("/quorate")),
-            ("unixsocketperm 755", "unix-socket-access", Some("owner")),
-            ("unixsocketperm 770", "unix-socket-access", Some("group")),
-        ] {
-            assert_eq!(translate(text, &[]).unwrap().flags.get(flag), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn the_listeners_never_exceed_the_addresses_of_bind() {
-        for (text, expected) in [
-            ("requirepass a;bind 127.0.0.1 ::", "127.0.0.1:1 [::]:1"),
-            ("requirepass a;bind ::* *", "0.0.0.0:1 [::]:1"),
-            ("requirepass a;bind ::", "[::]:1"),
-            ("requirepass a;bind 127.0.0.1 0.0.0.0 10.0.0.1", "0.0.0.0:1"),
-            ("requirepass a;bind 10.0.0.1 127.0.0.1 10.0.0.1", "10.0.0.1:1 127.0.0.1:1"),
-            ("requirepass a;bind -192.0.2.1 -127.0.0.1", "127.0.0.1:1"),
-            ("protected-mode no;bind 0.0.0.0", "0.0.0.0:1"),
-            ("bind 10.0.0.1 0.0.0.0 127.0.0.1", "127.0.0.1:1"),
-        ] {
-            let config = translate(&format!("port 1;{text}"), &[]).unwrap();
-            assert_eq!(config.flags.get(BIND), Some(expected), "{text}");
-        }
-        let error = translate("requirepass a;bind -192.0.2.1", &[]).err().unwrap();
-        assert!(error.contains("none of the addresses"), "{error}");
-    }
-
-    #[test]
-    fn save_directives_add_up_until_an_empty_one() {
-        for (text, expected) in [
-            ("", "3600 1 300 100 60 10000"),
-            ("save 900 1;save '300 10' 60 0", "900 1 300 10 60 0"),
-            ("save 900 1;save ''", ""),
-            ("save 900 1;save '';save 5 5", "5 5"),
-        ] {
-            let rules = translate(text, &[]).unwrap().save_rules.unwrap_or_default();
-            assert_eq!(rules.to_string(), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn tuning_and_disabled_features_are_ignored() {
-        let text = "hz 10;cluster-enabled no;tls-port 0;hash-max-ziplist-value 1;\
-                    aof_rewrite_cpulist 1;daemonize yes;daemonize no;databases 16";
-        let warnings = translate(text, &[]).unwrap().warnings();
-        let names = "aof_rewrite_cpulist, cluster-enabled, hash-max-ziplist-value, hz, tls-port";
-        assert_eq!(warnings[0], format!("these directives are ignored: {names}"));
-    }
-
-    #[test]
-    fn an_error_names_the_directive_and_gives_advice_without_quoting_secrets() {
-        for (text, advice) in [
-            ("replicaof h 1", "QUORATE_JOIN"),
-            ("cluster-enabled yes", "QUORATE_CLUSTER_MODE"),
-            ("user u on >secret", "--users"),
-            ("rename-command CONFIG secret", "ACL SETUSER"),
-            ("tls-port 6380", "QUORATE_TLS_CERT"),
-            ("requirepas secret", "spelling"),
-            ("requirepass=secret", "spelling"),
-            ("requirepass", "is missing"),
-            ("requirepass my secret", "one value"),
-            ("save 60", "pairs of seconds"),
-            ("port 0", "bind 127.0.0.1"),
-            ("bind ''", "1 to 16 addresses"),
-            ("databases 32", "--db"),
-            ("daemonize yes", "foreground"),
-            ("maxmemory 1m", "at least 1mb"),
-            ("maxmemory-policy lru", "allkeys-lru"),
-            ("timeout soon", "integer"),
-            ("notify-keyspace-events ?", "classes"),
-            ("notify-keyspace-events KEAm", "keymiss"),
-            ("unixsocketgroup www-data", "primary group"),
-            ("import-mode yes", "quorate import"),
-            ("dbfilename ../dump.rdb", "without a directory"),
-        ] {
-            let error = translate(text, &[]).err().unwrap();
-            let name = text.split([' ', '=']).next().unwrap();
-            assert!(error.starts_with(&format!("{name} (f, line 1): ")), "{error}");
-            assert!(error.contains(advice) && !error.contains("secret"), "{error}");
-        }
-        assert_eq!(translate("include a;loadmodule b", &[]).err().unwrap().lines().count(), 2);
-        assert!(translate("bind 10.0.0.1", &[]).err().unwrap().contains("set requirepass"));
-    }
-
-    #[test]
-    fn a_member_advertises_the_listener_for_all_protocols_unless_a_port_is_specified() {
-        let guards = Guards { password: true, cluster_secret: true, insecure: false };
-        for (advertise, client) in [("h", "h:7400"), ("h:6379", "h:6379")] {
-            let variables = [("listen", "0.0.0.0:7400"), ("join", "x"), ("advertise", advertise)];
-            let config = translate("requirepass a;bind 127.0.0.1", &variables).unwrap();
-            let addresses = Addresses::check(&layers(&config, &variables), guards).unwrap();
-            assert_eq!([addresses.client_addr, addresses.peer_addr], [client, "h:7400"]);
-        }
-    }
-
-    #[test]
-    fn a_node_that_may_have_peers_does_not_bootstrap() {
-        assert!(translate("", &[]).unwrap().flags.get("bootstrap").is_some());
-        for name in ["join", "peers", "cluster-secret-file"] {
-            let error = translate("requirepass a", &[(name, "x")]).err().unwrap();
-            assert!(error.contains("QUORATE_ADVERTISE"), "{error}");
-            let config = translate("requirepass a", &[(name, "x"), ("advertise", "h")]).unwrap();
-            assert_eq!(["bootstrap", "advertise"].map(|it| config.flags.get(it)), [None, None]);
-        }
-    }
 }

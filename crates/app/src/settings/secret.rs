@@ -59,6 +59,12 @@ pub(crate) fn cluster_secret(file: &str) -> Result<Vec<u8>, String> {
     Ok(secret.to_vec())
 }
 
+/// Returns 128 random bits as text, for a secret that only this process knows.
+pub(crate) fn random() -> String {
+    let rng = quorate::env::real::env().rng;
+    format!("{:016x}{:016x}", rng.next_u64(), rng.next_u64())
+}
+
 /// The keys of backups in `file`.
 ///
 /// # Errors

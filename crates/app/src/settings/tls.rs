@@ -44,6 +44,10 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Tls>, Failure> {
     files.clients = clients(layers, optional.unwrap_or_default(), user)?;
     let mut tls = Tls::new(files);
     tls.plain = plain;
+    let ports = |text: &str| {
+        text.split(' ').map(|port| port.parse().map_err(|_| "expected ports".to_owned())).collect()
+    };
+    tls.plain_ports = layers.parse(settings::PLAIN_PORTS, ports)?.unwrap_or_default();
     Ok(Some(tls))
 }
 

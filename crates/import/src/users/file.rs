@@ -41,11 +41,26 @@ pub(super) fn read(path: &Path, notes: &mut Vec<String>) -> Outcome<Listed> {
     parse(&bytes, kind, notes).map_err(|why| failed(path, why))
 }
 
+/// Returns the rules of each user in the contents of an ACL file, which may be empty.
+///
+/// # Errors
+/// The contents are not an ACL file. The text contains no password.
+pub fn acl_file_users(bytes: &[u8]) -> Result<Listed, String> {
+    parse_any(bytes, Kind::Acl, &mut Vec::new())
+}
+
 fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, String> {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     if [&b"REDIS0"[..], b"VALKEY0", b"*"].iter().any(|head| bytes.starts_with(head)) {
         return Err(NO_USERS.to_owned());
-    } else if bytes.contains(&0) {
+    }
+    let users = parse_any(bytes, kind, notes)?;
+    if users.is_empty() { Err(NO_USERS.to_owned()) } else { Ok(users) }
+}
+
+/// Like [`parse`], but accepts a file without users.
+fn parse_any(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, String> {
+    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    if bytes.contains(&0) {
         return Err("the file is not UTF-8 text; if it is UTF-16, save it as UTF-8".to_owned());
     } else if bytes.len() as u64 > BYTES_MAX {
         return Err("the file is too large to be an ACL file or a redis.conf".to_owned());
@@ -108,7 +123,7 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
             .map(Vec::from);
         users.entry(DEFAULT_USER.to_vec()).or_insert_with(|| rules.into());
     }
-    if users.is_empty() { Err(NO_USERS.to_owned()) } else { Ok(users) }
+    Ok(users)
 }
 
 /// True if a line that affects users has a character that only looks like a space, as text from a

@@ -14,10 +14,9 @@ const FOREIGN_CATEGORIES: [&str; 8] =
     ["array", "bloom", "cms", "cuckoo", "graph", "tdigest", "timeseries", "topk"];
 
 pub(super) struct Translated {
+    pub(super) user: User,
     /// For ACL SETUSER, with hashes instead of passwords.
     pub(super) rules: Vec<Vec<u8>>,
-    /// As ACL LIST shows them.
-    pub(super) text: Vec<u8>,
     /// The rules that were left out, because they name no command of Quorate.
     pub(super) unknown: Vec<String>,
 }
@@ -53,7 +52,7 @@ pub(super) fn translate(
     if user.encode().len() > USER_BYTES_MAX {
         return Err(format!("the ACL rules exceed the limit of {USER_BYTES_MAX} bytes"));
     }
-    Ok(Translated { rules, text: user.text(), unknown })
+    Ok(Translated { user, rules, unknown })
 }
 
 /// One rule for keys, channels or commands; empty if it is left out.

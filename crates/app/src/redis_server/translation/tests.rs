@@ -1,0 +1,204 @@
+//! Tests the translation of directives, with examples and with random configurations.
+
+use quorate::guard::Guards;
+use quorate_api::acl::digest;
+
+use super::*;
+use crate::flags::SERVE;
+use crate::redis_server::directives;
+use crate::settings::listeners::Addresses;
+
+/// Translates a configuration file whose lines are separated by semicolons.
+fn translate(text: &str, variables: &[(&'static str, &str)]) -> Result<RedisConfig, String> {
+    let text = text.replace(';', "\n");
+    let mut config = RedisConfig::of(directives::of_text("f", text.as_bytes())?)?;
+    config.complete(&layers(&config, variables))?;
+    Ok(config)
+}
+
+fn layers(config: &RedisConfig, variables: &[(&'static str, &str)]) -> Layers {
+    let mut env = Layer::new(Source::Env);
+    for (name, text) in variables {
+        env.put(name, *text);
+    }
+    Layers::new(SERVE, vec![config.flags.clone(), env, Layer::of_defaults(SERVE)])
+}
+
+#[test]
+fn directives_become_flags() {
+    for (text, flag, expected) in [
+        ("", "resp-listen", Some("127.0.0.1:6379")),
+        ("", "listen", Some("127.0.0.1:7400")),
+        ("port 1;port 6380", "listen", Some("127.0.0.1:7401")),
+        ("requirepass ''", "resp-listen", Some("127.0.0.1:6379")),
+        ("requirepass a;requirepass ''", REQUIREPASS, None),
+        ("requirepass a", "resp-listen", Some("0.0.0.0:6379")),
+        ("requirepass a", "advertise", Some("127.0.0.1:6379")),
+        ("requirepass a;bind ::", "advertise", Some("[::1]:6379")),
+        ("maxmemory 2m", "max-memory", Some("2000000")),
+        ("maxmemory 2MB", "max-memory", Some("2mb")),
+        ("maxmemory 0", "max-memory", None),
+        ("maxclients 5", "max-connections", Some("5")),
+        ("lua-time-limit 70", "busy-reply-threshold", Some("70")),
+        ("loglevel warning", "log-level", Some("warn")),
+        ("dir /;unixsocket s", "unix-socket", Some("/s")),
+        ("dir /", "data-dir", Some("/quorate")),
+        ("unixsocketperm 755", "unix-socket-access", Some("owner")),
+        ("unixsocketperm 770", "unix-socket-access", Some("group")),
+    ] {
+        assert_eq!(translate(text, &[]).unwrap().flags.get(flag), expected, "{text}");
+    }
+}
+
+#[test]
+fn the_listeners_never_exceed_the_addresses_of_bind() {
+    for (text, expected) in [
+        ("requirepass a;bind 127.0.0.1 ::", "127.0.0.1:1 [::]:1"),
+        ("requirepass a;bind ::* *", "0.0.0.0:1 [::]:1"),
+        ("requirepass a;bind ::", "[::]:1"),
+        ("requirepass a;bind 127.0.0.1 0.0.0.0 10.0.0.1", "0.0.0.0:1"),
+        ("requirepass a;bind 10.0.0.1 127.0.0.1 10.0.0.1", "10.0.0.1:1 127.0.0.1:1"),
+        ("requirepass a;bind -192.0.2.1 -127.0.0.1", "127.0.0.1:1"),
+        ("protected-mode no;bind 0.0.0.0", "0.0.0.0:1"),
+        ("bind 10.0.0.1 0.0.0.0 127.0.0.1", "127.0.0.1:1"),
+    ] {
+        let config = translate(&format!("port 1;{text}"), &[]).unwrap();
+        assert_eq!(config.flags.get(BIND), Some(expected), "{text}");
+    }
+    let error = translate("requirepass a;bind -192.0.2.1", &[]).err().unwrap();
+    assert!(error.contains("none of the addresses"), "{error}");
+}
+
+#[test]
+fn a_tls_port_never_accepts_fewer_credentials_than_in_redis() {
+    const TLS: &str = "dir /;tls-port 6380;tls-cert-file c;tls-key-file k;bind 0.0.0.0";
+    for (text, flag, expected) in [
+        ("tls-auth-clients no", BIND, Some("127.0.0.1:6379 127.0.0.1:6380")),
+        ("tls-auth-clients no", PLAIN_PORTS, Some("6379 7400")),
+        ("tls-auth-clients no", "tls-key", Some("/k")),
+        ("tls-auth-clients no;tls-ca-cert-file a", "tls-client-ca", None),
+        ("tls-ca-cert-file a", "tls-client-auth", Some("required")),
+        ("tls-ca-cert-file a;tls-auth-clients-user CN", "tls-client-user", Some("cn")),
+        ("tls-ca-cert-file a;port 0", BIND, Some("127.0.0.1:6380")),
+        ("tls-ca-cert-file a;port 0", PLAIN_PORTS, None),
+    ] {
+        let config = translate(&format!("{TLS};{text}"), &[]).unwrap();
+        assert_eq!(config.flags.get(flag), expected, "{text}");
+    }
+    for (text, advice) in [
+        ("", "set tls-ca-cert-file"),
+        ("tls-key-file ''", "requires the directive tls-key-file"),
+        ("tls-ca-cert-dir d", "put all authorities"),
+        ("tls-auth-clients no;tls-protocols TLSv1.3", "list both"),
+        ("tls-auth-clients no;tls-key-file-pass secret", "decrypt"),
+        ("tls-auth-clients no;tls-auth-client yes", "spelling"),
+        ("tls-auth-clients no;port 6380", "set port 0"),
+    ] {
+        let error = translate(&format!("{TLS};{text}"), &[]).err().unwrap();
+        assert!(error.contains(advice) && !error.contains("secret"), "{error}");
+    }
+}
+
+#[test]
+fn the_configured_default_user_decides_about_protected_mode_and_the_password() {
+    let rewritten = format!("user default on sanitize-payload #{} ~* &* +@all", digest(b"a"));
+    // The expected password is `None` for a placeholder.
+    for (text, is_confined, password, is_stored) in [
+        ("user default on nopass sanitize-payload ~* &* +@all", true, Some(None), false),
+        (&format!("requirepass a;{rewritten}"), false, Some(Some("a")), false),
+        (&format!("requirepass b;{rewritten}"), false, None, true),
+        ("requirepass a;user default on nopass +get", true, Some(Some("a")), true),
+        ("user default off;user app on >a", false, None, true),
+        ("user app on >a", true, Some(None), false),
+    ] {
+        let config = translate(text, &[]).unwrap();
+        let found = config.flags.get(REQUIREPASS);
+        let is_placeholder = found.is_some_and(|it| it.starts_with(PLACEHOLDER_PASSWORD_PREFIX));
+        assert_eq!((!is_placeholder).then_some(found), password, "{text}");
+        assert_eq!(config.is_confined, is_confined, "{text}");
+        assert_eq!(config.users.default_user().is_some(), is_stored, "{text}");
+        assert_eq!(config.flags.get(PRIVATE_SECRET).is_some(), is_stored, "{text}");
+    }
+    assert!(translate("user a on;user a off", &[]).err().unwrap().contains("defined twice"));
+    assert!(translate("user a on;aclfile f", &[]).err().unwrap().contains("can't be combined"));
+}
+
+#[test]
+fn save_directives_add_up_until_an_empty_one() {
+    for (text, expected) in [
+        ("", "3600 1 300 100 60 10000"),
+        ("save 900 1;save '300 10' 60 0", "900 1 300 10 60 0"),
+        ("save 900 1;save ''", ""),
+        ("save 900 1;save '';save 5 5", "5 5"),
+    ] {
+        let rules = translate(text, &[]).unwrap().save_rules.unwrap_or_default();
+        assert_eq!(rules.to_string(), expected, "{text}");
+    }
+}
+
+#[test]
+fn tuning_and_disabled_features_are_ignored() {
+    let text = "lua-replicate-commands yes;tls-ciphers a;aclfile '';hz 10;cluster-enabled no;tls-port 0;hash-max-ziplist-value 1;\
+                aof_rewrite_cpulist 1;daemonize yes;daemonize no;databases 16";
+    let warnings = translate(text, &[]).unwrap().warnings();
+    let names = "aof_rewrite_cpulist, cluster-enabled, hash-max-ziplist-value, hz, lua-replicate-commands, tls-ciphers";
+    assert_eq!(warnings[0], format!("these directives are ignored: {names}"));
+}
+
+#[test]
+fn an_error_names_the_directive_and_gives_advice_without_quoting_secrets() {
+    for (text, advice) in [
+        ("replicaof h 1", "QUORATE_JOIN"),
+        ("cluster-enabled yes", "QUORATE_CLUSTER_MODE"),
+        ("user u on secret", "rule number 2"),
+        ("user 'u on >secret'", "must not contain spaces"),
+        ("rename-command CONFIG secret", "ACL SETUSER"),
+        ("tls-port secret", "number"),
+        ("requirepas secret", "spelling"),
+        ("requirepass=secret", "spelling"),
+        ("requirepass", "is missing"),
+        ("requirepass my secret", "one value"),
+        ("save 60", "pairs of seconds"),
+        ("port 0", "bind 127.0.0.1"),
+        ("bind ''", "1 to 16 addresses"),
+        ("databases 32", "--db"),
+        ("daemonize yes", "foreground"),
+        ("maxmemory 1m", "at least 1mb"),
+        ("maxmemory-policy lru", "allkeys-lru"),
+        ("timeout soon", "integer"),
+        ("notify-keyspace-events ?", "classes"),
+        ("notify-keyspace-events KEAm", "keymiss"),
+        ("unixsocketgroup www-data", "primary group"),
+        ("import-mode yes", "quorate import"),
+        ("dbfilename ../dump.rdb", "without a directory"),
+    ] {
+        let error = translate(text, &[]).err().unwrap();
+        let name = text.split([' ', '=']).next().unwrap();
+        assert!(error.starts_with(&format!("{name} (f, line 1): ")), "{error}");
+        assert!(error.contains(advice) && !error.contains("secret"), "{error}");
+    }
+    assert_eq!(translate("replicaof a 1;loadmodule b", &[]).err().unwrap().lines().count(), 2);
+    assert!(translate("bind 10.0.0.1", &[]).err().unwrap().contains("set requirepass"));
+}
+
+#[test]
+fn a_member_advertises_the_listener_for_all_protocols_unless_a_port_is_specified() {
+    let guards = Guards { password: true, cluster_secret: true, insecure: false };
+    for (advertise, client) in [("h", "h:7400"), ("h:6379", "h:6379")] {
+        let variables = [("listen", "0.0.0.0:7400"), ("join", "x"), ("advertise", advertise)];
+        let config = translate("requirepass a;bind 127.0.0.1", &variables).unwrap();
+        let addresses = Addresses::check(&layers(&config, &variables), guards).unwrap();
+        assert_eq!([addresses.client_addr, addresses.peer_addr], [client, "h:7400"]);
+    }
+}
+
+#[test]
+fn a_node_that_may_have_peers_does_not_bootstrap() {
+    assert!(translate("", &[]).unwrap().flags.get("bootstrap").is_some());
+    for name in ["join", "peers", "cluster-secret-file"] {
+        let error = translate("requirepass a", &[(name, "x")]).err().unwrap();
+        assert!(error.contains("QUORATE_ADVERTISE"), "{error}");
+        let config = translate("requirepass a", &[(name, "x"), ("advertise", "h")]).unwrap();
+        assert_eq!(["bootstrap", "advertise"].map(|it| config.flags.get(it)), [None, None]);
+    }
+}

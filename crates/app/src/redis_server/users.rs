@@ -1,0 +1,185 @@
+//! Applies the users of the directives `user` and `aclfile` at each start.
+//!
+//! The cluster stores its users, so a start replaces each configured user, and deletes the users
+//! that have left the configuration. It keeps the users that only clients have created. Until the
+//! cluster has stored the changes, they apply to this node's logins, but permit no writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate::{Bytes, Env};
+use quorate_api::acl::{Roster, User, UserChanges};
+use quorate_api::limits::USERS_MAX;
+use quorate_api::{Api, CommandId, Handle, Reply};
+
+use super::data_files::at;
+use super::directives;
+use crate::serve::internal;
+use crate::settings::stored::write_json;
+
+/// The file in the node's data directory that lists the names of the configured users.
+const RECORD: &str = "redis-users.json";
+const DEFAULT: &str = "default";
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// The users in Redis' configuration.
+#[derive(Default)]
+pub(super) struct ConfiguredUsers {
+    by_name: BTreeMap<String, User>,
+    has_file: bool,
+    /// One warning for each user with rules for commands that Quorate does not have.
+    pub(super) warnings: Vec<String>,
+}
+
+impl ConfiguredUsers {
+    /// Adds the user of a `user` directive, whose `values` are the name and the rules.
+    pub(super) fn add_directive(&mut self, values: &[String]) -> Result<(), String> {
+        let (name, rules) = values.split_first().ok_or("expected a user name and ACL rules")?;
+        self.add(name, &Vec::from_iter(rules.iter().map(|rule| rule.clone().into_bytes())))
+    }
+
+    /// Adds the users in the ACL file at `path`.
+    pub(super) fn add_file(&mut self, path: &Path) -> Result<(), String> {
+        if !self.by_name.is_empty() {
+            return Err(
+                "the directives user and aclfile can't be combined, as in Redis; move the \
+                        users to the ACL file"
+                    .to_owned(),
+            );
+        }
+        self.has_file = true;
+        let within = |why: String| format!("{}: {why}", path.display());
+        let users =
+            quorate_import::acl_file_users(&directives::read_file(path)?).map_err(within)?;
+        for (name, rules) in users {
+            let name = String::from_utf8(name).map_err(|_| "a user name is not valid UTF-8".into());
+            name.and_then(|name| self.add(&name, &rules)).map_err(within)?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, name: &str, rules: &[Vec<u8>]) -> Result<(), String> {
+        // A name with spaces is a mistake that can contain a password.
+        let shown = name.split(char::is_whitespace).next().unwrap_or_default();
+        let (user, unknown) = quorate_import::translate_user(name.as_bytes(), rules)
+            .map_err(|why| format!("the user {shown:?}: {why}"))?;
+        if self.by_name.insert(name.to_owned(), user).is_some() {
+            return Err(format!("the user {shown:?} is defined twice; merge the definitions"));
+        } else if self.by_name.len() > USERS_MAX {
+            return Err(format!("a cluster can have at most {USERS_MAX} users"));
+        } else if !unknown.is_empty() {
+            self.warnings.push(format!(
+                "these rules of the user {shown:?} are ignored, because Quorate does not have the \
+                 commands: {}",
+                unknown.join(" ")
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn default_user(&self) -> Option<&User> {
+        self.by_name.get(DEFAULT)
+    }
+
+    /// Returns true if Redis would give `default` the flag `nopass`, which activates protected
+    /// mode. In Redis, both `user default` and any ACL file override `requirepass`.
+    pub(super) fn is_default_open(&self, has_requirepass: bool) -> bool {
+        self.default_user().map_or(self.has_file || !has_requirepass, User::has_no_password)
+    }
+
+    /// Forgets a `default` that only repeats `requirepass`, such as the line of CONFIG REWRITE.
+    pub(super) fn drop_implied_default(&mut self, requirepass: Option<&str>) {
+        if self.default_user() == Some(&User::implied(requirepass.map(str::as_bytes))) {
+            self.by_name.remove(DEFAULT);
+        }
+    }
+
+    /// Returns the changes since the last start of the node in `data_dir`.
+    pub(super) fn update(&self, data_dir: &Path) -> Result<UserUpdate, String> {
+        let names = BTreeSet::from_iter(self.by_name.keys().cloned());
+        let earlier = read_names(data_dir)?;
+        let all = &earlier | &names;
+        // Order matters: the record must list a user before the cluster stores that user.
+        write_names(data_dir, &all)?;
+        let change = |name: &String| {
+            // `default` can't be deleted. With `nopass`, it requires the password of each node.
+            let reset = || (name == DEFAULT).then(|| User::implied(None));
+            (Bytes::from(name.clone()), self.by_name.get(name).cloned().or_else(reset))
+        };
+        let changes = all.iter().map(change).collect();
+        Ok(UserUpdate { changes, names, data_dir: data_dir.to_owned() })
+    }
+}
+
+/// The changes that one start makes to the cluster's users.
+pub(super) struct UserUpdate {
+    pub(super) changes: UserChanges,
+    /// The names of the configured users.
+    names: BTreeSet<String>,
+    data_dir: PathBuf,
+}
+
+impl UserUpdate {
+    /// Stores the changes, which must be pending in `roster`. Retries for as long as the node runs,
+    /// because the users can't work without a quorum anyway.
+    pub(super) async fn store(self, env: &Env, api: &dyn Api, node: &Handle, roster: &Roster) {
+        if self.changes.is_empty() {
+            return;
+        }
+        let mut pause = RETRY_PAUSE_MIN;
+        while let Err(why) = self.try_store(api, node, roster).await {
+            if pause < RETRY_PAUSE_MAX && pause * 2 >= RETRY_PAUSE_MAX {
+                tracing::error!("the configured users are not stored yet: {why}; retrying");
+            }
+            env.clock.sleep(pause).await;
+            pause = RETRY_PAUSE_MAX.min(pause * 2);
+        }
+        roster.set_pending(UserChanges::new());
+        if let Err(why) = write_names(&self.data_dir, &self.names) {
+            tracing::error!("the next start will delete the removed users again: {why}");
+        }
+    }
+
+    async fn try_store(&self, api: &dyn Api, node: &Handle, roster: &Roster) -> Result<(), String> {
+        api.catch_up().await.map_err(|error| error.to_string())?;
+        let stored = roster.applied();
+        let mut changes = Vec::from_iter(&self.changes);
+        changes.retain(|(name, wanted)| !stored.has_stored(name, wanted.as_ref()));
+        // Deletions come first, because the number of users is limited.
+        changes.sort_by_key(|(_, wanted)| wanted.is_some());
+        for (name, wanted) in changes {
+            let (id, args) = match (wanted, stored.record(name)) {
+                (None, _) => (CommandId::AclDelete, internal::args(CommandId::AclDelete, &[name])),
+                (Some(user), Some(old)) => {
+                    (CommandId::AclPut, user.in_place_of(&old.user, name, old.changed))
+                }
+                (Some(user), None) => (CommandId::AclPut, user.in_place_of(user, name, 0)),
+            };
+            if internal::write(node, id, args).await? == Reply::Nil {
+                return Err("another client has changed a user at the same time".to_owned());
+            }
+        }
+        api.catch_up().await.map_err(|error| error.to_string())
+    }
+}
+
+fn read_names(data_dir: &Path) -> Result<BTreeSet<String>, String> {
+    let path = data_dir.join(RECORD);
+    match fs::read(&path) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| at(&path)(error.into())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
+        Err(error) => Err(at(&path)(error)),
+    }
+}
+
+/// Writes the record unless it is unchanged, so that a node can restart on a full disk.
+fn write_names(data_dir: &Path, names: &BTreeSet<String>) -> Result<(), String> {
+    if read_names(data_dir)? == *names {
+        return Ok(());
+    }
+    write_json(data_dir, RECORD, names).map_err(at(data_dir))
+}
