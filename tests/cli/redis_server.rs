@@ -376,6 +376,37 @@ fn a_first_start_that_is_killed_damages_nothing_and_never_serves_partial_data() 
 }
 
 #[test]
+fn data_above_the_memory_limit_stays_writable_with_the_advice_and_only_a_cache_loses_keys() {
+    let original = Service::new();
+    let fill = "EVAL \"for i = 1, 3000 do redis.call('SET', i, string.rep('x', 1000)) end\" 0";
+    assert_eq!(converse(&original.start("").addr, &[fill, "SAVE"], 2), ["$-1", "+OK"]);
+    let copy = || {
+        let service = Service::new();
+        fs::copy(original.path("dump.rdb"), service.path("dump.rdb")).unwrap();
+        service
+    };
+
+    let service = copy();
+    let ended = run_command(&mut service.command("--maxmemory 2mb"));
+    assert!(ended.code == Some(1) && !service.path("quorate").exists(), "{ended:?}");
+    let (_, advice) = ended.err.split_once("Set maxmemory ").unwrap();
+    let node = service.start(&format!("--maxmemory {}", advice.split('.').next().unwrap()));
+    assert_eq!([node.ask("DBSIZE"), node.ask("SET k v")], [":3000", "+OK"]);
+
+    let service = copy();
+    let mut command = service.command("--maxmemory 2mb");
+    let node = service.start_command(command.env("QUORATE_ENGINE", "disk"));
+    assert_eq!([node.ask("DBSIZE"), node.ask("SET k v")], [":3000", "+OK"]);
+
+    let service = copy();
+    let node = service.start("--maxmemory 2mb --maxmemory-policy allkeys-lru");
+    let keys: u64 = node.ask("DBSIZE")[1..].parse().unwrap();
+    assert!((1000..2000).contains(&keys), "{keys}");
+    assert_eq!(node.ask("SET k v"), "+OK");
+    assert!(node.process.text().contains("the import has evicted"));
+}
+
+#[test]
 fn saves_replace_the_rdb_file_and_keep_the_original() {
     let (first, second) = (Service::new(), Service::new());
     let node = first.start("");

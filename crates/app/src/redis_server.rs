@@ -13,6 +13,7 @@ mod directives;
 mod first_start;
 mod hidden_arguments;
 mod known_files;
+mod memory_fit;
 mod saves;
 mod shared_settings;
 mod tls;

@@ -8,6 +8,7 @@ use quorate_api::glob;
 use quorate_api::prefix::Prefix;
 use quorate_client::shown;
 use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The import's place in the cluster. It counts, changes and removes no key outside of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -93,6 +94,8 @@ pub struct Selection {
     pub(crate) mapping: Mapping,
     /// Patterns for the keys that the user leaves out.
     pub(crate) skipped: Vec<String>,
+    /// The percentage of the keys that is left out at random, because a cache does not fit.
+    pub(crate) evicted_percent: u64,
     /// The import's place may have other keys, too.
     pub(crate) merges: bool,
     /// Keys that a pattern has left out in the present pass.
@@ -107,15 +110,26 @@ impl Selection {
         Self { mapping, skipped, merges, ..Self::default() }
     }
 
+    /// Selects about `percent` of all keys by the hashes of their names, so that every pass and
+    /// every command treats a key alike. Only for a new cluster whose import is never resumed.
+    pub fn sample(percent: u64) -> Self {
+        Self { evicted_percent: 100_u64.saturating_sub(percent), ..Self::default() }
+    }
+
+    pub(crate) fn is_sample(&self) -> bool {
+        self.evicted_percent > 0
+    }
+
     /// True if a database that is copied may have keys that are not.
     pub(crate) fn has_patterns(&self) -> bool {
-        !self.skipped.is_empty() || !self.mapping.matches.is_empty()
+        !self.skipped.is_empty() || !self.mapping.matches.is_empty() || self.is_sample()
     }
 
     pub(crate) fn leaves_out(&self, (db, key): (u64, &[u8])) -> bool {
         self.mapping.database(db).is_none()
             || !self.mapping.is_matched(key)
             || matches_any(&self.skipped, key)
+            || (self.is_sample() && xxh3_64(key) % 100 < self.evicted_percent)
     }
 
     /// As [`Selection::leaves_out`], and counts it. A scan never sees the other databases, so

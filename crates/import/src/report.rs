@@ -52,6 +52,11 @@ impl Report {
         self.survey.problems.count > 0
     }
 
+    /// Returns the estimated memory usage of the keys in the source's snapshot.
+    pub fn memory_bytes(&self) -> u64 {
+        self.survey.memory_bytes
+    }
+
     fn json(&self) -> serde_json::Value {
         let Survey { kinds, libraries, commands, memory_bytes, problems, notes, .. } = &self.survey;
         let mut json = match self.copied {

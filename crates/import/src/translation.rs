@@ -87,7 +87,10 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Mean
     let some =
         "--db, --match or --skip excludes only some of its keys, so the command can't be replayed";
     let part = match written.iter().chain(&read).any(is_left_out) {
-        true => Some(part_of(db, args, selection).ok_or_else(|| unfit(some))?),
+        true => {
+            let part = part_of(db, args, selection).or_else(|| eviction(db, &written, selection));
+            Some(part.ok_or_else(|| unfit(some))?)
+        }
         false => None,
     };
     if !sort_patterns(args).is_empty() {
@@ -164,6 +167,13 @@ fn part_of(db: u64, args: Args<'_>, selection: &Selection) -> Option<OwnedArgs> 
     with_keys(args, |at| !is_left_out(&at))
 }
 
+/// In the sample of a cache, evicts the `written` keys, whose new values depend on an omitted key.
+fn eviction(db: u64, written: &[(u64, &[u8])], selection: &Selection) -> Option<OwnedArgs> {
+    let is_in_db = !written.is_empty() && written.iter().all(|(other, _)| *other == db);
+    let words = [b"DEL".as_slice()].into_iter().chain(written.iter().map(|(_, key)| *key));
+    (selection.is_sample() && is_in_db).then(|| OwnedArgs::new(words))
+}
+
 /// One of [`LISTS_OF_KEYS`], with only the keys whose places `is_kept`.
 pub(crate) fn with_keys(args: Args<'_>, is_kept: impl Fn(usize) -> bool) -> Option<OwnedArgs> {
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
@@ -232,6 +242,18 @@ mod tests {
             let is_refused = found.starts_with("refused") && found.contains(expected);
             assert!(found == *expected || is_refused, "{line} in {db}: {found}");
         }
+    }
+
+    #[test]
+    fn a_sample_evicts_a_key_whose_value_depends_on_an_omitted_key() {
+        let selection = Selection::sample(50);
+        let [kept, omitted] = [false, true].map(|is_omitted| {
+            let mut names = (0..100).map(|number| format!("k{number}"));
+            names.find(|name| selection.leaves_out((0, name.as_bytes())) == is_omitted).unwrap()
+        });
+        let command = OwnedArgs::new(["SUNIONSTORE", &kept, &omitted]);
+        let Ok(Meaning::Instead(other)) = of(0, command.as_args(), &selection) else { panic!() };
+        assert_eq!(Vec::from_iter(other.as_args().iter_from(0)), [b"DEL", kept.as_bytes()]);
     }
 
     #[test]

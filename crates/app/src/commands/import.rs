@@ -1,6 +1,7 @@
 //! Implements `quorate import`: validates the settings, runs the import, and prints the report.
 
 mod backup;
+pub(crate) mod temporary_node;
 mod url;
 
 use std::collections::BTreeMap;

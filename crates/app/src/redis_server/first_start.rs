@@ -8,22 +8,21 @@ use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::sync::mpsc;
 
-use quorate::{End, Listen, Server, ServerConfig};
-use quorate_api::EvictionPolicy;
-use quorate_client::Login;
-use quorate_client::redis::connection::Endpoint;
-use quorate_env::mux::Protocol;
-use quorate_import::{Mapping, Options, Place, Selection};
-use tokio::sync::oneshot;
+use quorate::ServerConfig;
+use quorate_api::{EvictionPolicy, Status};
+use quorate_import::{Options, Place, Report, Selection};
 
 use super::data_files::{DataFiles, at, sync_dir};
 use super::known_files::KnownFiles;
+use super::memory_fit::{self, MemoryFit};
+use crate::commands::import::temporary_node::TemporaryNode;
 use crate::failure::Failure;
 use crate::serve::memory;
-use crate::settings::secret;
 use crate::stop::{self, Stop};
+
+/// How an import reports that it has reached the memory limit.
+const OUT_OF_MEMORY: &str = "OOM command not allowed";
 
 /// Imports `source` for the node that `config` describes, and then executes the binary again. The
 /// new process finds the data directory, and inherits no threads, memory or locks from the import.
@@ -65,16 +64,18 @@ fn create_data_dir(
     files: &DataFiles,
     source: &Path,
     known: &KnownFiles,
-    config: ServerConfig,
+    mut config: ServerConfig,
     stop: &Stop,
 ) -> Result<(), String> {
     let (temporary, data_dir) = (files.dir.join("quorate.importing"), files.data_dir());
-    if fs::exists(&temporary).map_err(at(&temporary))? {
-        fs::remove_dir_all(&temporary).map_err(at(&temporary))?;
-    }
     tracing::info!("importing {}; clients can connect afterwards", source.display());
-    let path = files.import_path(source);
-    let report = copy(&path, temporary_node(config, &temporary), stop).inspect_err(|_| {
+    let redis_bytes = memory_fit::used_by_redis(files, source);
+    let fit = MemoryFit::new(&config.node, memory::default_limit(), redis_bytes);
+    // The configured limit and eviction policy apply from the next start on.
+    config.node.eviction_policy = EvictionPolicy::NoEviction;
+    config.node.max_memory_bytes = fit.import_limit();
+    let job = Job { source: &files.import_path(source), dir: &temporary, config, stop };
+    let report = job.copy_within(fit).inspect_err(|_| {
         // This only frees disk space. The next start deletes whatever remains.
         drop(fs::remove_dir_all(&temporary));
     })?;
@@ -91,71 +92,90 @@ fn create_data_dir(
     Ok(())
 }
 
-/// Returns the configuration of the node that receives the import. A random password makes its port
-/// private. A Unix socket would not work with long paths, or on some shared volumes.
-fn temporary_node(mut config: ServerConfig, dir: &Path) -> ServerConfig {
-    config.password = Some(secret::random());
-    config.listeners = vec![Listen::only("127.0.0.1:0", [Protocol::Resp])];
-    config.connections_max = quorate_api::limits::CONNECTIONS_MAX;
-    let node = &mut config.node;
-    dir.clone_into(&mut node.data_dir);
-    node.unix_socket = None;
-    node.metrics_addr = None;
-    node.backups = None;
-    // Like Redis, load all data regardless of `maxmemory`. The configured limit and eviction policy
-    // apply from the next start on.
-    node.eviction_policy = EvictionPolicy::NoEviction;
-    node.max_memory_bytes = node.max_memory_bytes.max(memory::default_limit());
-    config
+/// The import of one source into the temporary directory.
+struct Job<'a> {
+    source: &'a Path,
+    dir: &'a Path,
+    config: ServerConfig,
+    stop: &'a Stop,
 }
 
-/// Starts a node, imports `source`, and stops the node. Returns the import's report.
-fn copy(source: &Path, config: ServerConfig, stop: &Stop) -> Result<String, String> {
-    let password = config.password.clone().unwrap_or_default();
-    let spool_dir = config.node.data_dir.clone();
-    let (listening, address) = mpsc::channel();
-    let (shut_down, shutdown) = oneshot::channel::<()>();
-    let serve = move || {
-        let served = quorate_env::real::run(async {
-            let server = Server::start_async(&quorate::env::real::env(), config).await;
-            let server = server.map_err(|error| error.to_string())?;
-            drop(listening.send(server.addrs().to_vec()));
-            match server.run(async { shutdown.await.unwrap_or_default() }).await {
-                End::ShutDown => Ok(()),
-                End::Stopped(why) => Err(why),
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    /// Only reads the source, to estimate its size.
+    Check,
+    /// Copies this percentage of the keys.
+    Copy(u64),
+}
+
+impl Job<'_> {
+    /// Imports the source as far as `fit` permits, and returns the import's report.
+    fn copy_within(&self, fit: MemoryFit) -> Result<String, String> {
+        let mut percent = 100;
+        if fit.is_full_cache {
+            let (report, status) = self.run(Pass::Check)?;
+            if is_in_memory(&status) {
+                percent = fit.kept_percent(report.memory_bytes());
             }
-        });
-        served.map_err(|error| error.to_string())?
-    };
-    let node = std::thread::Builder::new().name("import-node".to_owned()).spawn(serve);
-    let node = node.map_err(|error| format!("can't start a thread: {error}"))?;
-    let imported = address.recv().map(|addrs| {
-        let login = Some(Login { user: "default".to_owned(), password });
-        let net = quorate::env::real::env().net;
+        }
+        let (report, status) = loop {
+            match self.run(Pass::Copy(percent)) {
+                Err(why) if !why.contains(OUT_OF_MEMORY) => return Err(why),
+                Err(_) if fit.is_full_cache && percent > 1 => percent = percent * 3 / 4,
+                Err(_) => return Err(fit.overflow(self.run(Pass::Check)?.0.memory_bytes())),
+                Ok(done) => break done,
+            }
+        };
+        let mut text = Vec::new();
+        report.show(false, &mut text).map_err(|error| error.to_string())?;
+        let text = String::from_utf8_lossy(&text).into_owned();
+        if report.has_problems() {
+            return Err(text);
+        } else if is_in_memory(&status) {
+            fit.check(status.engine_memory_bytes.saturating_sub(status.engine_waiting_bytes))?;
+        }
+        if percent < 100 {
+            tracing::warn!(
+                "the cache was full, and needs more memory in Quorate, so the import has evicted \
+                 about {} % of its keys",
+                100 - percent
+            );
+        }
+        Ok(text)
+    }
+
+    /// Starts an empty node, runs one pass, and stops the node. Also returns its last status.
+    fn run(&self, pass: Pass) -> Result<(Report, Status), String> {
+        if fs::exists(self.dir).map_err(at(self.dir))? {
+            fs::remove_dir_all(self.dir).map_err(at(self.dir))?;
+        }
+        let node = TemporaryNode::start(self.config.clone(), self.dir)?;
         let options = Options {
-            source: Place::Files(source.to_owned()),
+            source: Place::Files(self.source.to_owned()),
             is_etcd: false,
-            cluster: Endpoint { addr: String::new(), net, login, flags: "--" },
-            addrs,
-            checks: false,
+            cluster: node.cluster.clone(),
+            addrs: node.addrs.clone(),
+            checks: pass == Pass::Check,
             follows: false,
             cuts_over: false,
             scans: false,
             restarts: false,
-            selection: Selection::new(Mapping::default(), Vec::new(), false),
+            selection: match pass {
+                Pass::Check => Selection::default(),
+                Pass::Copy(percent) => Selection::sample(percent),
+            },
             users: None,
             compared_max: u64::MAX,
-            spool_dir,
+            spool_dir: self.dir.to_owned(),
             psync: String::new(),
         };
-        quorate_import::run(options, &|| stop.is_asked() || node.is_finished())
-    });
-    drop(shut_down);
-    // A failure of the node is also the cause of any failure of the import.
-    node.join().map_err(|_| "the node has panicked")??;
-    let report = imported.map_err(|error| error.to_string())?.map_err(|halt| halt.to_string())?;
-    let mut text = Vec::new();
-    report.show(false, &mut text).map_err(|error| error.to_string())?;
-    let text = String::from_utf8_lossy(&text).into_owned();
-    if report.has_problems() { Err(text) } else { Ok(text) }
+        let report = quorate_import::run(options, &|| self.stop.is_asked() || node.has_ended());
+        // A failure of the node is also the cause of any failure of the import.
+        let status = node.stop()?;
+        Ok((report.map_err(|halt| halt.to_string())?, status))
+    }
+}
+
+fn is_in_memory(status: &Status) -> bool {
+    status.engine != "disk"
 }
