@@ -407,6 +407,21 @@ fn data_above_the_memory_limit_stays_writable_with_the_advice_and_only_a_cache_l
 }
 
 #[test]
+fn a_check_of_the_files_needs_no_running_node_unless_an_address_is_specified() {
+    if TcpStream::connect("127.0.0.1:7400").is_ok() {
+        return eprintln!("skipped: a node is running at the default address");
+    }
+    let (service, temporary) = (Service::new(), Directory::new());
+    service.write_increments(3);
+    let mut command = quorate();
+    command.args(["import", text(&service.path("appendonlydir")), "--check"]);
+    let ended = run_command(command.env("TMPDIR", temporary.path()));
+    assert!(ended.code == Some(0) && ended.out.contains("commands    3"), "{ended:?}");
+    assert_eq!(fs::read_dir(temporary.path()).unwrap().count(), 0);
+    assert_eq!(run_command(command.args(["--addr", &service.addr])).code, Some(1));
+}
+
+#[test]
 fn saves_replace_the_rdb_file_and_keep_the_original() {
     let (first, second) = (Service::new(), Service::new());
     let node = first.start("");

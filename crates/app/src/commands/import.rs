@@ -10,21 +10,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate::tls::{Connector, Pair, Secured};
+use quorate::{JoinMode, ServerConfig};
 use quorate_api::limits::DATABASES;
 use quorate_client::Login;
+use quorate_client::halt::Halt;
 use quorate_client::progress::say;
 use quorate_client::redis::connection::Endpoint;
 use quorate_env::mux::Protocol;
 use quorate_import::{Mapping, Options, Place, Selection, UserOptions};
 
 pub(crate) use self::backup::coverage as backup_coverage;
+use self::temporary_node::TemporaryNode;
 use self::url::{FORMS, Url};
 use crate::confirmation::Confirmation;
 use crate::failure::Failure;
 use crate::flags::IMPORT;
 use crate::output::{self, Output};
-use crate::settings::layers::Layer;
-use crate::settings::layers::{Layers, items};
+use crate::serve::memory;
+use crate::settings::layers::{Layer, Layers, Source, items};
 use crate::settings::{path, secret, tool};
 use crate::stop::{self, Stop};
 
@@ -49,10 +52,47 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     if backup::is_source(&layers)? {
         return backup::run(&layers, as_json, out);
     }
-    let options = options(&layers)?;
+    let mut options = options(&layers)?;
     // Order matters: Ctrl-C must still end the process at the question.
     confirm(&layers)?;
     let stop = on_signals()?;
+    let has_addr = layers.get("addr").is_some_and(|given| *given.source != Source::Default);
+    if !options.checks || has_addr || has_cluster(&options) {
+        return import(options, &stop, as_json, out);
+    }
+    say("note: no cluster is running here, so the check assumes a new node on this host");
+    let dir = std::env::temp_dir().join(format!("quorate-check-{}", secret::random()));
+    let mut config = ServerConfig::new("check", &dir);
+    config.node.entrance = JoinMode::Bootstrap;
+    config.node.max_memory_bytes = memory::default_limit();
+    let failed = |why| Failure::other(format!("the temporary node for the check failed: {why}"));
+    let node = TemporaryNode::start(config, &dir).map_err(failed)?;
+    (options.cluster, options.addrs) = (node.cluster.clone(), node.addrs.clone());
+    let checked = import(options, &stop, as_json, out);
+    node.discard().map_err(failed)?;
+    checked
+}
+
+/// Returns false if no node accepts connections, or if the node still waits for a cluster, as it
+/// does after the installation of the package.
+fn has_cluster(options: &Options) -> bool {
+    options.addrs.iter().any(|addr| {
+        match options.cluster.at(addr).connect().map(|mut node| node.info("raft")) {
+            Ok(Ok(info)) => info.get("raft_role") != Some("waiting"),
+            Err(Halt::Broken(_)) => false,
+            // The import reports any other error.
+            Ok(Err(_)) | Err(_) => true,
+        }
+    })
+}
+
+/// Imports from Redis, Valkey or etcd, or checks the source, and prints the report.
+fn import(
+    options: Options,
+    stop: &Stop,
+    as_json: bool,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     let is_stopped = || stop.is_asked();
     if let (Place::Server(etcd), true) = (&options.source, options.is_etcd) {
         let report = quorate_import::from_etcd(&options, etcd, &is_stopped)?;

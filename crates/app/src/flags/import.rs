@@ -27,8 +27,9 @@ const OPTIONS: &[Flag] = &[
         "check",
         "Report data that is unsupported or would not fit, without importing anything. For a \
          running server, also report unsupported commands that its clients have used, and \
-         settings that differ. For a backup, report which of its keys are missing from the \
-         cluster, which differ, and which are identical.",
+         settings that differ. Without --addr and a local cluster, assume a new node on this \
+         host. For a backup, report which of its keys are missing from the cluster, which \
+         differ, and which are identical.",
     )
     .on_command_line_only(),
     Flag::switch("dry-run", "An alias for --check.").on_command_line_only(),
