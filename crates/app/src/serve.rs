@@ -258,9 +258,10 @@ async fn serve(
     }
 }
 
-/// Tells systemd that the start is complete. The members of shards load their data after the root.
+/// Tells systemd that the start is complete. The members of shards load their data after the root,
+/// and a harness can hold clients back for a few seconds.
 async fn tell_when_loaded(env: Env, api: Rc<dyn Api>) {
-    while api.status().shard_members().any(|member| member.loading) {
+    while api.is_loading() || api.status().shard_members().any(|member| member.loading) {
         env.clock.sleep(LOADING_PAUSE).await;
     }
     notify::tell(notify::State::Ready);

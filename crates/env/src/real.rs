@@ -25,6 +25,10 @@ pub use thread::{Thread as Shard, thread as shard};
 
 use crate::Env;
 
+/// The environment variable with which a systemd unit declares that its system call filter permits
+/// `setpriority`. Without it, the background threads of such a service keep their normal priority.
+pub const PRIORITY_VARIABLE: &str = "QUORATE_MAY_SET_PRIORITY";
+
 /// Returns the production environment. Its tasks, timers and sockets must be used inside [`run`],
 /// or inside a tokio `current_thread` runtime with a `LocalSet`.
 pub fn env() -> Env {

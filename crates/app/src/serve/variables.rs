@@ -28,6 +28,7 @@ fn strange_among(names: impl Iterator<Item = String>) -> Vec<String> {
             && !VARIABLES.contains(&name.as_str())
             && name != saved::VARIABLE
             && name != foreign::PROTECTED_MODE_VARIABLE
+            && name != quorate_env::real::PRIORITY_VARIABLE
             && !known.contains(name)
     };
     let mut strange: Vec<String> = names.filter(is_strange).collect();

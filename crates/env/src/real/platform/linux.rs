@@ -8,6 +8,7 @@ use rustix::fs::{Advice, FallocateFlags, IFlags, OFlags};
 use rustix::io::Errno;
 
 use super::Platform;
+use crate::real::PRIORITY_VARIABLE;
 
 /// The file system types of tmpfs and ramfs.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
@@ -47,6 +48,41 @@ impl Platform for Linux {
 
     /// Contrary to POSIX, Linux keeps a separate nice value for each thread.
     fn lower_thread_priority() -> io::Result<()> {
+        let status = std::fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
+        if may_be_killed_for_setpriority(&status, |name| std::env::var_os(name).is_some()) {
+            return Err(io::Error::other(format!(
+                "the service has a system call filter; if that permits setpriority, set \
+                 {PRIORITY_VARIABLE}=1"
+            )));
+        }
         Ok(rustix::process::setpriority_process(None, BACKGROUND_NICE)?)
+    }
+}
+
+/// By default, systemd's `SystemCallFilter=` kills a process for a denied call, and many units deny
+/// `setpriority`. A process cannot read its own filter. The filters of container runtimes permit
+/// the call. `status` is the thread's status in `/proc`, or empty if that is unreadable.
+fn may_be_killed_for_setpriority(status: &str, has_variable: impl Fn(&str) -> bool) -> bool {
+    let mode = status.lines().find_map(|line| line.strip_prefix("Seccomp:"));
+    let may_have_filter = mode.is_none_or(|mode| mode.trim() != "0");
+    may_have_filter && has_variable("INVOCATION_ID") && !has_variable(PRIORITY_VARIABLE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_with_a_system_call_filter_sets_priorities_only_if_its_unit_permits_that() {
+        for (status, variables, expected) in [
+            ("Seccomp:\t2\n", &["INVOCATION_ID"][..], true),
+            ("", &["INVOCATION_ID"], true),
+            ("Seccomp:\t2\n", &["INVOCATION_ID", PRIORITY_VARIABLE], false),
+            ("Seccomp:\t2\n", &[], false),
+            ("Seccomp:\t0\nSeccomp_filters:\t0\n", &["INVOCATION_ID"], false),
+        ] {
+            let is_at_risk = may_be_killed_for_setpriority(status, |it| variables.contains(&it));
+            assert_eq!(is_at_risk, expected, "{status:?} with {variables:?}");
+        }
     }
 }
