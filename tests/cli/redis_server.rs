@@ -141,7 +141,9 @@ fn the_configuration_decides_the_shared_settings_before_the_first_command_of_eve
 #[test]
 fn the_password_protects_the_data_and_the_saves_and_is_never_shown() {
     let service = Service::new();
-    let node = service.start("--requirepass hunter2");
+    // The hidden arguments must survive the restart after an import.
+    service.write_increments(1);
+    let node = service.start("--requirepass hunter2 --appendonly yes");
     for command in ["GET k", "SAVE", "BGSAVE", "LASTSAVE", "SHUTDOWN"] {
         assert!(node.ask(command).starts_with("-NOAUTH"), "{command}");
     }
@@ -219,6 +221,7 @@ fn each_start_applies_the_acl_file_and_keeps_the_users_that_clients_have_created
     assert!(node.ask("GET app:1").starts_with("-NOAUTH"));
     assert_eq!(ask_as("admin a", "ACL SETUSER extra on >e ~* +@all"), "+OK");
     assert_eq!(ask_as("admin a", "ACL SETUSER app ~*"), "+OK");
+    assert!(ask_as("admin a", "ACL SAVE").contains("edit the file and restart"));
     assert!(!node.process.text().contains("has no effect"));
     assert_eq!(node.process.terminate(), Some(0));
 

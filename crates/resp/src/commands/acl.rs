@@ -67,6 +67,11 @@ impl Session {
             b"GENPASS" => self.make_password(args.get(2)),
             b"LOG" => self.denied_lately(args.get(2)),
             b"DRYRUN" => return self.dry_run(of, args),
+            b"LOAD" | b"SAVE" if self.server.saver.borrow().is_some() => Reply::err(
+                "Quorate reads the ACL file only at a start, which resets the users in that file. \
+                 To change one of them permanently, edit the file and restart the server. Changes \
+                 to other users are already stored",
+            ),
             b"LOAD" | b"SAVE" => Reply::err(
                 "There is no ACL file: the cluster keeps its users itself, and a change is on disk \
                  when it is answered",
