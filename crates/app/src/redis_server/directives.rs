@@ -133,7 +133,9 @@ pub(super) fn read_file(file: &Path) -> Result<Vec<u8>, String> {
 /// Parses the contents of the configuration file `file`.
 pub(super) fn of_text(file: &str, text: &[u8]) -> Result<Vec<Directive>, String> {
     let mut directives = Vec::new();
-    for (line, number) in text.split(|byte| *byte == b'\n').zip(1_usize..) {
+    // If carriage returns did not end lines, a first comment would hide the password.
+    let end = if text.trim_ascii_end().contains(&b'\n') { b'\n' } else { b'\r' };
+    for (line, number) in text.split(|byte| *byte == end).zip(1_usize..) {
         let line = line.trim_ascii();
         if !line.is_empty() && !line.starts_with(b"#") {
             directives.push(of_line(line, format!("{file}, line {number}"))?);
@@ -193,6 +195,7 @@ mod tests {
     fn a_file_has_comments_and_quotes_and_its_errors_name_the_line() {
         let text = b"# caf\xe9\r\n\n  requirepass \"a \\x41#\"\r\nsave ''";
         assert_eq!(shown(of_text("f", text)), ["requirepass=a A#", "save="]);
+        assert_eq!(shown(of_text("f", b"# note\rrequirepass a\r\n")), ["requirepass=a"]);
         let error = of_text("f", b"\nrequirepass \"secret").unwrap_err();
         assert_eq!(error, "f, line 2: the quotes are unbalanced");
     }

@@ -1,7 +1,9 @@
 //! Tests the translation of directives, with examples and with random configurations.
 
+use proptest::prelude::*;
+use proptest::test_runner::Config;
 use quorate::guard::Guards;
-use quorate_api::acl::digest;
+use quorate_api::acl::{User, digest};
 
 use super::*;
 use crate::flags::SERVE;
@@ -200,5 +202,73 @@ fn a_node_that_may_have_peers_does_not_bootstrap() {
         assert!(error.contains("QUORATE_ADVERTISE"), "{error}");
         let config = translate("requirepass a", &[(name, "x"), ("advertise", "h")]).unwrap();
         assert_eq!(["bootstrap", "advertise"].map(|it| config.flags.get(it)), [None, None]);
+    }
+}
+
+/// Words from which random lines are made. No word is a host name, which would need a DNS lookup.
+const NAMES: &str = "port tls-port protected-mode requirepass user user save save appendonly \
+    appendfilename dbfilename maxmemory maxmemory-policy timeout databases unixsocketperm \
+    notify-keyspace-events tls-cert-file tls-key-file tls-ca-cert-file tls-auth-clients \
+    tls-auth-clients-user tls-protocols tls-key-file-pass rename-command masterauth hz";
+const VALUES: &str = "yes no optional 0 1 60 6379 6380 7400 65535 65536 -1 18446744073709551615 \
+    2mb default default app on off nopass reset ~* &* +@all -get (+get ~a) ( ) % %R~ # ! @ '' \" \
+    \"\\x00\" \"\\xff\" .. / \u{a0} \u{feff} >secret <secret \">secret\\n\"";
+
+fn lines() -> impl Strategy<Value = String> {
+    let word = |words: &'static str| prop::sample::select(Vec::from_iter(words.split(' ')));
+    let random = (word(NAMES), prop::collection::vec(word(VALUES), 0..5))
+        .prop_map(|(name, values)| format!("{name} {}", values.join(" ")));
+    let valid = prop::sample::select(vec![
+        "bind 127.0.0.1",
+        "bind * -::*",
+        "port 0",
+        "protected-mode no",
+        "requirepass secret",
+        "user default on nopass ~* +get",
+        "user default on >secret ~* &* +@all",
+        "user default off",
+        "tls-port 6380;tls-cert-file c;tls-key-file k;tls-ca-cert-file a",
+        "tls-auth-clients no",
+    ]);
+    prop_oneof![1 => random, 3 => valid.prop_map(str::to_owned)]
+}
+
+proptest! {
+    #![proptest_config(Config { cases: 2_000, failure_persistence: None, ..Config::default() })]
+
+    #[test]
+    fn any_bytes_are_parsed_or_refused_and_quoted_values_keep_their_bytes(
+        bytes in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'"'), Just(b'\\')], 0..60),
+        values in prop::collection::vec(any::<String>(), 0..4),
+    ) {
+        drop(directives::of_text("f", &bytes));
+        let quote = |value: &String| format!("\"{}\"", value.as_bytes().escape_ascii());
+        let line = format!("User\t{}\r\n", Vec::from_iter(values.iter().map(quote)).join("  "));
+        let parsed = directives::of_text("f", line.as_bytes()).unwrap();
+        prop_assert_eq!((parsed[0].name.as_str(), &parsed[0].values), ("user", &values));
+    }
+
+    #[test]
+    fn no_configuration_shows_a_password_or_opens_a_protected_server(
+        lines in prop::collection::vec(lines(), 0..6),
+    ) {
+        let text = format!("dir /;{}", lines.join(";"));
+        // A user's name is not a secret.
+        prop_assume!(!["user >", "user <", "user \">"].iter().any(|it| text.contains(it)));
+        let config = match translate(&text, &[]) {
+            Ok(config) => config,
+            Err(error) => {
+                prop_assert!(!error.contains("secret"), "{error}");
+                return Ok(());
+            }
+        };
+        prop_assert!(!config.warnings().concat().contains("secret"));
+        let is_open = config.flags.get(REQUIREPASS).is_none()
+            || config.users.default_user().is_some_and(User::has_no_password);
+        let addrs = config.flags.get(BIND).unwrap().split(' ');
+        for addr in addrs.map(|addr| addr.parse::<SocketAddr>().unwrap()) {
+            prop_assert_ne!(addr.port(), 0);
+            prop_assert!(addr.ip().is_loopback() || !is_open || !config.is_protected, "{addr}");
+        }
     }
 }
