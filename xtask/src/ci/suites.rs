@@ -111,6 +111,7 @@ pub(super) const SUITES: &[Suite] = &[
     test("bad-day", Full, Lines(&["bench/bad_day/run BINARY"]))
         .requires(&[needs::PYTHON_ETCD3, needs::NETWORK_NAMESPACE]),
     test(FIRST_IDLE, Full, Computed(|_| Ok(vec![TestList::gate_processes().unlisted()]))),
+    test("access", Full, Lines(&["tests/access/run BINARY"])).requires(&[needs::PYTHON]),
     test("guides", Full, Lines(&["tests/guides/run BINARY"])),
     test("browser", Full, Lines(&["tests/browser/run"])),
     // The other clients need programs that few machines have, and run in `etcd-clients`.
