@@ -58,14 +58,14 @@ impl Tokens {
 
     /// The user of a client that proves nothing, if there is one.
     pub(crate) fn anybody(&self, users: &Users) -> Option<Caller> {
-        self.logins.anybody(users).filter(|caller| !is_guest(caller))
+        self.logins.anybody(users)
     }
 
     /// A token, if the password is right.
     pub(crate) fn token(&self, users: &Users, (name, password): (&str, &str)) -> Option<String> {
         let name = self.logins.meant(users, name.as_bytes(), password.as_bytes());
         let given = digest(password.as_bytes());
-        let way = self.ways(users, name).find(|way| way.admits(&given))?;
+        let way = self.logins.ways(users, name).into_iter().find(|way| way.admits(&given))?;
         let mac = mac(self.keys().first()?, NEVER, &way).finalize().into_bytes();
         Some(BASE64_URL_SAFE_NO_PAD.encode([&NEVER, &*mac, name].concat()))
     }
@@ -79,18 +79,9 @@ impl Tokens {
         let fits = |way: &Way<'_>| {
             self.keys().iter().any(|key| mac(key, *end, way).verify_slice(given).is_ok())
         };
-        let way = self.ways(users, name).find(fits)?;
+        let way = self.logins.ways(users, name).into_iter().find(fits)?;
         (now_ms < u64::from_be_bytes(*end)).then_some(way.caller)
     }
-
-    fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> impl Iterator<Item = Way<'a>> {
-        self.logins.ways(users, name).into_iter().filter(|way| !is_guest(&way.caller))
-    }
-}
-
-/// While etcd's authentication is enabled, `default` without a password is no user of this API.
-fn is_guest(caller: &Caller) -> bool {
-    matches!(caller, Caller::Known(known, _) if known.user.is_guest())
 }
 
 fn mac(key: &[u8], end: [u8; 8], way: &Way<'_>) -> Hmac<Sha256> {
@@ -144,9 +135,8 @@ mod tests {
     #[test]
     fn a_token_of_an_older_node_keeps_its_end() {
         let (logins, users, end) = (logins(&["key"]), Users::default(), YEAR_MS.to_be_bytes());
-        let mac = mac(b"key", end, &logins.ways(&users, DEFAULT_USER).next().unwrap())
-            .finalize()
-            .into_bytes();
+        let mac =
+            mac(b"key", end, &logins.logins.ways(&users, DEFAULT_USER)[0]).finalize().into_bytes();
         let token = BASE64_URL_SAFE_NO_PAD.encode([&end, &*mac, DEFAULT_USER].concat());
         assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS - 1).is_some());
         assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS).is_none());

@@ -81,12 +81,8 @@ impl Guard {
         probe: Option<Probe>,
     ) -> Option<Result<Caller, Problem>> {
         let checked = self.check_unaudited(head, peer, probe);
-        let is_unknown = match &checked {
-            // An unknown user name stands for `default`.
-            Ok(Caller::Known(known, _)) => known.user.is_guest(),
-            Ok(Caller::Free(_)) => false,
-            Err(problem) => problem.kind() == ProblemKind::Unauthorized,
-        };
+        let is_unknown =
+            checked.as_ref().is_err_and(|problem| problem.kind() == ProblemKind::Unauthorized);
         let has_credentials =
             || head.headers.contains_key(header::AUTHORIZATION) || !peer.certified_names.is_empty();
         if is_unknown && has_credentials() { None } else { Some(checked) }

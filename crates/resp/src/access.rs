@@ -225,6 +225,7 @@ impl Session {
         let users = self.server.users();
         let default = users.get(DEFAULT_USER);
         let is_certified = users.certified(&self.certified_names).is_ok();
+        let is_default_closed = default.is_some_and(|known| known.user.is_guest());
         match &self.access.who {
             // The node did not know the certificate's user when the client connected.
             AuthUser::Stranger if is_certified && !self.ending => self.log_in_unasked(),
@@ -240,6 +241,12 @@ impl Session {
             }
             AuthUser::Implied if default.is_some() && self.access.is_early => self.log_in_unasked(),
             _ if self.is_login_revoked(&users) => return false,
+            // etcd's `auth enable` also ends the connections that needed no login.
+            AuthUser::Implied | AuthUser::Known(_)
+                if is_default_closed && self.access.name() == DEFAULT_USER =>
+            {
+                return false;
+            }
             AuthUser::Implied => {
                 self.speak_for(
                     default.map_or(AuthUser::Implied, |known| AuthUser::Known(Arc::clone(known))),

@@ -31,14 +31,14 @@ fn refusal(addr: &str, lines: &[&str]) -> Option<String> {
 }
 
 #[test]
-fn an_installer_confines_its_users_in_every_protocol_and_the_redis_keys_stay_as_they_were() {
+fn an_installer_confines_its_users_in_every_protocol_and_no_client_stays_in_without_a_login() {
     let mut cluster = Cluster::of(3);
     let Some(etcdctl) = Etcdctl::at(&cluster.addrs().join(",")) else { return };
     let mut redis = client::connect(cluster.addr(1)).unwrap();
     command(&["SET", "k", "v"]).exec(&mut redis).unwrap();
     etcdctl.refused("auth enable", "root user does not exist");
     INSTALLER.iter().for_each(|line| drop(etcdctl.done(line)));
-    command(&["GET", "k"]).exec(&mut redis).unwrap();
+    command(&["GET", "k"]).exec(&mut redis).unwrap_err();
     for _ in 0..2 {
         etcdctl.refused("get app/k", "user name is empty");
         etcdctl.refused("--user nobody:any get app/k", "authentication failed");
@@ -50,27 +50,27 @@ fn an_installer_confines_its_users_in_every_protocol_and_the_redis_keys_stay_as_
         assert!(etcdctl.done("--user ann:pw role get app").contains("[m, p)"));
         assert_eq!(etcdctl.done("--user root:rootpw user list").trim(), "ann\nroot");
         for addr in cluster.addrs() {
-            assert_eq!(refusal(&addr, &["GET k", "AUTH ann pw", "VKV.RANGE app/k"]), None);
-            for line in ["VKV.RANGE app/k", "ACL SETUSER eve on nopass +@all", "SYNC"] {
-                assert_eq!(refusal(&addr, &[line]).as_deref(), Some("NOPERM"), "{line}");
+            assert_eq!(refusal(&addr, &["AUTH ann pw", "VKV.RANGE app/k"]), None);
+            for line in ["GET k", "INFO", "VKV.RANGE app/k", "ACL SETUSER eve on nopass", "SYNC"] {
+                assert_eq!(refusal(&addr, &[line]).as_deref(), Some("NOAUTH"), "{line}");
             }
+            assert_eq!(refusal(&addr, &["AUTH default any"]).as_deref(), Some("WRONGPASS"));
             assert_eq!(refusal(&addr, &["AUTH root rootpw", "GET k"]).as_deref(), Some("NOPERM"));
             let paths = ["/v1/versioned/keys", "/v1/backup", "/metrics", "/readyz"];
             assert_eq!(
                 paths.map(|path| http::get(&addr, path).unwrap().status),
-                [403, 403, 200, 200]
+                [401, 401, 401, 200]
             );
         }
         cluster.kill(&[0, 1, 2]);
         (0..3).for_each(|node| cluster.restart(node));
-        cluster.wait_until_ready();
+        (0..3).for_each(|node| wait_until_ready(&cluster, node));
     }
-    let mut redis = client::connect(cluster.addr(1)).unwrap();
-    command(&["GET", "k"]).exec(&mut redis).unwrap();
     etcdctl.refused("--user root:rootpw user delete root", "invalid auth management");
     etcdctl.done("--user root:rootpw auth disable");
     etcdctl.done("--user ann:pw put n v");
-    command(&["VKV.RANGE", "n"]).exec(&mut redis).unwrap();
+    cluster.wait_until_equal();
+    assert_eq!(refusal(cluster.addr(1), &["GET k", "VKV.RANGE n"]), None);
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn root_gets_no_snapshot_of_redis_keys_that_the_default_user_may_not_read() {
 }
 
 #[test]
-fn root_gets_a_snapshot_with_a_script_only_while_anybody_may_read_that() {
+fn root_gets_a_snapshot_with_a_script_only_while_default_has_no_password() {
     let mut cluster = Cluster::with_flags(1, &["--engine", "disk"]);
     let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
     cluster.tell(0, &["SCRIPT", "LOAD", "return 1"]);
@@ -240,11 +240,15 @@ fn no_role_is_given_while_a_member_would_drop_it_and_no_login_is_demanded_that_r
     etcdctl.refused("auth enable", "unable to log in");
 }
 
-/// Waits without a login, which the cluster's helpers don't have.
 fn restart(cluster: &mut Cluster) {
     cluster.restart_after_kill(0);
+    wait_until_ready(cluster, 0);
+}
+
+/// Waits without a login, which the cluster's helpers don't have.
+fn wait_until_ready(cluster: &Cluster, node: usize) {
     crate::patience::until("it is ready", crate::patience::LONG, || {
-        let status = http::get(cluster.addr(0), "/readyz").map_err(|it| it.to_string())?.status;
+        let status = http::get(cluster.addr(node), "/readyz").map_err(|it| it.to_string())?.status;
         (status == 200).then_some(()).ok_or(status.to_string())
     });
 }

@@ -31,7 +31,7 @@ impl Proof {
             Self::Password(digest) => user.has_no_password() || user.digests().contains(digest),
             Self::Certificate => !user.has_no_password(),
         };
-        user.is_on() && is_enough
+        user.is_on() && !user.is_guest() && is_enough
     }
 }
 

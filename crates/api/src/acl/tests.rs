@@ -513,6 +513,9 @@ fn with_authentication_enabled_default_needs_a_password_for_any_way_to_the_versi
             ["SET k v", "INFO", "SENTINEL MASTERS"].iter().all(|it| may(&users, "default", it))
         );
         assert!(!users.get(DEFAULT_USER).unwrap().user.may_back_up());
+        let logins = Logins::default();
+        assert!(logins.anybody(&users).is_none() && logins.bearer(&users, b"any").is_none());
+        assert!(logins.named(&users, DEFAULT_USER, b"any").is_none());
         assert!(!users.uphold(AclVersion::IMPLIED) && !users.uphold(AclVersion(10)));
     }
     let roster = Roster::default();

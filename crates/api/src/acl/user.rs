@@ -297,8 +297,8 @@ impl User {
     }
 
     /// Returns true if this is the `default` user, it has no password, and etcd authentication is
-    /// enabled. Such a user cannot access versioned keys, or run the administrative commands that
-    /// could grant that access.
+    /// enabled. Nobody can log in as such a user. Its rules still apply to the requests that
+    /// reach the leader through a member of 0.6.0.
     pub fn is_guest(&self) -> bool {
         self.is_guest
     }

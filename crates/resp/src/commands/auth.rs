@@ -52,7 +52,9 @@ impl Session {
     fn needs_no_password(&self) -> bool {
         let users = self.server.users();
         let known = users.get(DEFAULT_USER);
-        known.map_or(self.server.password.is_none(), |known| known.user.has_no_password())
+        known.map_or(self.server.password.is_none(), |known| {
+            known.user.has_no_password() && !known.user.is_guest()
+        })
     }
 
     /// Logs the client in for `command` (AUTH or HELLO). Returns `Reply::Ok` or a WRONGPASS error.
