@@ -21,6 +21,7 @@ mod link;
 mod node_info;
 mod nonce;
 mod outbox;
+mod passwords;
 mod secret;
 mod sharding;
 #[cfg(test)]
@@ -43,6 +44,7 @@ pub use handshake::{ConnectionPurpose, HandshakeAcceptance, Hello, WIRE_FORMAT};
 pub use inbox::{Inbox, PeerEvent};
 pub use incoming::accept;
 pub use node_info::{Formats, NodeInfo};
+pub use passwords::Passwords;
 pub use secret::Secret;
 pub use sharding::{IN_SPLIT, NodeShardingRole, PASSING_REFUSAL, named_shard};
 
@@ -79,6 +81,11 @@ pub trait PeerAdmissionPolicy {
     /// The highest cluster-wide memory limit that this node can adopt, or 0 if it adopts none.
     fn memory_capacity_bytes(&self) -> u64 {
         0
+    }
+    /// Returns true if the member table has a member with the node ID and the data directory of
+    /// `info`. Such a peer need not prove a [password](Passwords).
+    fn is_member(&self, _: &NodeInfo) -> bool {
+        false
     }
     /// Decides whether the authenticated peer that sent `hello` may send us messages. An error is
     /// the reason to show in the peer's log. If this node is waiting to be added, it may adopt the

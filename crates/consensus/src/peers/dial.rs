@@ -10,6 +10,7 @@ use quorate_env::{Env, Stream, timeout};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::nonce::Nonce;
+use super::passwords::{UNKNOWN_ACCEPTOR, is_answered_by_member};
 use super::secret::{ACCEPTOR, DIALLER};
 use super::{ConnectionPurpose, HandshakeAcceptance, Hello, Secret, encrypted};
 
@@ -149,7 +150,10 @@ async fn shake(
     mut stream: Box<dyn Stream>,
     hello: &Hello,
 ) -> Result<DialledConnection, DialError> {
+    let passwords = secret.password_keys();
+    let password = passwords.iter().flatten().next();
     let nonce = Nonce::draw(env, hello.info.run).offering(secret, b"");
+    let nonce = password.map_or(nonce, |key| nonce.announcing(key));
     let said = hello.encode(&nonce);
     stream.write_all(&PEER_MAGIC).await?;
     put_message(&mut stream, &said).await?;
@@ -163,7 +167,12 @@ async fn shake(
         let talk = encrypted::dialled(secret, stream, shown, [&said, &heard]);
         timeout(env, HANDSHAKE_TIME, talk).await.unwrap_or(Err(DialError::Slow))?
     } else {
-        let proof_of_ours = answer(secret, [&said, &heard], &proof)?;
+        let password = password.filter(|key| key.verify(ACCEPTOR, &[&said, &heard], &proof));
+        let proof_of_ours = answer(password.unwrap_or(secret), [&said, &heard], &proof)?;
+        let is_member = welcome.iter().any(|it| is_answered_by_member(hello, &it.info));
+        if passwords.is_some() && password.is_none() && !is_member {
+            return Err(DialError::Stranger(UNKNOWN_ACCEPTOR.to_owned()));
+        }
         put_message(&mut stream, &proof_of_ours).await?;
         stream
     };

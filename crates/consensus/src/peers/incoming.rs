@@ -18,6 +18,7 @@ use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::inbox::TrafficKind;
 use super::node_info::NodeInfo;
 use super::nonce::Nonce;
+use super::passwords::{UNKNOWN_DIALLER, is_from_member};
 use super::secret::{ACCEPTOR, DIALLER};
 use super::{
     ConnectionPurpose, FrameKind, HandshakeAcceptance, Hello, Inbox, LinkKind, PeerAdmissionPolicy,
@@ -94,12 +95,11 @@ async fn shake(
     let (hello, nonce) = match Hello::decode(said.clone()) {
         Ok(hello) if magic == PEER_MAGIC => hello,
         Ok(_) => return Ok(None),
-        Err(error) => {
-            // Send an empty WELCOME and then the reason, which every later wire format can read.
-            put_message(&mut stream, b"").await?;
-            put_message(&mut stream, error.to_string().as_bytes()).await?;
-            return Ok(None);
-        }
+        Err(error) => return refuse_hello(stream, &error.to_string()).await.map(|()| None),
+    };
+    let Some(secret) = &key_for(secret, admission, (&hello, &nonce)) else {
+        tracing::debug!(addr = %stream.peer_addr(), "refused a node that lacks the password");
+        return refuse_hello(stream, UNKNOWN_DIALLER).await.map(|()| None);
     };
     let mut info = admission.info();
     if hello.purpose == ConnectionPurpose::MemoryCapacity {
@@ -127,6 +127,24 @@ async fn shake(
         }
     }
     Ok(Some((hello, stream)))
+}
+
+/// Sends an empty WELCOME and then the reason, which every wire format can read.
+async fn refuse_hello(mut stream: Box<dyn Stream>, reason: &str) -> io::Result<()> {
+    put_message(&mut stream, b"").await?;
+    put_message(&mut stream, reason.as_bytes()).await
+}
+
+/// Returns the key that the dialler must prove, or `None` if the dialler is a stranger without the
+/// password.
+fn key_for(
+    secret: &Secret,
+    admission: &dyn PeerAdmissionPolicy,
+    (hello, nonce): (&Hello, &Nonce),
+) -> Option<Secret> {
+    let Some(keys) = secret.password_keys() else { return Some(secret.clone()) };
+    let announced = keys.into_iter().find(|key| nonce.announces(key));
+    announced.or_else(|| is_from_member(admission, hello).then(|| secret.clone()))
 }
 
 /// Sends WELCOME, and exchanges the proofs of the secret. Returns the connection if the dialler

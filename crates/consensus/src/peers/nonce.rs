@@ -5,11 +5,15 @@
 //! ```text
 //! run u64 | random, 16 bytes | random, 8 bytes
 //!                            | or an offer: what the sender shows u8 | MAC, 7 bytes
+//!                            | or, in HELLO, a password: 3 u8 | MAC, 7 bytes
 //! ```
 //!
 //! The MAC uses the cluster's secret. It covers the nonce up to the MAC, and in WELCOME also the
 //! HELLO that it answers. So a node never starts an expensive TLS handshake for a stranger. Random
 //! bytes look like an offer once in 2^56 handshakes; that handshake fails, and the next one works.
+//!
+//! A password's MAC selects the key for the proofs that follow. The acceptor thus never gives a
+//! stranger a proof against which to test guesses.
 
 use quorate_env::Env;
 use quorate_env::cipher::Shown;
@@ -26,6 +30,8 @@ const MAC: usize = 25;
 const LABEL: &[u8] = b"quorate offer 1";
 
 const SHOWN: [(u8, Shown); 2] = [(1, Shown::Key), (2, Shown::Certificate)];
+/// The tag of a password, in the position of [`SHOWN`].
+const PASSWORD: u8 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Nonce([u8; BYTES]);
@@ -50,11 +56,25 @@ impl Nonce {
 
     /// Adds an encryption offer if `secret` has a cipher. For a WELCOME, `answered` is the received
     /// HELLO. For a HELLO, it is empty.
-    pub(super) fn offering(mut self, secret: &Secret, answered: &[u8]) -> Self {
+    pub(super) fn offering(self, secret: &Secret, answered: &[u8]) -> Self {
         let Some(cipher) = secret.cipher() else { return self };
         let shown = SHOWN.iter().find(|(_, shown)| *shown == cipher.shows());
-        if let (Some(byte), Some((tag, _))) = (self.0.get_mut(OFFER), shown) {
-            *byte = *tag;
+        shown.map_or(self, |(tag, _)| self.signed(*tag, secret, answered))
+    }
+
+    /// Announces that the sender of this HELLO will prove the password of `key`.
+    pub(super) fn announcing(self, key: &Secret) -> Self {
+        self.signed(PASSWORD, key, b"")
+    }
+
+    /// Returns true if the sender has announced the password of `key`.
+    pub(super) fn announces(&self, key: &Secret) -> bool {
+        self.signed_tag(key, b"") == Some(PASSWORD)
+    }
+
+    fn signed(mut self, tag: u8, secret: &Secret, answered: &[u8]) -> Self {
+        if let Some(byte) = self.0.get_mut(OFFER) {
+            *byte = tag;
         }
         let mac = secret.prove(LABEL, &[answered, self.0.get(..MAC).unwrap_or_default()]);
         for (byte, mac) in self.0.iter_mut().skip(MAC).zip(mac) {
@@ -63,13 +83,17 @@ impl Nonce {
         self
     }
 
+    fn signed_tag(&self, secret: &Secret, answered: &[u8]) -> Option<u8> {
+        let (said, mac) = self.0.split_at_checked(MAC)?;
+        secret.verify_beginning(LABEL, &[answered, said], mac).then_some(*said.last()?)
+    }
+
     /// Returns the kind of TLS credential that the sender will present, if the nonce contains an
     /// encryption offer whose MAC is valid for `secret` and `answered`.
     pub(super) fn offer(&self, secret: &Secret, answered: &[u8]) -> Option<Shown> {
         secret.cipher()?;
-        let (said, mac) = self.0.split_at_checked(MAC)?;
-        let shown = SHOWN.iter().find(|(tag, _)| Some(tag) == said.last())?.1;
-        secret.verify_beginning(LABEL, &[answered, said], mac).then_some(shown)
+        let signed = self.signed_tag(secret, answered)?;
+        SHOWN.iter().find(|(tag, _)| *tag == signed).map(|(_, shown)| *shown)
     }
 
     /// Returns the number that identifies the sender's process.

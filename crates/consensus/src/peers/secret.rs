@@ -7,14 +7,19 @@ use hmac::{Hmac, Mac};
 use quorate_env::Cipher;
 use sha2::Sha256;
 
+use super::Passwords;
+
 /// The shared secret with which the members of a cluster authenticate each other
-/// (`--cluster-secret-file`). The default is empty, which disables authentication.
+/// (`--cluster-secret-file`). The default is empty, so that only the clients' password, if there
+/// is one, keeps other nodes out.
 #[derive(Clone, Default)]
 pub struct Secret {
     bytes: Bytes,
     /// A second secret that is accepted during a rolling change of the secret; empty if none.
     other: Bytes,
     cipher: Option<Arc<dyn Cipher>>,
+    /// Used only while `bytes` is empty.
+    passwords: Passwords,
 }
 
 impl std::fmt::Debug for Secret {
@@ -35,6 +40,22 @@ impl Secret {
     #[must_use]
     pub fn also_accepting(self, other: &[u8]) -> Self {
         Self { other: Self::new(other).bytes, ..self }
+    }
+
+    /// Makes a new node prove one of `passwords` if this secret is empty.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn or_passwords(self, passwords: Passwords) -> Self {
+        Self { passwords, ..self }
+    }
+
+    /// Returns a key for each password that admits a new node, or `None` if no password is needed.
+    pub(super) fn password_keys(&self) -> Option<Vec<Self>> {
+        if !self.is_empty() {
+            return None;
+        }
+        let digests = self.passwords.digests();
+        Some(digests.as_ref()?.iter().map(|digest| Self::new(digest.as_bytes())).collect())
     }
 
     /// Returns every secret that a peer may use, starting with the primary secret.
@@ -76,8 +97,7 @@ impl Secret {
         Self { bytes, ..self.clone() }
     }
 
-    /// Returns true if no secret is set. Anyone who can reach the peer port can then connect as a
-    /// member.
+    /// Returns true if no secret is set.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }

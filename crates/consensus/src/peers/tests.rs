@@ -58,11 +58,23 @@ fn encrypting(connection: u8) -> Secret {
     Secret::new(WORDS).encrypted_by(Arc::new(StubCipher { connection, is_required: false }))
 }
 
+/// The data directory of the only other member that [`AdmitAllPeers`] knows.
+const MEMBER_INSTANCE: u64 = 8;
+
 struct AdmitAllPeers;
 
 impl PeerAdmissionPolicy for AdmitAllPeers {
     fn info(&self) -> NodeInfo {
-        NodeInfo { cluster: ClusterId(1), node: NodeId(7), run: 5, ..NodeInfo::default() }
+        NodeInfo {
+            cluster: ClusterId(1),
+            node: NodeId(7),
+            run: 5,
+            instance: 9,
+            ..NodeInfo::default()
+        }
+    }
+    fn is_member(&self, info: &NodeInfo) -> bool {
+        info.instance == MEMBER_INSTANCE
     }
     fn admit(&self, _: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         Box::pin(std::future::ready(Ok(())))
@@ -97,6 +109,16 @@ fn meet(
     acceptor: Secret,
     change: Option<fn(&mut [Vec<u8>; 2])>,
 ) -> Result<DialledConnection, DialError> {
+    let hello = Hello::to_anyone(AdmitAllPeers.info(), ConnectionPurpose::Probe);
+    meet_with(hello, dialler, acceptor, change)
+}
+
+fn meet_with(
+    hello: Hello,
+    dialler: Secret,
+    acceptor: Secret,
+    change: Option<fn(&mut [Vec<u8>; 2])>,
+) -> Result<DialledConnection, DialError> {
     Executor::new().unwrap().run(async move {
         let (env, network) = (env(), Network::new());
         let (host, near) = (network.host("acceptor"), in_network(&env, network.host("acceptor")));
@@ -113,7 +135,6 @@ fn meet(
             }));
         }
         let addr = if change.is_some() { "between:1" } else { "acceptor:1" };
-        let hello = Hello::to_anyone(AdmitAllPeers.info(), ConnectionPurpose::Probe);
         // Lets the tasks above start listening.
         quorate_env::tasks::yield_now().await;
         dial(&in_network(&env, network.host("dialler")), &dialler, addr, hello).await
@@ -253,4 +274,41 @@ fn a_frame_that_arrives_on_a_replaced_connection_does_not_follow_those_of_the_ne
         send(&mut new, 3).await;
         assert_eq!(next().await, 3);
     });
+}
+
+fn with_passwords(digests: &[&str]) -> Secret {
+    let passwords = Passwords::default();
+    passwords.set(Some(digests.iter().map(|it| (*it).to_owned()).collect()));
+    Secret::default().or_passwords(passwords)
+}
+
+#[test]
+fn without_a_secret_two_strangers_connect_only_if_they_share_a_password() {
+    let join = |dialler, acceptor| {
+        let hello = Hello::to_anyone(NodeInfo::default(), ConnectionPurpose::Join);
+        meet_with(hello, dialler, acceptor, None).map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!(join(with_passwords(&["b"]), with_passwords(&["a", "b"])), Ok(()));
+    for dialler in [Secret::default(), with_passwords(&["c"]), with_passwords(&[]), plain()] {
+        assert_eq!(join(dialler, with_passwords(&["a"])).unwrap_err(), passwords::UNKNOWN_DIALLER);
+    }
+    assert!(join(Secret::default(), with_passwords(&[])).is_err());
+    let refusal = join(with_passwords(&["a"]), Secret::default()).unwrap_err();
+    assert_eq!(refusal, passwords::UNKNOWN_ACCEPTOR);
+}
+
+#[test]
+fn members_stay_connected_while_their_passwords_differ() {
+    let info = |instance| NodeInfo { instance, ..AdmitAllPeers.info() };
+    let known = Hello::to_anyone(info(MEMBER_INSTANCE), ConnectionPurpose::Probe);
+    let stranger = Hello::to_anyone(info(1), ConnectionPurpose::Probe);
+    let link = Hello { to: NodeId(7), to_instance: 9, ..stranger.clone() };
+    let guess = Hello { to_instance: 2, ..link.clone() };
+    for (hello, is_admitted) in [(known, true), (link, true), (stranger, false), (guess, false)] {
+        for dialler in [Secret::default(), with_passwords(&["old"])] {
+            let result = meet_with(hello.clone(), dialler, with_passwords(&["new"]), None);
+            assert_eq!(result.is_ok(), is_admitted, "{hello:?}");
+        }
+    }
+    assert!(meet(with_passwords(&["new"]), Secret::default(), None).is_ok());
 }
