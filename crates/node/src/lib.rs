@@ -24,7 +24,7 @@ pub use context::start_error::StartError;
 pub use context::{cluster_settings, config, identity, live_settings};
 pub use driver::directory;
 pub use node::{Node, backup, shards, trace};
-pub use quorate_consensus::peers::{Formats, Secret};
+pub use quorate_consensus::peers::{Formats, Passwords, Secret};
 pub use quorate_consensus::{Pace, TERMS_APART, planted};
 pub use quorate_engine::DiskFactory;
 #[cfg(feature = "failpoints")]

@@ -47,6 +47,12 @@ impl PeerAdmissionPolicy for PeerAdmission {
         driver.borrow().health.gossip.machines.settings.memory_capacity_bytes()
     }
 
+    fn is_member(&self, info: &NodeInfo) -> bool {
+        let Some(driver) = self.0.upgrade() else { return false };
+        let replica = &driver.borrow().replica;
+        replica.members().get(info.node).is_some_and(|member| member.instance == info.instance)
+    }
+
     fn admit(&self, hello: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         let driver = Weak::clone(&self.0);
         Box::pin(async move {
