@@ -3,6 +3,7 @@
 mod diagnostics;
 mod load;
 mod logins;
+mod nodes;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

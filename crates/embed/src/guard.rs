@@ -95,7 +95,8 @@ impl Exposure {
     }
 
     /// Checks that the listener does not expose the data to other hosts without authentication,
-    /// unless `guards.insecure` is set. May block on a DNS lookup.
+    /// unless `guards.insecure` is set. May block on a DNS lookup. On loopback, a password is
+    /// enough, because nodes without a cluster secret must then prove the password to each other.
     ///
     /// # Errors
     /// Fails if the host name cannot be resolved, or if a non-loopback listener is unprotected. In

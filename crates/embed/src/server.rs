@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
-use quorate_api::acl::Users;
+use quorate_api::acl::{Users, digest};
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use quorate_api::buffers::Pool;
 use quorate_api::load::{Ledger, Load};
@@ -26,7 +26,7 @@ use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
 use quorate_http::{Certificates, Mounted, Pipe};
 use quorate_node::shards::NodeShardingRole;
-use quorate_node::{Config, Node, Secret, StartError};
+use quorate_node::{Config, Node, Passwords, Secret, StartError};
 use quorate_resp::ConfigParameter;
 use quorate_tls::Members;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -246,19 +246,23 @@ fn separate_http_port(bound: &[BoundListener]) -> Option<u16> {
 
 /// Fills in the parts of the node's configuration that the server provides: the advertised
 /// addresses, TLS between members, the pool of client buffers, and the per-user load statistics.
+/// Returns the passwords that admit new nodes, which must follow the users from then on.
 fn complete_config(
     env: &Env,
     node: &mut Config,
     bound: &[BoundListener],
-) -> Result<(), ServeError> {
+    password: Option<&str>,
+) -> Result<Passwords, ServeError> {
     find_addrs(node, bound);
-    node.secret = encrypting(env, node.secret.clone())?;
+    let for_nodes = Passwords::default();
+    for_nodes.set(password.map(|password| vec![digest(password.as_bytes())]));
+    node.secret = encrypting(env, node.secret.clone())?.or_passwords(for_nodes.clone());
     // Create a new buffer pool and new load statistics. Otherwise, nodes whose configurations were
     // cloned from one value would share them.
     node.buffers = Pool::default();
     node.ledger = Ledger::default();
     node.buffers.set_max_memory(node.max_memory_bytes);
-    Ok(())
+    Ok(for_nodes)
 }
 
 /// Returns the task that disconnects stalled clients to free buffer memory that other clients need.
@@ -345,7 +349,7 @@ impl Server {
         let ServerConfig { mut node, listeners, password, connections_max, mut http_hosts } =
             config;
         let (bound, for_probes) = bind(env, listeners, &node)?;
-        complete_config(env, &mut node, &bound)?;
+        let for_nodes = complete_config(env, &mut node, &bound, password.as_deref())?;
         http_hosts.extend([node.client_addr.clone(), node.peer_addr.clone()]);
         let (capacity, clients) = capacity_for(env, &node, connections_max);
         let (member, keep_alive) = (NodeApiProxy::new(env, &node), TcpKeepAliveSetting::default());
@@ -402,7 +406,7 @@ impl Server {
         let ProtocolServers { http, http_open, etcd, .. } = fronts;
         let http = HttpServerHandle { server: http, shutdown: http_shutdown, open: http_open };
         let server = move |node: Node| {
-            show_users(&node, password, http_users);
+            show_users(&node, password, http_users, for_nodes);
             member.starts(node.clone());
             let changes = node.topology_changes();
             tasks.push(Box::pin(follow_topology(changes, Rc::clone(&resp), etcd)));
@@ -570,18 +574,28 @@ fn start_record(config: &Config) -> Record {
     Record::new(Subject::Start, action).with(format!("version {}", config.version))
 }
 
-/// Sets the configured password on the node, and sends the node's ACL users on the channel `shown`,
-/// now and after every change, so that all protocol servers see the same users.
-fn show_users(node: &Node, password: Option<String>, shown: watch::Sender<Arc<Users>>) {
+/// Sets the configured password on the node, and publishes the node's ACL users now and after every
+/// change: on the channel `shown` for the protocol servers, and in `for_nodes` for the handshakes.
+fn show_users(
+    node: &Node,
+    password: Option<String>,
+    shown: watch::Sender<Arc<Users>>,
+    for_nodes: Passwords,
+) {
     let roster = node.roster();
-    password.into_iter().for_each(|password| roster.set_password(password.as_bytes()));
-    shown.send_replace(roster.users());
+    let own = password.map(|password| {
+        roster.set_password(password.as_bytes());
+        digest(password.as_bytes())
+    });
     let here = Rc::downgrade(&roster);
-    roster.listen(move || {
+    let publish = move || {
         if let Some(roster) = here.upgrade() {
+            for_nodes.set(roster.users().passwords_for_nodes(own.as_deref()));
             shown.send_replace(roster.users());
         }
-    });
+    };
+    publish();
+    roster.listen(publish);
 }
 
 /// Returns the Redis server's options that derive from the node's configuration.

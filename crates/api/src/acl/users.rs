@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{DEFAULT_USER, ROOT, Roles, User};
+use super::{DEFAULT_USER, Proof, ROOT, Roles, User};
 
 /// Identifies the user permissions against which a command was checked. The version is logged with
 /// the command, so that the command has no effect if the permissions are revoked before it is
@@ -102,6 +102,21 @@ impl Users {
             operator.to_mut().user.add_selectors_of(&default.user);
         }
         operator
+    }
+
+    /// Returns the hashes of the passwords that admit a new node to a cluster without a secret, or
+    /// `None` if clients need no password either. `own` is the hash of this node's password.
+    pub fn passwords_for_nodes(&self, own: Option<&str>) -> Option<Vec<String>> {
+        let own = own.map(|digest| vec![digest.to_owned()]);
+        let Some(default) = self.get(DEFAULT_USER).map(|known| &known.user) else { return own };
+        if Proof::Nothing.holds_for(default) {
+            return own;
+        }
+        let root = self.get(ROOT).map(|known| &known.user).filter(|root| root.is_root());
+        // While `default` is a guest, `root` manages the members.
+        let operator = if default.is_guest() { root } else { Some(default) };
+        let stored = operator.filter(|user| user.is_on() && !user.digests().is_empty());
+        Some(stored.map(|user| user.digests().to_vec()).or(own).unwrap_or_default())
     }
 
     /// Returns the cluster's etcd roles.
@@ -389,6 +404,7 @@ impl Roster {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::acl::digest;
 
     fn known(name: &'static str, acl_version: u64) -> Known {
         let name = Bytes::from_static(name.as_bytes());
@@ -449,6 +465,28 @@ mod tests {
             assert!(!default.user.is_guest() && !default.user.is_unrestricted());
             assert_eq!(store_default(&roster, 12, "on >stored"), ["stored"]);
             assert_eq!(store_default(&roster, 13, "off nopass"), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn a_new_node_needs_the_password_that_a_client_needs() {
+        let [node, stored, root] = ["node", "stored", "root"].map(|it| digest(it.as_bytes()));
+        for (default, enabled, own, expected) in [
+            ("on nopass", 0, None, None),
+            ("on nopass", 0, Some(&node), Some(vec![&node])),
+            ("on >stored", 0, Some(&node), Some(vec![&stored])),
+            ("off >stored", 0, Some(&node), Some(vec![&node])),
+            ("off >stored", 0, None, Some(Vec::new())),
+            ("on nopass", 5, None, Some(vec![&root])),
+        ] {
+            let mut users = Users::default();
+            users.put(Known { user: User::decode(default.as_bytes()), ..known("default", 10) });
+            users.put(Known { user: User::decode(b"on >root role:root"), ..known("root", 11) });
+            let mut roles = Roles::default();
+            roles.enabled = enabled;
+            users.set_roles(roles);
+            let found = users.passwords_for_nodes(own.map(String::as_str));
+            assert_eq!(found.as_ref().map(Vec::from_iter), expected, "{default}");
         }
     }
 
