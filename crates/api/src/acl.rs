@@ -6,6 +6,7 @@
 
 mod allowed;
 mod denied;
+mod key_names;
 mod login;
 mod proof;
 mod roles;
@@ -17,6 +18,7 @@ mod watch_rights;
 
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT, MissingPermission};
+pub use key_names::ReadableKeys;
 pub use login::{LOGIN_WAIT_MAX, Logins, Way, catch_up_for_login};
 pub use proof::{Caller, Ended, Proof};
 pub use roles::{Permission, ROLES_FORMAT, ROOT, Role, Roles, gives_a_role};

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Denied, Known, Proof};
+use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Denied, Known, Proof, ReadableKeys};
 use quorate_api::{Args, CommandId, OwnedArgs, Spec, TopicKind, search};
 use quorate_env::clock::Sleep;
 
 use crate::session::Session;
 use crate::strangers::STRANGER_TIME;
+use crate::translated::ReplyConversion;
 use crate::words::is;
 
 /// The user as which a client has logged in.
@@ -117,6 +118,22 @@ impl AuthState {
             AuthUser::Known(known) => known.user.may_know(key),
             AuthUser::Implied | AuthUser::Unlocked => true,
         }
+    }
+
+    /// Returns the filter for key names, unless the user may read every key.
+    pub(crate) fn readable_keys(&self) -> Option<ReadableKeys> {
+        match &self.who {
+            AuthUser::Known(known) => ReadableKeys::of(known),
+            AuthUser::Stranger | AuthUser::Implied | AuthUser::Unlocked => None,
+        }
+    }
+
+    /// Returns the conversion that hides other users' key names in the reply of this command.
+    pub(crate) fn key_filter(&self, spec: &Spec) -> Option<ReplyConversion> {
+        if !ReadableKeys::filters(spec.id) {
+            return None;
+        }
+        Some(ReplyConversion::KeyNames(spec.id, self.readable_keys()?))
     }
 
     /// Returns whether the user may read every key.

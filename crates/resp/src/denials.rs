@@ -82,9 +82,7 @@ impl Denial {
             DenialReason::Key if self.is_versioned => {
                 sight.has(SensitiveDataCategory::VersionedKeys)
             }
-            DenialReason::Key => {
-                sight.has(SensitiveDataCategory::KeyNames) || reader.may_know(&self.object)
-            }
+            DenialReason::Key => reader.may_know(&self.object),
             DenialReason::Channel => {
                 sight.has(SensitiveDataCategory::ChannelNames) || reader.may_reach(&self.object)
             }

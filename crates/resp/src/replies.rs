@@ -17,6 +17,7 @@ use quorate_api::tracking::{Invalidation, Invalidations};
 use quorate_api::{Answer, Error, Message, OwnedCall, Reply};
 use quorate_env::Stream;
 
+use crate::access::AuthState;
 use crate::buffers::BufferAccounting;
 use crate::calls::CommandStatsIndex;
 use crate::commands::acl::set_user::PendingSetUser;
@@ -448,8 +449,8 @@ impl ReplyQueue {
     }
 
     /// Moves messages of subscriptions to the output, between two replies.
-    pub(crate) fn move_messages(&mut self, from: &mut Subscriptions) {
-        from.move_messages(&mut self.output, self.protocol);
+    pub(crate) fn move_messages(&mut self, from: &mut Subscriptions, access: &AuthState) {
+        from.move_messages(&mut self.output, self.protocol, access);
         self.weigh();
     }
 

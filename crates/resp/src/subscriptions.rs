@@ -9,6 +9,7 @@ use std::task::Waker;
 use quorate_api::limits::{SUBSCRIPTIONS_MAX, UNREAD_BYTES_FREE};
 use quorate_api::{Channels, Delivery, Error, Reply, Subscriber, Topic, TopicCounts, TopicKind};
 
+use crate::access::AuthState;
 use crate::encode::{self, Protocol, put_bulk, put_header, put_integer};
 use crate::output::OutputBuffer;
 
@@ -84,12 +85,21 @@ impl Subscriptions {
     }
 
     /// Moves queued messages into `output` until it holds `UNREAD_BYTES_FREE` unsent bytes.
-    pub(crate) fn move_messages(&mut self, output: &mut OutputBuffer, protocol: Protocol) {
+    /// Drops the notifications about keys that the user may not read.
+    pub(crate) fn move_messages(
+        &mut self,
+        output: &mut OutputBuffer,
+        protocol: Protocol,
+        access: &AuthState,
+    ) {
         let Some(subscriber) = &mut self.subscriber else { return };
+        let keys = access.readable_keys();
         while output.unsent_bytes() < UNREAD_BYTES_FREE
             && let Some(delivery) = subscriber.take()
         {
-            put_message(output, protocol, &delivery);
+            if keys.as_ref().is_none_or(|keys| keys.shows_message(&delivery.message)) {
+                put_message(output, protocol, &delivery);
+            }
         }
     }
 

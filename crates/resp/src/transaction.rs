@@ -129,12 +129,13 @@ impl QueuedTransaction {
     /// Splits the [translated](QueuedTransaction::translate) transaction into commands for the node
     /// and commands for the connection. `db` is the database at EXEC; a SELECT in the transaction
     /// changes it for later commands. `denial` returns the error for a command that is no longer
-    /// allowed.
+    /// allowed, and `filter` the conversion that hides key names from the user.
     pub(crate) fn split(
         self,
         mut db: u8,
         watches: Vec<Watch>,
         denial: impl Fn(&'static Spec, Args<'_>) -> Option<Reply>,
+        filter: impl Fn(&Spec) -> Option<ReplyConversion>,
     ) -> (Transaction, ExecReplyMerger) {
         let mut calls = Vec::with_capacity(self.queued.len());
         let mut parts = Vec::with_capacity(self.queued.len());
@@ -162,7 +163,7 @@ impl QueuedTransaction {
                 }
             } else if (spec.is_read() || spec.is_write()) && !is_about_node(spec, args.as_args()) {
                 calls.push(call(spec, args));
-                ExecReplySource::Node
+                filter(spec).map_or(ExecReplySource::Node, ExecReplySource::Translation)
             } else {
                 if spec.id == CommandId::Select {
                     db = database(args.as_args().at(1)).unwrap_or(db);

@@ -9,6 +9,7 @@ mod lcs;
 mod restore;
 mod script;
 
+use quorate_api::acl::ReadableKeys;
 use quorate_api::functions::{NOT_FOUND, Running};
 use quorate_api::reply::ReplyClass;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
@@ -47,6 +48,8 @@ pub(crate) enum ReplyConversion {
     /// The node has checked a user's access to a search index. This is the reply of ACL DRYRUN if
     /// the access was denied.
     DryRun(Reply),
+    /// Removes the keys that the user may not read from the reply of this command.
+    KeyNames(CommandId, ReadableKeys),
 }
 
 /// How many more cells of the dynamic programming table the LCS commands of one request may
@@ -99,7 +102,7 @@ impl ReplyConversion {
     /// entries.
     pub(crate) fn is_work(&self) -> bool {
         match self {
-            Self::Lcs(_) | Self::Dump | Self::FunctionDump => true,
+            Self::Lcs(_) | Self::Dump | Self::FunctionDump | Self::KeyNames(..) => true,
             Self::Restore
             | Self::Caches
             | Self::Plain
@@ -131,6 +134,7 @@ impl ReplyConversion {
             (Self::Lcs(lcs), reply) => lcs.reply(&reply, budget),
             (Self::FunctionDump, reply) => function::dumped(reply),
             (Self::FunctionStats(running), counts) => function::stated(running.as_deref(), counts),
+            (Self::KeyNames(id, keys), reply) => keys.filter(*id, reply),
             (Self::Caches, reply) => import::caches(&reply),
             (Self::Dump, reply) => dump::reply(&reply),
             (Self::Restore, Reply::Nil) | (Self::NotRestored(_), Reply::Int(1)) => {

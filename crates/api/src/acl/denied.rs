@@ -19,7 +19,7 @@ pub enum Denied {
     Channel(usize),
     /// The named SORT option can read arbitrary keys, but the user may not read all keys.
     AllKeys(&'static str),
-    /// SYNC and MONITOR expose all keys, but the user may not read all keys.
+    /// The command can expose any key, as SYNC does, but the user may not read all keys.
     AllData,
 }
 

@@ -57,6 +57,8 @@ pub(super) struct Access {
 }
 
 impl Access {
+    pub(super) const READ: Self = Self { reads: true, writes: false };
+
     /// Parses the flags of a key specification (`RW access update`). Asking whether a key exists
     /// counts as neither reading nor writing.
     fn of(uses: &str) -> Self {
@@ -447,8 +449,8 @@ impl Selector {
         self.all_keys.then_some(b"".as_slice()).into_iter().chain(some)
     }
 
-    pub(super) fn names_key(&self, key: &[u8]) -> bool {
-        self.has_key(key, Access { reads: false, writes: false })
+    pub(super) fn reads_key(&self, key: &[u8]) -> bool {
+        self.has_key(key, Access::READ)
     }
 
     /// True when any key may be read, whatever its name.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
+use crate::command::subcommand::Subcommand;
 use crate::command::{self, Family, Flags, subcommand};
 use crate::{Args, CommandId, OwnedArgs, Spec};
 
@@ -374,10 +375,7 @@ impl User {
         for selector in self.selectors() {
             let denial = match (selector.denial(spec, row, args), sought) {
                 (None, Some(option)) if !selector.reads_all_keys() => Denied::AllKeys(option),
-                (None, _)
-                    if matches!(spec.id, CommandId::Sync | CommandId::Monitor)
-                        && !selector.reads_all_keys() =>
-                {
+                (None, _) if exposes_any_key(spec, row) && !selector.reads_all_keys() => {
                     Denied::AllData
                 }
                 (None, _) => return Ok(()),
@@ -402,10 +400,10 @@ impl User {
         self.selectors().any(|selector| selector.has_channel(channel, is_pattern))
     }
 
-    /// Returns true if the user may learn whether `key` exists, which requires a read or write
-    /// pattern that matches `key`.
+    /// Returns true if the user may be told the name of `key`, which requires a read pattern that
+    /// matches `key`.
     pub fn may_know(&self, key: &[u8]) -> bool {
-        self.selectors().any(|selector| selector.names_key(key))
+        self.selectors().any(|selector| selector.reads_key(key))
     }
 
     /// True if this user may do everything that `other` may. Patterns are compared by their text,
@@ -413,6 +411,16 @@ impl User {
     pub fn covers(&self, other: &Self) -> bool {
         other.selectors().all(|theirs| self.selectors().any(|ours| ours.covers(theirs)))
             && other.roles.iter().all(|role| self.holds(role))
+    }
+}
+
+/// Returns true if the command can return any key's name or value, and its reply can't be
+/// [filtered](super::ReadableKeys).
+fn exposes_any_key(spec: &Spec, row: Option<&Subcommand>) -> bool {
+    match spec.id {
+        CommandId::Sync | CommandId::Monitor | CommandId::Randomkey => true,
+        CommandId::Cluster => row.is_some_and(|it| it.name.eq_ignore_ascii_case("GETKEYSINSLOT")),
+        _ => false,
     }
 }
 

@@ -23,7 +23,7 @@ const PREFIX: Flag = Flag::repeated(
     "prefix",
     "TEXT",
     "Limit the preset to keys that start with this text. Can be repeated. The user can still \
-     list the names of all keys, and use all Pub/Sub channels.",
+     use all Pub/Sub channels.",
 );
 const RULE: Flag = Flag::repeated(
     "rule",

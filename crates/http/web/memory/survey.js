@@ -64,7 +64,7 @@ export async function* everyKey({ db, prefix, separator }) {
 
 /**
  * All keys if they are no more than a sample would have, and otherwise a sample. If that meets too few
- * keys of the folder, its first keys stay the last finding.
+ * keys of the folder, or the user may not draw random keys, its first keys stay the last finding.
  *
  * @param {Scope} scope
  * @returns {AsyncGenerator<Finding>}
@@ -79,9 +79,10 @@ export async function* someKeys(scope) {
   const [tally, start] = [new Tally(prefix, separator), percentEncoded(prefix)];
   const [total] = await query([["DBSIZE"]], { db });
   for (let drawn = 0; drawn < SAMPLE; ) {
-    // It begins small, because each key that the user may not read is an audit record.
+    // It begins small, because each denied command is an audit record.
     const wanted = Math.min(drawn + 10, DRAWN_MAX, SAMPLE - drawn);
-    const keys = await query(Array(wanted).fill(["RANDOMKEY"]), { db });
+    const keys = await query(Array(wanted).fill(["RANDOMKEY"]), { db }, /^NOPERM/);
+    if (keys.some((it) => it?.error)) return;
     await measure(
       tally,
       db,

@@ -206,12 +206,22 @@ impl Session {
     fn inquire(&self, args: Args<'_>) -> Told {
         match Inquiry::of(args) {
             Some(inquiry) if self.counts_at_the_master() => NoChannels.inquire(inquiry),
-            Some(inquiry) => self.server.channels().inquire(inquiry),
+            Some(inquiry) => self.hide_key_names(self.server.channels().inquire(inquiry)),
             None if is(args.at(1), "HELP") => Told::Now(Ok(help::help("PUBSUB"))),
             None => Told::Now(Ok(Reply::err(format!(
                 "unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
                 shown(args.at(1))
             )))),
+        }
+    }
+
+    /// Removes the notification channels of unreadable keys from a reply of PUBSUB.
+    fn hide_key_names(&self, told: Told) -> Told {
+        let Some(keys) = self.access.readable_keys() else { return told };
+        let filter = move |answer: Answer| answer.map(|reply| keys.filter(Id::Pubsub, reply));
+        match told {
+            Told::Now(answer) => Told::Now(filter(answer)),
+            Told::Later(telling) => Told::Later(Box::pin(async move { filter(telling.await) })),
         }
     }
 

@@ -92,7 +92,8 @@ impl Session {
             self.note_denied(denied, spec, args);
             Some(denied.since_queued())
         };
-        let (mut transaction, splice) = multi.split(self.db, watches.into_vec(), denial);
+        let filter = |spec: &Spec| self.access.key_filter(spec);
+        let (mut transaction, splice) = multi.split(self.db, watches.into_vec(), denial, filter);
         transaction.watches.extend(transaction.calls.iter().filter_map(import::watch));
         for call in &mut transaction.calls {
             if call.spec.family == command::Family::Search {

@@ -10,8 +10,8 @@
 //! | Arguments of `CLIENT` and `HELLO` | `SLOWLOG GET`, `MONITOR` | `%R~*`, `CLIENT LIST` and `ACL USERS` |
 //! | Client addresses and names | `SLOWLOG GET`, `MONITOR`, `ACL LOG` | `CLIENT LIST` |
 //! | Names of other users | `CLIENT LIST`, `ACL LOG` | `ACL USERS` or `ACL LIST` |
-//! | Name of a hot key | `HOTKEYS` | A key pattern that matches the key |
-//! | Name of a key to which another user was denied access | `ACL LOG` | Any one of: a key pattern that matches the key, `SCAN`, or `KEYS`. For a versioned key: `VKV.RANGE` on all keys |
+//! | Name of a hot key | `HOTKEYS` | A read pattern that matches the key |
+//! | Name of a key to which another user was denied access | `ACL LOG` | A read pattern that matches the key. For a versioned key: `VKV.RANGE` on all keys |
 //! | Name of a channel to which another user was denied access | `ACL LOG` | A matching channel pattern, or `PUBSUB CHANNELS` |
 
 use quorate_api::command::{self, Family};
@@ -29,7 +29,6 @@ pub(crate) const HIDDEN_ADDR: &str = "?:0";
 pub(crate) enum SensitiveDataCategory {
     /// Key names together with their values, as they appear in command arguments.
     Keys,
-    KeyNames,
     VersionedKeys,
     /// Pub/sub channel names together with their messages, as they appear in command arguments.
     Channels,
@@ -54,7 +53,6 @@ impl DiagnosticsViewPermissions {
         let runs = |id, word| may(id, OwnedArgs::new([command::spec(id).name, word, "*"]));
         let kinds = [
             (SensitiveDataCategory::Keys, access.reads_all_keys()),
-            (SensitiveDataCategory::KeyNames, runs(Id::Scan, "0") || runs(Id::Keys, "*")),
             (
                 SensitiveDataCategory::VersionedKeys,
                 may(Id::VkvRange, RangeRequest::new(KeyRange::all()).args()),

@@ -177,7 +177,7 @@ impl Session {
     pub(crate) fn move_messages(&mut self) {
         // Order matters: a message must not overtake the confirmation of its subscription.
         if !matches!(self.blocked, StallReason::Subscribing(_)) {
-            self.replies.move_messages(&mut self.subscriptions);
+            self.replies.move_messages(&mut self.subscriptions, &self.access);
         }
     }
 

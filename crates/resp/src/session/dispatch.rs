@@ -259,6 +259,11 @@ impl Session {
             self.profile.first_attempt.set(self.replies.asked);
             return DispatchResult::Done;
         }
+        if let Some(finish) = self.access.key_filter(spec) {
+            let filtered = RewrittenCommand { spec, args: args.into(), finish };
+            self.submit_translation(spec, of, args, filtered);
+            return DispatchResult::Done;
+        }
         let read = self.track_read(spec, args);
         self.submit(spec, args);
         if self.muted {

@@ -161,7 +161,7 @@ mod tests {
         acl|cat acl|genpass acl|whoami auth client|caching client|consistency client|getname \
         client|getredir client|id client|info client|list client|no-touch client|reply \
         client|setinfo client|setname client|tracking client|trackinginfo \
-        cluster|countkeysinslot cluster|getkeysinslot cluster|info cluster|keyslot cluster|myid \
+        cluster|countkeysinslot cluster|info cluster|keyslot cluster|myid \
         cluster|nodes cluster|replicas cluster|shards cluster|slaves cluster|slots command|count \
         command|docs command|getkeys command|getkeysandflags command|info command|list discard \
         echo exec ft.create ft.dropindex function|dump function|list function|stats hello info \
