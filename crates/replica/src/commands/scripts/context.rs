@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::acl::Known;
+use quorate_api::acl::{Known, ReadableKeys};
 use quorate_api::channels::Inquiry;
 use quorate_api::command::{Flags, lookup};
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MAX};
@@ -142,6 +142,17 @@ impl ScriptContext {
             _ if planted::is(Planted::ScriptLeavesNamespace) => None,
             Denial { reply, aborts_script: true } => Some(RedisCallDisposition::Aborted(reply)),
         }
+    }
+
+    /// Removes the names of keys that the caller may not read from the `reply` to the call `words`.
+    pub(crate) fn hide_key_names(&self, words: &[Bytes], reply: Reply) -> Reply {
+        if matches!(reply, Reply::Array(_))
+            && let Some(keys) = self.user.as_ref().and_then(ReadableKeys::of)
+            && let Some(spec) = words.first().and_then(|name| lookup(name))
+        {
+            return keys.filter(spec.id, reply);
+        }
+        reply
     }
 
     /// Returns whether the caller's permissions allow the command `words`. For a restricted user, a

@@ -208,7 +208,9 @@ impl ReadScriptHost<'_> {
 
 impl Host for ReadScriptHost<'_> {
     fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
-        self.answer(words).inspect(|reply| self.node.note(words, reply))
+        let reply = self.answer(words)?;
+        self.node.note(words, &reply);
+        Ok(self.around.hide_key_names(words, reply))
     }
 
     fn may(&self, words: &[Bytes]) -> bool {

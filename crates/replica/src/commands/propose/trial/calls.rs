@@ -322,7 +322,9 @@ impl TrialScriptHost<'_, '_> {
 
 impl Host for TrialScriptHost<'_, '_> {
     fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
-        self.answer(words).inspect(|reply| self.inputs.node.note(words, reply))
+        let reply = self.answer(words)?;
+        self.inputs.node.note(words, &reply);
+        Ok(self.around.hide_key_names(words, reply))
     }
 
     fn may(&self, words: &[Bytes]) -> bool {
