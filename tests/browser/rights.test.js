@@ -85,10 +85,10 @@ test("a reader finds its queues and its memory among many that it may not read",
   await card(page, "RQ").getByRole("row", { name: "low 0 not allowed" }).waitFor();
   await page.getByRole("row", { name: "app:jobs list 1" }).waitFor();
   await page.getByRole("link", { name: "Memory" }).click();
-  await sees(card(page, "Folders"), /Memory usage excludes 1,20\d keys/);
   await card(page, "Folders")
-    .getByRole("row", { name: /^alien: 1,200 –/ })
+    .getByRole("row", { name: /^app: 2 / })
     .waitFor();
+  assert.doesNotMatch(await page.locator("body").innerText(), /alien|private/);
   await sees(card(page, "Hottest keys"), "Permission denied.");
   assert.doesNotMatch(JSON.stringify(await node.run(["ACL", "LOG"])), /alien/);
 });

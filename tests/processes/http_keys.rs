@@ -128,7 +128,7 @@ fn a_search_through_many_keys_takes_several_pages_and_a_prefix_only_one() {
 }
 
 #[test]
-fn a_user_sees_names_as_with_scan_and_details_only_of_keys_that_it_may_read() {
+fn a_user_sees_only_readable_keys_and_details_only_with_the_commands_that_show_them() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let ask = |path: &str| -> Answer {
@@ -138,10 +138,11 @@ fn a_user_sees_names_as_with_scan_and_details_only_of_keys_that_it_may_read() {
     let rules = ["on", ">pw", "%R~r*", "%W~w*", "+@read", "-hgetall"];
     cluster.tell(0, &[&["ACL", "SETUSER", "ann"][..], &rules].concat());
     let page = ask("/v1/keys").json();
-    assert_eq!(column(&page, "key"), json!(["read", "rh", "secret", "write"]));
-    assert_eq!(column(&page, "type"), json!(["string", null, null, null]));
-    let hidden = json!({"key": "write", "type": null, "revision": null, "expires_at_ms": null, "size": null});
-    assert_eq!(page["keys"][3], hidden);
+    assert_eq!(column(&page, "key"), json!(["read", "rh"]));
+    assert_eq!(column(&page, "type"), json!(["string", null]));
+    let hidden =
+        json!({"key": "rh", "type": null, "revision": null, "expires_at_ms": null, "size": null});
+    assert_eq!(page["keys"][1], hidden);
     for (key, status) in [("read", 200), ("rh", 403), ("write", 403), ("none", 403), ("r", 404)] {
         assert_eq!(ask(&format!("/v1/key?key={key}")).status, status, "{key}");
     }

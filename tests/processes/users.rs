@@ -1,6 +1,7 @@
 //! Tests that ACL users and their permissions apply consistently on all nodes.
 
 mod diagnostics;
+mod key_names;
 mod load;
 mod logins;
 mod nodes;

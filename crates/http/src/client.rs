@@ -10,7 +10,8 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use quorate_api::acl::{
-    AclVersion, Caller, Ended, Known, LOGIN_WAIT_MAX, Logins, Users, catch_up_for_login,
+    AclVersion, Caller, Ended, Known, LOGIN_WAIT_MAX, Logins, ReadableKeys, Users,
+    catch_up_for_login,
 };
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
 use quorate_api::buffers::Account;
@@ -280,6 +281,16 @@ impl Client {
             Ok(())
         })?;
         Ok(is_allowed)
+    }
+
+    /// Returns the filter for key names, unless the caller may read every key.
+    pub(crate) fn readable_keys(&self) -> Result<Option<ReadableKeys>, Problem> {
+        let mut readable = None;
+        self.check(|known| {
+            readable = ReadableKeys::of(&Arc::new(known.clone()));
+            Ok(())
+        })?;
+        Ok(readable)
     }
 
     /// Checks the right to see the type, revision, expiry and size of a key of the type `kind`.

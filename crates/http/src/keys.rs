@@ -1,6 +1,8 @@
 //! Serves `/v1/keys`, which lists keys of all types in byte order, and `/v1/key`, which describes
 //! one key. Neither endpoint returns values.
 
+mod restricted;
+
 use std::sync::Arc;
 
 use axum::Router;
@@ -8,7 +10,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
 use quorate_api::limits::DATABASES;
-use quorate_api::{Consistency, Kind, Reply};
+use quorate_api::{CommandId, Consistency, Kind, Reply};
 use serde::Serialize;
 
 use crate::binary::Binary;
@@ -25,14 +27,39 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1000;
 
-#[derive(Serialize)]
+/// The parameters of `KV.LIST`, without the cursor.
+#[derive(Clone, Copy)]
+struct Listing<'a> {
+    db: u8,
+    prefix: &'a [u8],
+    separator: &'a [u8],
+    pattern: &'a [u8],
+    kind: &'a [u8],
+    limit: usize,
+    consistency: Consistency,
+}
+
+impl Listing<'_> {
+    async fn read(&self, client: &Client, after: Option<&[u8]>) -> Result<Reply, Problem> {
+        let Self { db, prefix, separator, pattern, kind, limit, consistency } = *self;
+        let limit = limit.to_string();
+        let parts = [b"KV.LIST", prefix, separator, pattern, kind, limit.as_bytes()];
+        client.read_in(db, parts.into_iter().chain(after), consistency).await
+    }
+
+    async fn page(&self, client: &Client, after: Option<&[u8]>) -> Result<Page, Problem> {
+        Page::of(self.read(client, after).await?).ok_or_else(Problem::unexpected_reply)
+    }
+}
+
+#[derive(Default, Serialize)]
 struct Page {
     keys: Vec<Key>,
     prefixes: Vec<Binary>,
     next: Option<Binary>,
 }
 
-/// All but the name is missing for a user who may not read the key.
+/// All but the name is missing for a user who may not run the commands that show the rest.
 #[derive(Serialize)]
 struct Key {
     key: Binary,
@@ -56,41 +83,46 @@ async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
         "max_staleness",
     ];
     let given = Parameters::of(&uri, &known)?;
-    let limit = given.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT).to_string();
+    let limit = given.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT);
     let kind = given.bytes("type");
     let types = Kind::ALL.map(Kind::name);
     if kind.is_some_and(|kind| !types.iter().any(|it| it.as_bytes() == kind)) {
         return Err(Problem::bad(format!("The type must be one of {}.", types.join(", "))));
     }
-    let parts = [
-        b"KV.LIST",
-        given.bytes("prefix").unwrap_or_default(),
-        given.bytes("separator").unwrap_or_default(),
-        given.bytes("match").filter(|pattern| !pattern.is_empty()).unwrap_or(b"*"),
-        kind.unwrap_or(b"*"),
-        limit.as_bytes(),
-    ];
-    let parts = parts.into_iter().chain(given.bytes("after"));
-    let reply = client.read_in(db(&given)?, parts, given.consistency()?).await?;
-    let (caller, has_type) = (Arc::clone(&client), kind.is_some());
+    let listing = Listing {
+        db: db(&given)?,
+        prefix: given.bytes("prefix").unwrap_or_default(),
+        separator: given.bytes("separator").unwrap_or_default(),
+        pattern: given.bytes("match").filter(|pattern| !pattern.is_empty()).unwrap_or(b"*"),
+        kind: kind.unwrap_or(b"*"),
+        limit,
+        consistency: given.consistency()?,
+    };
+    let (after, has_type) = (given.bytes("after"), kind.is_some());
+    client.may_run(CommandId::KvList, &[])?;
+    let readable = client.readable_keys()?.filter(|it| !it.contains_all_under(listing.prefix));
+    if let Some(readable) = readable {
+        let page = restricted::page(&client, listing, after, &readable).await?;
+        return answer::json(&client, &hide_details(&client, page, has_type)?);
+    }
+    let (reply, caller) = (listing.read(&client, after).await?, Arc::clone(&client));
     let shape = move |reply| {
-        let mut page = page_for(&caller, reply)?;
-        page.keys.retain(|key| !has_type || key.kind.is_some());
-        Ok(page)
+        let page = Page::of(reply).ok_or_else(Problem::unexpected_reply)?;
+        hide_details(&caller, page, has_type)
     };
     answer::json_of(&client, reply, shape).await
 }
 
-/// What the caller may see of the reply of `KV.LIST`.
-fn page_for(client: &Client, reply: Reply) -> Result<Page, Problem> {
-    let mut page = Page::of(reply).ok_or_else(Problem::unexpected_reply)?;
-    // As with SCAN, every name is shown.
+/// Removes the details that the caller may not see. In a listing of one type, the presence of a key
+/// is such a detail.
+fn hide_details(client: &Client, mut page: Page, has_type: bool) -> Result<Page, Problem> {
     for key in &mut page.keys {
         let (name, kind) = (key.key.clone(), key.kind.as_deref().unwrap_or_default());
         if !client.is_allowed(|known| rights::check_details(known, kind, &name.0))? {
             *key = Key { key: name, kind: None, revision: None, expires_at_ms: None, size: None };
         }
     }
+    page.keys.retain(|key| !has_type || key.kind.is_some());
     Ok(page)
 }
 
@@ -116,6 +148,10 @@ fn db(given: &Parameters) -> Result<u8, Problem> {
 }
 
 impl Page {
+    fn len(&self) -> usize {
+        self.keys.len() + self.prefixes.len()
+    }
+
     /// The reply of `KV.LIST`.
     fn of(reply: Reply) -> Option<Self> {
         let [Reply::Array(keys), Reply::Array(prefixes), next] = fields(reply)? else {

@@ -109,7 +109,7 @@ import { percentEncoded } from "./bytes.js";
  *
  * @typedef {Cluster & NodeOnly} NodeStatus
  *
- * @typedef {object} KeyFacts The details are null for a key that the user may not read.
+ * @typedef {object} KeyFacts The details are null for a key that the user may not inspect.
  * @property {Bytes} key
  * @property {string | null} type
  * @property {string | null} revision

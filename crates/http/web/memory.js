@@ -57,7 +57,7 @@ function basis({ tally, weight, isDone }) {
   if (weight !== null) return `Estimated from a random sample of ${keys}.`;
   const refused =
     tally.refused > 0
-      ? ` Memory usage excludes ${counted(tally.refused, "key")} that you do not have permission to read.`
+      ? ` Memory usage excludes ${counted(tally.refused, "key")} that you do not have permission to inspect.`
       : "";
   return `${isDone ? `${keys} using ${size(tally.bytes)}` : `Measured only the first ${keys}`}.${refused}`;
 }
