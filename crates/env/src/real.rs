@@ -5,6 +5,7 @@ mod clock;
 mod disk;
 mod executor;
 mod load;
+pub mod memory;
 mod net;
 mod platform;
 mod removal;
