@@ -37,7 +37,7 @@ impl Ledger {
 }
 
 async fn share() -> Outcome {
-    let node = Builder::new("n1").start().await?;
+    let node = Builder::new("n1").in_memory().start().await?;
     let keys = node.versioned();
     let mut ledger = Ledger::default();
 

@@ -20,7 +20,7 @@ fn main() -> Outcome {
 
 async fn five_nodes() -> Outcome {
     let network = Network::new();
-    let builder = |name: &str| Builder::new(name).network(&network);
+    let builder = |name: &str| Builder::new(name).in_memory().network(&network);
 
     // Start with a single-node cluster.
     let mut nodes = vec![builder("n1").bootstrap().start().await?];

@@ -74,7 +74,7 @@ fn work(store: &Store, worker: &str) -> Result<u32, Error> {
 }
 
 fn main() -> Outcome {
-    let node = Builder::new("n1").start_blocking()?;
+    let node = Builder::new("n1").in_memory().start_blocking()?;
     let store = node.store();
     for number in 1..=JOBS {
         push(&store, &number.to_string())?;

@@ -1,5 +1,6 @@
 //! Programs as they were written against each release of the library. They must compile and pass
-//! with every later version, so add to them, but never adapt them to a change.
+//! with every later version, so add to them, but never adapt them to a change. The only exception
+//! is an unsafe default that the changelog has replaced: 0.7.0 requires a choice of storage.
 
 #![allow(
     clippy::unwrap_used,

@@ -21,7 +21,7 @@ use crate::{Outcome, free_port};
 #[test]
 fn keys_are_read_and_written() -> Outcome {
     quorate::blocking::run(async {
-        let node: Node = Builder::new("n1").start().await?;
+        let node: Node = Builder::new("n1").in_memory().start().await?;
         assert_eq!(node.name(), "n1");
         assert!(node.addrs().is_empty());
         let store: Store = node.store();
@@ -137,7 +137,7 @@ fn keys_are_read_and_written() -> Outcome {
 #[test]
 fn transactions_take_effect_if_their_conditions_hold() -> Outcome {
     quorate::blocking::run(async {
-        let node = Builder::new("n1").exactly_once(false).start().await?;
+        let node = Builder::new("n1").in_memory().exactly_once(false).start().await?;
         let store = node.store();
         store.increment("alice", 100).await?;
         let alice = store.get_entry("alice").await?.ok_or("no alice")?;
@@ -184,7 +184,7 @@ fn votes(status: &Status) -> BTreeMap<String, bool> {
 fn members_come_and_go() -> Outcome {
     quorate::blocking::run(async {
         let network = Network::new();
-        let new = |name: &str| Builder::new(name).network(&network);
+        let new = |name: &str| Builder::new(name).in_memory().network(&network);
         let n1 = new("n1").bootstrap().start().await?;
         let n2 = new("n2").join(["n1"]).start().await?;
         let (n3, n4) = (new("n3").start().await?, new("n4").start().await?);
@@ -261,10 +261,13 @@ fn the_builder_takes_every_setting() -> Outcome {
         drop(node);
         let node = Builder::new("m1").memory(&disk).start().await?;
         assert_eq!(node.store().get("k").await?.as_deref(), Some(&b"v"[..]));
-        let wrong = Builder::new("o1").listen("no port").bootstrap();
+        let wrong = Builder::new("o1").in_memory().listen("no port").bootstrap();
         assert!(matches!(wrong.start().await, Err(OpenError::Invalid(_))));
-        let open =
-            Builder::new("o1").insecure().listen(format!("127.0.0.1:{}", ports[2])).bootstrap();
+        let open = Builder::new("o1")
+            .in_memory()
+            .insecure()
+            .listen(format!("127.0.0.1:{}", ports[2]))
+            .bootstrap();
         open.start().await?.shutdown().await?;
         Ok(())
     })
@@ -272,7 +275,7 @@ fn the_builder_takes_every_setting() -> Outcome {
 
 #[test]
 fn blocking_calls_do_the_same() -> Outcome {
-    let node: quorate::blocking::Node = Builder::new("n1").start_blocking()?;
+    let node: quorate::blocking::Node = Builder::new("n1").in_memory().start_blocking()?;
     let store: quorate::blocking::Store = node.store();
     let revision = store.set("greeting", "hello")?;
     assert_eq!(store.get("greeting")?.as_deref(), Some(&b"hello"[..]));
@@ -338,7 +341,7 @@ fn the_testkit_kills_cuts_and_heals() -> Outcome {
 #[test]
 fn errors_have_their_kinds() -> Outcome {
     quorate::blocking::run(async {
-        let node = Builder::new("n1").start().await?;
+        let node = Builder::new("n1").in_memory().start().await?;
         let store = node.store();
         store.set("text", "a").await?;
         let rejected = store.increment("text", 1).await.unwrap_err();
@@ -371,9 +374,9 @@ fn errors_have_their_kinds() -> Outcome {
         ] {
             assert_eq!(error.kind(), kind);
         }
-        let bad = Builder::new("a b").start().await;
+        let bad = Builder::new("a b").in_memory().start().await;
         assert!(matches!(bad, Err(OpenError::Invalid(_))));
-        let nowhere = Builder::new("n1").join(["n2"]).start().await;
+        let nowhere = Builder::new("n1").in_memory().join(["n2"]).start().await;
         assert!(matches!(nowhere, Err(OpenError::Invalid(_))));
         Ok(())
     })

@@ -38,7 +38,7 @@ where
 #[test]
 fn messages_reach_subscribers_of_channels_and_patterns() -> Outcome {
     run(async {
-        let node = Builder::new("n1").start().await?;
+        let node = Builder::new("n1").in_memory().start().await?;
         let store = node.store();
         let mut news: Subscription = store.subscribe(["news"]).await?;
         let mut all = store.subscribe_to_patterns(vec![b"n*".to_vec()]).await?;
@@ -52,7 +52,7 @@ fn messages_reach_subscribers_of_channels_and_patterns() -> Outcome {
 
 #[test]
 fn messages_reach_blocking_subscribers() -> Outcome {
-    let node = Builder::new("n1").start_blocking()?;
+    let node = Builder::new("n1").in_memory().start_blocking()?;
     let store = node.store();
     let mut news: quorate::blocking::Subscription = store.subscribe(["news"])?;
     let mut all = store.subscribe_to_patterns(["n*"])?;
@@ -64,7 +64,7 @@ fn messages_reach_blocking_subscribers() -> Outcome {
 
 #[test]
 fn commands_of_all_types_and_scripts_have_their_replies() -> Outcome {
-    let node = Builder::new("n1").start_blocking()?;
+    let node = Builder::new("n1").in_memory().start_blocking()?;
     let (store, bulk) = (node.store(), |text: &str| Reply::bulk(text.as_bytes()));
     for (command, reply) in [
         ("HSET h f v", Reply::Int(1)),
@@ -108,7 +108,7 @@ fn a_node_takes_tls_and_keeps_an_audit_log() -> Outcome {
     assert_eq!(members.pair, pair("server"));
 
     let addr = format!("127.0.0.1:{}", free_port());
-    let builder = Builder::new("n1").listen(&addr).bootstrap().tls(tls).audit_log(log);
+    let builder = Builder::new("n1").in_memory().listen(&addr).bootstrap().tls(tls).audit_log(log);
     let builder = builder.cluster_secret(Secret::new(b"for the members alone"));
     let node = builder.member_certificates(members).start_blocking()?;
     renewal.now();

@@ -58,7 +58,8 @@ fn refusals(refusal: &Refusal, kind: EventKind) {
 #[test]
 fn versioned_keys_have_revisions_and_a_watch_gets_their_changes() -> Outcome {
     run(async {
-        let builder = Builder::new("n1").history_time(60 * MINUTE).history_size(1_u64 << 20);
+        let builder =
+            Builder::new("n1").in_memory().history_time(60 * MINUTE).history_size(1_u64 << 20);
         let node = builder.master_name("main").cluster_mode().start().await?;
         let keys: Versioned = node.versioned();
         assert_eq!(keys.put("config/a", "1").await?, 2_i64);
@@ -101,7 +102,7 @@ fn versioned_keys_have_revisions_and_a_watch_gets_their_changes() -> Outcome {
 #[test]
 fn requests_of_versioned_keys_are_built_field_by_field() -> Outcome {
     run(async {
-        let node = Builder::new("n1").start().await?;
+        let node = Builder::new("n1").in_memory().start().await?;
         let keys = node.versioned();
         let granted = keys.execute(&LeaseGrant { ttl: 600, id: 7 }).await?;
         assert_eq!(granted, LeaseResponse { revision: 1, id: 7, ttl: 600 });
@@ -158,7 +159,7 @@ fn requests_of_versioned_keys_are_built_field_by_field() -> Outcome {
 #[test]
 fn leases_locks_and_elections_have_one_holder() -> Outcome {
     run(async {
-        let node = Builder::new("n1").start().await?;
+        let node = Builder::new("n1").in_memory().start().await?;
         let keys = node.versioned();
         let lease: Lease = keys.lease(MINUTE).await?;
         lease.put("alive", "yes").await?;
@@ -191,7 +192,7 @@ fn leases_locks_and_elections_have_one_holder() -> Outcome {
 #[test]
 fn settings_and_figures_keep_their_names_and_types() -> Outcome {
     assert!(FORMATS.contains(3));
-    let _joins = Builder::new("n1").replace_lost();
+    let _joins = Builder::new("n1").in_memory().replace_lost();
     let mut config = NodeConfig::new("n1", "dir");
     assert!(!config.replace_lost && !config.cluster_mode && config.backups.is_none());
     assert_eq!((config.master_name.as_str(), config.io_threads), ("quorate", 0_usize));

@@ -38,7 +38,7 @@ fn a_member_policy_is_set_and_removed() -> Outcome {
     assert_eq!(policy.replace_after, Duration::from_mins(5));
     assert!(policy.check().is_ok() && policy.may_vote_in("b") && !policy.may_vote_in("c"));
     run(async {
-        let node = Builder::new("n1").zone("a").start().await?;
+        let node = Builder::new("n1").in_memory().zone("a").start().await?;
         let store = node.store();
         store.wait_until(|status| status.members.iter().any(|member| member.zone == "a")).await?;
         store.set_member_policy(Some(policy.clone())).await?;
@@ -56,7 +56,7 @@ fn a_member_policy_is_set_and_removed() -> Outcome {
 
 #[test]
 fn the_blocking_store_sets_a_member_policy() -> Outcome {
-    let node = Builder::new("n1").start_blocking()?;
+    let node = Builder::new("n1").in_memory().start_blocking()?;
     node.store().set_member_policy(Some(MemberPolicy::default()))?;
     assert_eq!(node.store().status()?.policy, Some(MemberPolicy::default()));
     Ok(())

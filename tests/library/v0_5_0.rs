@@ -17,7 +17,7 @@ const _: fn(Observer) -> ResultStream<Observed> = Observer::into_stream;
 
 #[test]
 fn hashes_have_typed_methods() -> Outcome {
-    let node = Builder::new("n1").start_blocking()?;
+    let node = Builder::new("n1").in_memory().start_blocking()?;
     let store = node.store();
     assert_eq!(store.hset("user", [("name", "Ada"), ("visits", "1")])?, 2_usize);
     assert!(!store.hsetnx("user", "name", "Bob")? && store.hexists("user", "name")?);
@@ -34,7 +34,7 @@ fn hashes_have_typed_methods() -> Outcome {
 
 #[test]
 fn lists_have_typed_methods() -> Outcome {
-    let node = Builder::new("n1").start_blocking()?;
+    let node = Builder::new("n1").in_memory().start_blocking()?;
     let store = node.store();
     assert_eq!(store.rpush("jobs", ["b", "c", "d", "e", "f"])?, 5_usize);
     assert_eq!([store.lpush("jobs", ["x"])?, store.llen("jobs")?], [6_usize, 6]);
@@ -53,7 +53,7 @@ fn lists_have_typed_methods() -> Outcome {
 
 #[test]
 fn sets_have_typed_methods() -> Outcome {
-    let node = Builder::new("n1").start_blocking()?;
+    let node = Builder::new("n1").in_memory().start_blocking()?;
     let store = node.store();
     assert_eq!([store.sadd("all", ["a", "b", "c"])?, store.sadd("one", ["a"])?], [3_usize, 1]);
     assert_eq!([store.srem("all", ["c"])?, store.scard("all")?], [1_usize, 2]);
@@ -68,7 +68,7 @@ fn sets_have_typed_methods() -> Outcome {
 
 #[test]
 fn sorted_sets_have_typed_methods() -> Outcome {
-    let node = Builder::new("n1").start_blocking()?;
+    let node = Builder::new("n1").in_memory().start_blocking()?;
     let store = node.store();
     let only = |member: &'static str, score: f64| vec![(Bytes::from(member), score)];
     assert_eq!(store.zadd("z", [("a", 1.0), ("b", 2.0), ("c", 3.0), ("d", 4.0)])?, 4_usize);
@@ -87,7 +87,7 @@ fn sorted_sets_have_typed_methods() -> Outcome {
 #[test]
 fn the_async_store_has_typed_methods_and_streams() -> Outcome {
     run(async {
-        let node = Builder::new("n1").start().await?;
+        let node = Builder::new("n1").in_memory().start().await?;
         let store = node.store();
         store.rpush("jobs", ["a"]).await?;
         let keys: Vec<Bytes> = store.scan("j").into_stream().try_collect().await?;

@@ -200,7 +200,7 @@ fn a_first_node_that_has_lost_its_disk_and_bootstraps_again_reports_its_old_clus
         both.code == Some(2) && both.err.contains("a second cluster after losing its"),
         "{both:?}"
     );
-    let embedded = quorate::Builder::new("n1").bootstrap().replace_lost();
+    let embedded = quorate::Builder::new("n1").in_memory().bootstrap().replace_lost();
     let error = quorate::blocking::run(embedded.start()).unwrap_err();
     assert!(error.to_string().contains("a second cluster after losing its"), "{error}");
 }

@@ -28,7 +28,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let dir = tempfile::tempdir()?;
     /// # let path = dir.path().join("today.qbk");
     /// let file = node.store().backup(std::fs::File::create(path)?).await?;

@@ -2,7 +2,7 @@
 //! calling thread until the operation completes.
 //!
 //! ```
-//! let node = quorate::Builder::new("n1").start_blocking()?;
+//! let node = quorate::Builder::new("n1").in_memory().start_blocking()?;
 //! let store = node.store();
 //! store.set("greeting", "hello")?;
 //! assert_eq!(store.get("greeting")?.as_deref(), Some(&b"hello"[..]));

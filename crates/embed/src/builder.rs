@@ -14,6 +14,7 @@ use quorate_api::Consistency;
 use quorate_env::local::{Host, MemoryDisk, Network};
 use quorate_env::mux::Protocol;
 use quorate_env::net::Connecting;
+use quorate_env::real::memory;
 use quorate_env::{Disk, Env, Listener, Net};
 use quorate_node::{JoinMode, Pace, Secret};
 use quorate_tls::{MemberFiles, Tls};
@@ -74,7 +75,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// ```
 /// # quorate::blocking::run(async {
 /// // A single-node cluster that stores its data in memory and opens no port.
-/// let node = quorate::Builder::new("n1").start().await?;
+/// let node = quorate::Builder::new("n1").in_memory().start().await?;
 /// let store = node.store();
 /// store.set("greeting", "hello").await?;
 /// assert_eq!(store.get("greeting").await?.as_deref(), Some(&b"hello"[..]));
@@ -98,7 +99,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 pub struct Builder {
     config: ServerConfig,
     engine: Engine,
-    disk: Option<MemoryDisk>,
+    storage: Option<Storage>,
     network: Option<Network>,
     advertised: Option<String>,
     joining: Joining,
@@ -109,6 +110,14 @@ pub struct Builder {
     members: Option<MemberFiles>,
     audit: Option<AuditLog>,
     changes: Vec<ConfigOverride>,
+}
+
+/// Where a node stores its data.
+#[derive(Clone, Debug)]
+enum Storage {
+    /// The data directory of the node's configuration.
+    Directory,
+    Memory(MemoryDisk),
 }
 
 /// A closure passed to [`Builder::configure`], which runs after all other settings are applied.
@@ -149,17 +158,19 @@ impl Net for InProcessPeersRealClientsNet {
 }
 
 impl Builder {
-    /// Creates a builder for a node called `name`. By default, the node stores everything in memory
-    /// and does not listen on a port.
+    /// Creates a builder for a node called `name`. You must choose its storage, with
+    /// [`Builder::data_dir`] or [`Builder::in_memory`]. By default, the node listens on no port.
     ///
     /// The name may contain letters, digits, dots, dashes and underscores. It must be unique in the
     /// cluster: another node can reuse the name only by replacing this node.
     pub fn new(name: impl Into<String>) -> Self {
-        let name = name.into();
+        let mut config = ServerConfig::new(name, PathBuf::new());
+        // In whole megabytes, like the default of the binary.
+        config.node.max_memory_bytes = memory::default_limit() >> 20 << 20;
         Self {
-            config: ServerConfig::new(name.clone(), format!("memory/{name}")),
+            config,
             engine: Engine::default(),
-            disk: Some(MemoryDisk::new()),
+            storage: None,
             network: None,
             advertised: None,
             joining: Joining::default(),
@@ -178,8 +189,15 @@ impl Builder {
     #[must_use]
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.config.node.data_dir = dir.into();
-        self.disk = None;
+        self.storage = Some(Storage::Directory);
         self
+    }
+
+    /// Stores the node's data only in memory, so that **the data is lost when the node stops.** Use
+    /// this method for tests, and for data that you can rebuild.
+    #[must_use]
+    pub fn in_memory(self) -> Self {
+        self.memory(&MemoryDisk::new())
     }
 
     /// Stores the node's data on an in-memory disk that the caller owns. If you restart the node
@@ -190,7 +208,7 @@ impl Builder {
     #[must_use]
     pub fn memory(mut self, disk: &MemoryDisk) -> Self {
         self.config.node.data_dir = format!("memory/{}", self.config.node.id).into();
-        self.disk = Some(disk.clone());
+        self.storage = Some(Storage::Memory(disk.clone()));
         self
     }
 
@@ -229,7 +247,7 @@ impl Builder {
     /// ```
     /// # quorate::blocking::run(async {
     /// use quorate::{Builder, OpenError, Secret};
-    /// let open = Builder::new("n1").listen("0.0.0.0:0").advertise("node1.example:7400").bootstrap();
+    /// let open = Builder::new("n1").in_memory().listen("0.0.0.0:0").advertise("node1.example:7400").bootstrap();
     /// assert!(matches!(open.clone().start().await, Err(OpenError::Invalid(_))));
     /// let guarded = open.password("for clients").cluster_secret(Secret::new(b"32 random bytes from a safe place"));
     /// let node = guarded.start().await?;
@@ -246,7 +264,7 @@ impl Builder {
     /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
     /// use quorate::tls::{Files, Pair, Tls};
     /// let tls = Tls::new(Files::new([Pair::new("node1.pem", "node1.key")]));
-    /// let node = quorate::Builder::new("n1").listen("127.0.0.1:7400").tls(tls).start().await?;
+    /// let node = quorate::Builder::new("n1").in_memory().listen("127.0.0.1:7400").tls(tls).start().await?;
     /// # Ok(()) }
     /// ```
     #[must_use]
@@ -275,7 +293,7 @@ impl Builder {
     /// # let dir = tempfile::tempdir()?;
     /// # let path = dir.path().join("audit.log");
     /// let log = quorate::AuditLog::new(&path);
-    /// let node = quorate::Builder::new("n1").audit_log(log).start().await?;
+    /// let node = quorate::Builder::new("n1").in_memory().audit_log(log).start().await?;
     /// node.shutdown().await?;
     /// assert!(std::fs::read_to_string(path)?.contains(r#""event":"start""#));
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
@@ -324,8 +342,8 @@ impl Builder {
     /// This is the default if the node has neither a listener for other members nor an in-process
     /// network, because such a node could never be added to a cluster.
     ///
-    /// Call this method on only one node, because each node would create a separate cluster. If you
-    /// also call [`Builder::join`], the later call applies, with a [warning](Node::warnings).
+    /// Call this method on only one node, because each node would create a separate cluster. Cannot
+    /// be combined with [`Builder::join`].
     #[must_use]
     pub fn bootstrap(mut self) -> Self {
         self.config.node.entrance = JoinMode::Bootstrap;
@@ -336,6 +354,10 @@ impl Builder {
     /// Creates a new cluster of `count` voters (1 to 7) together with the nodes at `peers`, so that
     /// all nodes can run the same code. If those nodes already form a cluster, this node joins it.
     /// Cannot be combined with [`Builder::bootstrap`] or [`Builder::join`].
+    ///
+    /// If `count` is 3, 5 or 7, the cluster keeps that many voters: a new node sets a
+    /// [member policy](crate::Store::set_member_policy) unless the cluster has one. Further nodes
+    /// are spares, which can stop and return without affecting the majority.
     ///
     /// Each address has the form `host:port`. The list may include this node, and a host name may
     /// resolve to several nodes. On the first start, [`Builder::start`] waits up to
@@ -369,9 +391,8 @@ impl Builder {
     where
         I: IntoIterator<Item: Into<String>>,
     {
-        let addrs: Vec<String> = addrs.into_iter().map(Into::into).collect();
-        self.config.node.entrance = JoinMode::Join(addrs.clone());
-        self.joining.members = Some(addrs);
+        self.config.node.entrance = JoinMode::Join(addrs.into_iter().map(Into::into).collect());
+        self.joining.joins = true;
         self
     }
 
@@ -451,8 +472,8 @@ impl Builder {
         self
     }
 
-    /// Sets the shared secret with which the members of the cluster authenticate each other. Use at
-    /// least 16 random bytes. A shorter secret causes a [warning](Node::warnings).
+    /// Sets the shared secret with which the members of the cluster authenticate each other. The
+    /// secret must have at least 16 bytes, which should be random.
     #[must_use]
     pub fn cluster_secret(mut self, secret: Secret) -> Self {
         self.config.node.secret = secret;
@@ -468,7 +489,8 @@ impl Builder {
     }
 
     /// Limits the size of the stored data, like `maxmemory` in Redis. At the limit, writes that
-    /// could add data fail with [`crate::Error::Rejected`]. The default is 0, which means no limit.
+    /// could add data fail with [`crate::Error::Rejected`]. The default is three quarters of the
+    /// host's memory or of the cgroup limit. 0 means no limit.
     ///
     /// The lowest limit among the members applies to the whole cluster. The limit does not apply to
     /// [`Engine::Disk`]. See `docs/operate/memory.md`.
@@ -501,7 +523,7 @@ impl Builder {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// let builder = quorate::Builder::new("n1");
+    /// let builder = quorate::Builder::new("n1").in_memory();
     /// let node = builder.configure(|config| config.connections_max = 100).start().await?;
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
@@ -547,11 +569,11 @@ impl Builder {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// let old = quorate::Builder::new("n1").start().await?;
+    /// let old = quorate::Builder::new("n1").in_memory().start().await?;
     /// old.store().set("greeting", "hello").await?;
     /// let backup = old.store().backup(Vec::new()).await?;
     ///
-    /// let builder = quorate::Builder::new("n2");
+    /// let builder = quorate::Builder::new("n2").in_memory();
     /// builder.restore(std::io::Cursor::new(backup)).await?;
     /// let new = builder.start().await?;
     /// assert_eq!(new.store().get("greeting").await?.as_deref(), Some(&b"hello"[..]));
@@ -573,8 +595,8 @@ impl Builder {
         let name = config.node.id.clone();
         check_names(&config)?;
         let by_name = network.is_some();
-        let mut warnings = Vec::from_iter(self.joining.apply(&mut config.node, by_name)?);
-        warnings.extend(validation::check(&config, self.engine)?);
+        self.joining.apply(&mut config.node, by_name)?;
+        validation::check(&config, self.engine)?;
         let exposures = exposures(&config)?;
         check_reachable(&config, &exposures, by_name)?;
         let guards = Guards {
@@ -624,14 +646,23 @@ impl Builder {
             audit,
             exposures,
             guards,
-            warnings,
         })
     }
 
     /// Returns the server configuration with the [`Builder::configure`] closures applied, and the
     /// in-memory disk if the node uses one.
     pub(crate) fn settings(&self) -> Result<(ServerConfig, Option<MemoryDisk>), OpenError> {
-        let (mut config, disk) = (self.config.clone(), self.disk.clone());
+        let mut config = self.config.clone();
+        let disk = match &self.storage {
+            Some(Storage::Directory) => None,
+            Some(Storage::Memory(disk)) => Some(disk.clone()),
+            None => {
+                return Err(invalid(
+                    "the node has no storage; call data_dir to keep its data, or in_memory if the \
+                     data may be lost when the node stops",
+                ));
+            }
+        };
         if let Engine::Disk { cache_bytes } = self.engine {
             config.node.keep_on_disk(cache_bytes);
         }

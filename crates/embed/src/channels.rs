@@ -53,7 +53,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// let mut news = store.subscribe(["news"]).await?;
     /// assert_eq!(store.publish("news", "hello").await?, 1);

@@ -84,7 +84,7 @@ impl Swap {
 ///
 /// ```
 /// # quorate::blocking::run(async {
-/// # let node = quorate::Builder::new("n1").start().await?;
+/// # let node = quorate::Builder::new("n1").in_memory().start().await?;
 /// # let store = node.store();
 /// use quorate::{Expected, Put};
 /// let put = Put::new("job:7", "mine").expect(Expected::Absent).ttl(std::time::Duration::from_secs(30));
@@ -190,7 +190,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// assert_eq!(store.get("greeting").await?, None);
     /// store.set("greeting", "hello").await?;
@@ -212,7 +212,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// let revision = store.set("greeting", "hello").await?;
     /// let entry = store.get_entry("greeting").await?.expect("just written");
@@ -231,7 +231,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// let first = store.set("a", "1").await?;
     /// let second = store.set("b", [0, 255]).await?;
@@ -260,7 +260,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// use quorate::{Expected, Swap};
     /// let first = store.set("config", "v1").await?;
@@ -287,7 +287,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// use quorate::{Expected, Put};
     /// use std::time::Duration;
@@ -347,7 +347,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// store.set("a", "1").await?;
     /// assert!(store.delete("a").await?);
@@ -366,7 +366,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// let mine = store.set("lock", "me").await?;
     /// let theirs = store.set("lock", "them").await?;
@@ -392,7 +392,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// assert_eq!(store.increment("visits", 1).await?, 1);
     /// assert_eq!(store.increment("visits", 10).await?, 11);
@@ -413,7 +413,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// use std::time::Duration;
     /// store.set("session", "alice").await?;
@@ -436,7 +436,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// use std::time::Duration;
     /// store.set("session", "alice").await?;
@@ -457,7 +457,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// store.set("user:1", "a").await?;
     /// store.set("user:2", "b").await?;

@@ -10,12 +10,12 @@
 //! # quorate::blocking::run(async {
 //! use quorate::{Builder, Network};
 //!
-//! // Three nodes on an in-process network. For nodes on separate hosts, replace `.network(..)`
-//! // with `.data_dir(..)`, `.listen("host:port")` and `.join(["host:port"])`.
+//! // Three nodes on an in-process network. Nodes on separate hosts use `.data_dir(..)`,
+//! // `.listen("host:port")` and `.join(["host:port"])` instead.
 //! let network = Network::new();
-//! let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
-//! let n2 = Builder::new("n2").network(&network).join(["n1"]).start().await?;
-//! let n3 = Builder::new("n3").network(&network).join(["n1"]).start().await?;
+//! let n1 = Builder::new("n1").in_memory().network(&network).bootstrap().start().await?;
+//! let n2 = Builder::new("n2").in_memory().network(&network).join(["n1"]).start().await?;
+//! let n3 = Builder::new("n3").in_memory().network(&network).join(["n1"]).start().await?;
 //!
 //! n2.store().set("greeting", "hello").await?;
 //! assert_eq!(n3.store().get("greeting").await?.as_deref(), Some(&b"hello"[..]));
@@ -86,6 +86,7 @@ pub mod testkit;
 mod tests;
 mod transaction;
 pub mod versioned;
+mod voters;
 mod warnings;
 
 pub use audit::AuditLog;

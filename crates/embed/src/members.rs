@@ -36,9 +36,9 @@ impl Store {
     /// # quorate::blocking::run(async {
     /// # use quorate::{Builder, Network};
     /// # let network = Network::new();
-    /// let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
+    /// let n1 = Builder::new("n1").in_memory().network(&network).bootstrap().start().await?;
     /// // Without `bootstrap` or `join`, the node waits to be added.
-    /// let n2 = Builder::new("n2").network(&network).start().await?;
+    /// let n2 = Builder::new("n2").in_memory().network(&network).start().await?;
     /// n1.store().add_member("n2", "n2").await?;
     /// n2.store().set("k", "v").await?;
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
@@ -65,8 +65,8 @@ impl Store {
     /// # quorate::blocking::run(async {
     /// # use quorate::{Builder, Network};
     /// # let network = Network::new();
-    /// let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
-    /// let n2 = Builder::new("n2").network(&network).start().await?;
+    /// let n1 = Builder::new("n1").in_memory().network(&network).bootstrap().start().await?;
+    /// let n2 = Builder::new("n2").in_memory().network(&network).start().await?;
     /// n1.store().set("k", "v").await?;
     /// n1.store().add_learner("n2", "n2").await?;
     /// assert_eq!(n2.store().get("k").await?.as_deref(), Some(&b"v"[..]));
@@ -93,9 +93,9 @@ impl Store {
     /// # quorate::blocking::run(async {
     /// # use quorate::{Builder, Network};
     /// # let network = Network::new();
-    /// let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
-    /// let n2 = Builder::new("n2").network(&network).join(["n1"]).start().await?;
-    /// let n3 = Builder::new("n3").network(&network).start().await?;
+    /// let n1 = Builder::new("n1").in_memory().network(&network).bootstrap().start().await?;
+    /// let n2 = Builder::new("n2").in_memory().network(&network).join(["n1"]).start().await?;
+    /// let n3 = Builder::new("n3").in_memory().network(&network).start().await?;
     /// n1.store().replace_member("n2", "n3", "n3").await?;
     /// let members = n1.store().status().await?.members;
     /// let names: Vec<_> = members.iter().map(|member| member.id.as_str()).collect();
@@ -126,8 +126,8 @@ impl Store {
     /// # quorate::blocking::run(async {
     /// # use quorate::{Builder, Network};
     /// # let network = Network::new();
-    /// let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
-    /// let n2 = Builder::new("n2").network(&network).join(["n1"]).learner().start().await?;
+    /// let n1 = Builder::new("n1").in_memory().network(&network).bootstrap().start().await?;
+    /// let n2 = Builder::new("n2").in_memory().network(&network).join(["n1"]).learner().start().await?;
     /// n1.store().promote_member("n2").await?;
     /// assert_eq!(n1.store().status().await?.members.iter().filter(|it| it.voter).count(), 2);
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
@@ -147,8 +147,8 @@ impl Store {
     /// # quorate::blocking::run(async {
     /// # use quorate::{Builder, Network};
     /// # let network = Network::new();
-    /// let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
-    /// let n2 = Builder::new("n2").network(&network).join(["n1"]).start().await?;
+    /// let n1 = Builder::new("n1").in_memory().network(&network).bootstrap().start().await?;
+    /// let n2 = Builder::new("n2").in_memory().network(&network).join(["n1"]).start().await?;
     /// n1.store().demote_member("n2").await?;
     /// assert_eq!(n1.store().status().await?.members.iter().filter(|it| it.voter).count(), 1);
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
@@ -171,8 +171,8 @@ impl Store {
     /// # quorate::blocking::run(async {
     /// # use quorate::{Builder, Network};
     /// # let network = Network::new();
-    /// let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
-    /// let n2 = Builder::new("n2").network(&network).join(["n1"]).start().await?;
+    /// let n1 = Builder::new("n1").in_memory().network(&network).bootstrap().start().await?;
+    /// let n2 = Builder::new("n2").in_memory().network(&network).join(["n1"]).start().await?;
     /// n1.store().remove_member("n2").await?;
     /// assert_eq!(n1.store().status().await?.members.len(), 1);
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
@@ -197,8 +197,8 @@ impl Store {
     /// # quorate::blocking::run(async {
     /// # use quorate::{Builder, Network};
     /// # let network = Network::new();
-    /// let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
-    /// let n2 = Builder::new("n2").network(&network).join(["n1"]).start().await?;
+    /// let n1 = Builder::new("n1").in_memory().network(&network).bootstrap().start().await?;
+    /// let n2 = Builder::new("n2").in_memory().network(&network).join(["n1"]).start().await?;
     /// n1.store().transfer_leadership(Some("n2")).await?;
     /// let leads = |status: &quorate::Status| status.members.iter().any(|it| it.leader && it.id == "n2");
     /// n2.store().wait_until(leads).await?;
@@ -222,9 +222,9 @@ impl Store {
     /// # quorate::blocking::run(async {
     /// # use quorate::{Builder, MemberPolicy, Network};
     /// # let network = Network::new();
-    /// let n1 = Builder::new("n1").network(&network).zone("a").bootstrap().start().await?;
+    /// let n1 = Builder::new("n1").in_memory().network(&network).zone("a").bootstrap().start().await?;
     /// n1.store().set_member_policy(Some(MemberPolicy { voters: 3, ..Default::default() })).await?;
-    /// let joining = |name| Builder::new(name).network(&network).join(["n1"]).start();
+    /// let joining = |name| Builder::new(name).in_memory().network(&network).join(["n1"]).start();
     /// let nodes = [joining("n2").await?, joining("n3").await?, joining("n4").await?];
     /// // The leader selects the voters in the background.
     /// n1.store().wait_until(|status| {

@@ -13,6 +13,7 @@ use quorate_api::status::{Role, Wish};
 use quorate_env::Env;
 use quorate_env::real::{Thread, thread};
 use quorate_node::JoinMode;
+use quorate_offline::inspect;
 use quorate_tls::TlsError;
 use tokio::sync::{oneshot, watch};
 
@@ -20,10 +21,10 @@ use crate::end::SharedStopReason;
 use crate::error::{ErrorKind, OpenError};
 use crate::guard::Words;
 use crate::plan::NodeStartConfig;
-use crate::requests;
 use crate::server::{End, Server};
 use crate::store::Store;
 use crate::versioned::local::InProcessClient;
+use crate::{requests, voters};
 
 /// Tells the node's thread to keep running, to shut down gracefully, or to stop immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,13 +45,16 @@ pub struct Node {
     store: Store,
     name: String,
     addrs: Vec<String>,
-    warnings: Vec<String>,
     orders: watch::Sender<NodeShutdownSignal>,
     thread: Thread<Option<End>>,
 }
 
-/// The startup result that the node's thread reports: the listen addresses, or an error.
-type StartResult = Result<Vec<String>, OpenError>;
+/// What the node's thread reports once the node runs.
+struct Started {
+    addrs: Vec<String>,
+    /// True if the storage contained no node before this start.
+    is_new: bool,
+}
 
 /// Starts the server. Fails if a listener would expose the data without authentication.
 async fn begin(plan: NodeStartConfig) -> Result<(Env, Server), OpenError> {
@@ -82,15 +86,13 @@ impl Node {
         let store = Store::new(requests, client, ending.clone(), &plan);
         let (config, join_time) = (&plan.config, plan.join_time);
         let (orders, ordered) = watch::channel(NodeShutdownSignal::Live);
-        let (up, is_up) = oneshot::channel::<StartResult>();
+        let (up, is_up) = oneshot::channel::<Result<Started, OpenError>>();
         let name = config.node.id.clone();
         let joins = config.node.entrance.clone();
         let patience = config.node.patience;
-        let warnings = plan.warnings.clone();
-        for warning in &warnings {
-            tracing::warn!(node = name, "{warning}");
-        }
         let main = move || async move {
+            // Opening the directory reports any error.
+            let is_new = matches!(inspect::owner(&plan.env, &plan.config.node.data_dir), Ok(None));
             let (env, server) = match begin(plan).await {
                 Ok(begun) => begun,
                 Err(error) => {
@@ -102,24 +104,31 @@ impl Node {
             let pops = std::rc::Rc::downgrade(&server.library_pops);
             let serving = requests::serve(local, server.api(), pops, patience, asked);
             env.tasks.spawn(Box::pin(serving));
-            drop(up.send(Ok(server.addrs().to_vec())));
+            drop(up.send(Ok(Started { addrs: server.addrs().to_vec(), is_new })));
             live(&server, ordered, &ending).await
         };
         let thread = thread(&format!("quorate-{name}"), main).map_err(OpenError::Thread)?;
         // If the caller drops this future, `node` is dropped too, which stops the thread.
-        let mut node = Self { store, name, addrs: Vec::new(), warnings, orders, thread };
+        let mut node = Self { store, name, addrs: Vec::new(), orders, thread };
         let gone = || {
             OpenError::Thread(std::io::Error::other(
                 "the node's thread has panicked while starting",
             ))
         };
-        node.addrs = is_up.await.map_err(|_| gone())??;
-        node.enter(joins, join_time).await?;
+        let Started { addrs, is_new } = is_up.await.map_err(|_| gone())??;
+        node.addrs = addrs;
+        node.enter(&joins, join_time).await?;
+        if is_new && let JoinMode::Expect(count) = joins {
+            voters::keep(&node.store.timeout(join_time), count).await.map_err(|error| {
+                let reason = format!("it could not limit the cluster to {count} voters: {error}");
+                OpenError::NotJoined { waited: join_time, reason }
+            })?;
+        }
         Ok(node)
     }
 
     /// Waits up to `limit` until the node has bootstrapped or joined its cluster.
-    async fn enter(&self, entrance: JoinMode, limit: Duration) -> Result<(), OpenError> {
+    async fn enter(&self, entrance: &JoinMode, limit: Duration) -> Result<(), OpenError> {
         let wanted: fn(&Status) -> bool = match entrance {
             JoinMode::Wait => return Ok(()),
             JoinMode::Bootstrap => is_in,
@@ -165,13 +174,6 @@ impl Node {
     /// network comes first.
     pub fn addrs(&self) -> &[String] {
         &self.addrs
-    }
-
-    /// Returns a warning for each unsafe or contradictory setting, such as a short cluster secret.
-    /// The `quorate` binary would refuse to start with such a setting. The library also logs the
-    /// warnings with `tracing` when the node starts.
-    pub fn warnings(&self) -> &[String] {
-        &self.warnings
     }
 
     /// Waits until the node stops on its own, for example because its disk has failed or it was

@@ -26,6 +26,4 @@ pub(crate) struct NodeStartConfig {
     /// runs on the node's thread, because it may block on DNS lookups.
     pub(crate) exposures: Vec<Exposure>,
     pub(crate) guards: Guards,
-    /// The unsafe settings with which the node starts nevertheless.
-    pub(crate) warnings: Vec<String>,
 }

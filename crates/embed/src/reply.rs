@@ -38,7 +38,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// let length: usize = store.query(["APPEND", "log", "line"]).await?;
     /// let texts: Vec<Option<String>> = store.query(["MGET", "log", "missing"]).await?;

@@ -90,7 +90,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// use std::time::Duration;
     /// use quorate::Consistency;
@@ -152,7 +152,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// use quorate::Reply;
     /// assert_eq!(store.command(["APPEND", "log", "line"]).await?, Reply::Int(4));
@@ -304,7 +304,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// let status = store.status().await?;
     /// assert_eq!((status.id.as_str(), status.role.as_str()), ("n1", "leader"));
@@ -324,7 +324,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// // Wait until a leader has been elected. A single node elects itself immediately.
     /// let status = store.wait_until(|status| status.leader != 0).await?;

@@ -43,5 +43,5 @@ fn run<F: Future>(future: F) -> F::Output {
 }
 
 async fn alone() -> Node {
-    Builder::new("n1").start().await.expect("a node on its own starts")
+    Builder::new("n1").in_memory().start().await.expect("a node on its own starts")
 }

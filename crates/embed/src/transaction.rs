@@ -15,7 +15,7 @@ use crate::store::Store;
 ///
 /// ```
 /// # quorate::blocking::run(async {
-/// # let node = quorate::Builder::new("n1").start().await?;
+/// # let node = quorate::Builder::new("n1").in_memory().start().await?;
 /// # let store = node.store();
 /// use quorate::Transaction;
 /// store.increment("alice", 100).await?;
@@ -203,7 +203,7 @@ impl Store {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let store = node.store();
     /// use quorate::Transaction;
     /// let watched = store.watch(["stock", "reserved"]).await?;

@@ -8,7 +8,7 @@
 //! # quorate::blocking::run(async {
 //! use quorate::versioned::{KeyRange, WatchRequest};
 //!
-//! let node = quorate::Builder::new("n1").start().await?;
+//! let node = quorate::Builder::new("n1").in_memory().start().await?;
 //! let keys = node.versioned();
 //! keys.put("config/colour", "red").await?;
 //!
@@ -83,7 +83,7 @@ impl Versioned {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let keys = node.versioned();
     /// use quorate::versioned::{Compare, CompareOp, CompareTarget, KeyRange, Op, Put, Txn};
     ///

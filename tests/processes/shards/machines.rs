@@ -271,7 +271,8 @@ fn a_change_of_votes_is_done_and_a_node_is_ready_only_when_all_shards_have_follo
 #[test]
 fn the_number_of_shards_matters_only_at_the_bootstrap() {
     let mut cluster = alone(&["--shards", "2"]);
-    let program = quorate::Builder::new("p1").listen("127.0.0.1:0").join([cluster.addr(0)]);
+    let program =
+        quorate::Builder::new("p1").in_memory().listen("127.0.0.1:0").join([cluster.addr(0)]);
     let error = program.start_blocking().unwrap_err().to_string();
     assert!(error.contains("does not support embedded nodes"), "{error}");
     assert_eq!(cluster.status(0).unwrap().names(), ["n1"]);

@@ -13,55 +13,52 @@ use crate::guard::check_name;
 use crate::guard::rules::{self, Conflict};
 use crate::server::ServerConfig;
 
-/// Returns a warning for each setting that the binary would reject, but that earlier releases of
-/// the library accepted. Fails for a conflict that the library has never accepted.
-pub(super) fn check(config: &ServerConfig, engine: Engine) -> Result<Vec<String>, OpenError> {
-    let mut warnings = Vec::new();
-    for conflict in Conflict::all_in(config) {
-        let warning = match conflict {
-            Conflict::ReplaceLostWithBootstrap => {
-                return Err(invalid(
-                    "replace_lost can't be combined with bootstrap, because the node would \
-                     create a second cluster after losing its data; use join instead of \
-                     bootstrap",
-                ));
-            }
-            Conflict::UnlockWithoutPassword => {
-                "unlock needs a password, with which the unlocked default user authenticates"
-            }
-            Conflict::ExpectWithoutPeers => {
-                "the node expects other initial members, but has no addresses at which to find \
-                 them; use bootstrap_expect"
-            }
-        };
-        warnings.push(warning.to_owned());
-    }
-    warnings.extend(check_credentials(config));
-    warnings.extend(check_sizes(config, engine));
-    warnings.extend(check_cluster_settings(config));
-    Ok(warnings)
+/// Fails with a message that names each setting that the binary would also reject.
+pub(super) fn check(config: &ServerConfig, engine: Engine) -> Result<(), OpenError> {
+    let mut problems = Vec::from_iter(Conflict::all_in(config).into_iter().map(explain));
+    problems.extend(check_credentials(config));
+    problems.extend(check_sizes(config, engine));
+    problems.extend(check_cluster_settings(config));
+    if problems.is_empty() { Ok(()) } else { Err(invalid(problems.join(". Also, "))) }
+}
+
+fn explain(conflict: Conflict) -> String {
+    let text = match conflict {
+        Conflict::ReplaceLostWithBootstrap => {
+            "replace_lost can't be combined with bootstrap, because the node would create a \
+             second cluster after losing its data; use join instead of bootstrap"
+        }
+        Conflict::UnlockWithoutPassword => {
+            "unlock needs a password, with which the unlocked default user authenticates"
+        }
+        Conflict::ExpectWithoutPeers => {
+            "the node expects other initial members, but has no addresses at which to find them; \
+             use bootstrap_expect"
+        }
+    };
+    text.to_owned()
 }
 
 fn check_credentials(config: &ServerConfig) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let mut problems = Vec::new();
     if config.password.as_deref() == Some("") {
-        warnings.push("the password is empty, so it protects nothing; set a password".to_owned());
+        problems.push("the password is empty, so it protects nothing; set a password".to_owned());
     }
     let [own, accepted] = config.node.secret.lengths();
     let bytes_min = rules::CLUSTER_SECRET_BYTES_MIN;
     for (name, bytes) in [("the cluster_secret", own), ("the also_accepting secret", accepted)] {
         if (1..bytes_min).contains(&bytes) {
-            warnings.push(format!(
+            problems.push(format!(
                 "{name} is shorter than {bytes_min} bytes, so an attacker who records a handshake \
                  could guess it; generate a secret with `head -c 32 /dev/urandom | base64`"
             ));
         }
     }
     if own == 0 && accepted != 0 {
-        let warning = "the cluster_secret is empty, so also_accepting protects nothing; set both";
-        warnings.push(warning.to_owned());
+        let problem = "the cluster_secret is empty, so also_accepting protects nothing; set both";
+        problems.push(problem.to_owned());
     }
-    warnings
+    problems
 }
 
 fn check_sizes(config: &ServerConfig, engine: Engine) -> Vec<String> {
@@ -85,7 +82,7 @@ fn check_sizes(config: &ServerConfig, engine: Engine) -> Vec<String> {
             }
         }
     }
-    let mut warnings = Vec::new();
+    let mut problems = Vec::new();
     for (name, bytes, range) in sizes {
         let advice = if bytes < *range.start() {
             format!("at least {}", size::show(*range.start()))
@@ -95,16 +92,16 @@ fn check_sizes(config: &ServerConfig, engine: Engine) -> Vec<String> {
             continue;
         };
         let name = name.replace('-', "_");
-        warnings.push(format!("{name} is {bytes} bytes, which is not supported; use {advice}"));
+        problems.push(format!("{name} is {bytes} bytes, which is not supported; use {advice}"));
     }
-    warnings
+    problems
 }
 
 fn check_cluster_settings(config: &ServerConfig) -> Vec<String> {
     let node = &config.node;
-    let mut warnings = Vec::new();
+    let mut problems = Vec::new();
     if !rules::TICK.contains(&node.pace.tick) {
-        warnings.push(format!(
+        problems.push(format!(
             "the pace has a tick of {:?}, which causes needless elections or long outages; use {} \
              to {}",
             node.pace.tick,
@@ -113,12 +110,12 @@ fn check_cluster_settings(config: &ServerConfig) -> Vec<String> {
         ));
     }
     if let JoinMode::Expect(count) = node.entrance {
-        warnings.extend(check_initial_members(count).err());
+        problems.extend(check_initial_members(count).err());
     }
     if let Err(advice) = check_name(&node.master_name) {
-        warnings.push(format!("the master_name is {:?}: {advice}", node.master_name));
+        problems.push(format!("the master_name is {:?}: {advice}", node.master_name));
     }
-    warnings
+    problems
 }
 
 /// Checks that `count` nodes can bootstrap a cluster together.

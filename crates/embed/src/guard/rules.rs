@@ -1,7 +1,6 @@
 //! Defines the permitted values and combinations of a node's settings.
 //!
-//! The binary rejects a configuration that breaks a rule. The library warns instead wherever an
-//! earlier release accepted the configuration, because such a program must keep working.
+//! Both the binary and the library reject a configuration that breaks a rule.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

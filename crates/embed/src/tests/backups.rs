@@ -49,7 +49,7 @@ fn a_backup_is_restored_on_another_engine_as_a_cluster_that_other_nodes_join() {
         store.set("later", "lost").await.unwrap();
 
         let (dir, network) = (tempfile::tempdir().unwrap(), Network::new());
-        let builder = |name| stable_leader(Builder::new(name)).network(&network);
+        let builder = |name| stable_leader(Builder::new(name).in_memory()).network(&network);
         let first = builder("r1").data_dir(dir.path()).engine(Engine::disk());
         first.restore(Cursor::new(backup)).await.unwrap();
         // The nodes of a restored cluster keep their usual startup code.
@@ -139,7 +139,7 @@ fn without_a_majority_only_a_stale_backup_is_possible() {
             other => panic!("{other:?}"),
         }
         let stale = store.consistency(Consistency::Stale { max_staleness: None });
-        let builder = Builder::new("restored");
+        let builder = Builder::new("restored").in_memory();
         builder.restore(Cursor::new(stale.backup(Vec::new()).await.unwrap())).await.unwrap();
         let node = builder.start().await.unwrap();
         assert_eq!(node.store().get("k").await.unwrap().unwrap(), "v");
@@ -150,12 +150,16 @@ fn without_a_majority_only_a_stale_backup_is_possible() {
 fn a_backup_with_shards_is_refused_with_advice() {
     run(async {
         // Applications cannot run shards, but this hidden setting lets the test make such a backup.
-        let sharded = Builder::new("n1").network(&Network::new()).bootstrap().configure(|config| {
-            config.node.sharding = quorate_node::shards::NodeShardingRole::Root { shards: 2 };
-        });
+        let sharded = Builder::new("n1")
+            .in_memory()
+            .network(&Network::new())
+            .bootstrap()
+            .configure(|config| {
+                config.node.sharding = quorate_node::shards::NodeShardingRole::Root { shards: 2 };
+            });
         let node = sharded.start().await.unwrap();
         let backup = node.store().timeout(LONG).backup(Vec::new()).await.unwrap();
-        let error = Builder::new("n2").restore(Cursor::new(backup)).await.unwrap_err();
+        let error = Builder::new("n2").in_memory().restore(Cursor::new(backup)).await.unwrap_err();
         assert!(error.to_string().contains("quorate backup restore --unsharded"), "{error}");
     });
 }

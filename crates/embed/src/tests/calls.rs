@@ -52,7 +52,7 @@ fn a_swap_happens_only_when_the_key_is_as_expected() {
 fn a_swap_by_value_is_never_lost_between_many_threads() {
     const THREADS: usize = 4;
     const EACH: usize = 25;
-    let node = crate::Builder::new("n1").start_blocking().unwrap();
+    let node = crate::Builder::new("n1").in_memory().start_blocking().unwrap();
     let store = node.store();
     store.set("sum", "0").unwrap();
     std::thread::scope(|scope| {
@@ -201,7 +201,7 @@ fn databases_and_consistencies_are_chosen_per_handle() {
 
 #[test]
 fn a_command_that_waits_does_so_for_longer_than_other_calls_may_take() {
-    let node = crate::Builder::new("n1").start_blocking().unwrap();
+    let node = crate::Builder::new("n1").in_memory().start_blocking().unwrap();
     let store = node.store();
     let hasty = store.as_async().timeout(Duration::from_secs(1)).blocking();
     for (wait, add) in [

@@ -81,14 +81,14 @@ fn a_leader_that_is_shut_down_hands_over() {
 fn nodes_of_a_cluster_may_differ_from_the_usual() {
     run(async {
         let start = Cluster::start_with(1, |builder| {
-            builder.configure(|config| config.node.max_memory_bytes = 1)
+            builder.configure(|config| config.node.max_memory_bytes = 1 << 20)
         });
         let cluster = start.await.unwrap();
         let store = cluster.store("n1");
-        store.wait_until(|status| status.max_memory_bytes == 1).await.unwrap();
+        store.wait_until(|status| status.max_memory_bytes == 1 << 20).await.unwrap();
         let mut outcome = Ok(());
         for n in 0..1000 {
-            outcome = store.set(format!("k{n}"), "v").await.map(|_| ());
+            outcome = store.set(format!("k{n}"), vec![0; 100_000]).await.map(|_| ());
             if outcome.is_err() {
                 break;
             }

@@ -18,7 +18,7 @@ const SCRIPTS: [(&str, i64); 3] = [
 pub(crate) fn program() -> Result<(), Box<dyn Error>> {
     let (network, names) = (Network::new(), ["n1", "n2", "n3"]);
     let start = |name| {
-        let builder = Builder::new(name).network(&network).max_memory(64 << 20);
+        let builder = Builder::new(name).in_memory().network(&network).max_memory(64 << 20);
         builder.bootstrap_expect(3, names).start_blocking()
     };
     let [n1, n2, n3] = std::thread::scope(|scope| {
@@ -26,10 +26,9 @@ pub(crate) fn program() -> Result<(), Box<dyn Error>> {
         threads.map(|thread| thread.join().expect("starting a node does not panic"))
     });
     let nodes = [n1?, n2?, n3?];
-    let stores = nodes.each_ref().map(|node| {
-        assert_eq!(node.as_async().warnings(), [""; 0]);
-        node.store().as_async().timeout(std::time::Duration::from_secs(60)).blocking()
-    });
+    let stores = nodes
+        .each_ref()
+        .map(|node| node.store().as_async().timeout(std::time::Duration::from_secs(60)).blocking());
     for (visits, store) in (1..).zip(&stores) {
         assert_eq!(store.hincrby("page", "visits", 1)?, visits, "the nodes share their data");
     }
@@ -38,7 +37,7 @@ pub(crate) fn program() -> Result<(), Box<dyn Error>> {
         assert_eq!(store.query::<i64>(["EVAL", script, "0"])?, expected, "{script}");
     }
 
-    let builder = Builder::new("restored");
+    let builder = Builder::new("restored").in_memory();
     blocking::run(builder.restore(Cursor::new(store.backup(Vec::new())?)))?;
     let restored = builder.start_blocking()?;
     let page: BTreeMap<String, u64> = restored.store().query(["HGETALL", "page"])?;

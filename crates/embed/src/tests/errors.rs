@@ -127,15 +127,20 @@ fn a_node_that_can_not_start_says_why_and_leaves_nothing() {
         let other = builder("n2").start().await.unwrap_err().to_string();
         assert!(other.contains("belongs to node \"n1\""), "{other}");
         builder("n1").start().await.unwrap();
-        let port = Builder::new("n3").listen("127.0.0.1:0").start().await.unwrap();
-        let taken = Builder::new("n4").listen(port.addrs()[0].clone()).start().await.unwrap_err();
+        let port = Builder::new("n3").in_memory().listen("127.0.0.1:0").start().await.unwrap();
+        let taken = Builder::new("n4")
+            .in_memory()
+            .listen(port.addrs()[0].clone())
+            .start()
+            .await
+            .unwrap_err();
         assert!(taken.to_string().contains("can't listen"), "{taken}");
-        let nowhere = Builder::new("n5").join(["n1:7400"]).start().await.unwrap_err();
+        let nowhere = Builder::new("n5").in_memory().join(["n1:7400"]).start().await.unwrap_err();
         assert!(matches!(nowhere, OpenError::Invalid(_)), "{nowhere}");
         let network = crate::Network::new();
-        let colon = Builder::new("n:5").network(&network).start().await.unwrap_err();
+        let colon = Builder::new("n:5").in_memory().network(&network).start().await.unwrap_err();
         assert!(matches!(colon, OpenError::Invalid(_)), "{colon}");
-        let lonely = Builder::new("n6").network(&network).join(["n7"]);
+        let lonely = Builder::new("n6").in_memory().network(&network).join(["n7"]);
         let lonely = lonely.join_time(Duration::from_secs(2)).start().await.unwrap_err();
         assert!(matches!(lonely, OpenError::NotJoined { .. }), "{lonely}");
         assert!(lonely.to_string().contains("it is waiting: n7:7400"), "{lonely}");
@@ -147,18 +152,18 @@ fn what_the_binary_refuses_to_run_is_refused_here_too() {
     run(async {
         let long = "n".repeat(65);
         for name in ["", "a b", "n/1", &long] {
-            let error = Builder::new(name).start().await.unwrap_err();
+            let error = Builder::new(name).in_memory().start().await.unwrap_err();
             assert!(matches!(error, OpenError::Invalid(_)), "{name:?}: {error}");
         }
-        let open = || Builder::new("n1").listen("0.0.0.0:0").bootstrap();
+        let open = || Builder::new("n1").in_memory().listen("0.0.0.0:0").bootstrap();
         let refusal = async |builder: Builder| builder.start().await.unwrap_err().to_string();
         let advertised = || open().advertise("localhost:7400");
         assert!(refusal(advertised()).await.contains("Set a password and a cluster_secret; or"));
         assert!(refusal(advertised().password("x")).await.contains("Set a cluster_secret; or"));
         assert!(refusal(open().insecure()).await.contains("set advertise to"));
-        let unclear = Builder::new("n1").listen("7400");
+        let unclear = Builder::new("n1").in_memory().listen("7400");
         assert!(refusal(unclear).await.contains("listen is \"7400\": the host is missing"));
-        let nowhere = Builder::new("n1").listen("127.0.0.1:0").join(["n2:0"]);
+        let nowhere = Builder::new("n1").in_memory().listen("127.0.0.1:0").join(["n2:0"]);
         assert!(refusal(nowhere).await.contains("join is \"n2:0\": port 0 can't be connected to"));
         let network = crate::Network::new();
         let peers_elsewhere = open().network(&network).insecure().advertise("localhost:7400");
@@ -169,7 +174,7 @@ fn what_the_binary_refuses_to_run_is_refused_here_too() {
 
 #[test]
 fn what_is_configured_stands_whatever_else_is_said() {
-    let builder = Builder::new("n1").configure(|config| {
+    let builder = Builder::new("n1").in_memory().configure(|config| {
         config.node.entrance = crate::JoinMode::Expect(3);
         config.node.snapshot_log_bytes = 1 << 40;
         config.node.patience = Duration::from_secs(9);

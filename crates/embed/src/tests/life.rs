@@ -49,10 +49,12 @@ fn memory_stays_bounded_however_much_is_written() {
         let builder = Builder::new("n1").memory(&disk).exactly_once(false);
         let builder = builder.configure(|config| {
             config.node.snapshot_log_bytes = 1 << 20;
-            config.node.segment_bytes = 1 << 20;
             config.node.entries_kept = 0;
         });
-        let node = builder.start().await.unwrap();
+        let mut plan = builder.plan().unwrap();
+        // Smaller than the builder allows, so that the test fills several segments.
+        plan.config.node.segment_bytes = 1 << 20;
+        let node = crate::Node::start(plan).await.unwrap();
         let store = node.store().timeout(LONG);
         let value = vec![7; 100_000];
         for _ in 0..400 {
@@ -68,7 +70,8 @@ fn memory_stays_bounded_however_much_is_written() {
 
 #[test]
 fn a_node_with_a_port_speaks_to_redis_clients_and_to_handles() {
-    let node = Builder::new("n1").listen("127.0.0.1:0").bootstrap().start_blocking().unwrap();
+    let node =
+        Builder::new("n1").in_memory().listen("127.0.0.1:0").bootstrap().start_blocking().unwrap();
     node.store().set("k", "from the handle").unwrap();
     let addr = node.as_async().addrs()[0].clone();
     let mut client = connect(&addr);
@@ -81,7 +84,8 @@ fn a_node_with_a_port_speaks_to_redis_clients_and_to_handles() {
 
 #[test]
 fn a_reader_of_events_is_answered_before_anything_happens_and_told_what_happens_first() {
-    let n1 = Builder::new("n1").listen("127.0.0.1:0").bootstrap().start_blocking().unwrap();
+    let n1 =
+        Builder::new("n1").in_memory().listen("127.0.0.1:0").bootstrap().start_blocking().unwrap();
     let addr = n1.as_async().addrs()[0].clone();
     let mut stream = connect(&addr);
     // Without any events, a node sends a keepalive every five seconds.
@@ -97,7 +101,7 @@ fn a_reader_of_events_is_answered_before_anything_happens_and_told_what_happens_
         text
     };
     read_until("retry: 1000\n\n");
-    let n2 = Builder::new("n2").listen("127.0.0.1:0").join([addr.clone()]);
+    let n2 = Builder::new("n2").in_memory().listen("127.0.0.1:0").join([addr.clone()]);
     let _n2 = n2.start_blocking().unwrap();
     let told = read_until("\"}");
     assert!(told.contains("event: member-added"), "{told}");
@@ -110,7 +114,7 @@ fn connect(addr: &str) -> std::net::TcpStream {
 
 #[test]
 fn a_handle_works_in_any_runtime_and_on_any_thread() {
-    let node = Builder::new("n1").start_blocking().unwrap();
+    let node = Builder::new("n1").in_memory().start_blocking().unwrap();
     let store = node.as_async().store();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     // A runtime without timers and I/O.
@@ -129,7 +133,7 @@ fn a_handle_works_in_any_runtime_and_on_any_thread() {
 /// tokio lets a task use its channels only 128 times before the task must yield.
 #[test]
 fn an_async_task_can_make_many_blocking_calls_without_yielding() {
-    let node = Builder::new("n1").start_blocking().unwrap();
+    let node = Builder::new("n1").in_memory().start_blocking().unwrap();
     let store = node.store();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
@@ -163,7 +167,7 @@ fn a_call_that_is_given_up_does_no_harm() {
 fn an_eighth_node_joins_without_a_vote() {
     run(async {
         let network = Network::new();
-        let builder = |name: &str| stable_leader(Builder::new(name)).network(&network);
+        let builder = |name: &str| stable_leader(Builder::new(name).in_memory()).network(&network);
         let mut nodes = vec![builder("n1").bootstrap().start().await.unwrap()];
         for n in 2..=8 {
             nodes.push(builder(&format!("n{n}")).join(["n1"]).start().await.unwrap());
@@ -179,7 +183,7 @@ fn an_eighth_node_joins_without_a_vote() {
 fn a_member_leaves_for_good() {
     run(async {
         let network = Network::new();
-        let builder = |name: &str| stable_leader(Builder::new(name)).network(&network);
+        let builder = |name: &str| stable_leader(Builder::new(name).in_memory()).network(&network);
         let n1 = builder("n1").bootstrap().start().await.unwrap();
         let n2 = builder("n2").join(["n1"]).start().await.unwrap();
         let n3 = builder("n3").join(["n1"]).start().await.unwrap();
@@ -207,7 +211,7 @@ fn a_member_leaves_for_good() {
 fn stopped_completes_with_the_cause_when_the_node_is_removed() {
     run(async {
         let network = Network::new();
-        let builder = |name: &str| stable_leader(Builder::new(name)).network(&network);
+        let builder = |name: &str| stable_leader(Builder::new(name).in_memory()).network(&network);
         let n1 = builder("n1").bootstrap().start().await.unwrap();
         let n2 = builder("n2").join(["n1"]).start().await.unwrap();
         let mut stopped = std::pin::pin!(n2.stopped());
@@ -235,7 +239,8 @@ fn a_node_on_disk_holds_more_than_its_cache_survives_a_crash_and_has_members_in_
             builder.configure(|config| config.node.snapshot_log_bytes = 256 * 1024).bootstrap()
         };
         let node = n1().start().await.unwrap();
-        let in_memory = Builder::new("n2").network(&network).join(["n1"]).start().await.unwrap();
+        let in_memory =
+            Builder::new("n2").in_memory().network(&network).join(["n1"]).start().await.unwrap();
         let value = vec![7; 50_000];
         for n in 0..100 {
             in_memory.store().timeout(LONG).set(format!("k{n}"), &value).await.unwrap();
@@ -255,7 +260,8 @@ fn a_node_on_disk_holds_more_than_its_cache_survives_a_crash_and_has_members_in_
 #[test]
 fn an_engine_on_disk_needs_a_directory_that_is_its_own() {
     run(async {
-        let nowhere = Builder::new("n1").engine(Engine::disk()).start().await.unwrap_err();
+        let nowhere =
+            Builder::new("n1").in_memory().engine(Engine::disk()).start().await.unwrap_err();
         assert!(matches!(nowhere, OpenError::Invalid(_)), "{nowhere}");
         let dir = tempfile::tempdir().unwrap();
         let builder = || Builder::new("n1").data_dir(dir.path());

@@ -7,7 +7,7 @@ use crate::testkit::Cluster;
 use crate::{Builder, Error, ErrorKind, Network, Node, OpenError, Store};
 
 fn builder(network: &Network, name: &str) -> Builder {
-    stable_leader(Builder::new(name)).network(network)
+    stable_leader(Builder::new(name).in_memory()).network(network)
 }
 
 async fn first_node(network: &Network) -> Node {
@@ -151,5 +151,38 @@ fn a_node_that_is_refused_for_good_ends_at_once_and_says_why() {
         let error = again.unwrap_err();
         assert!(matches!(error, OpenError::Refused { .. }), "{error}");
         assert!(error.to_string().contains("names are never given twice"), "{error}");
+    });
+}
+
+#[test]
+fn a_fourth_instance_has_no_vote_so_that_it_can_end_and_return() {
+    let (network, names) = (Network::new(), ["n1", "n2", "n3"]);
+    let instance = |name| builder(&network, name).bootstrap_expect(3, names);
+    let [n1, _n2, n3] = std::thread::scope(|scope| {
+        let threads = names.map(|name| scope.spawn(move || run(instance(name).start())));
+        threads.map(|thread| thread.join().unwrap().unwrap())
+    });
+    run(async {
+        let (store, fourth) = (n1.store().timeout(LONG), instance("n4"));
+        let n4 = fourth.clone().start().await.unwrap();
+        assert_eq!(voters(&n4.store()).await, names);
+        n4.shutdown().await.unwrap();
+        drop(n3);
+        store.set("k", "v").await.unwrap();
+        let n4 = fourth.start().await.unwrap();
+        assert_eq!(n4.store().timeout(LONG).get("k").await.unwrap().unwrap(), "v");
+    });
+}
+
+#[test]
+fn a_fourth_instance_gives_its_vote_back_in_a_cluster_without_a_policy() {
+    run(async {
+        let network = Network::new();
+        let _n1 = first_node(&network).await;
+        let _n2 = builder(&network, "n2").join(["n1"]).start().await.unwrap();
+        let _n3 = builder(&network, "n3").join(["n1"]).start().await.unwrap();
+        let n4 = builder(&network, "n4").bootstrap_expect(3, ["n1"]).start().await.unwrap();
+        assert_eq!(voters(&n4.store()).await, ["n1", "n2", "n3"]);
+        assert!(n4.store().status().await.unwrap().members[3].is_spare);
     });
 }

@@ -121,7 +121,7 @@ struct FrontEnds {
 
 impl FrontEnds {
     fn start(node: Rc<dyn Api>) -> Self {
-        let plan = Builder::new("n1").plan().unwrap();
+        let plan = Builder::new("n1").in_memory().plan().unwrap();
         let env = plan.env.clone();
         let (handle, of_handle) = handle::channel();
         let tasks = Arc::clone(&env.tasks);

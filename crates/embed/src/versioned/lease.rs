@@ -47,7 +47,7 @@ impl Versioned {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let keys = node.versioned();
     /// let lease = keys.lease(std::time::Duration::from_secs(10)).await?;
     /// lease.put("workers/7", "10.0.0.7:80").await?;

@@ -43,7 +43,7 @@ impl Versioned {
     ///
     /// ```
     /// # quorate::blocking::run(async {
-    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let node = quorate::Builder::new("n1").in_memory().start().await?;
     /// # let keys = node.versioned();
     /// use std::time::Duration;
     ///
