@@ -180,7 +180,7 @@ fn the_log_finds_writes_of_every_protocol_and_shows_no_secret() {
         "--addr",
         cluster.addr(0),
     ]);
-    assert!(plain.code == Some(0) && plain.err.contains("add --until end"), "{plain:?}");
+    assert!(plain.code == Some(1) && plain.err.contains("Choose a state"), "{plain:?}");
 }
 
 /// A file that is damaged, missing or foreign. `before` is a target that needs it.
@@ -254,9 +254,7 @@ fn a_bad_file_or_target_is_named_and_changes_nothing() {
 
     let get = |new: &Cluster| new.ask::<String>(0, &["GET", "k"]);
     assert_eq!(get(&restored(&[place, "--until", at], &[])), "2");
-    let data = cluster.dir().join("plain").display().to_string();
-    let plain = quorate::run(&["backup", "restore", place, "--data-dir", &data, "--id", "n1"]);
-    assert!(plain.code == Some(0) && plain.err.contains("add --until end"), "{plain:?}");
+    assert_eq!(get(&restored(&[place], &[])), "3", "a location includes its archive");
 
     // The restored cluster uses the same place, and a second restore must get beyond it.
     let new = restored(
@@ -293,7 +291,9 @@ fn the_loss_of_the_last_file_is_noticed_and_a_restore_states_until_when_it_is_co
 
     assert!(quorate::refused(&["backup", "log", place]).contains("are missing"));
     assert!(quorate::refused(&["backup", "verify", place, "--replay"]).contains("is missing"));
-    assert!(refused(place, &["--until", "end"]).contains(".watermark out of the backup location"));
+    for target in [&["--until", "end"][..], &[]] {
+        assert!(refused(place, target).contains(".watermark out of the backup location"));
+    }
 
     for name in names(dir.path()).iter().filter(|name| name.ends_with(".watermark")) {
         fs::remove_file(dir.path().join(name)).unwrap();

@@ -67,14 +67,13 @@ fn a_restore_from_a_location_with_two_clusters_mentions_the_archived_writes() {
     let file = text(&dir.path().join(last["name"].as_str().unwrap()));
     for (name, source, code, advice) in [
         ("a", &[&*place][..], 1, format!("--cluster {id}")),
-        ("b", &[&place, "--cluster", &id], 0, "made after this backup".to_owned()),
+        ("b", &[&place, "--cluster", &id], 0, "includes the archived writes".to_owned()),
         ("c", &[&file], 0, format!("{place} --cluster {id}")),
     ] {
         let data = text(&cluster.dir().join(name));
         let ended =
             run(&[&["backup", "restore", "--data-dir", &data, "--id", "n1"], source].concat());
         assert!(ended.code == Some(code) && ended.err.contains(&advice), "{ended:?}");
-        assert!(ended.err.contains("add --until end"), "{ended:?}");
     }
 }
 

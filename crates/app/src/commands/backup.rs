@@ -289,7 +289,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     let node = NewNode { env: &env, config: &config, shards };
     let (restored, source, mut notice) = match state::target(&layers)? {
         Some(target) => replay::restore(&layers, (target, json), node)?,
-        None => restore_backup(&layers, &dir, node)?,
+        None => restore_newest(&layers, (&dir, json), node)?,
     };
     let file = layers.get("config").map(|given| given.text);
     let steps = next_steps(file, &for_shell(&dir), &id, config.cellar.kind().name());
@@ -323,9 +323,22 @@ struct NewNode<'a> {
 /// The new cluster, the facts about what it was made of, and what people must know about it.
 type Made = (Restored, Vec<(&'static str, Value)>, String);
 
-fn restore_backup(layers: &Layers, dir: &str, node: NewNode<'_>) -> Result<Made, Failure> {
+/// Restores the file that the user has named, or the newest state of a location.
+fn restore_newest(
+    layers: &Layers,
+    (dir, json): (&str, bool),
+    node: NewNode<'_>,
+) -> Result<Made, Failure> {
     let backup = Input::of(layers, "file", Newest::OfOneCluster)?;
     keys::warn_of_loss(layers, &backup, dir);
+    if spans::is_outdated(&backup)? {
+        progress::say(&format!(
+            "the archive continues after the newest backup, so the restore includes the archived \
+             writes, as with --until end. To restore only that backup, specify {} instead",
+            for_shell(&backup.name)
+        ));
+        return replay::restore(layers, (quorate_backup::archive::Target::End, json), node);
+    }
     let end = spans::end_beside(&backup)?;
     if backup.name != STANDARD {
         // Checked first, so that nothing is changed if the backup is damaged.

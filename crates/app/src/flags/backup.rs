@@ -237,8 +237,9 @@ pub(super) const RESTORE: CommandTable = CommandTable {
         same --engine, and start the other nodes with --join. The restored cluster has a new \
         cluster ID, and this node is its only member. New revisions start far above the revisions \
         of the old cluster.\n\n\
-        If FILE is a directory or an S3 prefix, the command warns when an earlier backup at that \
-        location contains more than twice as many keys as the newest backup.\n\n\
+        If FILE is a directory or an S3 prefix, the command restores the newest backup and the \
+        archived writes after that backup. It warns when an earlier backup at that location \
+        contains more than twice as many keys as the newest backup.\n\n\
         For point-in-time recovery, pass --before or --until to replay the log archive at that \
         location up to the target. The replay requires enough space for all data in the new \
         node's storage engine, and for a temporary backup next to the data directory.",

@@ -10,7 +10,7 @@ use super::forks::forks_after;
 use super::group::{cluster_of, count_shards, if_readable};
 use super::listing::{backups_of, chains_after, reach, runs_after};
 use super::reading::point_of_backup;
-use super::{ArchiveError, Group, groups};
+use super::{ArchiveError, Group, groups, watermark};
 use crate::{Destination, File, Name, all_backups_among};
 
 /// A backup, and the entries that follow it without a gap. Each state in it can be restored.
@@ -113,13 +113,16 @@ fn parts_of(destination: &dyn Destination, backup: &(Name, File)) -> io::Result<
     Ok([name.clone()].into_iter().chain(shards).collect())
 }
 
-/// True if the archive of any group has entries after `backup`.
+/// True if any group has entries after `backup`: its archive contains them, or the location records
+/// that its archive must contain them.
 ///
 /// # Errors
 /// The destination failed.
 pub fn goes_on_after(destination: &dyn Destination, backup: &(Name, File)) -> io::Result<bool> {
     for part in parts_of(destination, backup)? {
-        if runs_after(destination, &part.cluster, part.index).next().transpose()?.is_some() {
+        if runs_after(destination, &part.cluster, part.index).next().transpose()?.is_some()
+            || watermark::read(destination, &part.cluster)? > part.index
+        {
             return Ok(true);
         }
     }

@@ -135,8 +135,7 @@ fn require_one_cluster(
     let choice =
         |(cluster, file)| format!("\n  --cluster {cluster}  (its newest backup is {file})");
     Err(Failure::other(format!(
-        "{destination} has backups of several clusters: name a file, or choose a cluster. To \
-         include the archived writes after its newest backup, also add --until end:{}",
+        "{destination} has backups of several clusters: name a file, or choose a cluster:{}",
         String::from_iter(newest.into_iter().map(choice))
     )))
 }

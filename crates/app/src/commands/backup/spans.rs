@@ -1,5 +1,5 @@
-//! Lists the time ranges that a log archive can restore, and warns if the archive contains writes
-//! that are newer than the backup being restored.
+//! Lists the time ranges that a log archive can restore, and detects archived writes that are
+//! newer than the backup being restored.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write};
@@ -90,24 +90,26 @@ pub(super) fn show(
     Ok(())
 }
 
-/// How far the clusters have gone whose files are beside `backup`, if it was chosen as the newest.
-/// Warns if the archive continues after the backup, however it was chosen.
-pub(crate) fn end_beside(backup: &Input) -> Result<Point, Failure> {
+/// Returns true if `backup` was chosen as the newest of a location whose archive continues after
+/// it. A backup that the user has named only causes a warning.
+pub(crate) fn is_outdated(backup: &Input) -> Result<bool, Failure> {
     let Some(((destination, file), name)) = backup.stored.as_ref().zip(backup.chosen.as_ref())
     else {
         // A file that was named must be restorable without access to the files around it.
         if let Err(error) = warn_about_named(backup) {
             progress::say(&format!("can't check the backup location for a log archive: {error}"));
         }
-        return Ok(Point::default());
+        return Ok(false);
     };
-    let end = unless_forbidden(archive::end_of_all(&**destination))?;
-    if end.index > 0
-        && unless_forbidden(archive::goes_on_after(&**destination, &(name.clone(), file.clone())))?
-    {
-        warn_of_later_writes("add");
+    unless_forbidden(archive::goes_on_after(&**destination, &(name.clone(), file.clone())))
+}
+
+/// How far the clusters have gone whose files are beside `backup`, if it was chosen as the newest.
+pub(super) fn end_beside(backup: &Input) -> Result<Point, Failure> {
+    match backup.stored.as_ref().filter(|_| backup.chosen.is_some()) {
+        Some((destination, _)) => unless_forbidden(archive::end_of_all(&**destination)),
+        None => Ok(Point::default()),
     }
-    Ok(end)
 }
 
 /// Warns if the archive continues in the directory or prefix of a backup that was named.
@@ -123,16 +125,11 @@ fn warn_about_named(backup: &Input) -> io::Result<()> {
     };
     if archive::goes_on_after(destination, &named)? {
         let (location, cluster) = (for_shell(destination.to_string()), named.0.cluster);
-        warn_of_later_writes(&format!(
-            "replace the file argument with {location} --cluster {cluster}, and add"
+        progress::say(&format!(
+            "warning: the archive contains writes that were made after this backup. To restore \
+             them too, replace the file argument with {location} --cluster {cluster}, and add \
+             --until end, or --before with the index of the first log entry to exclude"
         ));
     }
     Ok(())
-}
-
-fn warn_of_later_writes(action: &str) {
-    progress::say(&format!(
-        "warning: the archive contains writes that were made after this backup. To restore them \
-         too, {action} --until end, or --before with the index of the first log entry to exclude"
-    ));
 }

@@ -139,8 +139,15 @@ fn write_backup(
     written: &mut Written,
 ) -> Result<(String, Header), Failure> {
     let input = Input::of(layers, "source", Newest::OfOneCluster)?;
-    // Only for its warning: --merge would replace keys with older values than the archive has.
-    spans::end_beside(&input)?;
+    // The end of the archive is no safe default here, because it includes the mistake to undo.
+    if spans::is_outdated(&input)? {
+        return Err(Failure::other(format!(
+            "the archive contains writes that were made after the newest backup, so the backup's \
+             values may be outdated. Choose a state: add --before with the first log entry to \
+             exclude, add --until end, or specify the backup {}",
+            input.name
+        )));
+    }
     let header = state::visit_backup(&input, scratch, &mut |group| written.add(group))?;
     Ok((input.name, header))
 }
