@@ -12,15 +12,18 @@ imagePullSecrets: []
 fullnameOverride: ""
 
 # The number of pods: 3 or 5, or up to 32 in a sharded cluster.
-# More than 5 pods require `bootstrap: false`, so install with 3 or 5 and then scale up.
+# For more than 5 pods, install with 3 or 5 and then scale up.
 # Before you scale down, run `quorate member remove` for each pod that will be deleted (the highest-numbered pods).
 replicas: 3
 
 # RollingUpdate: an upgrade replaces the pods one by one. OnDelete: a pod gets the new values when you delete it.
 updateStrategy: RollingUpdate
 
-# Whether the first three pods bootstrap a cluster when all three have empty volumes.
+# Whether the first installation creates a cluster. Afterwards, pods with empty volumes only join that cluster.
 bootstrap: true
+# The first three pods may create a cluster if they start before this time, such as "2027-01-31T14:00:00Z".
+# Default: an hour after the first `helm install`. With `helm template` or Argo CD, a new cluster requires this value.
+bootstrapUntil: ""
 
 # Maps pod names to member names. By default, a member is named after its pod.
 # Member names cannot be reused, so a pod needs a new member name to rejoin after `quorate member remove`.
@@ -31,6 +34,7 @@ memberNames: {}
 zoneLabel: ""
 
 # A Secret with the keys `password` and `cluster-secret`. Use a separate Secret for each release. Default: the chart generates one.
+# Required with `helm template` or Argo CD, which cannot see the Secret of an earlier run.
 existingSecret: ""
 
 # An existing service account for the pods, such as one with an IAM role for backups. Default: the namespace's default account.

@@ -12,11 +12,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from datetime import datetime
 from pathlib import Path
 from typing import Any, TypeVar
 
 from application import Application
-from control_plane import CLAIMS, NAMESPACE, PODS, SECRETS, ControlPlane, Refused, certify, poll
+from control_plane import CLAIMS, CONFIG_MAPS, NAMESPACE, PODS, SECRETS, ControlPlane, Refused, certify, poll
 from kubelet import DOMAIN, Kubelet
 
 T = TypeVar("T")
@@ -32,8 +33,10 @@ POD = [f"{NAME}-{ordinal}" for ordinal in range(5)]
 BAD_VALUES = {
     "image=": "image is required",
     "replicas=1": "replicas",
-    "replicas=6": "need bootstrap=false",
-    "replicas=33,bootstrap=false": "replicas",
+    "existingSecret=": "every run would replace the credentials",
+    "replicas=6,bootstrapUntil=2999-01-01T00:00:00Z": "a new cluster has at most 5 replicas",
+    "bootstrapUntil=tomorrow": "bootstrapUntil",
+    "replicas=33": "replicas",
     "replicaCount=5": "replicaCount",
     "settings.bootstrap=true": "bootstrap",
     "settings.engine=ssd": "engine",
@@ -61,7 +64,7 @@ BAD_VALUES = {
 }
 # Values in the forms that the flags take, and what each becomes.
 GOOD_VALUES = {
-    "replicas=32,bootstrap=false": "store-31.toml",
+    "replicas=32": "store-31.toml",
     "fullnameOverride=store": "serviceName: store-headless",
     "priorityClassName=high": 'priorityClassName: "high"',
     "settings.io-threads=2": "--io-threads=2",
@@ -115,10 +118,6 @@ class Release:
 
     def view(self, host: str = SERVICE) -> Any:
         return json.loads(self.get(host, "/v1/cluster"))
-
-    def until_logged(self, name: str, text: str) -> None:
-        pods = self.kubelet.pods
-        self.until(f"{name} says: {text}", lambda: name in pods and pods[name].is_started and text in pods[name].log.read_text())
 
     def is_rolled_out(self, count: int) -> bool:
         stateful_set = self.api.call("GET", STATEFUL_SET)
@@ -178,13 +177,17 @@ class Release:
 
 
 def lint(api: ControlPlane) -> None:
-    image = "--set=image=localhost/quorate"
-    api.helm("lint", "--strict", CHART, image)
+    api.helm("lint", "--strict", CHART, "--set=image=localhost/quorate")
+    image = "--set=image=localhost/quorate,existingSecret=own"
     api.helm("lint", "--strict", CHART, image, "--set=replicas=5,existingSecret=a,tls.existingSecret=b,serviceMonitor.enabled=true")
     for value, refusal in BAD_VALUES.items():
         api.helm("template", "kv", CHART, image, f"--set={value}", refusal=refusal)
     rendered = api.helm("template", "kv", CHART, image, f"--set={','.join(GOOD_VALUES)}")
     assert all(text in rendered for text in GOOD_VALUES.values()), rendered
+    # Rendering offline gives the same result every time, and permits a new cluster only on request.
+    rendered = api.helm("template", "kv", CHART, image)
+    assert rendered == api.helm("template", "kv", CHART, image) and "bootstrap-expect" not in rendered, rendered
+    assert 'bootstrap-until = "2999-01-01T00:00:00Z"' in api.helm("template", "kv", CHART, image, "--set=bootstrapUntil=2999-01-01T00:00:00Z")
     assert "--front-threads=0" in api.helm("template", "kv", CHART, image, "--set=settings.front-threads=0")
     # Without this variable, manifests that are rendered offline would enable always-primary in an existing cluster.
     assert "QUORATE_INITIAL_ALWAYS_PRIMARY" in api.helm("template", "kv", CHART, image)
@@ -223,6 +226,8 @@ def bootstrap(release: Release) -> None:
         release.get(SERVICE, "/v1/node", called)
     release.get(f"{POD[1]}.{HEADLESS}", "/v1/node", f"{POD[1]}.{NAME}-headless")
     release.run(POD[0], "quorate", "status")
+    until = release.api.call("GET", f"{CONFIG_MAPS}/{NAME}")["metadata"]["annotations"]["bootstrap-until"]
+    assert 0 < datetime.fromisoformat(until).timestamp() - time.time() < 3600, until
 
 
 def earlier_cluster(release: Release) -> None:
@@ -376,9 +381,7 @@ def three_empty_pods(release: Release) -> None:
     release.upgrade(replicas=5)
     release.until("three empty pods have their names", lambda: {f"{POD[n]}.{HEADLESS}" for n in (0, 3, 4)} <= set(kubelet.names))
     release.until("they run", lambda: all(pod.is_started for pod in kubelet.pods.values()))
-    # A new process says whom it finds, now that the two others are there.
-    kubelet.kill(POD[0])
-    release.until_logged(POD[0], "1 of 3 nodes found")
+    assert "bootstrap-expect" not in json.dumps(release.api.call("GET", f"{CONFIG_MAPS}/{NAME}")["data"])
     release.expect_no_service()
     kubelet.held = set()
     release.expect_whole(5)
@@ -406,11 +409,10 @@ def reinstallation(release: Release) -> None:
 
 
 def lost_majority(release: Release) -> None:
-    """with bootstrap=false, the first three volumes are lost: nothing is served until `quorate recover` has run"""
+    """the first three volumes are lost: nothing is served until `quorate recover` has run"""
     kubelet, application = release.kubelet, release.application
     # Later writes need not have reached the survivor.
     kept = list(application.acknowledged)
-    release.upgrade(bootstrap=False)
     kubelet.lose_volumes(*POD[:3])
     release.until("the empty pods run", lambda: len(kubelet.pods) == 5 and all(pod.is_started for pod in kubelet.pods.values()))
     release.expect_no_service()
@@ -438,6 +440,19 @@ def restore(release: Release) -> None:
     release.expect_whole(5)
 
 
+def all_volumes_lost(release: Release) -> None:
+    """all volumes are lost after the time for bootstrapping: the pods create no empty cluster"""
+    kubelet, path = release.kubelet, f"{CONFIG_MAPS}/{NAME}"
+    # The hour passes, without any upgrade since the installation.
+    data = release.api.call("GET", path)["data"]
+    assert "bootstrap-expect" in data[f"{POD[0]}.toml"]
+    release.api.call("PATCH", path, {"data": {name: re.sub(r'until = "\d{4}', 'until = "2001', text) for name, text in data.items()}})
+    kubelet.lose_volumes(*POD)
+    pods = kubelet.pods
+    release.until("the empty pods ask to join", lambda: all(name in pods and pods[name].is_started and "in no cluster" in pods[name].log.read_text() for name in POD))
+    release.expect_no_service()
+
+
 def lost_secret(release: Release) -> None:
     """a Secret that has gone is not made anew under running pods"""
     release.api.call("DELETE", f"{SECRETS}/{NAME}")
@@ -451,7 +466,7 @@ def five_at_once(release: Release) -> None:
     data = {"password": secrets.token_hex(), "cluster-secret": secrets.token_hex()}
     release.api.call("POST", SECRETS, {"metadata": {"name": "own"}, "data": encoded(data)})
     release.cluster, release.application.password, release.application.acknowledged = "", data["password"], []
-    release.upgrade(bootstrap=True, existingSecret="own", memberNames={}, settings={"engine": "disk"})
+    release.upgrade(existingSecret="own", memberNames={}, settings={"engine": "disk"})
     release.expect_whole(5)
     assert not release.api.has(f"{SECRETS}/{NAME}")
 
@@ -462,7 +477,7 @@ SCENES = [
     rolling_upgrade, three_empty_pods, upgrade_while_one_of_five_is_down,
 ]
 if os.environ.get("QUORATE_TEST_ALL"):
-    SCENES += [scaling_down, eviction, scaling_up, reinstallation, lost_majority, restore, lost_secret, five_at_once]
+    SCENES += [scaling_down, eviction, scaling_up, reinstallation, lost_majority, restore, lost_secret, five_at_once, all_volumes_lost]
 
 
 def main(work: Path, binary: Path, helm: str, apiserver: str, controllers: str) -> None:

@@ -7,8 +7,9 @@ Of more than five pods, those three are no majority, so then none may bootstrap.
 
 The files of all 32 pods are always there, so that scaling restarts no pod.
 */ -}}
-{{- if and .Values.bootstrap (gt (int .Values.replicas) 5) -}}
-{{- fail "more than 5 replicas need bootstrap=false, or three lost volumes could start a second cluster. Install 3, and when they are ready, upgrade with both values" -}}
+{{- $until := include "quorate.bootstrapUntil" . -}}
+{{- if and $until (gt (int .Values.replicas) 5) -}}
+{{- fail "a new cluster has at most 5 replicas, or three lost volumes could start a second cluster. Install 3, and when they are ready, upgrade with more replicas and without bootstrapUntil" -}}
 {{- end -}}
 {{- $name := include "quorate.name" . -}}
 {{- $peers := printf "%s:7400" (include "quorate.headlessHost" .) -}}
@@ -22,6 +23,8 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "quorate.labels" . | nindent 4 }}
+  annotations:
+    bootstrap-until: {{ quote $until }}
 data:
   {{- range $ordinal := until 32 }}
   {{- $pod := printf "%s-%d" $name $ordinal }}
@@ -33,8 +36,9 @@ data:
   {{- $ids = append $ids $id }}
   {{ $pod }}.toml: |
     id = {{ quote $id }}
-    {{- if and $.Values.bootstrap (lt $ordinal 3) }}
+    {{- if and $until (lt $ordinal 3) }}
     bootstrap-expect = 3
+    bootstrap-until = {{ quote $until }}
     peers = [{{ quote $peers }}]
     {{- else }}
     join = [{{ quote $peers }}]

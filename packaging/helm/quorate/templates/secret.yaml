@@ -1,5 +1,8 @@
 {{- if not .Values.existingSecret -}}
 {{- $name := include "quorate.name" . -}}
+{{- if not (include "quorate.isOnline" .) -}}
+{{- fail "without access to the cluster, as with `helm template` or Argo CD, every run would replace the credentials. Create a Secret with the keys password and cluster-secret, and set existingSecret. For a new cluster, also set bootstrapUntil" -}}
+{{- end -}}
 {{- $old := lookup "v1" "Secret" .Release.Namespace $name -}}
 {{- if and (not $old) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
 {{- fail (printf "the Secret %s is missing, and pods with a new one could not talk to those that run. Create it again with the keys password and cluster-secret, which each pod has in /etc/quorate/secrets, or set existingSecret" $name) -}}
