@@ -54,3 +54,23 @@ test("every setting has an explanation, which the search includes", async (t) =>
   await page.getByRole("searchbox").fill("Client-side caching");
   await sees(page.locator("tbody tr").first(), "tracking-table-max-keys");
 });
+
+test("Force never applies a refused value that is no longer in the field", async (t) => {
+  const node = await new Node(t, "n1", ["--bootstrap"]).start().answers("readyz");
+  await node.run(["SETRANGE", "large", 3_000_000, "x"]);
+  const page = await open(t, `${node.url}#/settings`, { failures: /status of 409/ });
+  const dialog = page.getByRole("dialog");
+  const force = dialog.getByRole("button", { name: "Force" });
+  await click(page, "Change: max-memory");
+  await submit(page, "Change", { value: "2mb" });
+  await force.waitFor();
+  await dialog.locator('[name="value"]').fill("200mb");
+  await force.waitFor({ state: "detached" });
+  await confirm(page, "Change");
+  assert.match(JSON.stringify(await node.run(["CONFIG", "GET", "maxmemory"])), /"209715200"/);
+
+  await click(page, "Change: max-memory");
+  await submit(page, "Change", { value: "1mb" });
+  await confirm(page, "Force");
+  assert.match(JSON.stringify(await node.run(["CONFIG", "GET", "maxmemory"])), /"1048576"/);
+});

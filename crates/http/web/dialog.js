@@ -17,7 +17,8 @@ import { Component, html, render } from "./view.js";
  * @property {(form: FormData, closed: AbortSignal) => Promise<unknown>} submit
  * @property {Override} [override]
  *
- * @typedef {object} Override A second button, which appears after certain refusals.
+ * @typedef {object} Override A second button, which appears after certain refusals. It repeats the
+ *   refused request, so it disappears when the user edits a field.
  * @property {(error: Error) => boolean} after
  * @property {string} action
  * @property {string} [warning]
@@ -41,17 +42,17 @@ export function ask(question) {
 /**
  * @extends {Component<
  *   {question: Question, dialog: HTMLDialogElement, closed: AbortSignal},
- *   {isBusy: boolean, error: Error | null}
+ *   {isBusy: boolean, isEdited: boolean, error: Error | null}
  * >}
  */
 class Form extends Component {
-  /** @type {{isBusy: boolean, error: Error | null}} */
-  state = { isBusy: false, error: null };
+  /** @type {{isBusy: boolean, isEdited: boolean, error: Error | null}} */
+  state = { isBusy: false, isEdited: false, error: null };
 
   /** @param {() => Promise<unknown>} action */
   async attempt(action) {
     if (this.state.isBusy) return;
-    this.setState({ isBusy: true, error: null });
+    this.setState({ isBusy: true, isEdited: false, error: null });
     try {
       await action();
       this.props.dialog.close();
@@ -66,15 +67,16 @@ class Form extends Component {
 
   render() {
     const { question, dialog, closed } = this.props;
-    const { isBusy, error } = this.state;
-    const override = error && question.override?.after(error) ? question.override : null;
+    const { isBusy, isEdited, error } = this.state;
+    const override =
+      error && !isEdited && question.override?.after(error) ? question.override : null;
     const submit = (/** @type {SubmitEvent} */ event) => {
       event.preventDefault();
       const form = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
       this.attempt(() => question.submit(form, closed));
     };
     return html`
-      <form onSubmit=${submit} aria-busy=${isBusy}>
+      <form onSubmit=${submit} onInput=${() => this.setState({ isEdited: true })} aria-busy=${isBusy}>
         <h2>${question.title}</h2>
         ${question.body}
         <${Failure} error=${error} />
