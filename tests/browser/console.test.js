@@ -53,6 +53,31 @@ test("the console keeps a database, a transaction and watched keys", async (t) =
   assert.equal(await enter(page, "get n"), '"21"');
 });
 
+test("the console uses the database of the other views, and its prompt says so", async (t) => {
+  await node.run(["SET", "kept", "in database 0"]);
+  const page = await open(t, `${node.url}#/keys`);
+  const prompt = page.locator(".entry label span");
+  const choose = async (/** @type {string} */ db) => {
+    await page.getByRole("link", { name: "Keys", exact: true }).click();
+    await page.getByRole("combobox", { name: "Database" }).selectOption(db);
+    await page.locator(`nav a[href="#/console/${db}"]`).click();
+  };
+  await choose("3");
+  await sees(prompt, "[3]>");
+  assert.equal(await enter(page, "flushdb"), "OK");
+  assert.equal(await node.run(["GET", "kept"]), "in database 0");
+
+  for (const line of ["multi", "set queued 1"]) await enter(page, line);
+  await choose("4");
+  await sees(prompt, "[3](TX)>");
+  await enter(page, "exec");
+  await sees(prompt, "[4]>");
+  assert.equal(await enter(page, "get queued"), "(nil)");
+  await enter(page, "select 3");
+  assert.equal(await enter(page, "get queued"), '"1"');
+  await page.locator('nav a[href="#/keys/3"]').waitFor();
+});
+
 test("a blocking command does not wait, and a subscription is refused", async (t) => {
   const page = await open(t, `${node.url}#/console`, { failures: /status of 400/ });
   assert.equal(await enter(page, "blpop jobs 0"), "(nil)");

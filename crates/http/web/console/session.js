@@ -6,7 +6,7 @@
 
 import { isProblem, run } from "../api.js";
 import { factsOf } from "../keys/edit.js";
-import { DATABASES } from "../place.js";
+import { DATABASES, go, here } from "../place.js";
 
 /** @import {Reply, Watch} from "../api.js" */
 /** @import {Bytes} from "../bytes.js" */
@@ -14,11 +14,22 @@ import { DATABASES } from "../place.js";
 const OK = { status: "OK" };
 
 export class Session {
-  db = 0;
+  /** The database in which the open transaction or the first WATCH began. */
+  pinnedDb = 0;
   /** @type {Bytes[][] | null} The commands since MULTI. */
   queued = null;
   /** @type {Watch[]} */
   watch = [];
+
+  /** The database that the user has chosen in any view, unless a transaction is being prepared. */
+  get db() {
+    return this.queued || this.watch.length > 0 ? this.pinnedDb : here().db;
+  }
+
+  set db(db) {
+    // A slow transaction must not change the database of a view that the user has opened since.
+    if (here().view === "console") go({ view: "console", db });
+  }
 
   /**
    * @param {Bytes[]} args
@@ -29,11 +40,12 @@ export class Session {
     const name = String(args[0]).toUpperCase();
     if (this.queued) return this.inTransaction(name, args, this.queued, cancel);
     if (name === "SELECT" && args.length === 2) return this.select(args[1]);
+    this.pinnedDb = this.db;
     if (name === "MULTI" && args.length === 1) {
       this.queued = [];
     } else if (name === "WATCH" && args.length > 1) {
       for (const key of args.slice(1)) {
-        this.watch.push({ key, revision: (await factsOf(this.db, key))?.revision ?? null });
+        this.watch.push({ key, revision: (await factsOf(this.pinnedDb, key))?.revision ?? null });
       }
     } else if (name === "UNWATCH" && args.length === 1) {
       this.watch = [];
