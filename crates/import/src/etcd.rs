@@ -56,6 +56,8 @@ pub struct EtcdReport {
     pub facts: Vec<(&'static str, serde_json::Value)>,
     /// True if some users or roles could not be read or copied. Warnings have named them.
     pub lacks_users: bool,
+    /// True if clients have changed etcd's keys after the revision that was copied.
+    pub lacks_writes: bool,
 }
 
 /// Returns whether an import from etcd copies `content`.
@@ -112,12 +114,7 @@ pub fn run(
     transfer.check_count()?;
     // The import is complete, whether etcd still answers or not.
     let now = transfer.source.count().ok().map(|(now, _)| now);
-    if let Some(now) = now.filter(|now| *now != revision && !options.checks) {
-        progress::say(&format!(
-            "warning: etcd has advanced to revision {now} during the import; changes after \
-             revision {revision} were not imported"
-        ));
-    }
+    let lacks_writes = now.is_some_and(|now| now != revision) && !options.checks;
     let copied =
         users::copy(&mut transfer.source, transfer.cluster.as_ref().map(Cluster::endpoint));
     copied.notes.iter().for_each(|note| progress::say(&format!("warning: {note}")));
@@ -131,7 +128,7 @@ pub fn run(
         ("users", copied.users.into()),
         ("roles", copied.roles.into()),
     ];
-    Ok(EtcdReport { facts, lacks_users: copied.is_incomplete })
+    Ok(EtcdReport { facts, lacks_users: copied.is_incomplete, lacks_writes })
 }
 
 fn size(kv: &KeyValue) -> usize {

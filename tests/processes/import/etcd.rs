@@ -119,6 +119,30 @@ fn keys_arrive_with_their_revisions_versions_and_leases() {
 }
 
 #[test]
+fn an_import_fails_if_it_has_missed_writes() {
+    let Some(etcd) = Etcd::start("http", &[], &[]) else { return };
+    let source = format!("etcd://{}", etcd.addr);
+    for key in ["large/1", "large/2", "large/3"] {
+        etcd.ask(&["put", key], &"x".repeat(700_000));
+    }
+    until("a write overlaps an import", LONG, || {
+        let cluster = Cluster::of(1);
+        let import = ["import", &source, "--addr", cluster.addr(0), "--output", "json"];
+        let ended = std::thread::scope(|scope| {
+            let running = scope.spawn(|| quorate::run(&import));
+            while !running.is_finished() {
+                etcd.ask(&["put", "busy", "1"], "");
+            }
+            running.join().unwrap()
+        });
+        let report: Value = serde_json::from_str(&ended.out).unwrap();
+        let has_missed = report["revision"] != report["source_revision"];
+        assert_eq!(ended.code, Some(has_missed.into()), "{ended:?}");
+        ended.err.contains("missing those writes").then_some(()).ok_or(ended.err)
+    });
+}
+
+#[test]
 fn an_import_that_does_not_fit_leaves_nothing() {
     let Some(etcd) = Etcd::start("http", &[], &[]) else { return };
     etcd.ask(&["put", "a", "1"], "");

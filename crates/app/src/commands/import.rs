@@ -97,6 +97,12 @@ fn import(
     if let (Place::Server(etcd), true) = (&options.source, options.is_etcd) {
         let report = quorate_import::from_etcd(&options, etcd, &is_stopped)?;
         output::show(&report.facts, as_json, out)?;
+        if report.lacks_writes {
+            return Err(Failure::other(
+                "clients wrote to etcd during the import, and the cluster is missing those writes. \
+                 Stop all clients of etcd, and import again into a new cluster",
+            ));
+        }
         return match (report.lacks_users, options.checks) {
             (false, _) => Ok(()),
             (true, true) => Err(Failure::other("the keys can be imported, but the users can't")),
