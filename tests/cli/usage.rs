@@ -28,6 +28,17 @@ fn an_unknown_flag_or_command_shows_the_usage() {
 }
 
 #[test]
+fn a_node_does_not_start_unprotected_if_a_secret_is_in_a_variable() {
+    for variable in ["QUORATE_PASSWORD", "QUORATE_CLUSTER_SECRET"] {
+        let mut command = quorate();
+        command.args(["serve", "--id", "n1", "--data-dir", "never-made"]);
+        let ended = run_command(command.env(variable, "green tea"));
+        assert_eq!(ended.code, Some(2), "{ended:?}");
+        assert!(ended.err.contains(&format!("set {variable}_FILE")), "{ended:?}");
+    }
+}
+
+#[test]
 fn a_value_that_can_not_be_is_named_with_its_flag() {
     let err = refused(&["--tick-ms", "0"]);
     assert!(err.contains("--tick-ms is \"0\": it must be from 5ms to 1s"), "{err}");

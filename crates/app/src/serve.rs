@@ -94,6 +94,7 @@ pub(crate) fn run_in(
     warnings.extend(layers.warnings());
     warnings.extend(crate::settings::http_hosts::warnings(&layers));
     let settings = Settings::check(&layers)?;
+    variables::refuse_ignored_secrets(&layers)?;
     if layers.is_on("print-config")? {
         out.write_all(layers.as_toml().as_bytes())?;
         warnings.iter().try_for_each(|warning| writeln!(out, "# {warning}"))?;

@@ -1,14 +1,33 @@
 //! Detects `QUORATE_` environment variables that match no setting, so that the node can warn about
-//! misspelled names.
+//! misspelled names, and refuse to ignore a secret.
 
 use crate::commands::versioned::lock::VARIABLES;
+use crate::failure::Failure;
 use crate::flags::{COMMANDS, SERVE, foreign};
+use crate::settings::layers::Layers;
 use crate::settings::tool::saved;
 
 /// The ones of this process. Each comes with the variable that was probably meant, if there is one.
 pub(crate) fn strange() -> Vec<String> {
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     strange_among(names)
+}
+
+/// Fails if a variable such as `QUORATE_PASSWORD` shows that the operator expects a protection that
+/// the node would not have.
+pub(crate) fn refuse_ignored_secrets(layers: &Layers) -> Result<(), Failure> {
+    for (variable, setting) in
+        [("QUORATE_PASSWORD", "password-file"), ("QUORATE_CLUSTER_SECRET", "cluster-secret-file")]
+    {
+        let is_set = std::env::var_os(variable).is_some_and(|value| !value.is_empty());
+        if is_set && layers.get(setting).is_none() {
+            return Err(Failure::usage(format!(
+                "{variable} is not a setting, so it would protect nothing. Write its value to a \
+                 file, and set {variable}_FILE to that file"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn strange_among(names: impl Iterator<Item = String>) -> Vec<String> {
