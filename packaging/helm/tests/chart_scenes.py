@@ -448,8 +448,12 @@ def all_volumes_lost(release: Release) -> None:
     assert "bootstrap-expect" in data[f"{POD[0]}.toml"]
     release.api.call("PATCH", path, {"data": {name: re.sub(r'until = "\d{4}', 'until = "2001', text) for name, text in data.items()}})
     kubelet.lose_volumes(*POD)
-    pods = kubelet.pods
-    release.until("the empty pods ask to join", lambda: all(name in pods and pods[name].is_started and "in no cluster" in pods[name].log.read_text() for name in POD))
+
+    def asks_to_join(name: str) -> bool:
+        pod = kubelet.pods.get(name)
+        return pod is not None and pod.is_started and "in no cluster" in pod.log.read_text()
+
+    release.until("the empty pods ask to join", lambda: all(asks_to_join(name) for name in POD))
     release.expect_no_service()
 
 
