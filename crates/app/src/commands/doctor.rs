@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -215,6 +216,13 @@ fn another_node(from: &Report, met: &MemberReport) -> Option<Finding> {
         };
         (format!("is in another cluster, {}", report.cluster), advice)
     } else if report.node != met.node && report.id != *id {
+        // With a node on each application host, all members have the same loopback address.
+        let is_loopback = met.addr.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback());
+        if is_loopback && from.members.iter().any(|it| it.node == met.node && it.silent_ms == 0) {
+            let found = format!("not checked: {id} serves clients only on its own host");
+            let advice = "run `quorate doctor` on each host";
+            return Some(Finding::new(&format!("{id} answers"), State::Advice, found, advice));
+        }
         let advice = format!("if {id} is permanently lost, run `quorate member remove {id}`");
         ("is a different member of this cluster".to_owned(), advice)
     } else {
@@ -417,6 +425,22 @@ mod tests {
         }
         let voters = findings.iter().find(|it| it.what == "voters").unwrap();
         assert!(voters.advice.contains("quorate member replace n3"), "{voters:?}");
+    }
+
+    #[test]
+    fn a_running_member_on_the_loopback_address_of_another_host_is_no_problem() {
+        for (addr, silent_ms, expected) in [
+            ("127.0.0.1:6379", 0, State::Advice),
+            ("127.0.0.1:6379", 5_000, State::Wrong),
+            ("10.0.0.1:6379", 0, State::Wrong),
+        ] {
+            let mut report = report();
+            let other = report.members.iter_mut().find(|it| it.id == "n2").unwrap();
+            other.silent_ms = silent_ms;
+            let (node, id, addr) = (other.node, other.id.clone(), addr.to_owned());
+            let other = MemberReport { node, id, addr, ..met(&report, 0) };
+            assert_eq!(another_node(&report, &other).unwrap().state, expected, "{other:?}");
+        }
     }
 
     #[test]
