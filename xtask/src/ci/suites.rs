@@ -111,6 +111,7 @@ pub(super) const SUITES: &[Suite] = &[
     test("bad-day", Full, Lines(&["bench/bad_day/run BINARY"]))
         .requires(&[needs::PYTHON_ETCD3, needs::NETWORK_NAMESPACE]),
     test(FIRST_IDLE, Full, Computed(|_| Ok(vec![TestList::gate_processes().unlisted()]))),
+    test("local-nodes", Full, Lines(&["tests/local_nodes/run BINARY"])).requires(&[needs::PYTHON]),
     test("access", Full, Lines(&["tests/access/run BINARY"])).requires(&[needs::PYTHON]),
     test("guides", Full, Lines(&["tests/guides/run BINARY"])),
     test("browser", Full, Lines(&["tests/browser/run"])),
