@@ -66,13 +66,13 @@ const DIFFERENCES: &str = "
   immediately after the reply.
 - With `NOLOOP`, a key remains tracked after the connection itself writes it. If a command blocks and is served later, its write is treated as a write by
   another client.
-- `BCAST` only reports keys that match one of the user's ACL key patterns.
+- `BCAST` only reports keys that the user may read.
 
 **CONFIG and INFO**
 
 - `CONFIG SET` changes most settings only on this node, until it restarts. Use [`quorate config set`](../operate/configuration.md) instead. A change to an
   eviction setting is stored for the whole cluster, and is not allowed inside `MULTI`. For a setting that cannot change, `CONFIG SET` accepts only the current value.
-- `SAVE`, `BGSAVE`, `LASTSAVE` and `SHUTDOWN` exist only on a node that [runs as `redis-server`](../use/redis-server.md#back-up-and-restore).
+- `SAVE`, `BGSAVE`, `BGREWRITEAOF`, `LASTSAVE` and `SHUTDOWN` exist only on a node that [runs as `redis-server`](../use/redis-server.md#back-up-and-restore).
 - `CONFIG REWRITE`, `ACL LOAD` and `ACL SAVE` return an error. `CLIENT NO-EVICT` and `CLIENT NO-TOUCH` have no effect.
 - `INFO memory` shows the cluster's effective [memory limit](../operate/memory.md), whereas `CONFIG GET maxmemory` shows this node's setting.
 - `used_memory` is the size of the data as calculated by the storage engine. `used_memory_peak` is the peak resident memory of the process.
@@ -89,6 +89,7 @@ const DIFFERENCES: &str = "
   converts the string to `raw`.
 - A write that changes nothing emits no keyspace event if it runs in a script, or in a transaction that contains a script, `SORT` or `SORT_RO`. For example,
   Redis emits `ltrim` even if `LTRIM` removes no element.
+- Listings and keyspace notifications [omit the keys that a user may not read](../operate/users.md#custom-permissions).
 - `RANDOMKEY` is almost uniformly distributed. If a very large number of keys share a hash tag, each of these keys is returned less often.
 - `SORT` with `ALPHA` compares bytes, regardless of the locale. The returned values and the strings that `SORT` compares are limited to 256 MiB in total. A list
   written with `STORE` has the same size limit as the writes of a [script](#scripts).
