@@ -82,7 +82,7 @@ impl Group {
         all
     }
 
-    /// On the leader: true if `node` is a member that needs no snapshot, as far as the leader knows.
+    /// On the leader: true if `node` is a member that is not known to need a snapshot.
     pub fn is_in_log(&self, node: NodeId) -> bool {
         self.raw.raft.prs().get(node.0).is_some_and(|progress| {
             progress.state != ProgressState::Snapshot && self.reaches_back_to(needs_after(progress))

@@ -64,7 +64,7 @@ enum Stage {
     Compacting,
 }
 
-/// The ages of recent revisions. Every member tracks them, so that a new leader can compact at once.
+/// The ages of recent revisions. Every member tracks them, so a new leader can compact at once.
 #[derive(Default)]
 pub(crate) struct History {
     /// The current revision as of the latest tick.

@@ -25,8 +25,8 @@ const STEP_MAX: Duration = Duration::from_millis(LEASE_STEP_MS_MAX.cast_unsigned
 
 #[derive(Default)]
 pub(crate) struct LeaseClock {
-    /// The applied value of the lease clock in milliseconds, and the time at which this leader first
-    /// observed that value.
+    /// The applied value of the lease clock in milliseconds, and the time at which this leader
+    /// first observed that value.
     observed: Option<(u64, Mono)>,
     session: InternalSession<()>,
     /// The last `VKV.TICK` expired some leases. Each command expires a limited number, so more
