@@ -174,7 +174,7 @@ fn a_search_finds_every_acknowledged_document_and_no_refused_one() {
         (done(&[]), &[a][..], &[a][..], &[][..]),
         (done(&[]), &[], &[a], &["order"]),
         (unknown(), &[], &[a], &[]),
-        (refused, &[a], &[], &["honest"]),
+        (refused, &[a], &[], &["honest", "durable"]),
     ] {
         let (mut case, _) = Case::new(Shape::Index);
         case.ask("c1", Effect::Put(a), stored);
