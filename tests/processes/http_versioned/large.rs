@@ -33,7 +33,8 @@ fn an_answer_that_is_too_large_is_refused_without_being_built() {
     let refused = http::request(addr, "POST /v3/kv/txn", &[], body.as_bytes()).unwrap();
     assert!(refused.status == 429 && refused.text().contains("set a limit"), "{}", refused.status);
     assert!(refused.header("content-security-policy").unwrap().contains("frame-ancestors 'none'"));
-    let grown = peak(&mut cluster) - before;
+    // Linux reports the larger of a recorded peak and the current size, so the figure can fall.
+    let grown = peak(&mut cluster).saturating_sub(before);
     assert!(grown < 128, "the node has grown by {grown} MiB");
 
     gets.truncate(2);
