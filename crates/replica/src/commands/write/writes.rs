@@ -129,8 +129,10 @@ impl PendingWrites {
     pub(crate) fn forward(&mut self, on: &ReplicaContext, leader: NodeId, term: Term) -> bool {
         // Writes that went to an earlier leader can only be retried if no later write of their
         // session has been sent, so wait until their outcome is known. Until this node has an entry
-        // of the leader's term, not even the leader knows whether this node needs a snapshot.
-        let is_in_log = on.group().is_some_and(|group| group.last().1 == term);
+        // of the leader's term, not even the leader knows whether this node needs a snapshot. A
+        // snapshot that Raft has accepted must be installed first.
+        let is_in_log =
+            on.group().is_some_and(|it| it.last().1 == term && it.reaches_back_to(on.applied()));
         if !is_in_log || self.in_flight.awaits_other_leader(term) {
             return false;
         }
