@@ -41,6 +41,9 @@ struct Inbox {
     /// True while a cut link delays the delivery. Otherwise there is exactly one event, for the
     /// first packet.
     stalled: bool,
+    /// True while a cut link delays a reset. Retrying would cost events for as long as the cut
+    /// lasts, which can be hours.
+    is_reset_stalled: bool,
     arrived: VecDeque<u8>,
     eof: bool,
     /// Bytes that count towards the sender's window.
@@ -212,7 +215,7 @@ impl Wire {
             return;
         }
         if self.links.is_cut(other.host, this.host, label) {
-            turn.later(RETRANSMIT_MAX, WireEvent::Reset(id, side));
+            this.inbox.is_reset_stalled = true;
             return;
         }
         turn.tell(this.host, format!("reset {id}"));
@@ -340,7 +343,11 @@ impl Wire {
             }
             for side in Side::BOTH {
                 let (this, other) = connection.ends(side);
-                if this.host == to && other.host == from && this.inbox.stalled {
+                let is_healed = this.host == to && other.host == from;
+                if is_healed && std::mem::take(&mut this.inbox.is_reset_stalled) {
+                    turn.later(RETRANSMIT_MAX, WireEvent::Reset(*id, side));
+                }
+                if is_healed && this.inbox.stalled {
                     this.inbox.stalled = false;
                     if self.chance.one_in(4) {
                         this.fail(turn);

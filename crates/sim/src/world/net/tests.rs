@@ -142,6 +142,23 @@ fn killed_process_breaks_its_connections_and_refuses_new_ones() {
 }
 
 #[test]
+fn reset_waits_for_a_cut_link_without_any_events() {
+    let (mut world, server, client, journal) = echo(1);
+    world.run_for(seconds(2));
+    world.wire().cut(server, client);
+    world.kill(server, Kill::Power);
+    start_server(&mut world, server);
+    world.run_for(seconds(2));
+    let (steps, lines) = (world.steps(), journal.borrow().len());
+    world.run_for(seconds(3_600));
+    assert!(world.steps() < steps + 10, "{} steps", world.steps() - steps);
+    assert_eq!(journal.borrow().len(), lines);
+    world.wire().heal(server, client);
+    world.run_for(seconds(2));
+    assert_eq!(journal.borrow().last().unwrap(), "ConnectionReset");
+}
+
+#[test]
 fn peers_of_a_dead_machine_hear_nothing_until_it_is_back() {
     let (mut world, server, client, journal) = echo(2);
     world.run_for(seconds(2));
