@@ -41,6 +41,7 @@ const BRANCHES: &[&str] = &[
     "ambush at CutsLog: the power of all fails",
     "ambush at CutsLog: the power of one fails",
     "ambush at HandsOver: deafened",
+    "ambush at SendsSnapshot: connections break",
     "beside the loop: engine-flush",
     "beside the loop: long-entries",
     "beside the loop: old-entries",
@@ -105,6 +106,8 @@ const BRANCHES: &[&str] = &[
 /// as many seeds.
 const RARE_BRANCHES: &[&str] = &[
     "ambush at ChangesMembers: the power of one fails",
+    "ambush at InstallsSnapshot: the power of one fails",
+    "a snapshot resumes",
     "Zero in /data/engine",
     "Zero in /data/log",
     "the tail of the log is no longer in doubt",

@@ -167,7 +167,7 @@ impl Setup {
             setup.engines = Engines::Memory;
             setup.lifetimes = Lifetimes::Ignored;
         }
-        Self { profile: setup.profile.with_leader_states(), ..setup }
+        Self { profile: setup.profile.with_swarm(), ..setup }
     }
 
     /// True if the cluster has shards, or may get some.

@@ -1,10 +1,13 @@
 //! Chooses unusual settings and delays for a seed, so that rare states of a node become common.
 //! FoundationDB's simulator calls this technique BUGGIFY.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::{EvictionOrder, EvictionPolicy};
-use quorate_node::Config;
+use quorate_env::cipher::{Encrypted, Encrypting, Shown};
+use quorate_env::{Cipher, Stream};
+use quorate_node::{Config, Secret};
 
 use crate::client::swarm::{Families, Family};
 use crate::world::Chance;
@@ -24,6 +27,30 @@ pub struct Tuning {
     pub patience: Option<Duration>,
     /// The memory limit, and the policy that evicts keys with a TTL.
     pub memory: Option<(u64, EvictionPolicy)>,
+    /// Whether the members have a secret, and use the handshake of encrypted connections.
+    pub encrypts: bool,
+}
+
+/// Leaves the bytes of a connection as they are, because TLS draws random numbers that a seed
+/// can't repeat.
+struct NullCipher;
+
+impl Cipher for NullCipher {
+    fn shows(&self) -> Shown {
+        Shown::Key
+    }
+
+    fn is_required(&self) -> bool {
+        true
+    }
+
+    fn dialled(&self, stream: Box<dyn Stream>, _: Shown) -> Encrypting {
+        self.accepted(stream)
+    }
+
+    fn accepted(&self, stream: Box<dyn Stream>) -> Encrypting {
+        Box::pin(std::future::ready(Ok(Encrypted { stream, binding: [0; 32] })))
+    }
 }
 
 impl Tuning {
@@ -45,7 +72,7 @@ impl Tuning {
         // The keys without a TTL must fit, or the cluster would rightly reject the final writes.
         let megabytes = 2 + families.heavy_count();
         let memory = families.contains(Family::Eviction).then_some((megabytes << 20, policy));
-        Self { slow_lanes, busy_threshold, patience, memory }
+        Self { slow_lanes, busy_threshold, patience, memory, encrypts: chance.one_in(2) }
     }
 
     /// Applies the settings to the configuration of a node.
@@ -54,6 +81,10 @@ impl Tuning {
         config.patience = self.patience.unwrap_or(config.patience);
         if let Some(memory) = self.memory {
             (config.max_memory_bytes, config.eviction_policy) = memory;
+        }
+        if self.encrypts {
+            config.secret =
+                Secret::new(b"what all members know").encrypted_by(Arc::new(NullCipher));
         }
     }
 }

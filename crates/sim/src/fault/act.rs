@@ -129,6 +129,7 @@ impl Act {
             Self::Wait(Ambush { strike, .. }) => match strike {
                 Strike::Deafen(hosts)
                 | Strike::Isolate(hosts)
+                | Strike::Disconnect(hosts)
                 | Strike::Delay(hosts, _)
                 | Strike::PowerOffAll(hosts) => hosts.clone(),
                 Strike::Cut(links) => links.iter().flat_map(|(from, to)| [*from, *to]).collect(),

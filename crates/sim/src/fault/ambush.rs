@@ -43,6 +43,8 @@ pub enum Strike {
     PowerOffAll(Vec<HostId>),
     /// It is cut off from these hosts, in both directions.
     Isolate(Vec<HostId>),
+    /// Its connections with these hosts break.
+    Disconnect(Vec<HostId>),
     /// Its power fails after this many disk operations.
     PowerOffAfter(u64),
     /// Its next sync fails.
@@ -64,6 +66,7 @@ impl Strike {
             Self::PowerOff => "the power of one fails",
             Self::PowerOffAll(_) => "the power of all fails",
             Self::Isolate(_) => "cut off",
+            Self::Disconnect(_) => "connections break",
             Self::PowerOffAfter(_) => "the power fails at a disk operation",
             Self::FailSync => "a sync fails",
             Self::Pause => "paused",
@@ -106,6 +109,10 @@ impl Ambush {
                 ];
             }
             Strike::Isolate(others) => partition::around(host, others),
+            Strike::Disconnect(others) => {
+                let others = others.iter().filter(|other| **other != host);
+                return others.map(|other| (begin, Act::BreakBetween(host, *other))).collect();
+            }
             Strike::PowerOffAfter(ahead) => {
                 return vec![(begin, Act::FailPowerAfter(host, *ahead))];
             }

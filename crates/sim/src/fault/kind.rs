@@ -121,6 +121,8 @@ kinds! {
     PowerAtCut,
     /// A leader is paused, cut off or replaced while it replicates, runs a trial or holds a draft.
     AtLeaderState,
+    /// A node falls behind, and a fault comes while the node is sent a snapshot or installs it.
+    AtSnapshot,
     /// With shards: links are cut for one Raft group, and work for the others.
     CutGroup,
     /// With shards: the directory of one shard disappears. Only a minority of the disks is

@@ -19,6 +19,10 @@ pub enum Moment {
     RunsTrial,
     /// A leader holds a finished entry until its blocked clients are confirmed.
     HoldsDraft,
+    /// A leader begins to send a snapshot.
+    SendsSnapshot,
+    /// A member has installed a snapshot, and still needs the entries after it.
+    InstallsSnapshot,
     /// A root has applied the plan of a split.
     Planned,
     /// The last learner of a split is added.
@@ -65,7 +69,9 @@ impl Moment {
     pub const OF_MOVE: [Self; 6] =
         [Self::Added, Self::Promoted, Self::Demoted, Self::Retired, Self::Removed, Self::Deleted];
     /// The moments that change no state, and a part of what a node logs at each.
-    pub const LOGGED: [(Self, &str); 3] = [
+    pub const LOGGED: [(Self, &str); 5] = [
+        (Self::SendsSnapshot, "sending snapshot"),
+        (Self::InstallsSnapshot, "snapshot installed"),
         (Self::SplitProposed, "the slots of the split are served here no more"),
         (Self::Retired, "has retired"),
         (Self::Deleted, "its directory is deleted"),

@@ -133,8 +133,8 @@ impl Drawing<'_> {
         self.acts.push((at, act));
     }
 
-    fn draw(&mut self, at: SimTime, kind: FaultKind) {
-        // Spare hosts are affected, too, but less often.
+    /// Chooses the host of a fault. Spare hosts are affected too, but less often.
+    fn victim(&mut self) -> Option<HostId> {
         let all = self.scene.all_nodes();
         let is_any = self.chance.one_in(if self.scene.growth == Growth::None { 4 } else { 2 });
         let hosts = if is_any || matches!(self.scene.growth, Growth::To(_)) {
@@ -142,7 +142,11 @@ impl Drawing<'_> {
         } else {
             &self.scene.nodes
         };
-        let Some(host) = self.chance.pick(hosts).copied() else { return };
+        self.chance.pick(hosts).copied()
+    }
+
+    fn draw(&mut self, at: SimTime, kind: FaultKind) {
+        let Some(host) = self.victim() else { return };
         let lasting = self.chance.duration(self.profile.lasting.clone());
         let over = at + lasting;
         match kind {
@@ -191,6 +195,7 @@ impl Drawing<'_> {
             | FaultKind::PowerAtChange
             | FaultKind::PowerAtCut => self.ambush(at, over, kind),
             FaultKind::AtLeaderState => self.ambush_leader(at, lasting),
+            FaultKind::AtSnapshot => self.ambush_snapshot(at, over, host),
             FaultKind::AddNode
             | FaultKind::RemoveNode
             | FaultKind::ReplaceNode
@@ -496,6 +501,26 @@ impl Drawing<'_> {
         self.add(at, Act::Wait(Ambush { moment, skips, after, strike, lasting, until }));
     }
 
+    /// Cuts `host` off until `over`, so that the leader may have compacted the missed entries.
+    fn ambush_snapshot(&mut self, at: SimTime, over: SimTime, host: HostId) {
+        let links = self.partition(FaultKind::Isolate, host);
+        self.cut(at, over, links);
+        let is_late = self.chance.one_in(4);
+        let moment = if is_late { Moment::InstallsSnapshot } else { Moment::SendsSnapshot };
+        let strike = match self.chance.below(8) {
+            0..=3 => Strike::Disconnect(self.scene.all_nodes()),
+            4 => Strike::Isolate(self.scene.all_nodes()),
+            5 => Strike::Pause,
+            6 => Strike::Transfer(1),
+            _ => Strike::PowerOff,
+        };
+        // A transfer takes a few round trips.
+        let most = self.chance.pick(&[2_000, 10_000, 50_000]).copied().unwrap_or(1);
+        let after = Duration::from_micros(self.chance.below(most));
+        let (lasting, until) = (self.chance.duration(ELECTION.0..ELECTION.1), over + CHANGE);
+        self.add(at, Act::Wait(Ambush { moment, skips: 0, after, strike, lasting, until }));
+    }
+
     fn members(&mut self, at: SimTime, host: HostId, kind: FaultKind) {
         match kind {
             FaultKind::AddNode => {
@@ -534,7 +559,8 @@ impl Drawing<'_> {
 
 /// An order to transfer leadership is carried out within this time, or not at all.
 const HAND_OVER: Duration = Duration::from_secs(3);
-/// How long a fault waits for a change of members, a log that is cut, or a state of the leader.
+/// How long a fault waits for a change of members, a log that is cut, a snapshot, or a state of the
+/// leader.
 const CHANGE: Duration = Duration::from_secs(8);
 /// From the shortest election timeout to well after the election.
 const ELECTION: (Duration, Duration) = (Duration::from_millis(300), Duration::from_millis(1_500));
@@ -598,7 +624,7 @@ mod tests {
     fn every_kind_is_drawn_by_some_seed() {
         let scene = Scene { shards: 2, growth: Growth::Drawn, ..Scene::new(5, 2, 4, false) };
         let drawn = |seed| {
-            let profile = Profile::all().with_shards().with_growth().with_leader_states();
+            let profile = Profile::all().with_shards().with_growth().with_swarm();
             let plan = Plan::draw(&mut Chance::new(seed, "plan"), &profile, &scene);
             plan.faults.into_iter().map(|fault| fault.kind)
         };

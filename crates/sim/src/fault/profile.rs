@@ -73,7 +73,7 @@ impl Profile {
     /// two or three.
     pub fn all() -> Self {
         let mut kinds = FaultKind::ALL.to_vec();
-        let elsewhere = [FaultKind::Exit, FaultKind::AtLeaderState];
+        let elsewhere = [FaultKind::Exit, FaultKind::AtLeaderState, FaultKind::AtSnapshot];
         kinds.retain(|kind| !elsewhere.contains(kind) && !kind.needs_shards());
         // These lead to something rare: a follower with a full disk that is asked for entries it
         // has missed.
@@ -288,12 +288,13 @@ impl Profile {
         self
     }
 
-    /// Adds the faults that wait for a state of the leader, unless the profile has no faults. No
-    /// seed leaves them out.
+    /// Adds the faults that wait for a state of the leader or for a snapshot, unless the profile
+    /// has no faults. No seed leaves out the first kind.
     #[must_use]
-    pub fn with_leader_states(mut self) -> Self {
+    pub fn with_swarm(mut self) -> Self {
         let weight = self.kinds.len().div_ceil(10);
         self.kinds.extend(std::iter::repeat_n(FaultKind::AtLeaderState, weight));
+        self.kinds.extend(std::iter::repeat_n(FaultKind::AtSnapshot, weight / 2));
         self
     }
 
