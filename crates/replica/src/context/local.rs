@@ -275,9 +275,9 @@ impl ReplicaContext {
         Error::NotApplied { reason, hint: self.leader_addr() }
     }
 
-    /// The client address of the leader, which errors include so that clients can retry there.
+    /// The client address of another leader, which errors include so that clients can retry there.
     fn leader_addr(&self) -> Option<String> {
-        self.members().get(self.leader()?).map(|member| member.client_addr.clone())
+        self.members().get(self.other_leader()?).map(|member| member.client_addr.clone())
     }
 
     /// This node's member ID, or 0 if the node has not joined a cluster.

@@ -117,8 +117,8 @@ pub enum Frame {
 /// Why a forwarded batch was not proposed. The discriminants are the tags in [`Frame::Refused`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForwardRefusal {
-    /// The receiver is not the leader of the batch's term, or the sender needs a snapshot first.
-    /// The sender should retry later.
+    /// The receiver is not the leader of the batch's term. Invariant: the receiver accepts no later
+    /// batch of that term either, or the retry of a 0.6.0 member could be applied after its error.
     NotLeader = 1,
     /// The leader's disk is full.
     Full = 2,
@@ -130,11 +130,25 @@ pub enum ForwardRefusal {
     Unusable = 4,
     /// A script has blocked writes for longer than the busy reply threshold.
     Script = 6,
+    /// The sender needs a snapshot, which would skip the replies. The sender should retry later.
+    NeedsSnapshot = 7,
 }
 
 impl ForwardRefusal {
-    const ALL: [Self; 6] =
-        [Self::NotLeader, Self::Full, Self::Busy, Self::Unusable, Self::TooLarge, Self::Script];
+    const ALL: [Self; 7] = [
+        Self::NotLeader,
+        Self::Full,
+        Self::Busy,
+        Self::Unusable,
+        Self::TooLarge,
+        Self::Script,
+        Self::NeedsSnapshot,
+    ];
+
+    /// Returns whether the batch can succeed unchanged after a pause.
+    pub(crate) fn is_temporary(self) -> bool {
+        matches!(self, Self::NotLeader | Self::NeedsSnapshot)
+    }
 
     fn from_tag(tag: u8) -> Result<Self, DecodeError> {
         Self::ALL.into_iter().find(|why| *why as u8 == tag).ok_or(DecodeError::Tag(tag.into()))
@@ -392,6 +406,7 @@ mod tests {
             Frame::Forward { term: Term(3), number: 9, parts: Bytes::from_static(b"parts") },
             Frame::Refused { number: 300, why: ForwardRefusal::Busy },
             Frame::Refused { number: 301, why: ForwardRefusal::Script },
+            Frame::Refused { number: 302, why: ForwardRefusal::NeedsSnapshot },
             Frame::Trying { number: 300 },
             Frame::Executed { number: 300, us: 25_000 },
             Frame::ReadAsk { number: 1, lease: true, term: Term(4) },

@@ -227,10 +227,8 @@ impl Replica {
         number: u64,
         parts: Bytes,
     ) {
-        // A member replies to a write by applying it, and a snapshot would skip that reply.
-        let can_reply = self.group().is_some_and(|group| group.is_in_log(from));
         let queued = match &mut self.role {
-            Role::Leader(leader) if leader.term == term && can_reply => {
+            Role::Leader(leader) if leader.term == term => {
                 leader.inbound.receive(&self.local, from, number, parts)
             }
             Role::Leader(_) | Role::Follower(_) | Role::Leaderless => {
@@ -244,7 +242,8 @@ impl Replica {
 
     /// Handles the rejection of the forwarded batch `number` by the member `from`.
     pub(crate) fn forward_refused(&mut self, from: NodeId, number: u64, why: ForwardRefusal) {
-        if let (Role::Follower(follower), ForwardRefusal::NotLeader) = (&mut self.role, why)
+        if let Role::Follower(follower) = &mut self.role
+            && why.is_temporary()
             && follower.leader == from
         {
             follower.refused_at = Some(self.local.now());

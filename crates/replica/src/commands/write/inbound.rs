@@ -79,6 +79,10 @@ impl Inbound {
             tracing::warn!(from = from.0, %error, "malformed batch from a member");
             ForwardRefusal::Unusable
         })?;
+        // A member replies to a write by applying it, and a snapshot would skip that reply.
+        if !on.group().is_some_and(|group| group.is_in_log(from)) {
+            return Err(ForwardRefusal::NeedsSnapshot);
+        }
         if self.bytes > bytes_max(on.settings.live.max_memory_bytes) {
             return Err(ForwardRefusal::Busy);
         }

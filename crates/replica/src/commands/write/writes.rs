@@ -192,7 +192,9 @@ impl PendingWrites {
         let mut reclaimed = self.in_flight.reclaim(Evidence::Refused { number });
         let Some(Forwarded { mut batch, .. }) = reclaimed.forwarded.pop() else { return };
         let error = match why {
-            ForwardRefusal::NotLeader => return self.retry(on, vec![batch]),
+            ForwardRefusal::NotLeader | ForwardRefusal::NeedsSnapshot => {
+                return self.retry(on, vec![batch]);
+            }
             // The leader rejects a batch as a whole, so retry the writes that can't grow the data.
             // If there are no others, the disk is too full even for deletions.
             ForwardRefusal::Full => {
