@@ -3,13 +3,15 @@
 import hashlib
 import random
 import signal
+import tempfile
+from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from kit.certificates import PUBLIC
 from kit.polling import until
 from kit.process import Process
-from probes import LOCAL, PASSWORDS, USERS, Grant, Prober, Route
+from probes import COMMANDS, LOCAL, PASSWORDS, USERS, Grant, Prober, Route, listening_ports
 
 PLAIN_PORT, TLS_PORT, OWN_PORT_OFFSET = 6379, 6380, 1021
 STARTS = 3
@@ -79,6 +81,23 @@ def administer(prober: Prober, grants: set[Grant], change: str) -> tuple[Route, 
     return None
 
 
+def check_join(binary: Path, work: Path, grants: set[Grant]) -> int:
+    """A member can do everything, so a node without credentials may join only if a client without any can. Returns the number of refused joins."""
+    anonymous = {grant.action for grant in grants if grant.password is None and grant.route.transport != "certificate"}
+    if anonymous == set(COMMANDS):
+        return 0
+    nodes = []
+    for port in listening_ports():
+        folder = Path(tempfile.mkdtemp(dir=work))
+        flags = ["--id", f"stranger-{port}", "--data-dir", str(folder / "data"), "--listen", f"127.0.0.1:{port + 10_000}", "--join", f"127.0.0.1:{port}"]
+        nodes.append(Process("stranger", folder / "log", [binary, "serve", *flags], inherits_env=False).start())
+    until("every join fails", lambda: all("not added yet" in node.said() for node in nodes))
+    for node in nodes:
+        node.kill()
+    assert "added to the cluster" not in (work / "server.log").read_text(), "a node without credentials has joined"
+    return len(nodes)
+
+
 def is_covered(grant: Grant, of_redis: set[Grant]) -> bool:
     """A firewall can expose each of Redis' ports on its own. Only local clients may reach another port, and they can use any route to Redis."""
     if grant.route.port in (PLAIN_PORT, TLS_PORT):
@@ -88,17 +107,19 @@ def is_covered(grant: Grant, of_redis: set[Grant]) -> bool:
     return grant.route.address in LOCAL and any(has_certificate or route.transport != "certificate" for route in routes)
 
 
-def check_start(prober: Prober, start: Start, programs: tuple[Path, Path], work: Path, kept_users: list[str], is_first: bool) -> tuple[int, int]:
-    """Runs one start on both servers. Returns the number of Quorate's grants, and how many of them use HTTP."""
+def check_start(prober: Prober, start: Start, programs: tuple[Path, Path], work: Path, kept_users: list[str], is_first: bool) -> Counter[str]:
+    """Runs one start on both servers. Returns the number of Quorate's grants for each protocol, and of refused joins."""
     tls_ports = {TLS_PORT, TLS_PORT + OWN_PORT_OFFSET} if start.has_tls else set()
     before: set[Grant] = set()
     after: set[Grant] = set()
-    applied = []
+    applied, joins = [], 0
     if quorate := launch(programs[0], work / "quorate", start, []):
         before = after = prober.grants(tls_ports, has_http=True)
         applied = [(change, login) for change in start.changes if (login := administer(prober, before, change))]
         if applied:
             after = prober.grants(tls_ports, has_http=True)
+        if is_first:
+            joins = check_join(programs[0].resolve(), work / "quorate", after)
         quorate.process.send_signal(start.stop)
         quorate.process.wait()
 
@@ -119,7 +140,7 @@ def check_start(prober: Prober, start: Start, programs: tuple[Path, Path], work:
     expected = prober.grants(tls_ports, has_http=False) if applied else expected
     assert not (excess := [grant for grant in after if not is_covered(grant, expected)]), f"only Quorate permits {excess[:5]} after {start}"
     redis.kill()
-    return len(before | after), sum(grant.protocol == "http" for grant in before | after)
+    return Counter(grant.protocol for grant in before | after) + Counter({"refused joins": joins})
 
 
 def check_history(seed: int, folder: Path, redis: Path) -> str:
@@ -128,4 +149,4 @@ def check_history(seed: int, folder: Path, redis: Path) -> str:
     kept_users: list[str] = []
     programs = (folder / "redis-server", redis)
     counts = [check_start(prober, draw_start(rng, folder), programs, folder / str(seed), kept_users, number == 0) for number in range(STARTS)]
-    return f"Redis permits all {sum(count for count, _ in counts)} grants, of which {sum(count for _, count in counts)} use HTTP"
+    return f"Redis permits all grants: {dict(sum(counts, Counter[str]()))}"

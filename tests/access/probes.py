@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from grpc_calls import Channel, field, message
 from kit.certificates import PUBLIC
 
 LOCAL = ["127.0.0.1", "::1"]
@@ -27,6 +28,7 @@ REQUESTS = [
     ("configure", "GET", "/v1/settings", None),
     ("read other", "POST", "/v3/kv/range", '{"key": "aw=="}'),
 ]
+CALLS = [("read other", "KV/Range", message(b"other")), ("write app", "KV/Put", message(b"app:1", b"v"))]
 
 
 class Route(NamedTuple):
@@ -59,11 +61,12 @@ class Prober:
             context.load_verify_locations(folder / "ca.pem")
         self.contexts["certificate"].load_cert_chain(folder / "client.pem", folder / "client.key")
 
-    def connect(self, route: Route) -> socket.socket:
+    def connect(self, route: Route, protocol: str = "http/1.1") -> socket.socket:
         link = socket.create_connection((route.address, route.port), TIMEOUT_SECONDS)
         link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if route.transport == "plain":
             return link
+        self.contexts[route.transport].set_alpn_protocols([protocol])
         return self.contexts[route.transport].wrap_socket(link, server_hostname="127.0.0.1")
 
     def converse(self, route: Route, user: str, password: str | None, commands: list[str]) -> list[bool]:
@@ -93,6 +96,18 @@ class Prober:
         finally:
             client.close()
 
+    def call(self, route: Route, user: str, password: str | None) -> Iterator[str]:
+        """Returns the actions that succeed over gRPC."""
+        try:
+            with self.connect(route, "h2") as link:
+                channel = Channel(link)
+                login = channel.call("Auth/Authenticate", message(user.encode(), password.encode())) if password else None
+                for action, method, request in CALLS:
+                    if channel.call(method, request, field(login, 2) if login else b"") is not None:
+                        yield action
+        except (ConnectionError, ssl.SSLError):
+            return
+
     def grants(self, tls_ports: set[int], has_http: bool) -> set[Grant]:
         """Tries TLS only on `tls_ports`, because a plaintext server may wait for the end of the handshake's first line."""
         found = set()
@@ -104,6 +119,8 @@ class Prober:
                     found |= {Grant(route, "redis", password, action) for action in itertools.compress(COMMANDS, results)}
                     for header in authorizations(user, password) if has_http else []:
                         found |= {Grant(route, "http", password, action) for action in self.request(route, header)}
+                    if has_http:
+                        found |= {Grant(route, "grpc", password, action) for action in self.call(route, user, password)}
         return found
 
 
