@@ -426,6 +426,15 @@ fn a_full_cluster_is_told_the_limit_for_its_first_split_and_a_cache_evicts_if_fo
 }
 
 #[test]
+fn a_split_by_slots_is_refused_if_it_would_evict_unlisted_keys() {
+    let sim = &mut more_than_half_full(1);
+    Line::after(sim, 1, &["CONFIG SET maxmemory-policy allkeys-lru"]);
+    watch_for(sim, 1);
+    is_refused(sim, "SPLIT 8192-16383", "`quorate cache add`");
+    assert_eq!(sim.ask(1, &["DBSIZE"]).0, Frame::Int(90));
+}
+
+#[test]
 fn while_the_machines_have_room_a_shard_that_stays_large_neither_evicts_nor_refuses_writes() {
     for policy in ["volatile-lru", "allkeys-lru"] {
         let sim = &mut more_than_half_full(0);

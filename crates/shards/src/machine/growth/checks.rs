@@ -112,10 +112,11 @@ impl Checks<'_> {
             return Ok(Some(why));
         }
         let shortfall = |capacity: Capacity| capacity.machines_for_child(plan.parent).err();
-        if !evicts_listed_keys(overview)
-            || shortfall(Capacity::without_eviction(overview)).is_none()
-        {
-            return Ok(None);
+        let Some(why) = shortfall(Capacity::without_eviction(overview)) else { return Ok(None) };
+        if !evicts_listed_keys(overview) {
+            // The split waits for space, unless the policy would evict any keys to make room.
+            let advice = "Or list the keys that may be evicted, with `quorate cache add`";
+            return Ok(overview.root.eviction.policy.evicts().then(|| format!("{why}. {advice}")));
         }
         let kept = self.kept_bytes(overview).await?;
         let why = shortfall(Capacity::with_sizes(overview, &kept));
