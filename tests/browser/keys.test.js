@@ -145,9 +145,13 @@ test("a string is edited, renamed, given a TTL and deleted", async (t) => {
   assert.ok((await leader.run(["TTL", "k"])) > 0);
 
   await click(page, "Set TTL");
-  await submit(page, "Save", { ttl: "soon" });
+  await submit(page, "Save", { ttl: "" });
   await sees(page.getByRole("dialog"), "must be a positive duration");
-  await confirm(page, "Save", { ttl: "" });
+  await confirm(page, "Save", { ttl: "99d" });
+  assert.ok((await leader.run(["TTL", "k"])) > 98 * 86_400);
+  await page.getByText(/^9[89] ?d/).waitFor();
+  await click(page, "Remove TTL");
+  await confirm(page, "Remove");
   assert.equal(await leader.run(["TTL", "k"]), -1);
 
   await click(page, "Rename");

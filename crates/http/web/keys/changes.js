@@ -12,8 +12,8 @@ import { COLLECTIONS, DOCUMENT, typeLabel, valueField } from "./types.js";
 /** @import {KeyFacts, KeyPage} from "../api.js" */
 /** @import {Bytes} from "../bytes.js" */
 
-const ttlField = () =>
-  html`<${Field} label="TTL" name="ttl" placeholder="30s, 5m, 2h, 1d" hint="Leave empty for a key that never expires." />`;
+const ttlField = (hint = "") =>
+  html`<${Field} label="TTL" name="ttl" placeholder="30s, 5m, 2h, 1d" hint=${hint} />`;
 
 /** @extends {Component<{}, {type: string}>} */
 class NewKey extends Component {
@@ -30,7 +30,7 @@ class NewKey extends Component {
         </select>
       </label>
       <div class="fields" key=${type}>${COLLECTIONS[type]?.fields() ?? valueField()}</div>
-      ${ttlField()}`;
+      ${ttlField("Leave empty for a key that never expires.")}`;
   }
 }
 
@@ -83,16 +83,34 @@ export function askRename(db, facts, done) {
  * @param {() => void} done
  */
 export function askTtl(db, facts, done) {
-  const submit = (/** @type {FormData} */ form) => {
-    const { key, expires_at_ms } = facts;
-    const ttl = textIn(form, "ttl");
-    const commands = [ttl ? ["PEXPIRE", key, parseDuration(ttl)] : ["PERSIST", key]];
-    return apply(db, facts, {
-      commands,
-      seen: [[["PEXPIRETIME", key], expires_at_ms ?? -1]],
-    }).finally(done);
-  };
+  const submit = (/** @type {FormData} */ form) =>
+    changeTtl(db, facts, ["PEXPIRE", facts.key, parseDuration(textIn(form, "ttl"))]).finally(done);
   ask({ title: "Set the TTL", body: ttlField(), action: "Save", submit });
+}
+
+/**
+ * @param {number} db
+ * @param {KeyFacts} facts
+ * @param {() => void} done
+ */
+export function askPersist(db, facts, done) {
+  const submit = () => changeTtl(db, facts, ["PERSIST", facts.key]).finally(done);
+  const body = html`<p>The key will never expire.</p>`;
+  ask({ title: "Remove the TTL", body, action: "Remove", submit });
+}
+
+/**
+ * Runs `command` unless another client has changed the TTL.
+ *
+ * @param {number} db
+ * @param {KeyFacts} facts
+ * @param {(Bytes | number)[]} command
+ */
+function changeTtl(db, facts, command) {
+  return apply(db, facts, {
+    commands: [command],
+    seen: [[["PEXPIRETIME", facts.key], facts.expires_at_ms ?? -1]],
+  });
 }
 
 /**

@@ -9,7 +9,7 @@ import { Empty, loaded, table } from "../parts.js";
 import { go, link } from "../place.js";
 import { Poll } from "../poll.js";
 import { Component, html } from "../view.js";
-import { askDelete, askRename, askTtl } from "./changes.js";
+import { askDelete, askPersist, askRename, askTtl } from "./changes.js";
 import { DocumentValue, readDocument } from "./document.js";
 import { apply, factsOf } from "./edit.js";
 import { groupsOf, groupTable } from "./groups.js";
@@ -85,6 +85,7 @@ export class Key extends Component {
         </dl>
         <div class="tools">
           <button type="button" onClick=${() => askTtl(db, facts, refresh)}>Set TTL</button>
+          ${expiry ? html`<button type="button" onClick=${() => askPersist(db, facts, refresh)}>Remove TTL</button>` : null}
           <button type="button" onClick=${() => askRename(db, facts, moveTo)}>Rename</button>
           <button type="button" class="danger" onClick=${() => askDelete(db, facts, () => moveTo(null))}>Delete</button>
         </div>
