@@ -10,7 +10,9 @@ use rustix::process::Signal;
 
 use super::archive::{self, archived};
 use super::s3::{PREFIX, Server};
-use super::{contents, fill, names, only_has, only_lists, restored, shown};
+use super::{
+    contents, fails_with, fill, names, next_backup, only_has, only_lists, restored, shown,
+};
 use crate::backup::{quorate as binary, quorate_with};
 use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::import::servers::text;
@@ -156,6 +158,28 @@ fn a_new_key_makes_a_backup_due_and_no_request_changes_or_shows_it() {
     cluster.wait_until_ready();
     let doctor = quorate::run(&["doctor", "--addr", &addr]);
     assert!(doctor.out.contains("differ in backup-key-file"), "{doctor:?}");
+}
+
+#[test]
+fn without_the_key_nobody_adds_plain_files_to_encrypted_backups() {
+    let dir = tempfile::tempdir().unwrap();
+    let ((key, _), place) = (keygen(dir.path(), "key"), dir.path().join("backups"));
+    let flags = ["--backup-to", &text(&place), "--backup-every", "1s", "--archive-every", "1s"];
+    let mut cluster = Cluster::with_flags(1, &[&flags[..], &[KEY, &key]].concat());
+    next_backup(&cluster, 0);
+
+    cluster.recipe_mut(0).flags.retain(|it| it != KEY && *it != key);
+    cluster.restart_after_kill(0);
+    cluster.tell(0, &["SET", "secret", "1"]);
+    shown(&cluster, 0, "the backup is refused", fails_with("this node has no key"));
+    cluster.wait_for_log(0, "can't add to the archive: the backups in");
+    let manual = quorate::run(&["backup", "create", &text(&place), "--addr", cluster.addr(0)]);
+    assert!(manual.err.contains("pass --backup-key-file"), "{manual:?}");
+    // The kill may have left a partial file.
+    for name in names(&place).iter().filter(|name| !name.ends_with(".partial")) {
+        let file = place.join(name);
+        assert!(is_encrypted(&file) || fs::metadata(&file).unwrap().len() == 0, "{name}");
+    }
 }
 
 #[test]

@@ -16,6 +16,9 @@ pub const HISTORY_BYTES_MAX: usize = 10 * 1024;
 /// make it overdue.
 const GRACE_MS_MIN: u64 = 10_000;
 
+/// Separates a backup location from the ID of its encryption key.
+const WITH_KEY: &str = " with the key ";
+
 /// The location, interval and retention settings of scheduled backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schedule {
@@ -51,8 +54,25 @@ impl Schedule {
         let Self { destination, endpoint, key_ids, .. } = self;
         let at = if endpoint.is_empty() { "" } else { " at " };
         let key = key_ids.rsplit(',').next().unwrap_or_default();
-        let with = if key.is_empty() { "" } else { " with the key " };
+        let with = if key.is_empty() { "" } else { WITH_KEY };
         cut(&format!("{destination}{at}{endpoint}{with}{key}")).to_owned()
+    }
+
+    /// Checks that this schedule adds no unencrypted files to a location whose last backup is
+    /// encrypted, as a member would on which the operator has forgotten the key.
+    ///
+    /// # Errors
+    /// The member must write nothing to the location. The text gives the reason.
+    pub fn check_key(&self, history: &History) -> Result<(), String> {
+        let encrypted = self.place() + WITH_KEY;
+        match &history.last {
+            Some(last) if last.place.starts_with(&encrypted) => Err(format!(
+                "the backups in {} are encrypted, but this node has no key; set backup-key-file, \
+                 or choose another location for unencrypted backups",
+                self.destination
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// The interval in milliseconds, at least 1.

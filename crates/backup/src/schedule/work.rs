@@ -103,6 +103,7 @@ pub(super) fn prepare(
     progress: &Progress,
 ) -> io::Result<Found> {
     let (destination, schedule) = (&*plan.destination, plan.schedule());
+    schedule.check_key(history).map_err(io::Error::other)?;
     destination.prepare()?;
     let files = destination.list(&Name::prefix_of(&history.cluster))?;
     let file_of = |success: &Success| files.iter().find(|file| is_file_of(success, file));

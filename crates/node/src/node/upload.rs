@@ -104,6 +104,10 @@ impl Attempt {
     }
 
     async fn run(&self) -> Outcome<()> {
+        self.node.with(|Driver { local, replica, .. }| {
+            let history = local.backup_history(replica);
+            local.config.backups.iter().try_for_each(|schedule| schedule.check_key(&history))
+        })?;
         if let Some(index) = self.step(|archive, _| archive.state.shortfall.due())? {
             return self.store_watermark(index).await;
         }

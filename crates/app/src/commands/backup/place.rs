@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_backup::s3::{self, Bucket, Encryption, Location, RoleSource, Style};
-use quorate_backup::{Destination, Directory, Encrypted, File, Name, all_backups_among};
-use quorate_offline::backup::Contents;
+use quorate_backup::{
+    Destination, Directory, Encrypted, File, Name, all_backups_among, key_counts,
+};
+use quorate_offline::backup::{BackupError, Contents};
 
 use super::encryption;
 use crate::commands::destination::STANDARD;
@@ -106,6 +108,22 @@ pub(super) fn backups_in(destination: &dyn Destination) -> Result<Vec<(Name, Fil
     Ok(all_backups_among(&destination.list(Name::PREFIX).map_err(failed)?))
 }
 
+/// Refuses to add an unencrypted backup of `cluster` if its newest backup is encrypted.
+fn check_key(destination: &dyn Destination, cluster: &str) -> Result<(), Failure> {
+    let newest = backups_in(destination)?.into_iter().rfind(|(name, _)| name.cluster == cluster);
+    let Some((_, file)) = newest.filter(|_| destination.key_ids().is_empty()) else {
+        return Ok(());
+    };
+    match key_counts(destination, &file) {
+        Err(BackupError::Key(_)) => Err(Failure::usage(format!(
+            "the backups in {destination} are encrypted; pass --backup-key-file, or choose another \
+             location for an unencrypted backup"
+        ))),
+        // A damaged or unreadable backup must not prevent a new one.
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 impl Place {
     /// The place in the setting `name`.
     pub(crate) fn of(layers: &Layers, name: &str) -> Result<Option<Self>, Failure> {
@@ -143,6 +161,7 @@ impl Place {
         destination.prepare().map_err(failed)?;
         let (header, shards) = (contents.header, contents.count());
         let (cluster, index) = (header.cluster.to_string(), header.index.0);
+        check_key(&*destination, &cluster)?;
         let mut name = Name { at_ms: header.taken_ms, index, cluster, shards };
         if find(&*destination, &name.manual())?.is_some() {
             // Names have whole seconds. Waiting keeps their order that of the backups.
