@@ -10,6 +10,9 @@ fn a_user_is_added_restricted_given_a_new_password_and_removed() {
     operator.fails("user add shop --preset admin", "already exists");
     operator.succeeds("set shop:1 v --user shop --password-file old");
     operator.fails("get greeting --user shop --password-file old", "NOPERM");
+    operator.succeeds("shell --user shop --password-file old PUBLISH shop:news x");
+    let other = operator.run("shell --user shop --password-file old PUBLISH news x");
+    assert!(format!("{other:?}").contains("NOPERM"), "{other:?}");
     let list = operator.succeeds("user list").out;
     assert!(list.contains("application, keys shop:*") && list.contains("admin, keys *"), "{list}");
     assert!(!operator.succeeds("user list --json").out.contains('#'));

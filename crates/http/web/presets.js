@@ -19,6 +19,23 @@ const DEFINITIONS = [
       "+cluster|replicas +cluster|slaves +module|list +acl|whoami +eval_ro +evalsha_ro +fcall_ro " +
       "+subscribe +psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range " +
       "+vkv.changes",
+    sharedChannels:
+      "&__key*__:* &__redis__:invalidate &[-+]* &switch-master &[-+]sdown &[-+]odown &+slave " +
+      "&+sentinel &+slave-reconf-done",
+  },
+  {
+    application:
+      "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves +client|list " +
+      "+module|list +@versioned -vkv.import",
+    withinPrefix:
+      " -flushdb -function|load -function|delete -function|flush -function|restore " +
+      "-function|kill -script|flush -script|kill",
+    reader:
+      "-@all +@read +@connection +@transaction +cluster -@admin +info +time +role " +
+      "+cluster|replicas +cluster|slaves +module|list +acl|whoami +eval_ro +evalsha_ro +fcall_ro " +
+      "+subscribe +psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range " +
+      "+vkv.changes",
+    sharedChannels: "",
   },
   {
     application:
@@ -29,6 +46,7 @@ const DEFINITIONS = [
       "-@all +@read +@connection +@transaction +cluster -@admin +info +time +role " +
       "+cluster|replicas +cluster|slaves +eval_ro +evalsha_ro +fcall_ro +subscribe +psubscribe " +
       "+ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range +vkv.changes",
+    sharedChannels: "",
   },
 ];
 
@@ -38,11 +56,13 @@ const DEFINITIONS = [
  * @param {Record<string, Reply>} user The reply to ACL GETUSER.
  */
 export function presetOf({ keys, channels, commands, selectors }) {
-  if (typeof keys !== "string" || channels !== "&*" || selectors.length > 0) return null;
+  if (typeof keys !== "string" || selectors.length > 0) return null;
   const allHave = (/** @type {string} */ access) =>
     keys.split(" ").every((it) => it.startsWith(access));
-  if (keys === "~*" && commands === "+@all") return "admin";
-  for (const [at, { application, withinPrefix, reader }] of DEFINITIONS.entries()) {
+  if (keys === "~*" && channels === "&*" && commands === "+@all") return "admin";
+  const own = keys.replace(/(^| )(?:%R)?~/g, "$1&");
+  for (const [at, { application, withinPrefix, reader, sharedChannels }] of DEFINITIONS.entries()) {
+    if (channels !== (sharedChannels && own !== "&*" ? `${own} ${sharedChannels}` : "&*")) continue;
     const age = at === 0 ? "" : " (outdated)";
     const denied = keys === "~*" ? "" : withinPrefix;
     if (allHave("~") && commands === application + denied) return `application${age}`;

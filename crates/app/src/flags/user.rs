@@ -22,8 +22,7 @@ const PRESET: Flag = Flag::value(
 const PREFIX: Flag = Flag::repeated(
     "prefix",
     "TEXT",
-    "Limit the preset to keys that start with this text. Can be repeated. The user can still \
-     use all Pub/Sub channels.",
+    "Limit the preset to the keys and Pub/Sub channels that start with this text. Can be repeated.",
 );
 const RULE: Flag = Flag::repeated(
     "rule",

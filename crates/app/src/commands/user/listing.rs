@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_users_that_version_0_5_created_from_presets_are_still_recognized() {
+    fn the_users_that_earlier_releases_created_from_presets_are_still_recognized() {
         let application = "&* +@all -@admin -flushall -swapdb +role +cluster|replicas \
             +cluster|slaves +client|list +@versioned -vkv.import";
         let within_prefix =
@@ -126,12 +126,15 @@ mod tests {
             +psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range \
             +vkv.changes";
         let current = Preset::Application.rules(&["shop:*".to_owned()]);
+        let commands = &current[current.find("+@all").unwrap()..];
+        let with_all_channels = format!("~shop:* &* {commands}");
         for (rules, preset, is_outdated) in [
             (format!("~* {application}"), Some("application"), true),
             (format!("~shop:* {application} {within_prefix}"), Some("application"), true),
             (format!("%R~* {reader}"), Some("reader"), true),
             ("~* &* +@all".to_owned(), Some("admin"), false),
             (current, Some("application"), false),
+            (with_all_channels, Some("application"), true),
             (format!("~shop:* {application}"), None, false),
         ] {
             let user = User::parse(&format!("user ann on sanitize-payload {rules}")).unwrap();

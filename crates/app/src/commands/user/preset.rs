@@ -8,6 +8,9 @@ struct Definition {
     /// Added to `application` if the user is restricted to key prefixes.
     within_prefix: &'static str,
     reader: &'static str,
+    /// The channels of a user with key prefixes, besides the channels with those prefixes. `None`
+    /// allows all channels.
+    shared_channels: Option<&'static str>,
 }
 
 /// Denying `@dangerous` would break common libraries: job queues call INFO and KEYS, and Django
@@ -16,6 +19,10 @@ struct Definition {
 /// check MODULE LIST at startup. The dashboard sends ACL WHOAMI.
 ///
 /// `within_prefix` denies the commands that affect other applications regardless of key patterns.
+///
+/// `shared_channels` has the channels on which the server publishes: notifications, which name only
+/// readable keys, invalidations, and Sentinel's events. PSUBSCRIBE needs a rule with exactly its
+/// pattern, so the list ends with the patterns of node-redis' Sentinel client.
 const CURRENT: Definition = Definition {
     application: "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves \
                   +client|list +module|list +@versioned -vkv.import",
@@ -25,11 +32,17 @@ const CURRENT: Definition = Definition {
              +cluster|replicas +cluster|slaves +module|list +acl|whoami +eval_ro +evalsha_ro \
              +fcall_ro +subscribe +psubscribe +ssubscribe +unsubscribe +punsubscribe \
              +sunsubscribe +vkv.range +vkv.changes",
+    shared_channels: Some(
+        "&__key*__:* &__redis__:invalidate &[-+]* &switch-master &[-+]sdown &[-+]odown &+slave \
+         &+sentinel &+slave-reconf-done",
+    ),
 };
 
 /// The definitions of earlier releases. A cluster stores only a user's rules, so the users that
 /// these releases have created are recognized by these exact texts.
-const EARLIER: [Definition; 1] = [
+const EARLIER: [Definition; 2] = [
+    // 0.6.0
+    Definition { shared_channels: None, ..CURRENT },
     // 0.5.0
     Definition {
         application: "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves \
@@ -40,6 +53,7 @@ const EARLIER: [Definition; 1] = [
                  +cluster|replicas +cluster|slaves +eval_ro +evalsha_ro +fcall_ro +subscribe \
                  +psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range \
                  +vkv.changes",
+        shared_channels: None,
     },
 ];
 
@@ -73,9 +87,14 @@ impl Preset {
             Self::Reader => ("%R~", definition.reader, ""),
             Self::Admin => return "~* &* +@all".to_owned(),
         };
-        let keys = Vec::from_iter(patterns.iter().map(|pattern| format!("{access}{pattern}")));
-        // Celery and Sentinel clients subscribe to patterns, which a channel prefix would reject.
-        format!("{} &* {commands}{denied}", keys.join(" "))
+        let each = |sign: &str| {
+            Vec::from_iter(patterns.iter().map(|pattern| format!("{sign}{pattern}"))).join(" ")
+        };
+        let channels = match definition.shared_channels.filter(|_| patterns != ["*"]) {
+            Some(shared) => format!("resetchannels {} {shared}", each("&")),
+            None => "&*".to_owned(),
+        };
+        format!("{} {channels} {commands}{denied}", each(access))
     }
 }
 
@@ -156,6 +175,16 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_prefix_protects_the_channels_of_other_applications() {
+        let allowed = "SUBSCRIBE a:news,PSUBSCRIBE a:*,SUBSCRIBE __keyevent@0__:expired,\
+            PSUBSCRIBE __key*__:*,SUBSCRIBE __redis__:invalidate";
+        let denied = "SUBSCRIBE b:news,SSUBSCRIBE b:news,PSUBSCRIBE *,PUBLISH b:news x";
+        for preset in [Preset::Application, Preset::Reader] {
+            check(preset, "a:*", allowed, denied);
+        }
+    }
+
     /// These commands change no other application's data, or check the prefixes themselves.
     const REVIEWED: &str = "\
         acl|cat acl|genpass acl|whoami auth client|caching client|consistency client|getname \
@@ -206,9 +235,11 @@ mod tests {
         let list = list.replace("\" +\"", "").replace(": \"", ":\"");
         let mut expected = String::new();
         for definition in [&CURRENT].into_iter().chain(&EARLIER) {
-            let Definition { application, within_prefix, reader } = definition;
+            let Definition { application, within_prefix, reader, shared_channels } = definition;
+            let channels = shared_channels.unwrap_or_default();
             expected.push_str(&format!(
-                "{{application:{application:?},withinPrefix:{within_prefix:?},reader:{reader:?},}},"
+                "{{application:{application:?},withinPrefix:{within_prefix:?},reader:{reader:?},\
+                 sharedChannels:{channels:?},}},"
             ));
         }
         assert_eq!(list, expected, "update {path}");
