@@ -24,8 +24,8 @@ use crate::backup::{
 };
 use crate::stored;
 
-/// The engine does its background work after so many bytes of entries. A short entry may be much
-/// work, so each counts as some more.
+/// The engine's background work runs each time this many bytes of entries have been applied. A
+/// short entry can cause much work, so each entry counts as at least `ENTRY_BYTES_MIN`.
 const WORKED_EVERY_BYTES: usize = 1024 * 1024;
 const ENTRY_BYTES_MIN: usize = 4096;
 const RDB_PART_BYTES: usize = 256 * 1024;
@@ -35,7 +35,7 @@ const RDB_PART_BYTES: usize = 256 * 1024;
 pub struct Replay {
     machine: StateMachine,
     header: Header,
-    /// Applied since the engine's last background work.
+    /// The bytes of entries applied since the engine's last background work.
     unworked_bytes: usize,
 }
 
@@ -69,7 +69,7 @@ impl Replay {
         replay.check_format().map(|()| replay)
     }
 
-    /// A later format may give known commands another effect.
+    /// Rejects a newer cluster format, in which known commands may have different effects.
     fn check_format(&self) -> Result<(), RestoreError> {
         let format = self.machine.catalog().format();
         if format > FORMATS.highest {
@@ -78,13 +78,13 @@ impl Replay {
         Ok(())
     }
 
-    /// Applies the next entry. After an error the state is of no use.
+    /// Applies the next entry. After an error, the state must not be used.
     ///
     /// # Errors
     /// As [`Replay::load`].
     ///
     /// # Panics
-    /// If it is not the next one.
+    /// If `entry` does not directly follow the last applied entry.
     pub fn apply(&mut self, entry: LogEntry) -> Result<(), RestoreError> {
         let (index, term) = (entry.index, entry.term);
         self.unworked_bytes += entry.data.len().max(ENTRY_BYTES_MIN);
@@ -110,13 +110,14 @@ impl Replay {
         is_last.then_some(&record.plan)
     }
 
-    /// The number of the last split of this group, if it has kept the slots or has taken them back.
+    /// Returns the number of this group's last split, if that split was cancelled.
     pub fn given_up(&self) -> Option<u64> {
         let record = self.machine.catalog().split()?;
         (record.stage == ShardSplitPhase::Cancelled).then_some(record.plan.number)
     }
 
-    /// Makes this the state of the child after FORK, in the cluster whose root has the id `root`.
+    /// Applies FORK, which turns the parent's state into the state of the child shard. `root` is
+    /// the root group's cluster ID.
     ///
     /// # Errors
     /// SPLIT is not the last entry, or the engine failed.
@@ -144,7 +145,7 @@ impl Replay {
         self.machine.catalog().ownership()
     }
 
-    /// The header that a backup of the state has.
+    /// Returns the header for a backup of this state.
     pub fn header(&self) -> Header {
         self.header
     }
@@ -154,7 +155,7 @@ impl Replay {
         self.machine.catalog().ownership().map_or(ShardId::ROOT, |it| it.shard)
     }
 
-    /// The state.
+    /// Returns the keyspace as of the last applied entry.
     pub fn keyspace(&self) -> &Keyspace {
         self.machine.keyspace()
     }
@@ -167,13 +168,13 @@ impl Replay {
         write_backup(&self.header, self.keyspace().view(), out)
     }
 
-    /// Writes the keys and functions as an RDB file, as an export does. Returns how many versioned
-    /// keys it lacks.
+    /// Writes the keys and functions as an RDB file, as an export does. Returns the number of
+    /// versioned keys, which the file omits.
     ///
     /// # Errors
     /// The engine or `out` failed.
     pub fn write_rdb(&self, out: &mut dyn Write) -> io::Result<u64> {
-        // Only Valkey's form takes every value.
+        // Only Valkey's RDB format can represent every value.
         let export = Export { target: Target::Valkey, is_functions_only: false };
         let mut file = self.keyspace().rdb_file(export);
         if self.shard() != ShardId::ROOT {

@@ -36,24 +36,24 @@ pub use crate::census::{Census, ShardCensus, census, key_counts};
 use crate::new_state::{NewState, PIECE_BYTES};
 use crate::{fresh_log, owners};
 
-/// How far indexes, and with them revisions, jump: more than the old cluster writes after the
-/// backup, at a hundred entries a second for four months, or at a hundred thousand for three hours.
-/// There is space for ten thousand such jumps.
+/// How far a restore advances the log index, and therefore the revisions. The jump must exceed the
+/// number of entries that the old cluster wrote after the backup. It covers 100 entries per second
+/// for four months, or 100,000 for three hours. The index range allows about 10,000 such jumps.
 const JUMP: u64 = 1 << 30;
-/// A revision has space for an index below this.
+/// A revision can only encode a log index below this limit.
 const INDEX_END: u64 = 1 << 44;
-/// The number of the only member.
+/// The member ID of the restored cluster's only member.
 const NODE: NodeId = NodeId(1);
 
-/// Is told how many bytes of the file were read.
+/// A progress callback that receives the number of bytes read from the file so far.
 pub type Progress<'a> = &'a mut dyn FnMut(u64);
 
-/// A backup that is whole.
+/// A summary of a backup whose contents have been fully verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// What it says of itself.
+    /// The backup's header.
     pub header: Header,
-    /// Its shards; 0 if it has none.
+    /// The number of shards, or 0 if the backup is unsharded.
     pub shards: u16,
     /// Keys in all databases.
     pub keys: u64,
@@ -63,41 +63,41 @@ pub struct Verified {
     pub revision: i64,
     /// Records of all kinds.
     pub records: u64,
-    /// Bytes of the file.
+    /// The size of the file in bytes.
     pub file_bytes: u64,
-    /// Bytes of what it holds.
+    /// The size of the uncompressed contents in bytes.
     pub raw_bytes: u64,
 }
 
 impl Verified {
-    /// Adds the part that was read next.
+    /// Adds the statistics of the backup's next part.
     fn add(&mut self, part: Self) {
         (self.keys, self.records) = (self.keys + part.keys, self.records + part.records);
         (self.file_bytes, self.raw_bytes) = (part.file_bytes, part.raw_bytes);
     }
 }
 
-/// A backup whose every byte is as it was made; of what it means, nothing was looked at.
+/// A summary of a backup whose checksums are valid. Its records have not been decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checked {
-    /// What it says of itself.
+    /// The backup's header.
     pub header: Header,
-    /// Its shards; 0 if it has none.
+    /// The number of shards, or 0 if the backup is unsharded.
     pub shards: u16,
-    /// Bytes of the file.
+    /// The size of the file in bytes.
     pub file_bytes: u64,
-    /// Bytes of what it holds.
+    /// The size of the uncompressed contents in bytes.
     pub raw_bytes: u64,
 }
 
-/// What was made of a backup.
+/// The result of a successful restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// The backup.
+    /// A summary of the restored backup.
     pub verified: Verified,
     /// The new cluster's id.
     pub cluster: ClusterId,
-    /// The index from which it goes on.
+    /// The log index from which the new cluster continues.
     pub index: Index,
     /// The contents of the backup that the new cluster cannot have, because its shards were merged.
     pub omissions: Omissions,
@@ -112,22 +112,22 @@ pub enum Shards {
     Merge,
 }
 
-/// Why nothing was made of a backup.
+/// The reason why a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The file can't be used. Nothing else was touched.
+    /// The backup file is unusable. Nothing else was modified.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// The directory can't be used.
+    /// The data directory is unusable.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// There is a node in it.
+    /// The data directory already belongs to a node.
     #[error(
         "{0} belongs to a node already. A restore creates a new cluster, so specify a new data \
          directory, or move the existing directory away"
     )]
     Occupied(String),
-    /// Writing failed. The same command can be given again.
+    /// Writing failed. The restore can be retried.
     #[error("can't restore into the data directory: {0}")]
     Failed(String),
 }
@@ -136,7 +136,7 @@ pub(crate) fn failed(error: impl std::fmt::Display) -> RestoreError {
     RestoreError::Failed(error.to_string())
 }
 
-/// What an error in the midst of a backup means.
+/// Classifies an error from decoding a backup's stream as a storage failure or a damaged backup.
 pub(crate) fn told(error: Stream) -> RestoreError {
     match error {
         Stream::Engine(EngineError::Io(_) | EngineError::Deferred(_)) => failed(error),
@@ -144,7 +144,7 @@ pub(crate) fn told(error: Stream) -> RestoreError {
     }
 }
 
-/// Reads one part of a backup to its end, checks all of it, and gives what is in it to `take`.
+/// Reads and verifies one part of a backup, and passes its contents to `take`.
 pub(crate) fn sift(
     unpacker: &mut Unpacker<'_>,
     progress: Progress<'_>,
@@ -192,7 +192,7 @@ pub fn header(input: &mut dyn Read) -> Result<Header, BackupError> {
     Ok(Unpacker::new(input)?.header())
 }
 
-/// Reads a backup to its end and checks its bytes; needs little memory, however large it is.
+/// Reads a whole backup and verifies its checksums. Needs little memory for a backup of any size.
 ///
 /// # Errors
 /// [`BackupError`].
@@ -204,8 +204,8 @@ pub fn check(input: &mut dyn Read) -> Result<Checked, BackupError> {
     Ok(Checked { header: contents.header, shards: contents.count(), file_bytes, raw_bytes })
 }
 
-/// Reads a backup to its end and checks all of it, as a restore would; needs little memory, however
-/// large it is.
+/// Reads a whole backup and verifies its contents as a restore would. Needs little memory for a
+/// backup of any size.
 ///
 /// # Errors
 /// [`RestoreError::Backup`].
@@ -226,7 +226,8 @@ pub fn verify(input: &mut dyn Read, progress: Progress<'_>) -> Result<Verified, 
     Ok(verified)
 }
 
-/// The state of the system records `keyspace`, if it may be that of `shard`.
+/// Opens a state machine on the system records in `keyspace`, and checks that it owns the keys that
+/// `map` assigns to `shard`.
 fn admitted(keyspace: Keyspace, shard: ShardId, map: &ShardMap) -> Result<StateMachine, Stream> {
     let machine = StateMachine::of(keyspace).map_err(unusable)?;
     owners::check(map, shard, &machine).map_err(EngineError::Damage)?;
@@ -240,15 +241,15 @@ pub(crate) fn unusable(error: ApplyError) -> Stream {
     }
 }
 
-/// A backup's stream on its way into another cluster.
+/// Converts one group's snapshot stream from a backup into the initial state of the new cluster.
 struct Passage<'a> {
     shard: ShardId,
     map: &'a ShardMap,
     state: NewState,
     stream: StreamWriter,
-    /// Not written yet.
+    /// Output that has not been written to `state` yet.
     piece: Vec<u8>,
-    /// When the restore has begun.
+    /// The start time of the restore, in Unix milliseconds.
     now_ms: u64,
 }
 
@@ -290,13 +291,13 @@ impl Passage<'_> {
     }
 }
 
-/// Makes of a backup a cluster of one node: of `config` count its name, its new directory, and
-/// where its engine comes from. Needs little memory, however large the backup is.
+/// Restores a backup as a single-node cluster. `config` supplies the node's name, its new data
+/// directory and its engine. Needs little memory for a backup of any size.
 ///
-/// What is no backup, or of another version, is refused before the directory is touched; what is
-/// damaged, when that is met: then the directory is that of a node without a cluster, as before its
-/// first start, and the same may be tried again. Whoever can read the backup twice calls [`verify`]
-/// first.
+/// A file that is not a backup, or has an unsupported version, is rejected before the directory is
+/// modified. Damage is detected only when the restore reaches it. The directory then belongs to a
+/// node without a cluster, as before its first start, and the restore can be retried. A caller that
+/// can read the backup twice should call [`verify`] first.
 ///
 /// # Errors
 /// [`RestoreError`].
@@ -309,8 +310,8 @@ pub async fn restore(
     restore_beyond(env, input, config, Point::default(), progress).await
 }
 
-/// As [`restore`], if the old cluster is known to have gone on up to `end`. It has given revisions
-/// all that time, so those of the new one jump from there.
+/// Like [`restore`], for an old cluster that is known to have continued up to `end`. The old
+/// cluster issued revisions until then, so the new cluster's revisions jump from that point.
 ///
 /// # Errors
 /// [`RestoreError`].
@@ -359,7 +360,8 @@ pub async fn restore_with(
     restored
 }
 
-/// As [`restore`], into a directory that is `identity`'s and locked. The cluster begins at `first`.
+/// Like [`restore`], into the already locked directory of `identity`. The new cluster starts at
+/// `first`.
 async fn restore_as(
     env: &Env,
     unpacker: &mut Unpacker<'_>,
@@ -370,7 +372,7 @@ async fn restore_as(
     let (dir, map) = (&config.data_dir, unpacker.contents().map.clone());
     clear_away(env, dir, &identity).map_err(failed)?;
     clear_engine(env, config).map_err(failed)?;
-    // An attempt that was interrupted may have been with another backup.
+    // Remove shards left by an interrupted restore, which may have used a different backup.
     for shard in shards_in(&*env.disk, dir).map_err(failed)? {
         delete(&*env.disk, dir, shard).map_err(failed)?;
     }
@@ -393,14 +395,15 @@ async fn restore_as(
         let own = Identity { cluster, node: NODE, ..identity.of_shard(shard) };
         own.save(&*env.disk, &config.data_dir).map_err(failed)?;
     }
-    // Order matters: only with all states on the disk is this node somebody. Until then, no start
-    // looks at a shard.
+    // Order matters: the node gets its cluster identity only after all states are durable. Until
+    // then, startup ignores the shard directories.
     let shards = owners::in_identity(&map);
     Identity { cluster, node: NODE, shards, ..identity }.save(&*env.disk, dir).map_err(failed)?;
     Ok(Restored { verified, cluster, index: Index(first.index), omissions: Omissions::default() })
 }
 
-/// Makes the directory of `shard`, below that of `root`. Returns its settings.
+/// Creates the directory of `shard` inside the root group's directory, and returns the shard's
+/// configuration.
 fn empty_shard(
     env: &Env,
     config: &Config,
@@ -414,7 +417,7 @@ fn empty_shard(
     Ok(config)
 }
 
-/// What all groups of the new machine have in common.
+/// The parameters that all Raft groups of the restored node share.
 struct NewGroups<'a> {
     env: &'a Env,
     identity: &'a Identity,
@@ -433,7 +436,8 @@ impl NewGroups<'_> {
         Term(unpacker.header().term.0 + 1)
     }
 
-    /// Writes the state and the log of the part that `unpacker` is at, where `config` has them.
+    /// Writes the state and the log for the current part of `unpacker` to the data directory of
+    /// `config`.
     async fn write(
         &self,
         unpacker: &mut Unpacker<'_>,
@@ -468,7 +472,7 @@ impl NewGroups<'_> {
     }
 }
 
-/// Whether a backup can be restored into `dir`, before a long file is read for nothing.
+/// Checks that a backup can be restored into `dir`, so that a large file is not read in vain.
 ///
 /// # Errors
 /// [`RestoreError::Occupied`].

@@ -110,7 +110,7 @@ fn read_part(
     file_bytes_max: u64,
 ) -> Result<CensusReader, BackupError> {
     let mut reader = CensusReader::default();
-    // The first block has only the head of the stream. The second is full, or the last one.
+    // The first block contains only the stream's header. The second is either full or the last.
     let counted_at = unpacker.raw_bytes() + COUNTED_BYTES_MIN;
     while !reader.is_complete()
         && (unpacker.raw_bytes() < counted_at || unpacker.file_bytes() < file_bytes_max)

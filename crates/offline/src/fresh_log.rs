@@ -8,11 +8,11 @@ use quorate_consensus::{NodeId, ReplicaResourceShare, SnapshotMetadata};
 use quorate_env::Env;
 use quorate_node::directory::GROUP;
 
-/// Writes an empty log to `dir` that goes on after `mark`; when this returns, it is on the disk.
-/// Its cluster has so many `shards`.
+/// Durably writes an empty log to `dir` that continues after the snapshot `mark`. `shards` is the
+/// cluster's number of shards.
 ///
 /// # Errors
-/// Why it is not, in words.
+/// Returns a message if the log cannot be opened or written.
 pub(crate) async fn write(
     env: &Env,
     dir: &Path,

@@ -18,16 +18,16 @@ use quorate_node::shards::shards_in;
 
 use crate::stored::{self, Kept};
 
-/// Why a directory can't be shown.
+/// The reason why a data directory cannot be inspected.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
-    /// There is no node in it.
+    /// The directory is not a node's data directory.
     #[error("{0} is not the data directory of a node")]
     Nobody(String),
-    /// A process works with it.
+    /// A running process has locked the directory.
     #[error("{0} is in use by a running node; stop the node, or query it with `quorate status`")]
     InUse(String),
-    /// It can't be read, or is damaged.
+    /// The directory is unreadable or damaged.
     #[error("{0}")]
     Unreadable(String),
 }
@@ -36,20 +36,20 @@ fn unreadable(error: impl std::fmt::Display) -> InspectError {
     InspectError::Unreadable(error.to_string())
 }
 
-/// Whose directory it is.
+/// The identity of the node that owns a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     /// The node's name.
     pub id: String,
-    /// Its number; 0 while it is in no cluster.
+    /// The node's member ID, or 0 if the node has not joined a cluster.
     pub node: u64,
-    /// The cluster in hexadecimal.
+    /// The cluster ID, in hexadecimal.
     pub cluster: String,
-    /// In the directory of a root: the shards that have one below it.
+    /// For a root group's directory, the shards that have a subdirectory in it.
     pub shards: Vec<ShardId>,
-    /// In the directory of a shard: which one it is.
+    /// The shard number, if this is a shard's directory.
     pub shard: u16,
-    /// Whether it knows that it was removed from the cluster, or that its cluster was taken over.
+    /// True if the node knows that it was removed, or that its cluster was taken over.
     pub removed: bool,
 }
 
@@ -62,97 +62,99 @@ impl Owner {
     }
 }
 
-/// A member, by the state's own table.
+/// A member, as listed in the stored state's member table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its number.
+    /// The member ID.
     pub node: u64,
-    /// Its name.
+    /// The member's name.
     pub id: String,
-    /// Where peers reach it.
+    /// The member's address for peers.
     pub peer_addr: String,
-    /// Where clients reach it.
+    /// The member's address for clients.
     pub client_addr: String,
-    /// Whether it has a vote.
+    /// True if the member is a voter.
     pub voter: bool,
 }
 
-/// A log.
+/// A summary of a node's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogView {
-    /// Whose it is.
+    /// The node that owns the log.
     pub owner: Owner,
-    /// Its segments and their bytes.
+    /// The number of segment files.
     pub segments: u64,
-    /// See `segments`.
+    /// The total size of the segments in bytes.
     pub bytes: u64,
     /// The current term.
     pub term: u64,
-    /// Whom the node voted for in it; 0: nobody.
+    /// The member that the node voted for in the current term, or 0 if it has not voted.
     pub vote: u64,
-    /// What it knows to be committed.
+    /// The highest index that the node knows to be committed.
     pub commit: u64,
-    /// The first entry.
+    /// The index of the first entry.
     pub first: u64,
-    /// The last entry.
+    /// The index of the last entry.
     pub last: u64,
-    /// Where its end was cut: file, offset, why.
+    /// The file, offset and reason of each truncation that log recovery would perform.
     pub cuts: Vec<(PathBuf, u64, String)>,
-    /// The index up to which the node votes for others only, since its own end is in doubt.
+    /// Set if the end of the log may have been lost. Until its log reaches this index, the node
+    /// votes only for other members.
     pub in_doubt: Option<u64>,
-    /// The entries asked for: index, term, kind, content.
+    /// The index, term, kind and content of each requested entry.
     pub entries: Vec<(u64, u64, &'static str, String)>,
 }
 
-/// A snapshot.
+/// A summary of a node's newest snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotView {
-    /// Whose it is.
+    /// The node that owns the snapshot.
     pub owner: Owner,
-    /// Its file, or an engine's directory.
+    /// The snapshot file, or the disk engine's directory.
     pub file: PathBuf,
-    /// Its bytes.
+    /// The size on disk in bytes.
     pub bytes: u64,
-    /// The last entry in it.
+    /// The index of the last entry that the snapshot includes.
     pub index: u64,
-    /// That one's term.
+    /// The term of the last entry that the snapshot includes.
     pub term: u64,
-    /// Records in it.
+    /// The number of records.
     pub records: u64,
-    /// Keys in it.
+    /// The number of keys in all databases.
     pub keys: u64,
-    /// The members at its index.
+    /// The members as of the snapshot's index.
     pub members: Vec<Member>,
 }
 
-/// A state.
+/// A summary of a node's state after its committed entries have been applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineView {
-    /// Whose it is.
+    /// The node that owns the state.
     pub owner: Owner,
-    /// What holds it while the node runs.
+    /// The name of the node's storage engine.
     pub engine: &'static str,
-    /// The last entry in what it was read from: a snapshot, or what an engine on the disk has kept.
+    /// The last index included in the snapshot or disk engine from which the state was loaded.
     pub snapshot: u64,
-    /// The last entry applied: what the log says is committed.
+    /// The index of the last applied entry, which is the commit index stored in the log.
     pub applied: u64,
-    /// The leader's clock then, Unix milliseconds.
+    /// The leader's timestamp at the last applied entry, in Unix milliseconds.
     pub timestamp_ms: u64,
-    /// The digest there; members compare it.
+    /// The state's digest at the last applied entry. Members compare their digests.
     pub digest: u64,
     /// Records of all kinds.
     pub records: u64,
     /// True when `records` and `payload_bytes` are estimates.
     pub estimated: bool,
-    /// Their bytes.
+    /// The total size of the records in bytes.
     pub payload_bytes: u64,
-    /// Databases with keys: number, keys, keys with an expiry.
+    /// For each non-empty database: its number, its key count, and the count of keys with an
+    /// expiry.
     pub databases: Vec<(u8, u64, u64)>,
     /// The members.
     pub members: Vec<Member>,
 }
 
-/// A directory that nobody writes to while this lives.
+/// A data directory that stays locked against other processes until this value is dropped.
 struct LockedDirectory {
     env: Env,
     owner: Owner,
@@ -180,10 +182,11 @@ fn look(env: &Env, dir: &Path) -> Result<Identity, InspectError> {
     identity::look(&*env.disk, dir).ok_or_else(damaged)
 }
 
-/// Whose directory it is, also while that node runs; `None`: nobody's.
+/// Returns the owner of `dir`, even while that node is running, or `None` if `dir` is not a node's
+/// data directory.
 ///
 /// # Errors
-/// It can't be read, or is damaged.
+/// The directory is unreadable or damaged.
 pub fn owner(env: &Env, dir: &Path) -> Result<Option<Owner>, InspectError> {
     if !identity::is_there(&*env.disk, dir).map_err(unreadable)? {
         return Ok(None);
@@ -214,7 +217,7 @@ fn members(machine: &StateMachine) -> Vec<Member> {
     .collect()
 }
 
-/// Shows a log, and `count` of its entries: from `from` on, or the last ones.
+/// Summarizes the log, and includes `count` entries starting at `from`, or else the last entries.
 ///
 /// # Errors
 /// [`InspectError`].
@@ -251,8 +254,8 @@ pub fn log(env: &Env, dir: &Path, from: Option<u64>, count: u64) -> Result<LogVi
     })
 }
 
-/// Shows what is durable apart from the log, every byte of which is checked: the newest snapshot,
-/// or what an engine on the disk has kept; `None`: there is none.
+/// Verifies and summarizes the newest snapshot, or the disk engine's durable state. Returns `None`
+/// if there is neither.
 ///
 /// # Errors
 /// [`InspectError`].
@@ -279,8 +282,7 @@ pub fn snapshot(env: &Env, dir: &Path) -> Result<Option<SnapshotView>, InspectEr
     }))
 }
 
-/// Shows the state: what is durable apart from the log, and what the log says is committed after
-/// it.
+/// Summarizes the state that results from applying the committed log entries to the stored state.
 ///
 /// # Errors
 /// [`InspectError`].

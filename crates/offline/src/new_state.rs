@@ -12,7 +12,7 @@ use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::{Export, Restore, RestoreError};
 use quorate_node::directory::{ENGINE_DIR, GROUP, note_of};
 
-/// Bytes that are written at once.
+/// The number of bytes per write.
 pub(crate) const PIECE_BYTES: usize = 1024 * 1024;
 
 /// A state that is being written.
@@ -31,7 +31,7 @@ fn failed(error: SnapshotError) -> RestoreError {
 }
 
 impl NewState {
-    /// Begins the state `mark` in `dir`, for a node of `factory`'s kind.
+    /// Starts writing the state described by `mark` to `dir`, in the format of `factory`'s engine.
     ///
     /// # Errors
     /// The device failed.
@@ -63,7 +63,7 @@ impl NewState {
         }
     }
 
-    /// Ends the state: it is on the disk, and is what a start finds.
+    /// Makes the state durable, so that the node loads it at startup.
     ///
     /// # Errors
     /// The device failed.
@@ -76,11 +76,11 @@ impl NewState {
         }
     }
 
-    /// Gives it up: nothing is left of it.
+    /// Discards the partially written state.
     pub(crate) fn abandon(self) {
         match self.target {
             Target::File(_, writer) => writer.abandon(),
-            // What was not sealed goes with its engine.
+            // Dropping the engine discards a state that was not sealed.
             Target::Engine(restore) => drop(restore),
         }
     }
@@ -109,7 +109,7 @@ pub(crate) fn store(
     }
 }
 
-/// Writes all of `view` as the state `mark` in `dir`; `tell` is told how many bytes so far.
+/// Writes all of `view` as the state `mark` in `dir`, and reports the bytes written to `tell`.
 ///
 /// # Errors
 /// The device failed, or what `view` reads is damaged.

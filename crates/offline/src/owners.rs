@@ -4,10 +4,11 @@
 use quorate_api::shards::{Ownership, ShardId, ShardMap};
 use quorate_node::directory::StateMachine;
 
-/// Checks that `state` has the keys of `shard` in `map`. The root has all if there are no shards.
+/// Checks that `state` owns the keys that `map` assigns to `shard`. In an unsharded cluster, the
+/// root group owns all keys.
 ///
 /// # Errors
-/// Why it has not.
+/// Returns a message that describes the mismatch.
 pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &StateMachine) -> Result<(), String> {
     let (catalog, count) = (state.catalog(), map.count());
     let slots = catalog.slots();
@@ -19,7 +20,7 @@ pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &StateMachine) -> Res
         }
         None if shard == ShardId::ROOT && (slots.count() == 0) == (count > 0) => Ok(()),
         None if shard == ShardId::ROOT => {
-            // The map gets the first shard a moment after the root has given its keys up.
+            // The first shard enters the map shortly after the root group releases its keys.
             let own = catalog.shard_map().map_or(0, |map| map.count());
             let own = own.max((slots.count() == 0).into());
             Err(format!(
@@ -31,7 +32,8 @@ pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &StateMachine) -> Res
     }
 }
 
-/// The number of shards in the identity of a root whose machine has those of `map`.
+/// Returns the shard count to store in the root group's identity file, for a node with the shards
+/// of `map`.
 pub(crate) fn in_identity(map: &ShardMap) -> u16 {
     map.count().min(u16::try_from(quorate_api::limits::MACHINE_SHARDS_MAX).unwrap_or(u16::MAX))
 }

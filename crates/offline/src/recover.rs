@@ -39,11 +39,11 @@ pub use self::one_shard::{look_at_shard, recover_shard};
 use crate::stored::{self, Kept};
 use crate::{fresh_log, new_state, owners};
 
-/// How far indexes, and with them revisions, jump: more than a cluster writes while one member
-/// lags, at a hundred thousand entries a second for three hours. Indexes have space for ten
-/// thousand such jumps.
+/// How far a recovery advances the log index, and therefore the revisions. The jump must exceed the
+/// number of entries by which the survivor may lag. It covers 100,000 entries per second for three
+/// hours. The index range allows about 10,000 such jumps.
 const JUMP: u64 = 1 << 30;
-/// Marks what was put aside.
+/// Part of the name under which a recovery preserves an old directory.
 const BEFORE: &str = ".before-recovery-";
 
 /// Why a data directory cannot be recovered. The directory is unchanged unless the message says
@@ -153,7 +153,7 @@ pub enum Step {
 /// A callback that receives frequent progress reports.
 pub type Tell<'a> = &'a mut dyn FnMut(Step);
 
-/// A survivor's state.
+/// The state of one Raft group, loaded from a surviving node's data directory.
 struct StoredState {
     identity: Identity,
     machine: StateMachine,
@@ -176,7 +176,7 @@ pub fn look(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<Survivor, RecoverEr
     shards::refuse_directory_of_shard(env, dir)?;
     let (unfinished, stored) = stored(env, dir, tell)?;
     let survivor = Survivor { unfinished, ..stored.check(tell)? };
-    // Some shards may be those of the new cluster already.
+    // After an interrupted recovery, some shards may already belong to the new cluster.
     if unfinished { Ok(survivor) } else { shards::look(env, dir, (&stored, survivor), tell) }
 }
 
@@ -224,7 +224,7 @@ pub async fn recover_as(
         let (_, lock) = open_identity(env, dir)?;
         let made = finish(env, dir)?;
         drop(lock);
-        // Only the new state says which kind of recovery was begun.
+        // Only the new state records whether the interrupted recovery was a takeover.
         let (_, stored) = stored(env, dir, tell)?;
         return Ok(NewCluster { stops: stored.stopped_by(stored.identity.cluster), ..made });
     }
@@ -239,7 +239,8 @@ pub async fn recover_as(
     Ok(NewCluster { stops: stored.stopped_by(cluster), ..finish(env, dir)? })
 }
 
-/// Puts the new states in their places. The root's is the last, because no node starts until then.
+/// Installs the new states. The root group's state is installed last, because the node refuses to
+/// start until then.
 fn finish(env: &Env, dir: &Path) -> Result<NewCluster, RecoverError> {
     let workshop = dir.join(WORKSHOP);
     let root = Identity::of(read_file(&*env.disk, &workshop.join(FILE))?).map_err(unusable)?;
@@ -259,7 +260,8 @@ fn open_identity(env: &Env, dir: &Path) -> Result<(Identity, Box<dyn DirLock>), 
     Ok(identity::open(&*env.disk, &*env.rng, dir, &found.name, found.engine)?)
 }
 
-/// Reads everything, through an overlay.
+/// Loads the stored state and applies the whole log, through an overlay. Also returns whether an
+/// earlier recovery is unfinished.
 fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), RecoverError> {
     let unfinished = is_recovering(env, dir)?;
     let (identity, lock) = open_identity(env, dir)?;
@@ -301,7 +303,7 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
 }
 
 impl StoredState {
-    /// Reads every byte, so that the survivor which is chosen can be recovered.
+    /// Verifies every record, so that the operator does not choose a survivor with damaged data.
     fn check(&self, tell: Tell<'_>) -> Result<Survivor, RecoverError> {
         stored::read_all(&self.machine, &mut |records| tell(Step::Check { records }))
             .map_err(unusable)?;
@@ -331,13 +333,13 @@ impl StoredState {
         }
     }
 
-    /// The entry with which the new cluster begins.
+    /// Returns the index and term at which the new cluster starts.
     fn jump(&self) -> (Index, Term) {
         (Index(self.last.0.0 + JUMP), Term(self.last.1.0.max(self.hard_state.term.0) + 1))
     }
 
-    /// Writes the state as that of `mark` into `workshop`, for `engine` on a machine with so many
-    /// `shards`.
+    /// Writes the state as the snapshot `mark`, and an empty log, to the staging directory
+    /// `workshop`. `engine` and `shards` are the recovered node's engine and shard count.
     async fn write(
         &self,
         env: &Env,
@@ -353,8 +355,8 @@ impl StoredState {
         fresh_log::write(env, &workshop.join("log"), mark, shards).await.map_err(unusable)
     }
 
-    /// Makes the state that of the only member of `identity.cluster`, in the workshop of `dir`.
-    /// The node has that `identity` afterwards, with a new number and without its peers.
+    /// Makes this node the only member of `identity.cluster`, and writes the result to the staging
+    /// directory of `dir`. The node gets that `identity`, with a new member ID and no peers.
     async fn renew(
         &mut self,
         env: &Env,
@@ -367,8 +369,8 @@ impl StoredState {
             dir.join(WORKSHOP),
         );
         self.write(env, &workshop, (&mark, identity.engine, identity.shards), tell).await?;
-        // Order matters: with this file the new states are complete, and from here on they take the
-        // old ones' places, whatever happens.
+        // Order matters: saving this file commits the recovery. The new states are complete, and
+        // will replace the old states even after a crash.
         let identity = Identity {
             node: mark.configuration.voters.first().copied().unwrap_or_default(),
             lost_node: NodeId(0),
@@ -381,13 +383,13 @@ impl StoredState {
         Ok(identity.save(&*env.disk, &workshop)?)
     }
 
-    /// The addresses of the cluster that `cluster` has last taken over.
+    /// Returns the member addresses of the cluster that `cluster` took over most recently.
     fn stopped_by(&self, cluster: ClusterId) -> Vec<String> {
         let newest = self.machine.catalog().taken_over().by(cluster).first();
         newest.map(|old| old.addrs.clone()).unwrap_or_default()
     }
 
-    /// The state with which the new cluster begins.
+    /// Turns the state into the new cluster's initial state, and returns its snapshot metadata.
     fn begin_anew(
         &mut self,
         cluster: ClusterId,
@@ -398,13 +400,13 @@ impl StoredState {
         let note = RecoveredFrom { cluster: self.identity.cluster, last: self.last, into: cluster };
         let catalog = self.machine.catalog();
         let taken_over = takes_over.then(|| {
-            // This node's own address, too: the directory may be a copy, and its original may run.
+            // Include this node's address: the directory may be a copy of a running node's.
             let addrs = catalog.members().iter().map(|(_, member)| member.peer_addr.clone());
             let addrs = addrs.filter(|addr| !addr.is_empty()).collect();
             let old = TakenOverCluster { cluster: self.identity.cluster, at_ms: now_ms, addrs };
             catalog.taken_over().continued(old, cluster)
         });
-        // A removed node has lost its row. It tells its addresses as soon as it leads.
+        // A removed node has no member record. It publishes its addresses once it is the leader.
         let (name, instance) = (self.identity.name.clone(), self.identity.instance);
         let own = (self.identity.node, &Member { name, instance, ..Member::default() });
         let node = self.machine.recover(own, index, note.encode(), taken_over, now_ms);
@@ -415,7 +417,7 @@ impl StoredState {
     }
 }
 
-/// What is noted in the state of a cluster that was recovered.
+/// The record of its origin that a recovered cluster stores in its state.
 struct RecoveredFrom {
     cluster: ClusterId,
     last: (Index, Term),
@@ -432,7 +434,7 @@ impl RecoveredFrom {
     }
 }
 
-/// Removes what an attempt has left that did not come far.
+/// Removes the files that an incomplete attempt has left in the staging directory.
 fn clear(env: &Env, workshop: &Path) -> Result<(), RecoverError> {
     for name in ["log", "snapshots"] {
         let below = workshop.join(name);
@@ -452,14 +454,14 @@ fn clear(env: &Env, workshop: &Path) -> Result<(), RecoverError> {
     Ok(())
 }
 
-/// Puts the old state aside and the new one in its place. Each step is done once, however often
-/// this is begun: what is in the workshop is not yet in its place.
+/// Moves the old state aside and installs the new state. Safe to repeat after a crash, because
+/// anything still in the staging directory `workshop` has not been installed yet.
 fn take_place(env: &Env, dir: &Path, workshop: &Path) -> Result<NewCluster, RecoverError> {
     let bytes = read_file(&*env.disk, &workshop.join(FILE))?;
     let identity = Identity::of(bytes).map_err(unusable)?;
     let is_converted =
         identity::look(&*env.disk, dir).is_some_and(|it| it.engine != identity.engine);
-    // A shard that is recovered alone keeps its cluster id, and gets a new number each time.
+    // A shard recovered alone keeps its cluster ID, so its new member ID makes the name unique.
     let number = if identity.shard == 0 { String::new() } else { format!("-{}", identity.node) };
     let of_other_engine =
         if identity.engine == EngineKind::Disk { "snapshots" } else { ENGINE_DIR };
@@ -485,7 +487,7 @@ fn take_place(env: &Env, dir: &Path, workshop: &Path) -> Result<NewCluster, Reco
     identity.save(&*env.disk, dir)?;
     env.disk.remove(&workshop.join(FILE))?;
     env.disk.sync_dir(workshop)?;
-    // The new log is empty after the state.
+    // The new log is empty, so its purged index is the index of the new state.
     let above = Env { disk: Arc::new(Overlay::new(Arc::clone(&env.disk))), ..env.clone() };
     let (log, _) = Log::open(&above, &dir.join("log"), LogConfig::default()).map_err(unusable)?;
     let index = log.purged(GROUP).0.0;

@@ -15,30 +15,30 @@ use quorate_node::directory::{
     ENGINE_DIR, GROUP, RestoredState, StateMachine, factory_of, read_telling, stand,
 };
 
-/// Is told how far it is, and of how much.
+/// A progress callback that receives the amount done and the total.
 pub(crate) type Far<'a> = &'a mut dyn FnMut(u64, u64);
 
-/// Nobody wants to know.
+/// A progress callback that ignores its reports.
 pub(crate) fn untold(_: u64, _: u64) {}
 
-/// Records between two words about them.
+/// The number of records between two progress reports.
 const RECORDS_TOLD: u64 = 1024;
 /// Bytes of entries read at a time.
 const READ_BYTES: u64 = 8 * 1024 * 1024;
 
-/// A state that a directory holds, before its log is applied.
+/// The state stored in a data directory, before the log is applied.
 pub(crate) struct Kept {
-    /// Where it lies.
+    /// The snapshot file, or the disk engine's directory.
     pub(crate) path: PathBuf,
     pub(crate) mark: SnapshotMetadata,
     pub(crate) machine: StateMachine,
 }
 
-/// The newest state in `dir`, whose log is `log`; `None` where there is none. `above` is an
-/// overlay.
+/// Loads the newest stored state in `dir`, if there is one. `log` is the directory's log, and the
+/// disk of `above` must be an overlay.
 ///
 /// # Errors
-/// Why it can't be used, in words.
+/// Returns a message if the state is unusable.
 pub(crate) fn newest(
     above: &Env,
     dir: &Path,
@@ -71,11 +71,11 @@ pub(crate) fn newest(
     Ok(Some(Kept { path, mark, machine }))
 }
 
-/// Reads every byte of the state of `machine`; how many records that are. What lies in memory was
-/// read before, what lies on a disk may be damaged where nobody has looked.
+/// Reads the whole state of `machine`, and returns the number of records. A state in memory was
+/// verified when it was loaded, but a disk engine may have damage in blocks that were never read.
 ///
 /// # Errors
-/// It is damaged, or can't be read.
+/// The state is damaged or unreadable.
 pub(crate) fn read_all(
     machine: &StateMachine,
     tell: &mut dyn FnMut(u64),
@@ -91,10 +91,10 @@ pub(crate) fn read_all(
     Ok(records)
 }
 
-/// Gives the entries in `from..to` to `take`.
+/// Passes the entries in `from..to` to `take`.
 ///
 /// # Errors
-/// Why they can't be read, or what `take` said.
+/// The entries cannot be read, or `take` failed.
 pub(crate) fn each_entry(
     log: &Log,
     from: Index,
@@ -112,10 +112,11 @@ pub(crate) fn each_entry(
     Ok(())
 }
 
-/// Applies what `log` has after `applied`, up to entry `to` or its end; the last entry then.
+/// Applies the entries after `applied`, up to index `to` or the end of the log. Returns the index
+/// and term of the last applied entry.
 ///
 /// # Errors
-/// The log does not reach back so far, or an entry can't be applied.
+/// The log begins too late to continue from `applied`, or an entry can't be applied.
 pub(crate) fn replay(
     log: &Log,
     machine: &mut StateMachine,
@@ -143,17 +144,17 @@ pub(crate) fn replay(
     Ok(last)
 }
 
-/// `entry` as Raft would hand it to `machine`.
+/// Converts `entry` to the form in which Raft would deliver it to `machine`.
 ///
 /// # Errors
-/// It is malformed.
+/// The entry is a malformed membership change.
 pub(crate) fn committed(entry: LogEntry, machine: &StateMachine) -> Result<CommittedEntry, String> {
     let (index, term, before) = (entry.index, entry.term, machine.configuration());
     let body = if Group::is_change(entry.kind) {
         let change =
             Group::change_of(&entry).ok_or_else(|| format!("entry {index} is malformed"))?;
         let configuration = before.after(&change);
-        // Raft gives such a change no effect, on any member.
+        // Raft ignores an invalid membership change on every member.
         let is_refused =
             change.steps.is_empty() != before.is_joint() || configuration.voters.is_empty();
         if is_refused { EntryBody::Empty } else { EntryBody::Change { change, configuration } }

@@ -23,7 +23,7 @@ fn refused(why: String) -> RecoverError {
     RecoverError::Io(std::io::Error::other(why))
 }
 
-/// The states of the root and of `shard` in `dir`.
+/// Loads the states of the root group and of `shard` from `dir`.
 fn read(
     env: &Env,
     dir: &Path,
@@ -91,8 +91,8 @@ fn check([root, found]: &[StoredState; 2], shard: ShardId) -> Result<Ownership, 
     Ok(owner.clone())
 }
 
-/// As [`look`](super::look), for one shard of the machine in `dir`. The notes say what prevents its
-/// recovery.
+/// Like [`look`](super::look), for one shard of the node in `dir`. The notes explain what prevents
+/// the shard's recovery.
 ///
 /// # Errors
 /// [`RecoverError`].
@@ -110,10 +110,11 @@ pub fn look_at_shard(
     Ok(Survivor { notes: Vec::from_iter(notes), unfinished, ..found.check(tell)? })
 }
 
-/// Makes the machine in `dir` the only member of `shard`. The root and all other shards stay.
+/// Makes the node in `dir` the only member of `shard`. The root group and the other shards are
+/// unchanged.
 ///
 /// # Errors
-/// [`RecoverError`]; after a failing device the same may be tried again.
+/// See [`RecoverError`]. You can retry the recovery after an I/O error.
 pub async fn recover_shard(
     env: &Env,
     dir: &Path,

@@ -29,12 +29,13 @@ use quorate_node::shards::{
 use super::{BEFORE, RecoverError, StoredState, Survivor, Tell, stored, take_place, unusable};
 use crate::owners;
 
-/// Where a shard's new state is built. No start looks there: it counts only once the root's is
-/// complete.
+/// The staging directory for a shard's new state. Startup ignores it, because the state is valid
+/// only once the root group's new state is complete.
 const WORKSHOP: &str = "recovering-with-root";
 const NODE: NodeId = NodeId(1);
 
-/// A shard alone would become a cluster that no root knows.
+/// Rejects a shard's directory, because recovering it alone would create a cluster that no root
+/// group knows.
 pub(super) fn refuse_directory_of_shard(env: &Env, dir: &Path) -> Result<(), RecoverError> {
     match identity::look(&*env.disk, dir).map_or(0, |identity| identity.shard) {
         0 => Ok(()),
@@ -46,7 +47,8 @@ pub(super) fn refuse_directory_of_shard(env: &Env, dir: &Path) -> Result<(), Rec
     }
 }
 
-/// The state in the directory of `shard`, if it is that of a member of this shard of `root`.
+/// Loads the state in the directory of `shard`. Fails unless it is a replica of that shard in the
+/// cluster of `root`.
 pub(super) fn read(
     env: &Env,
     dir: &Path,
@@ -74,16 +76,16 @@ pub(super) fn read(
     Err(unusable(format!("{} {why}", dir.display())))
 }
 
-/// Reads the shards below a root, and gives each key to one of them.
+/// Reads a node's shards, and assigns each key to exactly one of them.
 struct Shards<'a> {
     env: &'a Env,
     dir: &'a Path,
     root: &'a StoredState,
     layout: Arc<Layout>,
     unread: Vec<ShardId>,
-    /// The new records of the shards that were read, and the split that has made each.
+    /// For each shard read so far: its new ownership record, and the split that created it.
     found: BTreeMap<ShardId, (Ownership, Option<u64>)>,
-    /// Why the others can't be used.
+    /// The reason why each rejected shard is unusable.
     faults: BTreeMap<ShardId, String>,
     notes: Vec<String>,
 }
@@ -98,7 +100,7 @@ impl<'a> Shards<'a> {
         Ok(Self { env, dir, root, layout, unread, found, faults, notes })
     }
 
-    /// The next state that can be used, with its new record.
+    /// Loads the next usable shard, and returns its state and its new ownership record.
     fn next(&mut self, tell: Tell<'_>) -> Result<Option<(StoredState, Ownership)>, RecoverError> {
         while let Some(shard) = self.unread.pop() {
             let checked = read(self.env, self.dir, (self.root, shard), tell)
@@ -159,7 +161,7 @@ impl<'a> Shards<'a> {
         Ok(None)
     }
 
-    /// After the last one: the map, or the shards that are missing.
+    /// Returns the new shard map, or else the missing shards. Call this after all shards are read.
     fn map(&mut self) -> Result<Result<ShardMap, Vec<(u16, String)>>, RecoverError> {
         self.abandon_split(self.root)?;
         let highest = self.found.keys().next_back().map_or(0, |shard| shard.0);
@@ -177,7 +179,7 @@ impl<'a> Shards<'a> {
                 );
                 return Ok(Ok(map));
             }
-            // A shard has given keys to a child that this root has not heard of.
+            // A shard has handed keys to a child that this copy of the root group does not know.
             absent.push(count + 1);
         }
         Ok(Err(absent.into_iter().map(|shard| (shard, self.why_missing(ShardId(shard)))).collect()))
@@ -214,7 +216,7 @@ fn incomplete(missing: &[(u16, String)]) -> RecoverError {
     )))
 }
 
-/// Adds what the machine of `root` has of the shards to `survivor`.
+/// Adds a summary of the node's shards to `survivor`.
 pub(super) fn look(
     env: &Env,
     dir: &Path,
@@ -229,8 +231,8 @@ pub(super) fn look(
     Ok(Survivor { missing, notes: shards.notes, ..survivor })
 }
 
-/// Builds the state of each shard beside the old one, for the root with the `new` identity. Returns
-/// their map.
+/// Builds each shard's new state next to its old state, for the cluster of the `new` identity.
+/// Returns the new shard map.
 pub(super) async fn prepare(
     env: &Env,
     dir: &Path,
@@ -263,13 +265,13 @@ pub(super) async fn prepare(
     shards.map()?.map_err(|missing| incomplete(&missing))
 }
 
-/// Puts the new state of each shard of the cluster `root` in its place, unless it is there already,
-/// and all other directories aside. Returns the number of shards.
+/// Installs the new state of each shard of the cluster `root`, unless it is already installed, and
+/// moves all other shard directories aside. Returns the number of shards.
 pub(super) fn take_places(env: &Env, dir: &Path, root: ClusterId) -> Result<u16, RecoverError> {
     let mut count = 0;
     for shard in shards_in(&*env.disk, dir)? {
         let (below, cluster) = (directory_of(dir, shard), cluster_of_shard(root, shard));
-        // A device that fails must not pass for a directory of the old cluster.
+        // A read error must not be mistaken for a directory of the old cluster.
         let is_new = |dir: &Path| -> Result<bool, RecoverError> {
             let file = dir.join(FILE);
             let bytes =
