@@ -22,8 +22,8 @@ use super::events::{Keys, Names};
 use super::rewrite;
 use super::sink::{Pieces, Sink};
 
-/// The keys that hold such a result, or something that was made of one. If they are too many, or
-/// the import goes on in another process, the comparison finds those that are missing here.
+/// The keys that hold a result that replay may not reproduce, or a value derived from one. If the
+/// set overflows or the import resumes in another process, the comparison finds the untracked keys.
 #[derive(Debug, Default)]
 pub(crate) struct Inexact(Names);
 
@@ -62,7 +62,7 @@ impl Inexact {
 
     /// Copies the keys again.
     pub(crate) fn copy_again(self, dumps: &mut Dumps<'_>, blocks: &mut Blocks) -> Outcome<()> {
-        // One that has expired stays: the paused source counts it, too.
+        // Do not delete a key that has expired, because the paused source still counts it.
         dumps.fetch_all(self.0.into_keys(), blocks, |_, _, _| Ok(()))
     }
 }
@@ -90,10 +90,10 @@ fn is_inexact(args: Args<'_>) -> bool {
         b"JSON.NUMINCRBY" | b"JSON.NUMMULTBY" | b"JSON.NUMPOWBY" => true,
         b"JSON.MSET" => args.iter_from(2).step_by(3).any(may_match_many),
         name if name.starts_with(b"JSON.") => may_match_many(args.at(2)),
-        // A sum of three scores depends on their order.
+        // The floating-point sum of three or more scores depends on the order of addition.
         b"ZUNIONSTORE" | b"ZINTERSTORE" => number(args.at(2)) > Some(2),
-        // An approximate trim is passed on as an exact one, up to where the first node begins. With
-        // these options it has also removed entries within nodes.
+        // The source replicates an approximate trim as an exact trim up to the start of the first
+        // stream node. With ACKED or DELREF, the source has also removed entries within nodes.
         b"XADD" | b"XTRIM" => {
             let has = |word, nth| {
                 rewrite::stream_options(args).any(|it| is(args.at(it.start + nth), word))
@@ -104,7 +104,7 @@ fn is_inexact(args: Args<'_>) -> bool {
     }
 }
 
-/// Writes the groups of each stream over those that the cluster has, and leaves the entries alone.
+/// A sink that overwrites the consumer groups of each stream, but not the stream's entries.
 struct Groups<'a>(&'a mut Blocks);
 
 impl Sink for Groups<'_> {

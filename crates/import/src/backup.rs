@@ -21,30 +21,30 @@ use crate::sink::{self, Pieces, Sink};
 use crate::survey::Findings;
 use crate::target::Target;
 
-/// What is done with each key.
+/// What a restore does with each key of the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// It is compared with the cluster's.
+    /// Compare the key with the cluster's key.
     Check,
-    /// It is written unless the cluster has a key of that name.
+    /// Write the key unless the cluster has a key of that name.
     Missing,
-    /// It is written.
+    /// Write the key, replacing any existing key.
     Merge,
 }
 
-/// What has become of the keys.
+/// The counts of what a restore did with the backup's keys.
 #[derive(Debug, Default)]
 pub struct Tally {
     /// The keys that were selected.
     pub keys: u64,
-    /// The libraries of functions, which are never copied.
+    /// The number of function libraries in the backup. Libraries are never copied.
     pub libraries: u64,
-    /// How many keys had each outcome, and the first ones if those are listed.
+    /// For each outcome: the number of keys, and for some outcomes the names of the first keys.
     outcomes: Vec<(&'static str, Findings)>,
 }
 
 impl Tally {
-    /// The outcomes by their names.
+    /// Returns the count of each outcome by name, for the report.
     pub fn facts(self, as_json: bool) -> Vec<(&'static str, Value)> {
         let mut facts = Vec::new();
         for (name, keys) in self.outcomes {
@@ -69,7 +69,7 @@ fn unlisted(count: u64) -> Findings {
     Findings { count, listed: Vec::new() }
 }
 
-/// The cluster that gets the keys.
+/// A connection to the cluster into which keys are restored.
 pub struct Receiver(Target);
 
 impl std::fmt::Debug for Receiver {
@@ -79,7 +79,7 @@ impl std::fmt::Debug for Receiver {
 }
 
 impl Receiver {
-    /// Connects, before a long backup is read for nothing.
+    /// Connects to the cluster. Call this first, so that a large backup is not read in vain.
     ///
     /// # Errors
     /// No node answers, or the cluster can't take the import now.
@@ -96,7 +96,7 @@ impl Receiver {
     /// Compares or writes the keys of `selection` in `input`, which has one RDB file or several.
     ///
     /// # Errors
-    /// Not all were done. The text says how to go on.
+    /// Some keys were not processed. The message explains how to continue.
     pub fn take(self, input: &mut dyn Read, selection: &Selection, mode: Mode) -> Outcome<Tally> {
         let Self(mut target) = self;
         let mut give = |clock: Clock, sink: &mut dyn Sink| {
@@ -137,8 +137,8 @@ impl Receiver {
     }
 }
 
-/// Gives `sink` the keys and the fields whose deadlines have not passed. A key that has expired
-/// must not replace, and so remove, one that was written since.
+/// Passes only unexpired keys and hash fields to `sink`. An expired key must not replace, and
+/// thereby delete, a key that was written after the backup.
 struct Living<'a> {
     sink: &'a mut dyn Sink,
     clock: Clock,

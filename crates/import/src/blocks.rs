@@ -19,37 +19,39 @@ use super::record::Position;
 use super::routes::{OUTER_TAGS, Route, Routes};
 use super::sink::{Pieces, Sink};
 
-/// A block is full at these. With more arguments, nodes would apply it beside their loop.
+/// A block is full at either limit. With more arguments, nodes would apply the block outside their
+/// event loop.
 pub(crate) const ARGS_TARGET: usize = 8000;
 pub(crate) const BYTES_TARGET: usize = 1024 * 1024;
-/// What a block may have at most, beside its step and its SELECTs. A node counts 8 bytes for each
-/// argument.
+/// The hard size limit of a block, excluding its `IMPORT STEP` and SELECT commands. A node counts 8
+/// bytes of overhead per argument.
 pub(crate) const BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * IMPORT_POSITION_BYTES_MAX;
 pub(crate) const BYTES_PER_ARG: usize = 8;
 const COMMANDS_MAX: usize = TRANSACTION_COMMANDS_MAX - 6;
-/// A longer string gets a SET of its own, which saves a copy and lets an error name it.
+/// The longest string that is batched into an MSET. A longer string gets its own SET, which saves a
+/// copy and lets an error name the key.
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
 
-/// Commands that take effect together with a position.
+/// A batch of commands that the cluster applies atomically, together with the source position.
 #[derive(Debug, Default)]
 pub(crate) struct Block {
-    /// The shard of the source.
+    /// The index of the source shard.
     pub(crate) shard: usize,
-    /// [`Route::at`].
+    /// The index of the block's route; see [`Route::at`].
     pub(crate) route: usize,
-    /// The commands, and EXEC.
+    /// The encoded commands, followed by EXEC.
     pub(crate) bytes: Vec<u8>,
-    /// Their number, without EXEC.
+    /// The number of commands, excluding EXEC.
     pub(crate) commands: usize,
     pub(crate) position: Position,
-    /// For a shard of the cluster: tells the root's block when this one is applied.
+    /// For a shard's block: signals to the root group's block that this block has been applied.
     pub(crate) precedes: Option<SyncSender<()>>,
-    /// For the root: the other ends of those.
+    /// For the root group's block: the signals of the shards' blocks that must be applied first.
     pub(crate) follows: Vec<Receiver<()>>,
 }
 
 impl Block {
-    /// Names the command at `at` and its key.
+    /// Describes the command at index `at` and its key, for a message.
     pub(crate) fn describe(&self, at: usize) -> String {
         self.inspect(at, commands::describe).unwrap_or_else(|| "a command".to_owned())
     }
@@ -71,14 +73,14 @@ impl Block {
     }
 }
 
-/// What the next block has for one route.
+/// The commands collected for one route's next block.
 #[derive(Default)]
 struct Part {
     bytes: Vec<u8>,
     commands: usize,
-    /// The database that it has selected.
+    /// The database that these commands have selected.
     db: Option<u64>,
-    /// Strings without a deadline, for one MSET: a node takes that much faster than many SETs.
+    /// Strings without an expiry, batched into one MSET, which is much faster than many SETs.
     pairs: Vec<u8>,
     pair_count: usize,
 }
@@ -97,20 +99,20 @@ impl Part {
 
 pub(crate) struct Blocks {
     routes: Arc<Routes>,
-    /// One for each group of the cluster.
+    /// The writer's queue for each Raft group of the cluster.
     writers: Vec<SyncSender<Block>>,
     shard: usize,
-    /// One for each route.
+    /// The pending commands of each route.
     parts: Vec<Part>,
     position: Position,
     /// The position of the last block that was sent.
     sent: Position,
     /// By [`Route::at`]: the offset up to which an earlier process has replayed the commands.
     pub(crate) replayed: BTreeMap<usize, u64>,
-    /// Arguments and bytes of all parts, as a node counts them.
+    /// The total arguments and bytes of all parts, counted as a node counts them.
     args: usize,
     bytes: usize,
-    /// A transaction of the source is under way. It stays in one block if it can.
+    /// True within a source transaction, whose commands stay in one block if they fit.
     pub(crate) is_in_transaction: bool,
 }
 
@@ -139,14 +141,14 @@ impl Blocks {
         let is_flush = ["FLUSHALL", "FLUSHDB"].iter().any(|name| commands::is(args.at(0), name));
         if !self.routes.has_shards() {
             if is_flush {
-                // After a first split, a block without keys would go to the root, and empty
+                // After a first split, a block without keys would go to the root group, and flush
                 // nothing.
                 self.put(0, 0, OwnedArgs::new(["EXISTS"].into_iter().chain(OUTER_TAGS)).as_args())?;
             }
             return self.put(0, db, args);
         }
         if is_flush && self.routes.has_scattered_shard() {
-            // Order matters: the flush also hits what the other routes of its shard have got.
+            // Order matters: the command also removes keys sent on the shard's other routes.
             self.flush()?;
         }
         let routes = Arc::clone(&self.routes);
@@ -174,8 +176,8 @@ impl Blocks {
         Ok(())
     }
 
-    /// True if `route` has got what comes next already. A command must not run twice, and a key of
-    /// the snapshot would undo the commands after it.
+    /// True if an earlier process has already sent the next data to `route`. A command must not run
+    /// twice, and a key from the snapshot would undo the commands that followed it.
     fn is_replayed(&self, route: usize) -> bool {
         self.replayed.get(&route).is_some_and(|replayed| match self.position {
             Position::Commands { offset, .. } => offset < *replayed,
@@ -184,8 +186,8 @@ impl Blocks {
         })
     }
 
-    /// Sends the block if more would not fit, and selects `db` in the part for `route`. `None` if
-    /// that route needs nothing from here.
+    /// Sends the block if the next command would not fit, and selects `db` in the part for `route`.
+    /// Returns `None` if that route has already received the command.
     fn make_space(
         &mut self,
         (route, db): (usize, u64),
@@ -217,7 +219,7 @@ impl Blocks {
         Ok(Some(part))
     }
 
-    /// Sends the block as it is, if it has commands or a new position. The root's part goes last.
+    /// Sends the current block if it has commands or a new position. The root group's part is last.
     pub(crate) fn flush(&mut self) -> Outcome<()> {
         if self.args == 0 && self.position == self.sent {
             return Ok(());
@@ -265,7 +267,7 @@ impl Sink for Blocks {
                     put_word(&mut part.pairs, &key.name);
                     put_word(&mut part.pairs, value);
                     part.pair_count += 1;
-                    // The name of the MSET.
+                    // Count the command name MSET as one argument.
                     self.args += usize::from(part.pair_count == 1);
                 }
                 continue;
@@ -292,7 +294,7 @@ impl Sink for Blocks {
 mod tests {
     use super::*;
 
-    /// The blocks that `work` makes.
+    /// Returns the blocks that `work` produces.
     fn made(work: impl FnOnce(&mut Blocks)) -> Vec<Block> {
         made_for(Routes::default(), work)
     }

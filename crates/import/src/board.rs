@@ -22,13 +22,13 @@ pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(120);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How often the progress is logged when there is no terminal.
 const LOG_EVERY: Duration = Duration::from_secs(10);
-/// The times of arrival that are kept to tell the lag: at most one a second, for a day.
+/// The limit on arrival times kept for measuring the lag: at most one per second, for a day.
 const ARRIVALS_MAX: usize = 24 * 3600;
 
 /// The stage in which keys are compared. Its progress is shown even while the source is followed.
 pub(crate) const COMPARED: &str = "compared";
 
-/// Locks what a thread that has panicked may have held: the import ends then anyway.
+/// Locks `mutex` and ignores poisoning, because a panic in any thread ends the import anyway.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -40,7 +40,8 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    /// Waits a moment if `halt` is worth another attempt, and otherwise returns it.
+    /// Sleeps briefly if `halt` is a transient failure that should be retried. Otherwise returns
+    /// it.
     pub(crate) fn after(&mut self, halt: Halt) -> Outcome<()> {
         let Halt::Broken(why) = halt else { return Err(halt) };
         let since = *self.since.get_or_insert_with(|| {
@@ -54,7 +55,7 @@ impl Retries {
         Ok(())
     }
 
-    /// Repeats `attempt` while it fails in a way that may pass.
+    /// Repeats `attempt` while it fails with a transient error.
     pub(crate) fn run<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
         let mut retries = Self::default();
         loop {
@@ -66,26 +67,26 @@ impl Retries {
     }
 }
 
-/// One part of a source that is read in an order of its own: a file, a server, or a shard of a
-/// Redis Cluster.
+/// A part of the source that is read as one ordered stream: a file, a server, or a shard of a Redis
+/// Cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Shard {
-    /// Its name in the record.
+    /// The shard's name in the import record.
     pub(crate) name: String,
-    /// Whose positions these are: a replication ID, or the ID of a server's process.
+    /// The replication ID or server run ID to which the shard's positions refer.
     pub(crate) id: Mutex<String>,
-    /// How far its changes have arrived here: an offset, or a number of events.
+    /// How much of the shard's change stream has been received: an offset, or a number of events.
     pub(crate) received: AtomicU64,
-    /// How far the cluster has them; counts only while `is_following`.
+    /// How much of the change stream the cluster has applied. Valid only while `is_following`.
     pub(crate) applied: AtomicU64,
-    /// Its keys are copied, and only changes are left.
+    /// True once the shard's keys are copied, and only changes remain to be applied.
     pub(crate) is_following: AtomicBool,
     /// The position of the last block that the cluster has applied without an error.
     pub(crate) confirmed: Mutex<Position>,
     /// The blocks after `confirmed` contain only changes from a replication stream, so the import
     /// can return to that position if the cluster rejects a replayed command.
     pub(crate) can_rewind: AtomicBool,
-    /// Values of `received`, and when what follows them arrived.
+    /// Samples of `received`, each with the time at which the data after it arrived.
     arrivals: Mutex<VecDeque<(u64, Instant)>>,
 }
 
@@ -103,7 +104,7 @@ impl Shard {
         }
     }
 
-    /// The cluster has everything up to `reached`.
+    /// Records that the cluster has applied all changes up to `reached`.
     pub(crate) fn apply(&self, reached: u64) {
         self.applied.store(reached, SeqCst);
         self.is_following.store(true, SeqCst);
@@ -120,7 +121,7 @@ impl Shard {
         self.is_following.load(SeqCst) && self.applied.load(SeqCst) >= mark
     }
 
-    /// How much has arrived that the cluster lacks, and for how long the oldest of it has waited.
+    /// Returns the amount received but not yet applied, and the age of the oldest such change.
     fn lag(&self) -> (u64, Duration) {
         let amount = self.received.load(SeqCst).saturating_sub(self.applied.load(SeqCst));
         (amount, locked(&self.arrivals).front().map_or(Duration::ZERO, |(_, at)| at.elapsed()))
@@ -128,23 +129,23 @@ impl Shard {
 }
 
 pub(crate) struct Board {
-    /// What is being done, as the progress line says it, and what is counted for that.
+    /// The label and the unit of the current stage in the progress line.
     stage: Mutex<(&'static str, Unit)>,
     pub(crate) done: AtomicU64,
     pub(crate) total: AtomicU64,
     /// The shards that are followed, and the unit of their lag.
     pub(crate) followed: Mutex<(Vec<Arc<Shard>>, &'static str)>,
-    /// The user wants the cut-over.
+    /// True once the operator has requested the cut-over.
     pub(crate) cuts_over: AtomicBool,
     /// The servers whose writes are paused; `None` once the import has failed.
     pub(crate) paused: Mutex<Option<Vec<Endpoint>>>,
     /// When the first server was paused.
     pub(crate) paused_at: OnceLock<Instant>,
-    /// The number of the import that this process has begun or taken over in the cluster.
+    /// The run ID of the import that this process has started or resumed in the cluster.
     pub(crate) run: Mutex<Option<u64>>,
-    /// The routes with which it has begun.
+    /// The cluster's routes when this process started the import.
     pub(crate) routes: Mutex<Option<Arc<crate::routes::Routes>>>,
-    /// The directory of its spool, which need not exist.
+    /// The import's spool directory, which may not exist.
     pub(crate) spool: Mutex<Option<PathBuf>>,
     ends: Sender<Outcome<Report>>,
 }
@@ -173,19 +174,19 @@ impl Board {
         self.total.store(total, SeqCst);
     }
 
-    /// Runs `work`. Its failure ends the import at once, whatever other threads wait for.
+    /// Runs `work`. A failure ends the import immediately, even if other threads are blocked.
     pub(crate) fn guard<T>(&self, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
         let panicked = |_| Err(Halt::Failed("a thread has panicked".to_owned()));
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(panicked).map_err(|halt| {
             if halt != Halt::Elsewhere {
-                // Nobody listens if another failure was first.
+                // The receiver is gone if another failure was reported first.
                 drop(self.ends.send(Err(halt)));
             }
             Halt::Elsewhere
         })
     }
 
-    /// As [`Board::guard`], on a thread that nobody waits for.
+    /// Like [`Board::guard`], but runs `work` on a detached thread.
     pub(crate) fn spawn(
         self: &Arc<Self>,
         name: &str,
@@ -236,7 +237,7 @@ impl Board {
     }
 }
 
-/// Shows the board: on a terminal as one line that changes, and otherwise as a line now and then.
+/// Displays the progress: as one updating line on a terminal, and otherwise as periodic log lines.
 pub(crate) struct Display {
     progress: Progress,
     logged_at: Instant,

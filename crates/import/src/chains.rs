@@ -19,7 +19,7 @@ use super::record::{Position, Record};
 use super::routes::{Route, Routes};
 use super::target::{END, Target, displaced};
 
-/// The last step that is applied in one group, and its record.
+/// The last import step applied in one Raft group, and the record that it stored.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Chain {
     pub(crate) step: u64,
@@ -39,15 +39,15 @@ impl Chain {
         Ok(Self { step, record })
     }
 
-    /// Adds a step to the import `run`, whose record `change` gets. Blocks that an earlier process
-    /// has sent can't take effect after that.
+    /// Takes over the import `run` by adding a step, after applying `change` to its record. Blocks
+    /// sent by an earlier process can no longer take effect afterwards.
     pub(crate) fn take_over(
         target: &mut Target,
         route: &Route,
         run: u64,
         change: impl Fn(&mut Record),
     ) -> Outcome<Self> {
-        // Each failed attempt means that one of those blocks has come first.
+        // An attempt fails only if a block from the earlier process was applied first.
         const ATTEMPTS: usize = 20;
         let step = random_step();
         for _ in 0..ATTEMPTS {
@@ -63,7 +63,7 @@ impl Chain {
     }
 }
 
-/// The chain of the root or the only group, and then those of the shards.
+/// The root group's chain, followed by the chain of each shard, if there are shards.
 #[derive(Debug)]
 pub(crate) struct Chains(pub(crate) Vec<Chain>);
 
@@ -83,7 +83,8 @@ impl Chains {
                     route.shard
                 )));
             } else if status.step != 0 {
-                // An IMPORT END has reached the root, and not this shard.
+                // An IMPORT END reached the root group but not this shard, so end the old import
+                // here.
                 target.step(route, [status.step, random_step()], &record, false, &[END])?;
             }
             let record = Record { shards: BTreeMap::new(), ..record.clone() };
@@ -96,9 +97,9 @@ impl Chains {
         self.0.get_mut(route.chain).expect("each group has a chain")
     }
 
-    /// Adds to the root's record what only the shards may know about the `source`: which snapshot
-    /// or process the first keys were of, that the replay has stopped, and that the cut-over was
-    /// copying keys again.
+    /// Adds facts about the `source` that only the shards' records may contain to the root group's
+    /// record: the snapshot or server process that the first keys came from, whether the replay has
+    /// stopped, and whether the cut-over was recopying keys.
     pub(crate) fn complete_root(&mut self, routes: &Routes, source: &[Arc<Shard>]) {
         for (route, of) in routes.all().skip(1).flat_map(|it| source.iter().map(move |of| (it, of)))
         {
@@ -127,7 +128,7 @@ impl Chains {
         target.step(route, [*step - 1, *step], record, false, commands)
     }
 
-    /// Ends the import. The root runs `commands` together with that.
+    /// Ends the import in all groups. The root group runs `commands` in its final transaction.
     pub(crate) fn end(mut self, target: &mut Target, commands: &[&[&[u8]]]) -> Outcome<()> {
         let routes = target.routes();
         routes.shards().try_for_each(|route| self.step(target, route, &[END]))?;

@@ -28,7 +28,7 @@ pub(crate) struct Changed<'a> {
     dumps: Dumps<'a>,
     selection: &'a Selection,
     keys: Names,
-    /// The offset from which on the keys are copied, without waiting for more commands.
+    /// The stream offset at which the current round ends and the collected keys are copied.
     round_end: u64,
     /// The position of the last round.
     position: Position,
@@ -53,12 +53,14 @@ impl<'a> Changed<'a> {
         };
         match meaning {
             Some(Meaning::Select(selected)) => *db = selected,
-            // It may remove copies that are newer than it. Their commands are still to come.
+            // A flush may remove keys that were copied after it ran at the source. The commands
+            // that wrote those keys follow in the stream, so the keys are copied again.
             Some(Meaning::Flush(databases)) => commands::flush(&databases, blocks)?,
             Some(Meaning::Same) if commands::is(args.at(0), "FLUSHALL") => {
                 blocks.command(0, args)?;
             }
-            // SWAPDB would move such copies, and no command would tell of them again.
+            // SWAPDB would move keys that were copied after it ran at the source, and no later
+            // command would cause them to be copied again.
             Some(Meaning::Same | Meaning::Instead(_)) => {
                 return Err(translation::unfollowable(
                     args,
@@ -72,7 +74,8 @@ impl<'a> Changed<'a> {
                 return Err(translation::unfollowable(args, why));
             }
             None => {
-                // A wrong guess would delete a key in a merge, and cause MOVED in a Redis Cluster.
+                // Treating a non-key argument as a key would delete an unrelated key in a merge,
+                // and cause MOVED in a Redis Cluster.
                 let written = match origin == Origin::Whole && !selection.merges {
                     true => commands::possibly_written(*db, args),
                     false => commands::written(*db, args),
@@ -116,8 +119,8 @@ impl<'a> Changed<'a> {
         Ok(())
     }
 
-    /// Copies the libraries. None is removed, because others may use it, too. Returns the position
-    /// of the last round.
+    /// Copies the function libraries. No library is removed, because other applications may use it.
+    /// Returns the position of the last round.
     pub(crate) fn finish(mut self, blocks: &mut Blocks) -> Outcome<Position> {
         self.dumps.libraries(blocks).map(|_| self.position)
     }

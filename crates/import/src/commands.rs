@@ -16,7 +16,7 @@ use super::record::Position;
 use super::sink::{self, Sink};
 use super::{refusals, rewrite, translation};
 
-/// The longest header or comment.
+/// The maximum length of a RESP header line or an AOF annotation.
 const LINE_BYTES_MAX: u64 = 4096;
 
 /// Why no command could be read.
@@ -29,7 +29,7 @@ pub(crate) enum Unreadable {
 }
 
 impl Unreadable {
-    /// As a failure, of the command that begins at `offset`.
+    /// Converts the error to an import failure for the command that begins at `offset`.
     pub(crate) fn at(self, offset: u64) -> Halt {
         Halt::Failed(match self {
             Self::Cut => format!("the input is truncated within the command at byte {offset}"),
@@ -42,9 +42,9 @@ impl Unreadable {
 /// One command.
 pub(crate) struct Command<'a> {
     pub(crate) args: Args<'a>,
-    /// It is beyond Quorate's limits, and `args` are only the first of its arguments.
+    /// True if the command exceeds Quorate's limits. `args` then holds only its first arguments.
     is_too_large: bool,
-    /// The offset after it.
+    /// The stream offset just after the command.
     pub(crate) end: u64,
 }
 
@@ -55,12 +55,12 @@ impl Command<'_> {
     }
 }
 
-/// Reads commands.
+/// A reader of RESP commands from an append-only file or a replication stream.
 pub(crate) struct Commands<R> {
     pub(crate) input: R,
     /// The offset after the last whole command.
     pub(crate) offset: u64,
-    /// The bytes that were read since then.
+    /// The number of bytes read after `offset`.
     read: u64,
     line: Vec<u8>,
     bytes: Vec<u8>,
@@ -68,7 +68,7 @@ pub(crate) struct Commands<R> {
 }
 
 impl<R: BufRead> Commands<R> {
-    /// `input` begins at `offset`.
+    /// Creates a reader for `input`, whose first byte is at `offset` in the stream.
     pub(crate) fn new(input: R, offset: u64) -> Self {
         Self { input, offset, read: 0, line: Vec::new(), bytes: Vec::new(), spans: Vec::new() }
     }
@@ -79,7 +79,7 @@ impl<R: BufRead> Commands<R> {
             match self.input.fill_buf().map_err(Unreadable::Io)?.first() {
                 None => return Ok(None),
                 Some(b'*') => break,
-                // Annotations of an append-only file, and a primary's signs of life.
+                // Skip AOF annotations, and the newlines that a primary sends as keepalives.
                 Some(b'#' | b'\n') => self.read_line()?,
                 Some(_) => return Err(Unreadable::Damaged("it does not begin with *")),
             }
@@ -96,7 +96,7 @@ impl<R: BufRead> Commands<R> {
         for at in 0..count {
             let length = self.header(b'$')?;
             let size = self.bytes.len().saturating_add(length).saturating_add(at * BYTES_PER_ARG);
-            // A dump is taken apart here, so it may be as large as Redis allows.
+            // The importer splits a RESTORE payload into pieces, so Redis's own limit applies.
             let name = self.spans.first().and_then(|name| self.bytes.get(..name.end as usize));
             let fits = match name.is_some_and(is_restore) && at < 16 {
                 true => size <= 2 * REFUSED_BYTES_MAX,
@@ -163,7 +163,7 @@ pub(crate) fn number(word: &[u8]) -> Option<u64> {
     str::from_utf8(word).ok()?.parse().ok()
 }
 
-/// A server of a Redis Cluster gets the keys of a slot that moves in under the second name.
+/// True for RESTORE, and for RESTORE-ASKING, which Redis Cluster uses to migrate a slot's keys.
 fn is_restore(name: &[u8]) -> bool {
     is(name, "RESTORE") || is(name, "RESTORE-ASKING")
 }
@@ -173,7 +173,8 @@ pub(crate) fn selected(args: Args<'_>) -> Option<u64> {
     is(args.at(0), "SELECT").then(|| number(args.at(1)))?
 }
 
-/// The keys of a command. Most commands that Quorate lacks have theirs in the first place.
+/// Returns the keys of a command. For an unknown command, assumes that the first argument is the
+/// key, as it usually is.
 pub(crate) fn keys(args: Args<'_>) -> Vec<&[u8]> {
     match command::lookup(args.at(0)) {
         Some(spec) if !is(args.at(0), "XGROUP") => {
@@ -184,7 +185,7 @@ pub(crate) fn keys(args: Args<'_>) -> Vec<&[u8]> {
     }
 }
 
-/// Its [`keys`], each with whether it is only read.
+/// Returns the command's [`keys`], each with a flag that is true if the key is only read.
 fn uses(args: Args<'_>) -> impl Iterator<Item = (&[u8], bool)> {
     let uses = command::lookup(args.at(0)).map_or(&[][..], |spec| spec.uses);
     let is_read =
@@ -214,7 +215,7 @@ pub(crate) fn possibly_written(db: u64, args: Args<'_>) -> Vec<(u64, &[u8])> {
     }
 }
 
-/// The places at which a command may name a database.
+/// Returns the argument positions at which a command may name a database.
 pub(crate) fn database_places(args: Args<'_>) -> std::ops::Range<usize> {
     let name = args.at(0);
     match name {
@@ -230,7 +231,7 @@ pub(crate) fn other_databases(args: Args<'_>) -> impl Iterator<Item = u64> {
     database_places(args).filter_map(move |at| number(args.at(at)))
 }
 
-/// True for a database that Quorate lacks.
+/// True if `db` is above the highest database number that Quorate supports.
 pub(crate) fn is_beyond(db: u64) -> bool {
     db >= DATABASES.into()
 }
@@ -243,23 +244,24 @@ pub(crate) fn describe(db: u64, args: Args<'_>) -> String {
         .map_or_else(|| name.clone(), |key| format!("{name} of {}", key_name(db, key)))
 }
 
-/// Whose commands they are.
+/// The kind of server that a command stream comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// Of a server with all keys.
+    /// A standalone server, which holds all keys.
     Whole,
-    /// Of a shard of a Redis Cluster. Every shard has the functions, so only the first one's count.
+    /// A shard of a Redis Cluster. Every shard has the same functions, so only the first shard's
+    /// FUNCTION commands are replayed.
     Shard { is_first: bool },
 }
 
-/// What a command means for the cluster.
+/// How the import handles a source command.
 #[derive(Debug)]
 pub(crate) enum Meaning {
     Nothing,
     Select(u64),
     Multi,
     Exec,
-    /// It is sent as it is.
+    /// The command is forwarded unchanged.
     Same,
     Instead(OwnedArgs),
     Restore,
@@ -267,7 +269,7 @@ pub(crate) enum Meaning {
     Flush(Vec<u64>),
 }
 
-/// The meaning of a command that changes no key; `None` for the others.
+/// Returns the handling of a command that modifies no key, or `None` for any other command.
 pub(crate) fn apart_from_keys(
     args: Args<'_>,
     origin: Origin,
@@ -282,7 +284,7 @@ pub(crate) fn apart_from_keys(
     } else if is_any(&["EXEC"]) {
         Meaning::Exec
     } else if is_any(&["PING", "REPLCONF", "PUBLISH", "SPUBLISH", "PFCOUNT", "PFDEBUG"]) {
-        // The last two change only how a HyperLogLog is written.
+        // PFCOUNT and PFDEBUG change only the encoding of a HyperLogLog.
         Meaning::Nothing
     } else if is_any(&["XCFGSET", "XIDMPRECORD"]) {
         selection.has_producers.store(true, SeqCst);
@@ -301,7 +303,7 @@ pub(crate) fn apart_from_keys(
     }))
 }
 
-/// Decides what a command in the source's `db` means.
+/// Decides how to handle a command that ran in the source's `db`.
 pub(crate) fn meaning(
     command: &Command<'_>,
     db: u64,
@@ -347,7 +349,7 @@ pub(crate) fn meaning(
     })
 }
 
-/// Gives `sink` the value of a RESTORE.
+/// Decodes the payload of a RESTORE command, and passes the key to `sink`.
 pub(crate) fn restore(
     db: u64,
     args: Args<'_>,
@@ -375,7 +377,7 @@ pub(crate) fn replay(
     blocks: &mut Blocks,
 ) -> Outcome<()> {
     let args = command.args;
-    // A command that needs no database may come while one is selected that is not copied.
+    // A command that needs no database may arrive while an excluded database is selected.
     let known_db = selection.mapping.database(*db).filter(|db| !is_beyond(*db)).unwrap_or(0);
     match meaning(command, *db, origin, selection)? {
         Meaning::Nothing => {}

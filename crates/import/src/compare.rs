@@ -26,10 +26,10 @@ use super::survey::{Count, Findings};
 use super::target::Target;
 use super::unverified::Unverified;
 
-/// Reads that are sent at once, and about the bytes of their replies.
+/// The limits of one pipelined batch: the number of reads, and the approximate size of the replies.
 const BATCH_PROBES: usize = 4096;
 const BATCH_BYTES: usize = 1024 * 1024;
-/// By so much the clocks of the source, the cluster and this machine may differ.
+/// The tolerated clock skew between the source, the cluster and the importer's host.
 pub(crate) const CLOCKS_MS: u64 = 5000;
 
 pub(crate) struct Comparison {
@@ -38,21 +38,22 @@ pub(crate) struct Comparison {
     pub(crate) keys_max: u64,
     mapping: Mapping,
     merges: bool,
-    /// By how much a deadline may differ, if the source tells only how long a key has left.
+    /// The tolerance for expiry times, which is needed if the source reports only relative TTLs.
     pub(crate) tolerance_ms: u64,
     /// The keys that were compared, by database.
     compared: BTreeMap<u64, u64>,
-    /// Replaces their sum if most keys were compared earlier.
+    /// Overrides the sum of `compared` if most keys were compared in an earlier pass.
     pub(crate) total: Option<u64>,
     libraries: Vec<Vec<u8>>,
-    /// The reads that are not sent yet: the number of their key, its database, and they.
+    /// The reads that have not been sent yet, each with its key's sequence number and database.
     batch: Vec<(u64, u64, Probe)>,
     batch_bytes: usize,
-    /// The number of the present key, and that of the last one with a difference.
+    /// The sequence number of the current key, and of the last key for which a difference was
+    /// found.
     number: u64,
     reported: u64,
     pub(crate) differences: Findings,
-    /// If it is set, the keys that the cluster lacks are here, and not among the `differences`.
+    /// If set, keys missing from the cluster are listed here instead of in `differences`.
     pub(crate) missing: Option<Findings>,
     /// If it is set, the keys that differ go here to be compared again, because the source may be
     /// writing them.
@@ -98,7 +99,7 @@ impl Comparison {
         Ok(())
     }
 
-    /// Sends the reads that wait, and judges their replies.
+    /// Sends the queued reads, and checks their replies.
     pub(crate) fn flush(&mut self) -> Outcome<()> {
         let (mut commands, mut selected, mut places) = (Vec::new(), None, Vec::new());
         put_command(&mut commands, &["TIME"]);
@@ -147,7 +148,7 @@ impl Comparison {
         }
     }
 
-    /// Verifies that the cluster has none of the `keys` that the source lacks in its `db`.
+    /// Verifies that the cluster has none of `keys`, which are absent from the source's `db`.
     pub(crate) fn expect_absent(&mut self, db: u64, keys: &[Vec<u8>]) -> Outcome<()> {
         let Some(to) = self.mapping.database(db).filter(|_| !keys.is_empty()) else {
             return Ok(());
@@ -171,7 +172,8 @@ impl Comparison {
         self.total.unwrap_or_else(|| self.compared.values().sum())
     }
 
-    /// `found` is the reply to `probe`, from between these two times of the cluster.
+    /// True if the reply `found` satisfies `probe`. The read ran between `from_ms` and `to_ms` on
+    /// the cluster's clock.
     fn agrees(&self, probe: &Probe, found: &Value, [from_ms, to_ms]: [i64; 2]) -> bool {
         let all = |agree: &dyn Fn(&Value, &Value) -> bool| {
             let (found, expected) = (items(found), items(&probe.expected));
@@ -190,10 +192,10 @@ impl Comparison {
                     return false;
                 };
                 if (*idle, *ms) == (-1, 0) {
-                    // XNACK has released it.
+                    // XNACK has released this pending entry.
                     return true;
                 }
-                // To the cluster, a time below 0 is far ahead.
+                // The cluster treats a negative delivery time as far in the future.
                 let since = |now: i64| now.cast_unsigned().saturating_sub(ms.cast_unsigned());
                 let least = since(from_ms).saturating_sub(CLOCKS_MS);
                 (least..=since(to_ms) + CLOCKS_MS).contains(&idle.unsigned_abs())
@@ -202,7 +204,7 @@ impl Comparison {
         }
     }
 
-    /// Compares the numbers of keys with those of a snapshot, whose keys may have expired since.
+    /// Compares the cluster's key counts with a snapshot's, allowing for keys that have expired.
     pub(crate) fn count(&mut self, snapshot: &BTreeMap<u64, Count>) -> Outcome<()> {
         let mut sizes = self.target.sizes(&self.mapping, None)?;
         for db in snapshot.keys() {
@@ -223,7 +225,8 @@ impl Comparison {
         self.differences.add(text);
     }
 
-    /// Returns how many keys were compared, and adds its notes to `notes`.
+    /// Finishes the comparison, appends its notes to `notes`, and returns the number of keys
+    /// compared.
     pub(crate) fn finish(mut self, notes: &mut Vec<String>) -> Outcome<u64> {
         self.flush()?;
         if !self.libraries.is_empty() {
@@ -262,7 +265,7 @@ fn key_of(probe: &Probe) -> &[u8] {
     probe.words.get(1 + usize::from(is_xinfo)).map_or(&[][..], Vec::as_slice)
 }
 
-/// Says what differs, without the values: they may be secret.
+/// Describes a difference without quoting the values, which may be secret.
 fn difference(probe: &Probe, found: &Value) -> String {
     let names = probe.words.get(probe.words.len() - probe.named..).unwrap_or_default();
     let mut named = names.iter().zip(items(found).iter().zip(items(&probe.expected)));
@@ -305,12 +308,12 @@ impl Sink for Comparison {
     }
 }
 
-/// The keys that the commands of an append-only file change, in a fixed amount of memory. It may
-/// name other keys, too, which then are not compared.
+/// A fixed-size hash bitmap of the keys that an append-only file's commands modify. A false
+/// positive only excludes a key from the comparison.
 pub(crate) struct Touched {
-    /// One for each hash of a key.
+    /// The bitmap, indexed by the hash of a key.
     bits: Vec<u64>,
-    /// A command without keys, such as FLUSHDB, may have changed any.
+    /// True after a command without keys, such as FLUSHDB, which may have modified any key.
     is_all: bool,
     has_functions: bool,
 }
@@ -339,7 +342,7 @@ impl Touched {
         }
     }
 
-    /// `comparison`, for the other keys.
+    /// Returns a sink that passes only the unmodified keys to `comparison`.
     pub(crate) fn without<'a>(&'a self, comparison: &'a mut Comparison) -> impl Sink + 'a {
         Untouched(self, comparison)
     }

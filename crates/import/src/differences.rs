@@ -33,10 +33,10 @@ const SENTINELS: &str = "sentinels monitor the source. Quorate's nodes act as se
                          the Sentinel credentials of your clients. Also set master-name on the \
                          nodes to the name that the clients use";
 
-/// What the servers of a source have revealed so far.
+/// The findings from the source servers inspected so far.
 #[derive(Default)]
 struct Inspection {
-    /// The IDs of their processes, because one server can have several addresses.
+    /// The run IDs of the inspected servers, because one server can have several addresses.
     run_ids: BTreeSet<String>,
     first_primary: Option<Endpoint>,
     usage: Usage,
@@ -131,7 +131,7 @@ impl Inspection {
         queue.into_iter().for_each(|addr| self.unchecked.add(format!("the server {addr}")));
     }
 
-    /// Returns the addresses of the server's primary and replicas.
+    /// Inspects one server, and returns the addresses of its primary and replicas.
     fn inspect(&mut self, server: &Endpoint, cluster: &Settings) -> Outcome<Vec<String>> {
         let mut connection = server.connect()?;
         let run_id = connection.info("server")?.get("run_id").map(str::to_owned);
@@ -159,7 +159,7 @@ impl Inspection {
         Ok(primary.into_iter().chain(servers::replicas_in(&replication)).collect())
     }
 
-    /// Adds what the server does not report to `refused`.
+    /// Inspects a primary's configuration. Adds each item that it does not report to `refused`.
     fn inspect_primary(
         &mut self,
         connection: &mut Connection,

@@ -19,9 +19,9 @@ use super::mapping::Selection;
 use super::record::Position;
 use super::sink::{self, Sink};
 
-/// Keys that are asked for at once. The server holds their dumps until they are read.
+/// The number of keys requested per batch. The server buffers their dumps until they are read.
 const PAGE_KEYS: usize = 256;
-/// Keys that the server looks through at once for the few that are streams.
+/// The COUNT for a SCAN with `TYPE stream`. It is large because few keys are streams.
 const SEARCHED_KEYS: &str = "10000";
 /// The errors of XINFO for a key that is not a stream on this server.
 const NO_STREAM: [&str; 3] = ["WRONGTYPE", "ERR no such key", "MOVED"];
@@ -31,9 +31,9 @@ pub(crate) struct Dumps<'a> {
     selection: &'a Selection,
     connection: Connection,
     db: u64,
-    /// It has PEXPIRETIME. Otherwise a deadline moves by the time that a reply takes.
+    /// True if the server supports PEXPIRETIME. With PTTL, an expiry time is off by the latency.
     pub(crate) is_exact: bool,
-    /// Is told of the streams that are read.
+    /// If set, each stream that is read is registered here.
     pub(crate) events: Option<&'a Events>,
 }
 
@@ -47,7 +47,7 @@ impl<'a> Dumps<'a> {
         Ok(Self { server, selection, connection, db: 0, is_exact, events: None })
     }
 
-    /// Does `work` in `db`, and again on a new connection if this one breaks.
+    /// Runs `work` with `db` selected, and retries on a new connection if the connection breaks.
     fn retry<T>(&mut self, db: u64, mut work: impl FnMut(&mut Self) -> Outcome<T>) -> Outcome<T> {
         let mut is_broken = false;
         Retries::run(|| {
@@ -62,13 +62,13 @@ impl<'a> Dumps<'a> {
         })
     }
 
-    /// INFO keyspace, if the server tells that.
+    /// Returns the reply to INFO keyspace, or `None` if the server does not provide that section.
     pub(crate) fn keyspace(&mut self) -> Outcome<Option<Info>> {
         let info = self.retry(0, |it| it.connection.info("keyspace"))?;
         Ok(Some(info).filter(|info| info.0.contains("# Keyspace")))
     }
 
-    /// The databases that are copied and may have keys, and how many if the server tells that.
+    /// Returns the selected databases that may contain keys, each with its key count if known.
     pub(crate) fn databases(&mut self) -> Outcome<BTreeMap<u64, Option<u64>>> {
         let mapping = &self.selection.mapping;
         let is_copied = |db: &u64| mapping.database(*db).is_some();
@@ -80,7 +80,7 @@ impl<'a> Dumps<'a> {
                 .collect());
         }
         let mut databases = BTreeMap::new();
-        // Beyond ours, so that keys there are reported.
+        // Also probe databases that Quorate does not have, so that their keys are reported.
         for db in (0..u64::from(DATABASES) * 16).filter(is_copied) {
             match self.retry(db, |it| it.connection.call(&["DBSIZE"])) {
                 Ok(Value::Int(keys)) => databases.insert(db, Some(keys.unsigned_abs())),
@@ -92,7 +92,7 @@ impl<'a> Dumps<'a> {
         Ok(databases)
     }
 
-    /// Gives `sink` the libraries of functions; false if the server does not list them.
+    /// Passes the function libraries to `sink`. Returns false if the server does not list them.
     pub(crate) fn libraries(&mut self, sink: &mut dyn Sink) -> Outcome<bool> {
         let listed = self.retry(0, |it| it.connection.call(&["FUNCTION", "LIST", "WITHCODE"]))?;
         for library in items(&listed) {
@@ -103,7 +103,7 @@ impl<'a> Dumps<'a> {
         Ok(matches!(listed, Value::Array(_)))
     }
 
-    /// Gives `sink` all keys from the cursor `from` of a database on.
+    /// Passes all keys to `sink`, starting at the database and SCAN cursor in `from`.
     pub(crate) fn scan(
         &mut self,
         from: [u64; 2],
@@ -128,7 +128,7 @@ impl<'a> Dumps<'a> {
         Ok(())
     }
 
-    /// Gives `take` all streams that may have consumer groups, a page at a time.
+    /// Passes all streams that may have consumer groups to `take`, one page at a time.
     pub(crate) fn streams_with_groups(
         &mut self,
         mut take: impl FnMut(&mut Self, Keys) -> Outcome<()>,
@@ -151,7 +151,7 @@ impl<'a> Dumps<'a> {
         Ok(())
     }
 
-    /// Returns `keys`, except those of which the server tells that they have no consumer group.
+    /// Returns `keys`, except the keys for which the server reports no consumer group.
     pub(crate) fn with_groups(&mut self, keys: Keys) -> Outcome<Keys> {
         let mut streams = Keys::new();
         for (db, page) in pages(keys) {
@@ -170,8 +170,8 @@ impl<'a> Dumps<'a> {
         Ok(streams)
     }
 
-    /// Gives `sink` those of `keys` that exist and are not left out, and `gone` the cluster's
-    /// names for the others.
+    /// Passes each selected key in `keys` that exists to `sink`. For each selected key that does
+    /// not exist, calls `gone` with the key's database and name in the cluster.
     pub(crate) fn fetch_all<S: Sink>(
         &mut self,
         mut keys: Keys,
@@ -189,7 +189,7 @@ impl<'a> Dumps<'a> {
         Ok(())
     }
 
-    /// Gives `sink` those of `keys` that exist; returns the others.
+    /// Passes each existing key in `keys` to `sink`, and returns the keys that do not exist.
     pub(crate) fn fetch<'k>(
         &mut self,
         db: u64,
@@ -205,7 +205,7 @@ impl<'a> Dumps<'a> {
                 put_command(&mut commands, &[b"DUMP", key.as_slice()]);
                 put_command(&mut commands, &[time, key]);
             }
-            // The server answers now, however long the replies wait to be read.
+            // PTTL is relative to when the commands are sent, not to when the replies are read.
             let from_ms = if it.is_exact { 0 } else { now_ms() };
             it.connection.send(&commands)?;
             while let [key, others @ ..] = rest {
@@ -243,7 +243,8 @@ impl<'a> Dumps<'a> {
         Ok(gone)
     }
 
-    /// Gives `sink` a document whose DUMP payload can't be decoded. Returns false if it is gone.
+    /// Fetches a document whose DUMP payload can't be decoded with JSON.GET, and passes it to
+    /// `sink`. Returns false if the key no longer exists.
     fn fetch_document(
         &mut self,
         (db, key): (u64, &[u8]),
@@ -266,7 +267,7 @@ impl<'a> Dumps<'a> {
         Ok(true)
     }
 
-    /// Removes those of `keys` that the server has, and returns them.
+    /// Removes the keys that exist on the server from `keys`, and returns them.
     pub(crate) fn take_present(
         &mut self,
         db: u64,
@@ -274,7 +275,7 @@ impl<'a> Dumps<'a> {
     ) -> Outcome<Vec<Vec<u8>>> {
         let time = if self.is_exact { "PEXPIRETIME" } else { "PTTL" };
         let mut replies = self.ask_of_each(db, &[time], keys)?.into_iter();
-        // Another shard's key is answered with MOVED.
+        // A key of another shard gets a MOVED reply, and stays in `keys`.
         Ok(keys.extract_if(.., |_| matches!(replies.next(), Some(Value::Int(-1..)))).collect())
     }
 
@@ -302,7 +303,7 @@ pub(crate) fn pages(keys: Keys) -> impl Iterator<Item = (u64, Vec<Vec<u8>>)> {
     })
 }
 
-/// The keys at `cursor`, and the next cursor. `options` are those of SCAN.
+/// Runs one SCAN from `cursor` with `options`, and returns the next cursor and the keys.
 pub(crate) fn page(
     connection: &mut Connection,
     cursor: u64,

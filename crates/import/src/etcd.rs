@@ -25,11 +25,12 @@ use quorate_resp::Value;
 use self::source::Source;
 use super::options::Options;
 
-/// The size of a step, and the size that a page should have.
+/// The target size of one import step. The size of a page read from etcd is derived from it.
 const PIECE_BYTES: usize = 1 << 20;
-/// Pages begin with one key, and grow while they are small.
+/// The maximum keys per page. The first page has one key, and the limit grows while pages are
+/// small.
 const PAGE_KEYS_MAX: usize = 512;
-/// How often the cluster is asked for a step, and the pause in between: enough for an election.
+/// The number of attempts per step. With `PAUSE` between them, they outlast a leader election.
 const ATTEMPTS: u32 = 15;
 const BEGIN_ATTEMPTS: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
@@ -84,7 +85,7 @@ pub fn coverage(content: Content) -> Coverage {
 /// Imports from the etcd at `endpoint`.
 ///
 /// # Errors
-/// Not all keys have arrived, or `--check` has found something.
+/// Some keys were not imported, or `--check` has found a problem.
 pub fn run(
     options: &Options,
     endpoint: &Endpoint,
@@ -137,7 +138,7 @@ fn size(kv: &KeyValue) -> usize {
 
 impl Transfer<'_> {
     fn all(&mut self, total: i64) -> Outcome<()> {
-        // Also those without keys, which their clients may still use.
+        // Copy all leases, because clients may still use a lease that has no keys.
         for ids in self.source.leases()?.chunks(PAGE_KEYS_MAX) {
             self.add(ids.iter().copied(), Vec::new())?;
         }
@@ -184,7 +185,7 @@ impl Transfer<'_> {
         Ok(())
     }
 
-    /// Sends `kvs`, and those of the leases that the cluster does not have yet.
+    /// Sends `kvs`, together with the leases in `ids` that have not been sent yet.
     fn add(&mut self, ids: impl IntoIterator<Item = i64>, kvs: Vec<KeyValue>) -> Outcome<()> {
         let mut leases = Vec::new();
         for id in ids {
@@ -192,7 +193,7 @@ impl Transfer<'_> {
                 return Err(Halt::Failed("stopped by a signal".to_owned()));
             }
             if id != 0 && self.leases.insert(id) {
-                // One that has ended since the revision ends again soon, with events for its keys.
+                // An expired lease gets the minimum TTL, so its keys are soon deleted with events.
                 let ttl = self.source.granted_ttl(id)?.max(LEASE_SECONDS_MIN);
                 leases.push(ImportedLease { id, ttl });
             }
@@ -211,7 +212,7 @@ impl Transfer<'_> {
         }
     }
 
-    /// The reply, also if it is a refusal.
+    /// Sends `request` with retries, and returns the reply, which may be an error reply.
     fn ask(&mut self, request: &impl Request, attempts: u32) -> Outcome<Value> {
         let Some(cluster) = &mut self.cluster else { return Ok(Value::Nil) };
         let args = request.args();
@@ -226,8 +227,8 @@ impl Transfer<'_> {
         }
     }
 
-    /// Notices another import that has discarded a part of this one. Keys with a lease may have
-    /// expired already.
+    /// Detects whether a concurrent import has discarded part of this import. Only keys without a
+    /// lease are required, because the others may have expired.
     fn check_count(&mut self) -> Outcome<()> {
         let request = RangeRequest { count_only: true, ..RangeRequest::new(KeyRange::all()) };
         match field(&self.call(&request, ATTEMPTS)?, "count") {

@@ -13,7 +13,7 @@ use quorate_resp::Value;
 
 use super::board::{Board, Shard, locked};
 
-/// The memory for a set of names, and what each takes besides its bytes.
+/// The memory limit of a set of key names, and the overhead of each name in bytes.
 const NAMES_BYTES_MAX: usize = 1024 * 1024 * 1024;
 const KEY_BYTES: usize = 64;
 const PING_EVERY: Duration = Duration::from_millis(100);
@@ -21,12 +21,12 @@ const PING_EVERY: Duration = Duration::from_millis(100);
 /// A set of keys with their databases.
 pub(crate) type Keys = BTreeSet<(u64, Vec<u8>)>;
 
-/// Keys, and their memory.
+/// A set of key names, and its estimated memory usage in bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Names(Keys, usize);
 
 impl Names {
-    /// False if they have become too many.
+    /// Adds a key. Returns false if the set now exceeds its memory limit.
     pub(crate) fn add(&mut self, (db, key): (u64, &[u8])) -> bool {
         if self.0.insert((db, key.to_vec())) {
             self.1 += key.len() + KEY_BYTES;
@@ -56,14 +56,17 @@ impl Names {
 #[derive(Debug, Default)]
 pub(crate) struct Events {
     changed: Mutex<Names>,
-    /// No event tells what their groups deliver and acknowledge.
+    /// The streams seen so far. No keyspace event reports their groups' deliveries and
+    /// acknowledgements.
     streams: Mutex<Names>,
-    /// Answers to PING, of which one is under way at a time. Each follows the earlier events.
+    /// The number of replies to PING. One PING is in flight at a time, and its reply follows all
+    /// earlier events.
     pub(crate) pongs: AtomicU64,
 }
 
 impl Events {
-    /// Subscribes. Adds to `notes` if the server does not tell whether it sends events.
+    /// Subscribes to keyspace events. Adds a note if the server does not report whether they are
+    /// enabled.
     pub(crate) fn subscribe(
         server: &Endpoint,
         shard: &Arc<Shard>,

@@ -27,9 +27,11 @@ use super::survey::Survey;
 use super::translation;
 
 const BUFFER_BYTES: usize = 256 * 1024;
-/// A file is known again by its length and so much of each end. An RDB file ends in its checksum.
+/// A file's fingerprint covers its length and this many bytes at each end. An RDB file ends with
+/// its checksum.
 const FINGERPRINT_BYTES: u64 = 64 * 1024;
-/// If more than this seems to be cut off, it may as well be damage that hides all later writes.
+/// The longest incomplete write accepted at the end of a file. A longer one could be damage that
+/// hides all later writes.
 const CUT_BYTES_MAX: u64 = 64 * 1024;
 const MANIFEST_BYTES_MAX: u64 = 1024 * 1024;
 
@@ -37,12 +39,12 @@ const MANIFEST_BYTES_MAX: u64 = 1024 * 1024;
 pub(crate) const WITHOUT_COMMANDS: &str =
     "import an RDB file instead, which you can create with BGSAVE";
 
-/// A file that stays open, so that every pass reads the same even if Redis replaces it.
+/// An input file. It stays open, so that every pass reads the same data even if Redis replaces it.
 #[derive(Debug)]
 pub(crate) struct Part {
     pub(crate) path: PathBuf,
     file: File,
-    /// Where its usable bytes end.
+    /// The offset at which the file's usable data ends.
     pub(crate) end: u64,
 }
 
@@ -63,7 +65,7 @@ impl Part {
         Ok(Self { path: path.to_owned(), file, end: facts.len() })
     }
 
-    /// Its bytes from `at` on, which count as progress.
+    /// Returns a reader that starts at offset `at`, and adds the bytes read to the progress.
     pub(crate) fn read<'a>(
         &'a self,
         at: u64,
@@ -78,8 +80,8 @@ impl Part {
         read.map(|_| bytes).map_err(|error| failed(&self.path, error))
     }
 
-    /// Fails unless what follows `at` can be a last write that a crash has cut short. `command_at`
-    /// is where the command begins that has no end.
+    /// Fails unless the data after `at` can be a final write that a crash has truncated.
+    /// `command_at` is the offset of the incomplete command.
     fn check_cut(&self, at: u64, command_at: u64) -> Outcome<()> {
         let command = self.bytes(command_at, CUT_BYTES_MAX)?;
         let is_count = |line: &[u8]| matches!(line, [b'*', b'1'..=b'9', .., b'\r']);
@@ -100,7 +102,7 @@ impl Part {
         Ok(self.bytes(self.end.saturating_sub(1), 1)? == [0])
     }
 
-    /// True if it begins with a snapshot, and false if with a command.
+    /// Returns true if the file begins with a snapshot, and false if it begins with a command.
     fn has_snapshot(&self) -> Outcome<bool> {
         let why = match self.bytes(0, 8)?.as_slice() {
             head if head.starts_with(b"REDIS") || head.starts_with(b"VALKEY") => return Ok(true),
@@ -115,7 +117,7 @@ impl Part {
     }
 }
 
-/// The rest of a [`Part`].
+/// Reads a [`Part`] from an offset to its end.
 pub(crate) struct Rest<'a> {
     part: &'a Part,
     at: u64,
@@ -131,14 +133,14 @@ impl Read for Rest<'_> {
     }
 }
 
-/// The files of the data at `path`, in order.
+/// Opens the files that make up the source at `path`, in load order.
 fn parts(path: &Path) -> Outcome<Vec<Part>> {
     let is_manifest = |path: &Path| path.extension().is_some_and(|it| it == "manifest");
     let mut manifest = path.to_owned();
     if path.is_dir() {
         let entries = fs::read_dir(path).map_err(|error| failed(path, error))?;
         let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
-        // Redis writes a new manifest under such a name first; macOS adds the others to copies.
+        // Ignore Redis's temporary manifests, and the `._` files that macOS adds to copies.
         let is_own = |path: &PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             is_manifest(path) && !name.starts_with("temp-") && !name.starts_with("._")
@@ -228,7 +230,7 @@ impl<'a> Files<'a> {
         self.board.begin(what, Unit::Bytes, self.parts.iter().map(|part| part.end).sum());
     }
 
-    /// Gives `sink` the snapshot, if there is one; returns its length.
+    /// Passes the snapshot, if there is one, to `sink`, and returns its length.
     fn snapshot(&self, done: u64, sink: &mut dyn Sink) -> Outcome<u64> {
         let Some(first) = self.parts.first() else { return Ok(0) };
         if !first.has_snapshot()? {
@@ -240,7 +242,7 @@ impl<'a> Files<'a> {
         Ok(input.get_ref().0.at - input.buffer().len() as u64)
     }
 
-    /// Passes on the `meaning` of a command in the source's `db`, unless shards can't replay it.
+    /// Returns `meaning` unchanged, or fails if a sharded cluster can't replay the command.
     fn routable(&self, (db, args): (u64, Args<'_>), meaning: Meaning) -> Outcome<Meaning> {
         let sent = match &meaning {
             Meaning::Same if self.routes.has_shards() => args,
@@ -254,8 +256,8 @@ impl<'a> Files<'a> {
         Ok(meaning)
     }
 
-    /// Looks at the commands of one file. Returns where the last whole one outside of a transaction
-    /// ends.
+    /// Inspects the commands of one file. Returns the end offset of the last complete command that
+    /// is not inside an open transaction.
     fn survey_commands(
         &self,
         (part, from): (&Part, u64),
@@ -325,7 +327,7 @@ impl Source for Files<'_> {
     fn prepare(&mut self, _: &Record, survey: &mut Survey) -> Outcome<()> {
         self.begin("checked");
         self.snapshot_bytes = self.snapshot(0, survey)?;
-        // `redis-cli --rdb -` leaves the mark of the transfer after the snapshot.
+        // `redis-cli --rdb -` leaves the transfer's EOF marker after the snapshot.
         if let [only] = self.parts.as_mut_slice()
             && self.snapshot_bytes > 0
             && only.end - self.snapshot_bytes == MARK_BYTES as u64
@@ -338,7 +340,7 @@ impl Source for Files<'_> {
             last_end = self
                 .survey_commands((part, from), survey, &mut touched)
                 .map_err(|halt| halt.within(part.path.display()))?;
-            // Only the file that Redis was writing when it ended may be cut.
+            // Only the last file, which Redis was writing when it stopped, may be truncated.
             if last_end < part.end && number < self.parts.len() {
                 return Err(Unreadable::Cut.at(last_end).within(part.path.display()));
             }
@@ -373,7 +375,7 @@ impl Source for Files<'_> {
         self.touched.is_some()
     }
 
-    /// Offsets count through all files.
+    /// Copies the snapshot and the commands. Offsets refer to the concatenation of all files.
     fn copy(&self, _: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
         let (offset, mut db) = match from {
             Position::Commands { offset, db } => (offset, db),
@@ -385,7 +387,7 @@ impl Source for Files<'_> {
         for part in &self.parts {
             let at = offset.saturating_sub(start);
             if start >= offset {
-                // Redis reads each file as a new client.
+                // Redis loads each file with a new client, which starts in database 0.
                 db = 0;
             }
             let mut commands = Commands::new(part.read(at, self.board), start + at);

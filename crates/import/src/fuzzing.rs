@@ -7,7 +7,7 @@ use super::commands::{self, Commands, Origin};
 use super::manifest;
 use super::mapping::{Mapping, Selection};
 
-/// The end and the meaning of each command after `from`, and why there are no more.
+/// Returns the end offset and handling of each command after `from`, and why reading stopped.
 fn read(file: &[u8], from: u64, buffer_bytes: usize) -> (Vec<(u64, String)>, String) {
     let rest = usize::try_from(from).ok().and_then(|from| file.get(from..));
     let input = BufReader::with_capacity(buffer_bytes, rest.expect("an offset is in the file"));
@@ -31,8 +31,8 @@ fn read(file: &[u8], from: u64, buffer_bytes: usize) -> (Vec<(u64, String)>, Str
 /// Returns the number of commands in `file`.
 ///
 /// # Panics
-/// The commands depend on how the bytes arrive, or on where an import goes on. Or a manifest leads
-/// out of its directory.
+/// If the parsed commands depend on the buffer size or on the offset at which reading resumes, or
+/// if a manifest names a file outside its directory.
 pub fn check_append_only(file: &[u8]) -> usize {
     assert!(manifest::files(file).iter().flatten().all(|name| !name.contains('/')));
     let whole = read(file, 0, 64 * 1024);

@@ -35,11 +35,11 @@ use super::target::{SPLIT_MEANWHILE, Status, Target};
 use super::users::Users;
 use super::writer::Writer;
 
-/// Blocks that wait for the writer.
+/// The maximum number of blocks queued for a writer.
 const QUEUED_MAX: usize = 4;
-/// The most characters of a reason that the record keeps.
+/// The maximum length of a failure reason in the import record, in characters.
 const REASON_CHARS_MAX: usize = 500;
-/// Why an import can't go on once some shards let its keys expire.
+/// The reason stored before the final step. An import can't resume once some shards expire keys.
 const ONLY_ITS_END: &str =
     "all keys were copied and compared, and only the final step was interrupted";
 
@@ -47,7 +47,8 @@ pub(crate) fn now_ms() -> u64 {
     quorate::env::real::env().clock.wall_ms()
 }
 
-/// A step from which no other process counts. Higher steps still fit into a signed integer.
+/// Returns a random step number that no other process uses. It leaves room for later steps within a
+/// signed integer.
 pub(crate) fn random_step() -> u64 {
     (quorate::env::real::env().rng.next_u64() >> 2) + 1
 }
@@ -56,7 +57,7 @@ fn spool_of(options: &Options, run: u64) -> PathBuf {
     options.spool_dir.join(format!("quorate-import-{run:016x}"))
 }
 
-/// Imports, or checks.
+/// Runs the import or, with `--check`, only the inspection.
 pub(crate) fn run(options: &Options, board: &Arc<Board>) -> Outcome<Report> {
     let mut target = Target::open(&options.cluster, &options.addrs)?;
     let (mut report, mut users) = (Report::default(), Users::default());
@@ -107,7 +108,7 @@ fn open<'a>(
     Ok(source)
 }
 
-/// Imports the keys, or checks them. `users` are written once nothing stands in the way.
+/// Imports or checks the keys. `users` are written only after all checks have passed.
 fn keys(
     options: &Options,
     board: &Arc<Board>,
@@ -202,7 +203,7 @@ fn take_over(
     Ok(root)
 }
 
-/// Ends an import for this reason, if there is one. A check notes it, and goes on.
+/// Fails the import if `why` holds a reason. With `--check`, records the problem and continues.
 fn refuse(options: &Options, survey: &mut Survey, why: Option<String>) -> Outcome<()> {
     match why {
         Some(why) if options.checks => survey.problems.add(why),
@@ -212,7 +213,7 @@ fn refuse(options: &Options, survey: &mut Survey, why: Option<String>) -> Outcom
     Ok(())
 }
 
-/// Prepares an import that begins, and looks at what the cluster has already.
+/// Prepares a new import, and checks the cluster's existing keys and function libraries.
 fn prepare(
     options: &Options,
     (target, status, is_shared): (&mut Target, &Status, bool),
@@ -220,7 +221,7 @@ fn prepare(
     survey: &mut Survey,
 ) -> Outcome<()> {
     let mut keys = obstacles::in_place(options, target, status)?;
-    // The way out is another one for a file with commands, and only reading it tells.
+    // The advice differs for a file with commands, which is known only after reading the file.
     let may_have_commands = match &options.source {
         Place::Files(path) => path.extension().is_none_or(|it| it != "rdb"),
         Place::Server(_) => false,
@@ -245,8 +246,8 @@ fn prepare(
     Ok(())
 }
 
-/// Notes if the data seem not to fit; returns the free memory. Only a check counts that as a
-/// problem, because it is an estimate.
+/// Warns if the data may not fit in the cluster's memory, and returns the free memory. The size is
+/// an estimate, so only `--check` counts this as a problem.
 fn judge_memory(
     target: &mut Target,
     survey: &mut Survey,
@@ -296,16 +297,16 @@ fn finish(target: &mut Target, mut chains: Chains) -> Outcome<()> {
     }
     chains.end(target, &[])?;
     if target.has_other_routes(&routes) {
-        // A new shard has a copy of its parent's record, and may hold expiry back.
+        // A new shard has a copy of its parent's record, and may still be suspending expiry.
         target.retry(|connection| connection.demand(&["IMPORT", "END"]))?;
     }
     Ok(())
 }
 
-/// Ends the import `old`. Unless it was a merge, removes the keys in its place, and no others.
+/// Ends the import `old`. Unless it was a merge, removes exactly the keys in its destination.
 fn discard(target: &mut Target, old: &Record) -> Outcome<()> {
     let (routes, mapping) = (target.routes(), &old.mapping);
-    // After a break in the middle, it must not go on without the keys that are gone.
+    // Mark the old import first, so that it can't be resumed with some of its keys removed.
     let why = || "an earlier --restart began to remove the imported keys".to_owned();
     let root = Chain::take_over(target, routes.root(), old.run, |it| it.spoiled = Some(why()))?;
     let mut chains = Chains::of(target, root, false)?;
@@ -357,7 +358,7 @@ fn copy(
             };
             let from = position(routes.root());
             let mut blocks = Blocks::new((Arc::clone(&routes), senders.clone()), at, from);
-            // Whatever else is copied may be written twice.
+            // Only replayed commands must be deduplicated. Other data is safe to write twice.
             for route in routes.all().skip(1).filter(|_| source.holds_expiry()) {
                 if let Position::Commands { offset, .. } = position(route) {
                     blocks.replayed.insert(route.at, offset);
@@ -387,9 +388,9 @@ fn copy(
     })
 }
 
-/// How the operator gets on with an import that `halt` has ended.
+/// Returns advice on how the operator can continue after `halt` has ended the import.
 fn way_on(options: &Options, halt: &Halt) -> String {
-    // The events during a break are lost.
+    // A followed scan can't resume, because keyspace events during the interruption are lost.
     if matches!(halt, Halt::Spoiled(_)) || options.scans && options.follows {
         let restart =
             if options.selection.merges { "pass --restart to start over" } else { RESTART };
@@ -422,7 +423,7 @@ fn rewind(record: &mut Record, shards: &[Arc<Shard>]) {
     }
 }
 
-/// Leaves source and cluster in order after `halt`; returns the message.
+/// Cleans up the source and the cluster after `halt`, and returns the error message.
 pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
     let mut lines = vec![halt.to_string()];
     lines.extend(pause::undo(board));
@@ -458,7 +459,7 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
         }
     }
     lines.push(way_on(options, halt));
-    // One attempt: the cluster may be the reason for giving up.
+    // Do not retry, because the cluster itself may be the cause of the failure.
     let status = target
         .and_then(|mut target| super::target::status(target.connection()?, &Route::default()));
     if status.map_or(options.follows, |status| status.holds_expiry) {

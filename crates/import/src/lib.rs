@@ -83,14 +83,14 @@ pub use self::options::{Options, Place, UserOptions};
 pub use self::report::Report;
 pub use self::users::{acl_file_users, translate_user};
 
-/// How often the main thread looks for a signal, and draws.
+/// How often the main thread checks for a signal and redraws the progress.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Imports from Redis or Valkey, or only checks whether that would work. After a failure the
-/// process must end, because other threads go on.
+/// Imports from Redis or Valkey, or only checks whether the import would work. After a failure, the
+/// caller must exit the process, because other threads keep running.
 ///
 /// # Errors
-/// Not everything has arrived. The text says what is left behind, and how to go on.
+/// The import is incomplete. The message describes the remaining state, and how to continue.
 pub fn run(options: Options, is_stopped: &dyn Fn() -> bool) -> Outcome<Report> {
     let options = Arc::new(options);
     let cannot = |error| Halt::Failed(format!("can't listen for signals: {error}"));

@@ -19,12 +19,12 @@ use super::board::{Board, Retries, Shard, locked};
 use super::spool::{Spool, unwritable};
 
 const ACK_EVERY: Duration = Duration::from_secs(1);
-/// How soon the source hears of progress, and the spool gives back what is applied.
+/// How often the link acknowledges progress to the source, and frees applied spool segments.
 const ACK_POLL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Link {
-    /// The servers of the shard; the first is the one in use. After a failover any of them can go
-    /// on.
+    /// The shard's servers, starting with the one in use. After a failover, any of them may be able
+    /// to continue the stream.
     pub(crate) servers: Vec<Endpoint>,
     pub(crate) psync: String,
     pub(crate) shard: Arc<Shard>,
@@ -32,12 +32,12 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Asks for the stream from `from`, or for a snapshot. Returns the words of the answer.
+    /// Sends PSYNC for the stream at `from`, or for a snapshot. Returns the words of the reply.
     fn ask(&self, from: [&str; 2], follows: bool) -> Outcome<(Connection, Vec<String>)> {
         let server = self.servers.first().ok_or(Halt::Elsewhere)?;
         let mut connection = server.connect()?;
-        // A server may refuse each of these, and PSYNC still works. Without a version, Valkey
-        // breaks off at the first type that it has added.
+        // PSYNC works even if the server rejects these commands. Without a version, Valkey aborts
+        // the transfer at the first Valkey-specific type.
         connection.call(&["REPLCONF", "version", "9.0.0"])?;
         connection.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
         if !follows {
@@ -59,10 +59,10 @@ impl Link {
         }
     }
 
-    /// Fetches a snapshot into the spool. Returns its offset, and the connection on which the
-    /// commands follow it.
+    /// Fetches a snapshot into the spool. Returns the snapshot's replication offset, and the
+    /// connection on which the subsequent commands arrive.
     pub(crate) fn fetch(&self, board: &Board, follows: bool) -> Outcome<(u64, Connection)> {
-        // Each attempt makes the server fork, so they are few.
+        // Allow few attempts, because each one makes the server fork.
         const ATTEMPTS: usize = 3;
         let mut attempt = 0;
         loop {
@@ -96,7 +96,7 @@ impl Link {
         fs::rename(&path, self.spool.snapshot(offset)).map_err(unwritable)
     }
 
-    /// Asks for the commands after those that were received.
+    /// Reconnects, and requests the commands after the last received offset.
     pub(crate) fn resume(&mut self) -> Outcome<Connection> {
         let mut untried = self.servers.len();
         Retries::run(|| {
@@ -113,7 +113,7 @@ impl Link {
                      --restart",
                     connection.addr
                 );
-                // What was copied stays usable, since another server may have them.
+                // The copied data stays usable, since another server may have the missed writes.
                 return Err(if untried > 0 { Halt::Broken(why) } else { Halt::Failed(why) });
             }
             // After a failover the same stream has a new ID.
@@ -152,8 +152,8 @@ impl Link {
             } else if heard_at.elapsed() > SILENCE_MAX {
                 return Err(from.silent());
             }
-            // One byte less than the cluster has: FAILOVER would hand the source's role to a
-            // replica that has all. The first of these also starts the stream.
+            // Acknowledge one byte less than the cluster has applied, because FAILOVER would
+            // promote a replica that has fully caught up. The first ACK also starts the stream.
             let applied = self.shard.applied.load(SeqCst);
             if acknowledged.is_none_or(|(last, at)| last != applied || at.elapsed() >= ACK_EVERY) {
                 let offset = applied.saturating_sub(1).to_string();

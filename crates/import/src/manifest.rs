@@ -2,10 +2,10 @@
 
 use quorate_client::encoding;
 
-/// The names of the base and the increments, in order.
+/// Returns the names of the base file and the incremental files, in load order.
 ///
 /// # Errors
-/// The text says in which line what is wrong.
+/// The manifest is invalid. The message names the line and the problem.
 pub(crate) fn files(bytes: &[u8]) -> Result<Vec<String>, String> {
     let (mut base, mut increments) = (None, Vec::<(u64, String)>::new());
     let text = encoding::text(bytes)?.replace("\r\n", "\n");
@@ -27,7 +27,7 @@ pub(crate) fn files(bytes: &[u8]) -> Result<Vec<String>, String> {
                 ));
             }
             "i" => increments.push((sequence, name)),
-            // History: a rewrite has replaced it.
+            // Skip a history file, which an AOF rewrite has replaced.
             "h" => {}
             _ => return Err(wrong("the type must be b, i or h")),
         }
@@ -40,7 +40,8 @@ pub(crate) fn files(bytes: &[u8]) -> Result<Vec<String>, String> {
     }
 }
 
-/// The name, number and type in a line. Later versions may add other pairs.
+/// Parses the file name, sequence number and type in a line. Ignores other pairs, which later
+/// versions may add.
 fn entry(line: &str) -> Result<(String, u64, String), &'static str> {
     let words = words(line).ok_or("a quote is not closed")?;
     let value = |name: &str| {
@@ -58,7 +59,7 @@ fn entry(line: &str) -> Result<(String, u64, String), &'static str> {
     Ok((name, value("seq")?.parse().map_err(|_| "seq must be a number")?, value("type")?))
 }
 
-/// Redis quotes a name with blanks or unusual bytes, and escapes these.
+/// Splits a line into words. Redis quotes and escapes a name that contains spaces or unusual bytes.
 fn words(line: &str) -> Option<Vec<String>> {
     let (mut words, mut bytes) = (Vec::new(), line.bytes());
     while let Some(first) = bytes.find(|byte| !byte.is_ascii_whitespace()) {

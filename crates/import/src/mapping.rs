@@ -10,24 +10,25 @@ use quorate_client::shown;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The import's place in the cluster. It counts, changes and removes no key outside of it.
+/// Defines the import's destination: the databases and key names that it writes in the cluster. The
+/// import never counts, modifies or removes a key outside its destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mapping {
-    /// The source's databases, each with another one of the cluster. Empty: all keep their numbers.
+    /// Maps source databases to cluster databases. If empty, all databases keep their numbers.
     pub databases: BTreeMap<u64, u64>,
     /// Patterns for the source's keys. Empty: all keys.
     pub matches: Vec<String>,
-    /// What is put in front of each key.
+    /// The prefix that is added to each key.
     pub prefix: String,
 }
 
 impl Mapping {
-    /// True if its place is the whole cluster.
+    /// True if the destination is the whole cluster.
     pub fn is_whole(&self) -> bool {
         self.databases.is_empty() && self.has_whole_databases()
     }
 
-    /// True if it shares no database with other keys.
+    /// True if the destination consists of whole databases, with no key pattern or prefix.
     pub(crate) fn has_whole_databases(&self) -> bool {
         self.matches.is_empty() && self.prefix.is_empty()
     }
@@ -57,12 +58,12 @@ impl Mapping {
         self.matches.is_empty() || matches_any(&self.matches, key)
     }
 
-    /// The pattern that matches the prefix, and nothing else.
+    /// Returns the prefix, escaped for use in a glob pattern.
     pub(crate) fn prefix_pattern(&self) -> String {
         String::from_utf8_lossy(&glob::escaped(self.prefix.as_bytes())).into_owned()
     }
 
-    /// The flags that make it.
+    /// Returns the command-line flags that specify this mapping.
     pub(crate) fn flags(&self) -> Vec<String> {
         let databases = self.databases.iter().map(|(from, to)| format!("--db {from}:{to}"));
         let matches = self.matches.iter().map(|pattern| ("--match", pattern));
@@ -88,24 +89,24 @@ fn matches_any(patterns: &[String], key: &[u8]) -> bool {
     patterns.iter().any(|pattern| glob::matches(pattern.as_bytes(), key))
 }
 
-/// What is copied, and what was left out and must be reported.
+/// Decides which keys are copied, and counts the omissions that must be reported.
 #[derive(Debug, Default)]
 pub struct Selection {
     pub(crate) mapping: Mapping,
-    /// Patterns for the keys that the user leaves out.
+    /// The `--skip` patterns, which exclude keys.
     pub(crate) skipped: Vec<String>,
     /// The percentage of the keys that is left out at random, because a cache does not fit.
     pub(crate) evicted_percent: u64,
-    /// The import's place may have other keys, too.
+    /// True if the import's destination may already contain other keys (`--merge`).
     pub(crate) merges: bool,
-    /// Keys that a pattern has left out in the present pass.
+    /// The number of keys that a pattern has excluded in the current pass.
     pub(crate) count: AtomicU64,
-    /// A command was about the requests that XADD IDMP remembers.
+    /// True if a command has used XADD IDMP, or concerned its idempotency records.
     pub(crate) has_producers: AtomicBool,
 }
 
 impl Selection {
-    /// The keys of `mapping`, without those that match one of `skipped`.
+    /// Selects the keys of `mapping`, except the keys that match a pattern in `skipped`.
     pub fn new(mapping: Mapping, skipped: Vec<String>, merges: bool) -> Self {
         Self { mapping, skipped, merges, ..Self::default() }
     }
@@ -120,7 +121,7 @@ impl Selection {
         self.evicted_percent > 0
     }
 
-    /// True if a database that is copied may have keys that are not.
+    /// True if some keys of a selected database may be excluded.
     pub(crate) fn has_patterns(&self) -> bool {
         !self.skipped.is_empty() || !self.mapping.matches.is_empty() || self.is_sample()
     }
@@ -132,8 +133,8 @@ impl Selection {
             || (self.is_sample() && xxh3_64(key) % 100 < self.evicted_percent)
     }
 
-    /// As [`Selection::leaves_out`], and counts it. A scan never sees the other databases, so
-    /// their keys don't count.
+    /// Like [`Selection::leaves_out`], but also counts the excluded key. Keys in unselected
+    /// databases are not counted, because a scan never sees them.
     pub(crate) fn passes_over(&self, (db, key): (u64, &[u8])) -> bool {
         let is_left_out = self.leaves_out((db, key));
         if is_left_out && self.mapping.database(db).is_some() {
@@ -166,7 +167,7 @@ impl Selection {
             && !skipped.iter().any(skips_all)
     }
 
-    /// What an import that goes on must have again. Empty without any such flag.
+    /// Returns the selection flags that a resumed import must repeat, or an empty string if none.
     pub(crate) fn identity(&self) -> String {
         let mut flags = self.mapping.flags();
         flags.extend(

@@ -14,13 +14,13 @@ pub(crate) const NO_REPLAY: &str = "can't replay the commands of an append-only 
                                     existing keys; import an RDB file (created with BGSAVE), or \
                                     import from the running server";
 
-/// The keys in the place of `mapping` that a `--restart` would leave there.
+/// Counts the keys in the destination of `mapping` that a `--restart` would not remove.
 fn other_keys(target: &mut Target, status: &Status, mapping: &Mapping) -> Outcome<u64> {
     let removed = status.record.as_ref().filter(|old| !old.merges).map(|old| &old.mapping);
     Ok(target.sizes(mapping, removed)?.values().sum())
 }
 
-/// True if the cluster may have keys that are not this import's, so that expiry must go on.
+/// True if the cluster may have keys from outside this import, so that expiry can't be suspended.
 pub(crate) fn is_shared(options: &Options, target: &mut Target, status: &Status) -> Outcome<bool> {
     Ok(options.selection.merges || other_keys(target, status, &Mapping::default())? > 0)
 }
@@ -50,7 +50,7 @@ fn eviction(selection: &Selection, target: &mut Target) -> Outcome<Option<String
     }))
 }
 
-/// A setting, or another import.
+/// Returns an obstacle if the eviction settings or an unfinished import prevent this import.
 pub(crate) fn in_cluster(
     options: &Options,
     target: &mut Target,
@@ -87,7 +87,7 @@ pub(crate) fn in_cluster(
     })
 }
 
-/// Keys where the source's would go.
+/// Returns an obstacle if the import's destination already contains keys.
 pub(crate) fn in_place(
     options: &Options,
     target: &mut Target,

@@ -6,7 +6,7 @@ use quorate_client::redis::connection::Endpoint;
 
 use crate::mapping::Selection;
 
-/// Where the data is.
+/// The location of the source data.
 #[derive(Debug)]
 pub enum Place {
     /// An RDB file, a directory of append-only files, or a file with users.
@@ -18,11 +18,11 @@ pub enum Place {
 /// Which users are copied, and how.
 #[derive(Debug)]
 pub struct UserOptions {
-    /// No keys are copied.
+    /// True if only users are copied, and no keys (`--only-users`).
     pub are_alone: bool,
-    /// A user that the cluster has with other rules gets those of the source.
+    /// True if an existing user with different rules is overwritten with the source's rules.
     pub replaces: bool,
-    /// The names of those that are left out.
+    /// The names of the users to skip.
     pub skipped: Vec<String>,
 }
 
@@ -37,7 +37,7 @@ pub struct Options {
     pub addrs: Vec<String>,
     pub checks: bool,
     pub follows: bool,
-    /// Nobody has to ask for the cut-over.
+    /// True if the cut-over starts automatically once the import has caught up.
     pub cuts_over: bool,
     pub scans: bool,
     pub restarts: bool,

@@ -18,13 +18,13 @@ use super::board::{Board, Shard, locked};
 use super::options::Options;
 use super::servers::{has_sentinels, primary_of_any, replicas_in};
 
-/// Writes that wait at the source would take effect there when the pause ends, and be lost. So it
-/// lasts until the server is long out of use.
+/// The duration of the source's write pause. Blocked writes would run at the source when the pause
+/// ends, and be lost, so the pause lasts until long after the server is out of use.
 const PAUSE_HOURS: u64 = 24;
 const STALL_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(5);
 
-/// From now on SIGUSR1 asks for the cut-over.
+/// Installs a handler that treats SIGUSR1 as a request for the cut-over.
 pub(crate) fn listen_for_cut_over(board: &Arc<Board>) -> io::Result<()> {
     let executor = Executor::new()?;
     let mut signal = executor.run(async { signal(SignalKind::user_defined1()) })?;
@@ -37,26 +37,28 @@ pub(crate) fn listen_for_cut_over(board: &Arc<Board>) -> io::Result<()> {
     Ok(())
 }
 
-/// A handler stays for the life of the process, also when nobody listens any more.
+/// Ignores SIGHUP. The handler stays installed for the life of the process, even without a
+/// listener.
 fn ignore_hangups() -> io::Result<()> {
     Executor::new()?.run(async { signal(SignalKind::hangup()) }).map(drop)
 }
 
-/// Waits for what other threads do. If one of them fails, the process ends.
+/// Polls until `is_so` returns true. Needs no error path: if another thread fails, the process
+/// exits.
 pub(crate) fn until(is_so: impl Fn() -> bool) {
     while !is_so() {
         std::thread::sleep(POLL);
     }
 }
 
-/// Waits until the cluster has what has arrived by now.
+/// Waits until the cluster has applied everything received so far.
 pub(crate) fn catch_up(shards: &[Arc<Shard>]) {
     let marks: Vec<_> = shards.iter().map(|shard| shard.received.load(SeqCst)).collect();
     until(|| shards.iter().zip(&marks).all(|(shard, mark)| shard.has_reached(*mark)));
 }
 
-/// Waits until the cluster has a paused shard's last write, as long as it comes nearer: the
-/// source's clients wait, too.
+/// Waits until the cluster has applied a paused shard's last write. Fails if progress stalls,
+/// because the source's clients are blocked meanwhile.
 pub(crate) fn await_offset(shard: &Shard, offset: u64) -> Outcome<()> {
     while !shard.has_reached(offset) {
         let (applied, since) = (shard.applied.load(SeqCst), Instant::now());
@@ -72,7 +74,7 @@ pub(crate) fn await_offset(shard: &Shard, offset: u64) -> Outcome<()> {
 
 /// Waits until the import has caught up, and the user wants the cut-over.
 pub(crate) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Arc<Shard>]) {
-    // The second round is for what has arrived during the first.
+    // The second call covers the changes that arrived during the first.
     catch_up(shards);
     catch_up(shards);
     if !options.cuts_over {
@@ -80,7 +82,7 @@ pub(crate) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Ar
         let terminal = termios::tcgetpgrp(io::stdin());
         // Without a terminal, the process group may be outside the PID namespace, and have no ID.
         let is_foreground = terminal.is_ok_and(|group| group == rustix::process::getpgrp());
-        // What was typed during the copy is no answer to this.
+        // Discard input typed during the copy, so that it does not trigger the cut-over.
         let has_keyboard =
             is_foreground && termios::tcflush(io::stdin(), termios::QueueSelector::IFlush).is_ok();
         let (enter, pid) = (if has_keyboard { "press Enter, or " } else { "" }, std::process::id());
@@ -97,7 +99,7 @@ pub(crate) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Ar
         until(|| board.cuts_over.load(SeqCst));
         catch_up(shards);
     }
-    // A terminal that goes away must not leave the source paused for an import that has not ended.
+    // Closing the terminal must not interrupt the import and leave the source paused.
     if let Err(error) = ignore_hangups() {
         say(&format!(
             "warning: can't ignore SIGHUP ({error}); closing the terminal would interrupt the \
@@ -108,8 +110,8 @@ pub(crate) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Ar
          it accepts writes again");
 }
 
-/// Finds what `server` would refuse at the cut-over. Rights are checked before arguments, so these
-/// commands do nothing.
+/// Checks that `server` permits the commands that the cut-over needs. Permissions are checked
+/// before arguments, so these probes have no effect.
 pub(crate) fn check_rights(server: &Endpoint, reads_keys: bool) -> Outcome<()> {
     let mut connection = server.connect()?;
     let mut refusal = |words: &[&str]| {
@@ -139,14 +141,14 @@ pub(crate) fn check_rights(server: &Endpoint, reads_keys: bool) -> Outcome<()> {
 /// The pause of one shard.
 pub(crate) struct Pause {
     pub(crate) primary: Endpoint,
-    /// Its INFO replication since it is paused.
+    /// The primary's reply to INFO replication, read after it was paused.
     info: Info,
     /// What the user must know about servers that are not paused.
     notes: Vec<String>,
 }
 
 impl Pause {
-    /// Pauses the server that takes the writes which `servers` have.
+    /// Finds the primary of `servers`, and pauses its writes.
     pub(crate) fn begin(board: &Board, servers: &[Endpoint]) -> Outcome<Self> {
         let (primary, mut connection) = primary_of_any(servers)?;
         let addr = &primary.addr;
@@ -175,7 +177,8 @@ impl Pause {
         self.info.number("master_repl_offset").ok_or_else(|| Halt::Failed(why()))
     }
 
-    /// Waits until `replica` has the last write, as long as it comes nearer.
+    /// Waits until `replica` has the primary's last write. Fails if the replica stops making
+    /// progress.
     pub(crate) fn await_replica(&self, replica: &Endpoint) -> Outcome<Connection> {
         let (mut connection, wanted) = (replica.connect()?, self.offset()?);
         let (mut reached, mut since) = (None, Instant::now());
@@ -206,9 +209,9 @@ impl Pause {
         }
     }
 
-    /// Pauses the replicas, too, if sentinels watch the primary. The pause holds their PUBLISH and
-    /// the PING behind it, so they take the primary for dead, and would send the application to a
-    /// replica. A paused replica applies nothing, so the import must have the last write by now.
+    /// Also pauses the replicas if sentinels monitor the primary. The pause blocks the sentinels'
+    /// PUBLISH and the PING behind it, so they consider the primary down and would fail over to a
+    /// replica. A paused replica applies nothing, so the import must already have the last write.
     pub(crate) fn extend(&mut self, board: &Board) -> Outcome<()> {
         let replicas = replicas_in(&self.info);
         if replicas.is_empty() || !self.is_certain() {
@@ -238,13 +241,13 @@ impl Pause {
     }
 }
 
-/// Pauses the writes of `server`, on `connection` to it. The inner error is its refusal.
+/// Pauses writes on `server` through `connection`. The inner error means that the server refused.
 fn pause(
     board: &Board,
     server: &Endpoint,
     connection: &mut Connection,
 ) -> Outcome<Result<(), String>> {
-    // Held until the server has answered, so that `undo` can't come in between.
+    // Hold the lock until the server has replied, so that `undo` can't run in between.
     let mut paused = locked(&board.paused);
     let paused = paused.as_mut().ok_or(Halt::Elsewhere)?;
     paused.push(server.clone());
@@ -272,7 +275,7 @@ pub(crate) fn notes(board: &Board, pauses: Vec<Pause>) -> Vec<String> {
     pauses.into_iter().flat_map(|pause| pause.notes).chain(paused).collect()
 }
 
-/// Lets the source go on after a cut-over that has failed; returns what to tell the user.
+/// Unpauses the source after a failed cut-over, and returns the messages for the user.
 pub(crate) fn undo(board: &Board) -> Vec<String> {
     let unpause = |server: Endpoint| match server
         .connect()

@@ -12,36 +12,36 @@ use quorate_resp::Value;
 
 use super::sketch;
 
-/// One read.
+/// A read command, and the reply that it should produce.
 pub(crate) struct Probe {
     pub(crate) words: Vec<Vec<u8>>,
-    /// Takes from the reply what is compared.
+    /// Extracts the part of the reply that is compared.
     pub(crate) shape: fn(Value) -> Value,
     pub(crate) expected: Value,
     pub(crate) rule: Rule,
-    /// What differs if the reply does.
+    /// The name of the checked property, for the message about a difference.
     pub(crate) what: &'static str,
-    /// How many of the last words name the items of the reply.
+    /// The number of trailing arguments that name the items of the reply, such as set members.
     pub(crate) named: usize,
-    /// The first deadline that would change the reply.
+    /// The earliest expiry time that would change the reply.
     pub(crate) deadline_ms: Option<u64>,
 }
 
-/// When a reply is as expected.
+/// How a reply is compared with the expected value.
 #[derive(Clone, Copy)]
 pub(crate) enum Rule {
     Equal,
-    /// It is a deadline, which some sources tell only roughly.
+    /// The reply is an expiry time, which some sources report only approximately.
     Deadline,
-    /// These are deadlines of fields that may have expired.
+    /// The reply lists the expiry times of hash fields, which may have expired.
     EqualOrGone,
-    /// It is a length, which expired fields may have lowered to this.
+    /// The reply is a length, which expired fields may have reduced to this minimum.
     DownTo(u64),
-    /// It has the milliseconds since each of the expected times.
+    /// The reply lists the milliseconds elapsed since each of the expected times.
     Since,
 }
 
-/// What the pieces of a stream's group add up to.
+/// The state of a consumer group, accumulated over the pieces of its stream.
 #[derive(Default)]
 struct GroupSummary {
     last: Id,
@@ -53,13 +53,14 @@ struct GroupSummary {
 /// Makes the probes of one key.
 pub(crate) struct Probes<'a> {
     key: &'a Key,
-    /// Fields with a deadline before this may be gone on either side.
+    /// Hash fields that expire before this time may be missing from the source or the cluster.
     settled_ms: u64,
     length: u64,
-    /// The fields that may be gone, and the first deadline of the others.
+    /// The number of fields that may have expired, and the earliest expiry time of the other
+    /// fields.
     expired: u64,
     first_field_deadline_ms: Option<u64>,
-    /// When the last field goes, and the hash with it; `u64::MAX` if it stays.
+    /// When the last field expires, which deletes the hash, or `u64::MAX` if it never does.
     last_field_deadline_ms: Option<u64>,
     groups: BTreeMap<Vec<u8>, GroupSummary>,
     out: Vec<Probe>,
@@ -114,14 +115,14 @@ fn scores(reply: Value) -> Value {
     array(scores, |it| score(&it).map_or(it, Value::Double))
 }
 
-/// The items at `places` of each item.
+/// Keeps only the columns at the indexes `places` in each row of `reply`.
 fn columns(reply: Value, places: &[usize]) -> Value {
     let Value::Array(rows) = reply else { return reply };
     array(rows, |row| array(places, |at| items(&row).get(*at).cloned().unwrap_or(Value::Nil)))
 }
 
-/// The consumer with the empty name holds what XNACK has released. In Quorate it stays when it has
-/// nothing left.
+/// Normalizes a reply of XINFO CONSUMERS. The consumer with the empty name holds the entries that
+/// XNACK has released. Quorate keeps that consumer when it has no entries, so it is ignored then.
 fn consumers(reply: Value) -> Value {
     let mut all = by_name(reply, &["name", "pending"]);
     if let Value::Array(all) = &mut all {
@@ -261,7 +262,8 @@ impl<'a> Probes<'a> {
         probe
     }
 
-    /// When a consumer was last seen is left out: each of its polls changes that.
+    /// Adds the probes for a consumer group. Ignores when a consumer was last seen, because every
+    /// poll changes that time.
     fn group(&mut self, group: Group) {
         let mut known = self.groups.remove(&group.name).unwrap_or_default();
         (known.last, known.read) = (group.last, group.read);
@@ -273,7 +275,8 @@ impl<'a> Probes<'a> {
         self.groups.insert(group.name, known);
     }
 
-    /// XPENDING has for each entry its ID, its consumer, its idle time and its deliveries.
+    /// Adds the probes for one consumer's pending entries. For each entry, XPENDING returns the ID,
+    /// the consumer, the idle time and the delivery count.
     fn pending(&mut self, [group, consumer]: [&[u8]; 2], all: &[Pending]) {
         let Some((first, last)) = all.first().zip(all.last()) else { return };
         let more =
@@ -314,7 +317,8 @@ impl<'a> Probes<'a> {
         self.out
     }
 
-    /// A group's lag follows from what is compared here, and from the stream's counters.
+    /// Adds the probes for all consumer groups. The lag needs no probe, because it follows from
+    /// these values and the stream's counters.
     fn all_groups(&mut self) {
         let groups = std::mem::take(&mut self.groups);
         let expected = array(&groups, |(name, GroupSummary { last, read, consumers })| {

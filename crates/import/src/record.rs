@@ -7,25 +7,25 @@ use serde_json::{Value, json};
 
 use super::mapping::Mapping;
 
-/// How far one shard is copied. What was written beyond it is only part of one key, whose first
-/// piece replaces it.
+/// The progress of the copy of one source shard. Anything written beyond this position is part of a
+/// single key, which its first piece will replace when the import resumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Position {
     #[default]
     Start,
-    /// So many items of the snapshot that was made at the offset `base`.
+    /// The first `items` items of the snapshot taken at the offset `base` have been copied.
     Snapshot { base: u64, items: u64 },
-    /// The commands before `offset`; `db` is selected there.
+    /// The commands before `offset` have been applied, and `db` is selected at that offset.
     Commands { offset: u64, db: u64 },
     /// As `Commands`, after the import has stopped replaying. Keys may be newer than `offset`, so
     /// later commands must only name the keys to copy again.
     Changes { offset: u64, db: u64 },
-    /// The cut-over was copying keys again, of which one may be half written. Nothing goes on from
-    /// here.
+    /// The cut-over was recopying keys, one of which may be partially written. The import can't
+    /// resume from this position.
     Again,
-    /// The keys before this cursor.
+    /// The keys before this SCAN cursor in `db` have been copied.
     Scan { db: u64, cursor: u64 },
-    /// All keys, and those that the first `count` events have named.
+    /// All keys have been copied, and so have the keys named by the first `count` keyspace events.
     Events { count: u64 },
 }
 
@@ -47,7 +47,7 @@ impl Position {
         }
     }
 
-    /// Where a copy goes on of which only some parts have come so far.
+    /// Returns the position from which to restart if only some routes have reached this position.
     pub(crate) fn beginning(self) -> Self {
         match self {
             Self::Snapshot { base, .. }
@@ -86,19 +86,19 @@ impl Position {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// A random number for the import, which names its spool.
+    /// The import's random run ID, which also names its spool directory.
     pub(crate) run: u64,
-    /// What is imported, and how. Only the same can go on.
+    /// Identifies the source and the options. Only an import with the same value can resume.
     pub(crate) source: String,
-    /// Where its keys are in the cluster.
+    /// The import's destination in the cluster.
     pub(crate) mapping: Mapping,
-    /// The cluster had keys of its own there.
+    /// True if the import merges with keys that the cluster already had (`--merge`).
     pub(crate) merges: bool,
     /// The number of shards when the import began, if the cluster had namespaces; otherwise 0.
     pub(crate) layout: u64,
-    /// Why it can't go on.
+    /// The reason why the import can't be resumed, if any.
     pub(crate) spoiled: Option<String>,
-    /// By the names of the shards: [`super::board::Shard::id`], and the position.
+    /// The [`super::board::Shard::id`] and position of each source shard, by the shard's name.
     pub(crate) shards: BTreeMap<String, (String, Position)>,
 }
 
@@ -117,7 +117,8 @@ impl Record {
         let record = json!({
             "run": run,
             "source": source,
-            // Version 0.3.0 knows no mapping: without this, its --restart would flush all keys.
+            // Version 0.3.0 ignores the mapping, so without this its --restart would flush all
+            // keys.
             "merges": *merges || !mapping.is_whole(),
             "mapping": { "of": mapping.encode(), "merges": merges },
             "layout": layout,

@@ -8,7 +8,7 @@ use quorate_rdb::document;
 
 use super::commands::{is, number, other_databases};
 
-/// Why the cluster would refuse `args`, which are of the command `spec`.
+/// Returns why the cluster would reject the command `spec` with `args`, if it would.
 pub(crate) fn of(spec: &Spec, args: Args<'_>) -> Option<String> {
     if !spec.arity_fits(args.len()) {
         Some("wrong number of arguments".to_owned())
@@ -48,9 +48,9 @@ fn has_polygon(args: Args<'_>) -> bool {
     (3..args.len()).any(|at| is(args.at(at), "BYPOLYGON") && !is(args.at(at - 1), "FROMMEMBER"))
 }
 
-/// The length that a string has at least after the command.
+/// Returns the minimum length of the string after the command has run.
 fn string_bytes(args: Args<'_>) -> Option<u64> {
-    // `#2` is the third field of that width.
+    // An offset such as `#2` means the third field of that width.
     let end_of_field = |at: usize| {
         let (bits, offset) = (number(args.at(at + 1).get(1..)?)?, args.at(at + 2));
         let start = match offset.strip_prefix(b"#") {

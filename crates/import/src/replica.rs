@@ -47,9 +47,9 @@ pub(crate) struct Replica<'a> {
     servers: Servers,
     shards: Vec<Arc<Shard>>,
     spools: Vec<Arc<Spool>>,
-    /// For each shard its snapshot and the offset of that, until it is no longer needed.
+    /// Each shard's snapshot and its replication offset, until the snapshot is no longer needed.
     snapshots: Vec<Mutex<Option<(u64, Part)>>>,
-    /// The servers that the cut-over has found to take the writes.
+    /// The primary of each shard, as found by the cut-over.
     primaries: Mutex<Vec<Endpoint>>,
     unverified: Arc<Unverified>,
     /// How many keys the scan before the pause has compared.
@@ -100,7 +100,7 @@ impl<'a> Replica<'a> {
         Ok(Link { servers: servers.clone(), psync, shard: Arc::clone(shard), spool })
     }
 
-    /// Gets the snapshot of a shard if it is needed, and begins to spool its commands.
+    /// Fetches a shard's snapshot if it is needed, and starts spooling the shard's commands.
     fn connect(&self, at: usize, record: &Record) -> Outcome<Option<(u64, Part)>> {
         let mut link = self.link(at)?;
         let (id, position) = record.position(&link.shard.name);
@@ -140,7 +140,7 @@ impl<'a> Replica<'a> {
         self.board.begin(what, Unit::Bytes, self.snapshots.iter().filter_map(bytes).sum());
     }
 
-    /// Gives `sink` the snapshot of a shard. Returns the position of the commands after it.
+    /// Passes a shard's snapshot to `sink`. Returns the position of the commands that follow it.
     fn snapshot(&self, at: usize, done: u64, sink: &mut dyn Sink) -> Outcome<Position> {
         let snapshot = locked(self.snapshots.get(at).ok_or(Halt::Elsewhere)?);
         let Some((base, part)) = &*snapshot else { return Ok(Position::Start) };
@@ -153,7 +153,7 @@ impl<'a> Replica<'a> {
         self.servers.firsts().nth(at).map_or("", |server| &server.addr)
     }
 
-    /// Copies from a paused shard what its commands have not carried over.
+    /// Recopies the data of a paused shard that replaying its commands may not have reproduced.
     fn copy_again(&self, at: usize, mut inexact: Inexact, blocks: &mut Blocks) -> Outcome<()> {
         if self.options.compared_max == 0 {
             return Ok(());
@@ -167,7 +167,7 @@ impl<'a> Replica<'a> {
         let mut dumps = Dumps::open(&primary, &self.options.selection)?;
         inexact.copy_again(&mut dumps, blocks)?;
         again::copy_groups(unverified, &mut dumps, blocks)?;
-        // After the end of the pause, the copies may have writes that would be replayed, too.
+        // Fail if the pause has ended: the copies may include writes that would also be replayed.
         locked(&self.board.paused).as_ref().map(drop).ok_or(Halt::Elsewhere)
     }
 
@@ -230,7 +230,7 @@ impl<'a> Replica<'a> {
         let mut commands = Commands::new(input, offset);
         blocks.reach(from);
         blocks.flush()?;
-        // Another process may need the snapshot until the cluster has all of it.
+        // Keep the snapshot until the cluster has all of it, because a resumed import may need it.
         pause::until(|| shard.has_reached(offset));
         if let Some((_, part)) = self.snapshots.get(at).and_then(|it| locked(it).take()) {
             std::fs::remove_file(&part.path).map_err(|error| failed(&part.path, error))?;
@@ -258,7 +258,8 @@ impl<'a> Replica<'a> {
                     return Ok(());
                 }
                 Ok(Some(command)) => {
-                    // Order matters: once the cluster has a write, its keys must be in the set.
+                    // Order matters: a write's keys must be in `unverified` before the cluster has
+                    // it.
                     self.unverified.note(&command, db, selection);
                     if let Some(changed) = &mut changed {
                         changed.note(&command, (&mut db, origin), blocks)?;
@@ -298,7 +299,8 @@ fn stop_replay(why: &str, position: Position, blocks: &mut Blocks) -> Outcome<()
 
 impl Source for Replica<'_> {
     fn identity(&self) -> String {
-        // After a failover another address has the same stream, and PSYNC tells whether it is.
+        // Omit the address when following: after a failover, another server has the same stream,
+        // and PSYNC verifies that.
         match self.options.follows {
             true => format!("a server that is followed{}", self.servers.layout()),
             false => format!("a snapshot of {}{}", self.addr, self.servers.layout()),
@@ -366,10 +368,10 @@ impl Source for Replica<'_> {
             pause.extend(self.board)?;
             locked(&self.primaries).push(pause.primary.clone());
         }
-        // Keys that have gone to a new shard were only seen as deletions.
+        // Keys that migrated to a new source shard would only have been seen as deletions.
         self.servers.check_slots_at(&locked(&self.primaries))?;
-        // Order matters: once the application writes to the cluster, nothing of the source may
-        // arrive there. Its expiries would delete live keys.
+        // Order matters: once the application writes to the cluster, no more source commands may
+        // reach it. The source's expirations would delete live keys.
         self.spools.iter().for_each(|spool| spool.close());
         locked(&self.board.followed).0.clear();
         Ok(pause::notes(self.board, pauses))

@@ -7,17 +7,17 @@ use serde_json::json;
 
 use super::survey::Survey;
 
-/// What the source has, and what was copied.
+/// A summary of the source's contents, and of what was copied.
 #[derive(Debug, Default)]
 pub struct Report {
     pub(crate) survey: Survey,
     /// Keys that a pattern has left out.
     pub(crate) skipped: u64,
-    /// What is left below the cluster's memory limit, if it has one.
+    /// The free memory below the cluster's memory limit, if it has one.
     pub(crate) free_bytes: Option<u64>,
     /// `None` after `--check`.
     pub(crate) copied: Option<Copied>,
-    /// The source's users that the cluster has or would have; `None` if they were not asked for.
+    /// The number of users that are or would be copied, or `None` if users were not requested.
     pub(crate) users: Option<u64>,
     /// Only users were asked for.
     pub(crate) is_without_keys: bool,
@@ -26,7 +26,7 @@ pub struct Report {
 /// The result of an import.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Copied {
-    /// Keys in the import's place in the cluster.
+    /// The number of keys in the import's destination.
     pub(crate) keys: u64,
     pub(crate) compared: u64,
     pub(crate) took: Duration,
@@ -39,7 +39,7 @@ pub(crate) fn mib(bytes: u64) -> u64 {
 }
 
 impl Report {
-    /// Writes it for people, or for programs.
+    /// Writes the report as a table, or as JSON.
     ///
     /// # Errors
     /// The output is closed.

@@ -8,14 +8,15 @@ use quorate_api::{Args, OwnedArgs};
 use super::commands::{Meaning, is, number};
 use super::mapping::Selection;
 
-/// HPEXPIREAT with XX and LT, which Valkey allows together. No single command has that effect.
+/// A script that emulates HPEXPIREAT with both XX and LT, which Valkey allows. No single Quorate
+/// command has that effect.
 const SHORTEN: &str = "for at = 2, #ARGV do
   if redis.call('HPEXPIRETIME', KEYS[1], 'FIELDS', 1, ARGV[at])[1] >= 0 then
     redis.call('HPEXPIREAT', KEYS[1], ARGV[1], 'LT', 'FIELDS', 1, ARGV[at])
   end
 end";
 
-/// What the cluster gets for `args`.
+/// Returns the command that is sent to the cluster in place of `args`.
 pub(crate) fn of(args: Args<'_>, selection: &Selection) -> Meaning {
     match args.at(0).to_ascii_uppercase().as_slice() {
         b"XADD" | b"XTRIM" => stream(args, selection),
@@ -56,8 +57,8 @@ fn count(word: &[u8]) -> usize {
     number(word).and_then(|count| usize::try_from(count).ok()).unwrap_or(0)
 }
 
-/// A command whose options begin at `from`, with only the last of several lifetimes, and with none
-/// of several conditions: they have held.
+/// Rewrites a command whose options begin at `from`. Of several expiry options, only the last is
+/// kept. Several conditions are all dropped, because they were satisfied at the source.
 fn one_of_each(args: Args<'_>, from: usize) -> Meaning {
     let (mut lifetimes, mut conditions, mut at) = (Vec::new(), Vec::new(), from);
     while let Some(word) = args.get(at) {
@@ -80,7 +81,7 @@ fn one_of_each(args: Args<'_>, from: usize) -> Meaning {
     instead(kept.into_iter().flatten().flatten().map(|at| args.at(at)))
 }
 
-/// HPEXPIREAT with at most one condition. The sources allow several, and any number of each.
+/// Rewrites HPEXPIREAT to use at most one condition. Sources allow several, and repetitions.
 fn field_deadlines(args: Args<'_>) -> Meaning {
     let Some(at) = (3..args.len()).find(|at| is(args.at(*at), "FIELDS")) else {
         return Meaning::Same;
@@ -101,7 +102,7 @@ fn field_deadlines(args: Args<'_>) -> Meaning {
     }
 }
 
-/// The options of XADD or XTRIM, each as the places of its words.
+/// Returns the range of argument positions of each option of XADD or XTRIM.
 pub(crate) fn stream_options(args: Args<'_>) -> impl Iterator<Item = std::ops::Range<usize>> {
     let mut at = 2;
     std::iter::from_fn(move || {
@@ -117,8 +118,8 @@ pub(crate) fn stream_options(args: Args<'_>) -> impl Iterator<Item = std::ops::R
     })
 }
 
-/// XADD or XTRIM without the options that the cluster would refuse. Redis sends an approximate trim
-/// as an exact one but leaves its LIMIT in, which is an error from anybody else.
+/// Removes the options of XADD or XTRIM that the cluster would reject. Redis replicates an
+/// approximate trim as an exact trim but keeps its LIMIT, which is an error from any other client.
 fn stream(args: Args<'_>, selection: &Selection) -> Meaning {
     let (mut kept, mut end, mut is_named) = (vec![0, 1], 2, false);
     for option in stream_options(args) {
@@ -132,7 +133,7 @@ fn stream(args: Args<'_>, selection: &Selection) -> Meaning {
         }
     }
     if is_named && args.at(end) == b"*" {
-        // A repeated request has added nothing, and so got no ID. Redis passes it on all the same.
+        // A duplicate IDMP request added no entry and got no ID, but Redis still replicates it.
         return Meaning::Nothing;
     } else if kept.len() == end {
         return Meaning::Same;

@@ -25,24 +25,25 @@ use super::commands::{self, is};
 use super::record::{Position, Record};
 use super::translation::{self, LISTS_OF_KEYS};
 
-/// The beginning of the names that an import uses for itself.
+/// The prefix of the import's own marker keys and temporary keys.
 pub(crate) const OWN_PREFIX: &str = "quorate-import:";
 
-/// Two hash tags, of the first slot and of the last.
+/// Hash tags that map to the first slot and to the last slot.
 pub(crate) const OUTER_TAGS: [&str; 2] = ["{3560}", "{39296}"];
 
-/// Keys that one transaction of an import may have together.
+/// A set of keys that one import transaction may access together.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Route {
-    /// Its place among the routes.
+    /// The route's index among all routes.
     pub(crate) at: usize,
-    /// Its shard; 0 for the root, or the only group.
+    /// The route's shard, or 0 for the root group or an unsharded cluster.
     pub(crate) shard: usize,
-    /// The position of its group's chain. A shard that can have no keys has no route and no chain.
+    /// The index of the chain of the route's group. A shard that can hold no keys has no route or
+    /// chain.
     pub(crate) chain: usize,
     /// The databases in which the route can have keys.
     pub(crate) databases: Vec<u64>,
-    /// With shards: the import's own keys in each of those databases.
+    /// In a sharded cluster, the route's marker keys in each of its databases.
     markers: BTreeMap<u64, Marker>,
     namespace: NamespaceId,
     /// `None` unless the route's keys are spread.
@@ -50,7 +51,8 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// Ends a transaction. A shard is named by a key, because the others may have none.
+    /// Ends a transaction. Adds a read of the marker keys to direct the transaction to its shard,
+    /// because the other commands may have no keys.
     pub(crate) fn put_exec(&self, out: &mut Vec<u8>) {
         if let Some((db, marker)) = self.markers.first_key_value() {
             put_command(out, &["SELECT", &db.to_string()]);
@@ -74,7 +76,8 @@ impl Route {
         if self.shard == 0 { 0 } else { 2 }
     }
 
-    /// The name under which its group keeps its position in the source's shard `name`.
+    /// Returns the name under which the route's group stores its position in the source shard
+    /// `name`.
     pub(crate) fn position_name(&self, name: &str) -> String {
         match &self.slots {
             _ if self.shard == 0 => name.to_owned(),
@@ -83,8 +86,8 @@ impl Route {
         }
     }
 
-    /// That position in `record`, with the id of the source's shard. After a split, both sides have
-    /// the position of the route from which theirs were cut.
+    /// Returns the ID of the source shard `name` and this route's position in it, from `record`.
+    /// After a split, both halves inherit the position of the route from which they were split.
     pub(crate) fn position_in(&self, record: &Record, name: &str) -> Option<(String, Position)> {
         let width = |stored: &str| {
             let (first, last) = stored.strip_prefix(name)?.strip_prefix(" to ")?.split_once('-')?;
@@ -99,7 +102,7 @@ impl Route {
     }
 }
 
-/// A command for a route and a database. `None`: the source's command, as it is.
+/// A route, a database, and the command to send there. `None` means the unchanged source command.
 pub(crate) type Routed<'a> = (&'a Route, u64, Option<OwnedArgs>);
 
 /// All routes to a cluster.
@@ -252,14 +255,14 @@ impl Routes {
         found.unwrap_or(&self.root)
     }
 
-    /// With shards: what each route gets of a command in the cluster's `db`.
+    /// Splits a command in the sharded cluster's `db` into the commands that each route receives.
     ///
     /// # Errors
-    /// It needs keys of different slots or namespaces together.
+    /// The command must access keys in different slots or namespaces atomically.
     pub(crate) fn divide(&self, db: u64, args: Args<'_>) -> Outcome<Vec<Routed<'_>>> {
         let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
-        // A second flush of one shard would remove what its first route has got since. The later
-        // routes only store their positions.
+        // A second flush of a shard would remove the keys that its first route has received since
+        // the first flush. The shard's other routes only store their positions.
         let flush = |db| {
             self.of_database(db).map(move |route| {
                 let name = if self.is_first_of_database(route, db) { "FLUSHDB" } else { "PING" };
@@ -267,7 +270,8 @@ impl Routes {
             })
         };
         let spec = match command::lookup(args.at(0)) {
-            // FLUSHALL in shard 1 would hit two routes, which have no common order.
+            // Flush each database separately: FLUSHALL in shard 1 would affect two unordered
+            // routes.
             _ if is_any(&["FLUSHALL"]) => {
                 return Ok((0..DATABASES.into()).flat_map(flush).collect());
             }

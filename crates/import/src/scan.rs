@@ -27,7 +27,8 @@ use super::survey::Survey;
 use super::target::Target;
 use super::verifier::Verifier;
 
-/// The rest between two rounds of changed keys, in which the changes of a busy key add up to one.
+/// The limits of the delay between two rounds of recopying. The delay coalesces writes to a hot
+/// key.
 const REST_MIN: Duration = Duration::from_millis(50);
 const REST_MAX: Duration = Duration::from_secs(10);
 
@@ -37,7 +38,7 @@ pub(crate) struct Scan<'a> {
     addr: String,
     servers: Servers,
     shards: Vec<Arc<Shard>>,
-    /// Of each shard, if they are followed.
+    /// One keyspace event subscription per source shard. Empty unless `--follow` is set.
     events: Vec<Arc<Events>>,
     is_pausing: AtomicBool,
     is_cut_over: AtomicBool,
@@ -64,8 +65,8 @@ pub(crate) fn delete(blocks: &mut Blocks, db: u64, key: &[u8]) -> Outcome<()> {
     }
 }
 
-/// Rests after a round that began at `started`, for as long as it took: a busy large key must not
-/// keep the source busy dumping it.
+/// Sleeps for as long as the round that began at `started` took, so that a large, frequently
+/// written key does not keep the source busy with DUMP.
 pub(crate) fn rest(started: Instant, is_pausing: impl Fn() -> bool) {
     let rested = Instant::now() + started.elapsed().clamp(REST_MIN, REST_MAX);
     std::thread::sleep(REST_MIN);
@@ -96,7 +97,7 @@ impl Source for Scan<'_> {
         let what = if self.options.checks { "checked" } else { "copied" };
         self.board.begin(what, Unit::Keys, 0);
         for (server, shard) in self.servers.firsts().zip(&self.shards) {
-            // A cursor means nothing to another process.
+            // A SCAN cursor is valid only for the server process that issued it.
             let id = server.connect()?.info("server")?.get("run_id").unwrap_or("").to_owned();
             if record.shards.get(&shard.name).is_some_and(|(known, _)| *known != id) {
                 return Err(Halt::Spoiled(format!(
@@ -105,7 +106,7 @@ impl Source for Scan<'_> {
                 )));
             }
             *locked(&shard.id) = id;
-            // Order matters: a change is either seen by the scan, or told.
+            // Order matters: subscribe first, so that the scan or an event covers every change.
             if self.options.follows {
                 self.events.push(Events::subscribe(server, shard, self.board, &mut survey.notes)?);
             }
@@ -131,7 +132,8 @@ impl Source for Scan<'_> {
         Ok(())
     }
 
-    /// A key that expires too early is copied again when it is renewed.
+    /// Expiry can continue, because a key that expires too early is recopied when its TTL is
+    /// renewed.
     fn holds_expiry(&self) -> bool {
         false
     }
@@ -150,7 +152,7 @@ impl Source for Scan<'_> {
             blocks.flush()?;
             rest(started, || self.is_pausing.load(SeqCst));
         }
-        // Last, because no event tells when they change.
+        // Copy the function libraries last, because no keyspace event reports their changes.
         dumps.libraries(blocks).map(drop)
     }
 
@@ -160,19 +162,19 @@ impl Source for Scan<'_> {
         let mut pauses = Vec::new();
         for server in self.servers.firsts() {
             let pause = Pause::begin(self.board, std::slice::from_ref(server))?;
-            // A replica tells of a write only when it has it.
+            // A replica publishes the event for a write only after it has received the write.
             if pause.primary.addr != server.addr {
                 pause.await_replica(server)?;
             }
             pauses.push(pause);
         }
         for events in &self.events {
-            // The first answer may be to a PING from before the pause.
+            // Wait for two replies, because the first may be to a PING from before the pause.
             let pongs = events.pongs.load(SeqCst);
             pause::until(|| events.pongs.load(SeqCst) >= pongs + 2);
         }
         pauses.iter_mut().try_for_each(|pause| pause.extend(self.board))?;
-        // Order matters: only now have all streams been seen.
+        // Order matters: the set of streams is complete only after catching up.
         pause::catch_up(&self.shards);
         self.events.iter().zip(&self.shards).for_each(|(it, shard)| it.change_streams(shard));
         pause::catch_up(&self.shards);

@@ -10,13 +10,13 @@ use quorate_resp::Value;
 
 /// How long a chain of replicas may be.
 const CHAIN_MAX: usize = 8;
-/// Every sentinel subscribes to it at the servers that it watches.
+/// The channel to which every sentinel subscribes on the servers that it monitors.
 const SENTINELS_CHANNEL: &str = "__sentinel__:hello";
 
 pub(crate) struct Servers {
     pub(crate) given: Endpoint,
     pub(crate) is_cluster: bool,
-    /// By the shards' names: the primary, and then its replicas.
+    /// Each shard's name and servers: first the primary, and then its replicas.
     pub(crate) shards: Vec<(String, Vec<Endpoint>)>,
 }
 
@@ -49,7 +49,7 @@ impl Servers {
         self.shards.iter().filter_map(|(_, servers)| servers.first())
     }
 
-    /// Names the shards, which an import that goes on must find again.
+    /// Describes the shard layout, which must be the same when an import resumes.
     pub(crate) fn layout(&self) -> String {
         let names: Vec<_> = self.shards.iter().map(|(name, _)| name.as_str()).collect();
         if self.is_cluster {
@@ -59,13 +59,13 @@ impl Servers {
         }
     }
 
-    /// Fails if slots are on the move, or have moved since they were discovered. Their keys would
-    /// be in two shards' snapshots, or in none.
+    /// Fails if slots are migrating, or have moved since discovery. Their keys would be in two
+    /// shards' snapshots, or in none.
     pub(crate) fn check_slots(&self) -> Outcome<()> {
         self.check_slots_at(&Vec::from_iter(self.firsts().cloned()))
     }
 
-    /// The same, at the servers that are the primaries now.
+    /// Like `check_slots`, but queries the given current `primaries`.
     pub(crate) fn check_slots_at(&self, primaries: &[Endpoint]) -> Outcome<()> {
         for primary in primaries.iter().filter(|_| self.is_cluster) {
             let nodes = text(&primary.connect()?.call(&["CLUSTER", "NODES"])?).unwrap_or_default();
@@ -125,7 +125,7 @@ pub(crate) fn primary_in(info: &Info) -> Option<String> {
     Some(Address { host: host.to_owned(), port }.to_string())
 }
 
-/// The addresses of the replicas in INFO replication. An import has no port.
+/// Returns the replica addresses in INFO replication. Skips importers, which announce no port.
 pub(crate) fn replicas_in(info: &Info) -> Vec<String> {
     let addr = |(name, facts): (&str, &str)| {
         name.strip_prefix("slave")?.parse::<u64>().ok()?;
@@ -153,7 +153,7 @@ pub(crate) fn primary_of_any(servers: &[Endpoint]) -> Outcome<(Endpoint, Connect
     found
 }
 
-/// The server that takes the writes which `server` has, and a connection to it.
+/// Follows the replication chain from `server` to its primary, and connects to the primary.
 fn primary_of(server: &Endpoint) -> Outcome<(Endpoint, Connection)> {
     let mut server = server.clone();
     for _ in 0..CHAIN_MAX {

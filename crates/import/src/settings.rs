@@ -9,7 +9,7 @@ use quorate_client::shown;
 
 const NOTIFICATIONS: &str = "notify-keyspace-events";
 
-/// The values at one server. A value is `None` if the server does not report it.
+/// The compared settings of one server. A value is `None` if the server does not report it.
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
     notifications: Option<String>,

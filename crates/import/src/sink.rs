@@ -12,29 +12,29 @@ use quorate_rdb::{Cause, Dump, Item, Key, Kind, Piece, Reader};
 use super::mapping::{Mapping, Selection};
 use super::record::Position;
 
-/// Gives the pieces of one value, and then `None`.
+/// Returns the next piece of one value on each call, and `None` after the last piece.
 pub(crate) type Pieces<'a> = &'a mut dyn FnMut() -> Outcome<Option<Piece>>;
 
-/// Takes what a source has, with the databases and names that it has in the cluster.
+/// Receives a source's contents, with keys already mapped to the cluster's databases and names.
 pub(crate) trait Sink {
-    /// A key, which replaces the one of that name.
+    /// Receives a key, which replaces any key of the same name.
     fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()>;
 
-    /// The code of a library of functions.
+    /// Receives the code of a function library.
     fn library(&mut self, code: Vec<u8>) -> Outcome<()>;
 
-    /// Something can't be taken.
+    /// Handles data that can't be imported. By default, the import fails.
     fn unfit(&mut self, why: String) -> Outcome<()> {
         Err(Halt::Failed(format!("{why}; {WAY_OUT}")))
     }
 
-    /// Data of a module that belong to no key were passed over.
+    /// Reports that a module's auxiliary data, which belongs to no key, was skipped.
     fn module(&mut self, _name: String) {}
 
-    /// Everything up to `position` was given.
+    /// Reports that everything up to the position has been passed to the sink.
     fn reach(&mut self, _: Position) {}
 
-    /// False if it needs no more keys of `db`.
+    /// Returns false if the sink needs no more keys of `db`.
     fn wants(&self, _db: u64) -> bool {
         true
     }
@@ -47,7 +47,7 @@ pub(crate) fn advises_skip(halt: &Halt) -> bool {
     halt.to_string().contains(WAY_OUT)
 }
 
-/// Gives `sink` the source's `key`, with the database and the name that it has in the cluster.
+/// Maps the source's `key` to its database and name in the cluster, and passes it to `sink`.
 fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
     let named = |key: &Key| key_name(key.db, &key.name);
     let Some(db) = mapping.database(key.db) else { return Ok(()) };
@@ -65,7 +65,7 @@ fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: Pieces<'_>) -
         return sink.unfit(format!("{}: {why}", named(key)));
     }
     match sink.key(mapped, pieces) {
-        // The way out needs the name at the source.
+        // The advice to use --skip needs the key's name at the source.
         Err(Halt::Unfit(why)) => sink.unfit(match why.strip_prefix(&named(mapped)) {
             Some(cause) if !why.starts_with(&named(key)) => named(key) + cause,
             _ => why,
@@ -79,8 +79,9 @@ pub(crate) fn wants(sink: &dyn Sink, selection: &Selection, db: u64) -> bool {
     selection.mapping.database(db).is_some_and(|db| sink.wants(db))
 }
 
-/// Gives `sink` the snapshot at the start of `input`, without its first `done` items. `base` is for
-/// the positions. Returns the database in which the commands after it begin.
+/// Passes the snapshot at the start of `input` to `sink`, skipping its first `done` items. `base`
+/// is the snapshot's offset, for the positions. Returns the database that the subsequent commands
+/// start in.
 pub(crate) fn snapshot(
     input: impl BufRead,
     [base, done]: [u64; 2],
@@ -92,11 +93,11 @@ pub(crate) fn snapshot(
         false => Halt::Failed(error.to_string()),
     };
     let (mut reader, mut db) = (Reader::new(input).map_err(halt)?, 0);
-    // From the first block on, so that no other snapshot is ever copied over a part of this one.
+    // Record the snapshot in the first block, so that a different one is never copied over it.
     sink.reach(Position::Snapshot { base, items: done });
     let mut skipped = None;
     for items in 1.. {
-        // An error may be about the key before, whose pieces were passed over: that is counted.
+        // An error may concern the previous key, which was skipped and has already been counted.
         let before = skipped.take();
         let is_skipped = |key: &Option<(u64, Vec<u8>)>| {
             key.is_some() && *key == before
@@ -127,7 +128,8 @@ pub(crate) fn snapshot(
     Ok(db)
 }
 
-/// Gives `sink` the key with the value that DUMP has returned. Returns its type, if it has one.
+/// Decodes a DUMP payload and passes the key to `sink`. Returns the type, unless the payload is
+/// unusable.
 pub(crate) fn dump(
     (db, name): (u64, &[u8]),
     deadline_ms: Option<u64>,
@@ -147,7 +149,7 @@ pub(crate) fn dump(
     Ok(Some(key.kind))
 }
 
-/// Counts the bytes that are read through it.
+/// A reader that adds the number of bytes read to a counter.
 pub(crate) struct Counted<'a, R>(pub(crate) R, pub(crate) &'a AtomicU64);
 
 impl<R: io::Read> io::Read for Counted<'_, R> {

@@ -9,7 +9,7 @@ const REGISTERS: usize = 1 << 14;
 const HEAD_BYTES: usize = 16;
 const DENSE_BYTES: usize = REGISTERS * 6 / 8;
 
-/// `None` if `string` is no HyperLogLog.
+/// Decodes the registers, or returns `None` if `string` is not a HyperLogLog.
 pub(crate) fn registers(string: &[u8]) -> Option<Vec<u8>> {
     let (head, body) = string.split_at_checked(HEAD_BYTES)?;
     let mut all = Vec::new();

@@ -12,9 +12,9 @@ use super::servers::Servers;
 use super::survey::Survey;
 use super::target::Target;
 
-/// The methods are called in this order.
+/// A source of data to import. The methods are called in the order of their declaration.
 pub(crate) trait Source: Sync {
-    /// What is imported, in words that are equal only if one can go on where the other was.
+    /// Describes the source. An import can resume another only if both have the same description.
     fn identity(&self) -> String;
 
     fn shards(&self) -> &[Arc<Shard>];
@@ -24,11 +24,11 @@ pub(crate) trait Source: Sync {
         None
     }
 
-    /// Gets ready to go on from `record`, and tells `survey` what it can know before the copy.
+    /// Prepares to continue from `record`, and adds what is known before the copy to `survey`.
     fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()>;
 
-    /// True if commands are replayed. They rely on keys whose deadlines may pass before they
-    /// arrive.
+    /// True if the cluster must suspend expiry because commands are replayed. A command may depend
+    /// on a key whose expiry time passes before the command arrives.
     fn holds_expiry(&self) -> bool;
 
     /// True if the cluster has even the expired keys that the source still counts.
@@ -45,6 +45,6 @@ pub(crate) trait Source: Sync {
         Ok(Vec::new())
     }
 
-    /// Gives `comparison` what the cluster must have now.
+    /// Passes the data that the cluster should now contain to `comparison`.
     fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()>;
 }

@@ -40,7 +40,7 @@ pub(crate) fn remove_dir(dir: &Path) {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Where the segments begin.
+    /// The start offset of each segment.
     starts: BTreeSet<u64>,
     /// The offset after the last byte.
     end: u64,
@@ -80,8 +80,8 @@ impl Spool {
         self.dir.join(format!("{SEGMENT}{start}"))
     }
 
-    /// Keeps the segments that an earlier process has left from `needed` on, as far as they have no
-    /// gap, or none if they are of another snapshot. Returns the offset after them.
+    /// Keeps the contiguous segments that an earlier process has left from offset `needed` on, or
+    /// none if they belong to another snapshot. Returns the offset after the kept segments.
     pub(crate) fn recover(&self, needed: u64, is_same_snapshot: bool) -> io::Result<u64> {
         let mut found = BTreeSet::new();
         for entry in fs::read_dir(&self.dir)? {
@@ -105,7 +105,7 @@ impl Spool {
         Ok(state.end)
     }
 
-    /// Adds bytes of the stream; false once the spool is closed.
+    /// Appends bytes of the replication stream. Returns false if the spool is closed.
     pub(crate) fn append(&self, bytes: &[u8]) -> Outcome<bool> {
         let mut state = locked(&self.state);
         if !state.is_closed && !bytes.is_empty() {
@@ -141,7 +141,7 @@ impl Spool {
         Ok(())
     }
 
-    /// Takes no more bytes, and ends the reader.
+    /// Stops accepting bytes, and makes the reader report the end of the stream.
     pub(crate) fn close(&self) {
         locked(&self.state).is_closed = true;
         self.grown.notify_all();
@@ -165,7 +165,7 @@ pub(crate) fn unwritable(path: &Path, error: &io::Error) -> quorate_client::halt
 pub(crate) struct Reader<'a> {
     spool: &'a Spool,
     at: u64,
-    /// A segment and its start.
+    /// The start offset and the file of the open segment.
     open: Option<(u64, File)>,
 }
 

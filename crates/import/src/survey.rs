@@ -19,17 +19,17 @@ use super::sink::{Pieces, Sink};
 
 /// How many problems are listed.
 const LISTED_MAX: usize = 50;
-/// A smaller piece is within every limit.
+/// A piece below both of these sizes cannot exceed any of the cluster's limits.
 const HARMLESS_BYTES: usize = 64 * 1024;
 const HARMLESS_ELEMENTS: usize = 8 * 1024;
-/// What the memory engine needs for a key besides its bytes, and more if it has a deadline.
+/// The memory engine's overhead per key, and its additional overhead for an expiry time.
 const KEY_BYTES: u64 = 72;
 const DEADLINE_BYTES: u64 = 40;
-/// What it needs more for a field with a deadline, and for the records of a consumer group.
+/// The additional overhead for a hash field with an expiry time, and for a consumer group.
 const FIELD_DEADLINE_BYTES: u64 = 110;
 const GROUP_BYTES: u64 = 280;
 
-/// Things that are wrong: the first ones, and how many.
+/// A count of problems, with the text of the first few.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) listed: Vec<String>,
@@ -44,7 +44,7 @@ impl Findings {
         }
     }
 
-    /// One in each line.
+    /// Formats the listed problems, one per line.
     pub(crate) fn lines(&self) -> String {
         let more = self.count - self.listed.len() as u64;
         let more = (more > 0).then(|| format!("and {more} more"));
@@ -56,7 +56,7 @@ impl Findings {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Count {
     pub(crate) keys: u64,
-    /// Those of them that have a deadline, or a field with one.
+    /// The number of keys that have an expiry time, or a field with an expiry time.
     pub(crate) expiring: u64,
 }
 
@@ -64,20 +64,21 @@ pub(crate) struct Count {
 pub(crate) struct Survey {
     pub(crate) databases: BTreeMap<u64, Count>,
     pub(crate) kinds: BTreeMap<&'static str, u64>,
-    /// By their names, since every shard has them.
+    /// The function libraries, keyed by name because every source shard has a copy.
     pub(crate) libraries: BTreeMap<Vec<u8>, Library>,
     libraries_bytes: usize,
     pub(crate) commands: u64,
-    /// An estimate for the memory engine.
+    /// The estimated memory usage with the memory engine.
     pub(crate) memory_bytes: u64,
     pub(crate) problems: Findings,
     pub(crate) notes: Vec<String>,
-    /// A stream remembers requests of XADD IDMP.
+    /// True if a stream has idempotency records from XADD IDMP.
     pub(crate) has_producers: bool,
 }
 
 impl Survey {
-    /// Counts a command of an append-only file, and looks into the value or the code that it has.
+    /// Counts a command of an append-only file, and checks any value or library code that it
+    /// carries.
     pub(crate) fn command(
         &mut self,
         (db, args): (u64, Args<'_>),
@@ -85,7 +86,7 @@ impl Survey {
         selection: &Selection,
     ) -> Outcome<()> {
         self.commands += 1;
-        // Later commands may remove what this one adds, so it is not counted.
+        // Use a separate survey, because later commands may remove what this command adds.
         let mut alone = Self::default();
         let is_function = |name| is(args.at(0), "FUNCTION") && is(args.at(1), name);
         if matches!(meaning, Meaning::Restore) {
@@ -111,9 +112,10 @@ impl Survey {
         }
     }
 
-    /// Looks at the libraries that the cluster has already, in a reply of FUNCTION LIST WITHCODE.
+    /// Checks for conflicts with the cluster's libraries, given its reply to FUNCTION LIST
+    /// WITHCODE.
     pub(crate) fn own_libraries(&mut self, listed: &Value, selection: &Selection) {
-        // No mapping keeps the libraries of two applications apart.
+        // Libraries are global, so a mapping can't separate the libraries of two applications.
         let replaces = selection.merges || selection.mapping.is_whole();
         let name = |of: &Value, name| match field(of, name) {
             Value::Bulk(name) => name.to_vec(),
@@ -216,7 +218,7 @@ impl Sink for Survey {
     }
 }
 
-/// What an element needs besides its bytes. Small collections are packed into one record.
+/// Returns the memory overhead per element. Small collections are packed into one record.
 fn element_bytes(kind: Kind, elements: usize) -> usize {
     match kind {
         Kind::String | Kind::Json => 0,

@@ -20,25 +20,24 @@ use super::mapping::Mapping;
 use super::record::Record;
 use super::routes::{Route, Routes};
 
-/// Keys that the cluster looks through at once. If all have the greatest length, one command can
-/// still name them.
+/// The COUNT for a SCAN of the cluster. A page of maximum-length keys still fits in one command.
 const PAGE_KEYS: &str = "500";
 
-/// The import that the cluster has.
+/// The state of the unfinished import that the cluster stores.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Status {
-    /// Its last step; 0 if there is none.
+    /// The import's last step, or 0 if there is no import.
     pub(crate) step: u64,
-    /// `None` if there is none, or if another program has written it.
+    /// The progress record, or `None` if there is no import or another program wrote the record.
     pub(crate) record: Option<Record>,
     pub(crate) holds_expiry: bool,
 }
 
-/// The cluster, with the patience of an import: it outlasts an election.
+/// A client of the destination cluster, whose retries outlast a leader election.
 pub(crate) struct Target(Cluster, Arc<Routes>);
 
 fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
-    // The node's default may be to read what is old.
+    // The node's default consistency level may allow stale reads.
     if let Value::Error(why) = connection.call(&["CLIENT", "CONSISTENCY", "LINEARIZABLE"])? {
         return Err(Halt::Failed(format!(
             "{} rejected CLIENT CONSISTENCY, so it may not be a Quorate node: {why}",
@@ -80,18 +79,18 @@ impl Target {
 
     /// Learns the routes to the shards, if there are any.
     pub(crate) fn find_routes(&mut self) -> Outcome<()> {
-        // Order matters: a node that loads its data or has no cluster can't tell of shards.
+        // Order matters: a node that is loading or has no cluster can't report the shard layout.
         let found = self.retry(|it| it.call(&["IMPORT", "STATUS"]).and_then(|_| routes(it)))?;
         self.1 = Arc::new(found);
         Ok(())
     }
 
-    /// True if the cluster has split since it had the routes `known`. One attempt.
+    /// True if the cluster's routes differ from `known`, as after a split. Does not retry.
     pub(crate) fn has_other_routes(&mut self, known: &Routes) -> bool {
         self.connection().and_then(routes).is_ok_and(|found| found != *known)
     }
 
-    /// The same nodes, for a connection of its own.
+    /// Returns a client for the same nodes that has its own connection.
     pub(crate) fn another(&self) -> Self {
         Self(self.0.another(), self.routes())
     }
@@ -109,7 +108,7 @@ impl Target {
         self.0.leave();
     }
 
-    /// Does `work`, and again on other nodes as long as it fails in a way that may pass.
+    /// Runs `work`, and retries it on other nodes while it fails with a transient error.
     pub(crate) fn retry<T>(
         &mut self,
         mut work: impl FnMut(&mut Connection) -> Outcome<T>,
@@ -117,7 +116,7 @@ impl Target {
         Retries::run(|| self.connection().and_then(&mut work).inspect_err(|_| self.leave()))
     }
 
-    /// The replies to `count` reads.
+    /// Sends `count` encoded read `commands`, and returns their replies.
     pub(crate) fn read(&mut self, commands: &[u8], count: usize) -> Outcome<Vec<Value>> {
         self.retry(|connection| {
             connection.send(commands)?;
@@ -143,8 +142,8 @@ impl Target {
         })
     }
 
-    /// The number of keys in the place of `mapping`, for each database that has some. Those in the
-    /// place of `except` don't count.
+    /// Counts the keys in the destination of `mapping`, for each database that has any. Excludes
+    /// the keys in the destination of `except`.
     pub(crate) fn sizes(
         &mut self,
         mapping: &Mapping,
@@ -177,7 +176,8 @@ impl Target {
         Ok(sizes)
     }
 
-    /// Gives `take` the keys of `db` in the place of `mapping`, as long as it returns true.
+    /// Passes pages of the keys of `db` in the destination of `mapping` to `take`, until it returns
+    /// false.
     pub(crate) fn each_page(
         &mut self,
         db: u64,
@@ -196,7 +196,7 @@ impl Target {
         mut take: impl FnMut(&mut Self, Vec<Vec<u8>>) -> Outcome<bool>,
     ) -> Outcome<()> {
         let (number, pattern, mut cursor) = (db.to_string(), mapping.prefix_pattern() + "*", 0);
-        // No pattern matches the empty key.
+        // Omit MATCH if possible, because no pattern matches the empty key.
         let matched: &[&str] = if mapping.prefix.is_empty() { &[] } else { &["MATCH", &pattern] };
         let options = [matched, filter, &["COUNT", PAGE_KEYS]].concat();
         loop {
@@ -212,7 +212,7 @@ impl Target {
         }
     }
 
-    /// The import, as the root or the only group has it.
+    /// Returns the import status that the root group stores.
     pub(crate) fn status(&mut self) -> Outcome<Status> {
         self.status_at(&Route::default())
     }
@@ -221,7 +221,7 @@ impl Target {
         self.retry(|connection| status(connection, route))
     }
 
-    /// Makes `step` the one after `previous` on `route`, together with `commands`.
+    /// Runs `commands` on `route` as the import step `step`, which must directly follow `previous`.
     pub(crate) fn step(
         &mut self,
         route: &Route,
@@ -268,7 +268,7 @@ fn accepted(connection: &Connection, reply: &Value) -> Outcome<()> {
     Err(refusal(why.clone()).within(&connection.addr))
 }
 
-/// The failure for an error of the cluster, with the way out if it is full.
+/// Converts an error reply of the cluster to a failure, and adds advice if memory is exhausted.
 pub(crate) fn refusal(mut why: String) -> Halt {
     if why.contains("OOM") {
         why.truncate(why.trim_end_matches('.').len());
@@ -278,7 +278,7 @@ pub(crate) fn refusal(mut why: String) -> Halt {
     Halt::Failed(why)
 }
 
-/// Comes before the error of an import that a split has ended.
+/// Precedes the error message of an import that failed because of a split.
 pub(crate) const SPLIT_MEANWHILE: &str = "the cluster has split a shard during the import:";
 
 /// Ends the import in the cluster.
@@ -324,7 +324,7 @@ pub(crate) fn status(connection: &mut Connection, route: &Route) -> Outcome<Stat
     Err(Halt::Failed(why).within(&connection.addr))
 }
 
-/// The address of a host and a port.
+/// Formats the host and port at the start of `words` as an address.
 fn addr(words: &[Value]) -> Option<String> {
     let (host, port) = (text(words.first()?)?, text(words.get(1)?)?.parse().ok()?);
     (port != 0).then(|| Address { host, port }.to_string())

@@ -14,7 +14,7 @@ use quorate_rdb::Quoted;
 use super::commands::{self, Meaning, is, is_beyond, number};
 use super::mapping::{Mapping, Selection};
 
-/// Their keys have nothing to do with each other, and may be any number.
+/// The commands that accept any number of keys, and treat each key independently.
 pub(crate) const LISTS_OF_KEYS: [&str; 6] =
     ["DEL", "UNLINK", "MSET", "MSETNX", "MSETEX", "JSON.MSET"];
 
@@ -62,7 +62,7 @@ fn of_indexes(args: Args<'_>) -> Outcome<Option<Meaning>> {
     Ok(Some(Meaning::Nothing))
 }
 
-/// What becomes of `args`, which were executed in the source's `db`.
+/// Translates the command `args`, which ran in the source's `db`.
 pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Meaning> {
     if let Some(meaning) = of_databases(db, args, selection)? {
         return Ok(meaning);
@@ -106,7 +106,7 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Mean
     Ok(renamed.or(part).map_or(Meaning::Same, Meaning::Instead))
 }
 
-/// The failure for a command that no flag lets through.
+/// Returns the failure for a command that can't be followed with any combination of flags.
 pub(crate) fn unfollowable(args: Args<'_>, why: &str) -> Halt {
     let name = args.at(0).to_ascii_uppercase();
     Halt::Spoiled(format!("the source's {} command can't be followed: {why}", Quoted(&name)))
@@ -120,7 +120,7 @@ pub(crate) fn of_databases(
     selection: &Selection,
 ) -> Outcome<Option<Meaning>> {
     let (name, mapping) = (args.at(0), &selection.mapping);
-    // Whatever a database beyond Quorate's had was left out.
+    // Keys in a database that Quorate does not have were never copied.
     let copied = |db| mapping.database(db).filter(|db| !is_beyond(*db));
     let meaning = if is(name, "FLUSHALL") {
         match mapping.databases.is_empty() {
@@ -154,8 +154,8 @@ pub(crate) fn of_databases(
     Ok(Some(meaning))
 }
 
-/// What the command does to the keys that are copied, if that does not depend on the others. A
-/// source passes on only what has succeeded there.
+/// Reduces a command to its effect on the selected keys, if that effect is independent of the
+/// excluded keys. This relies on the source replicating only commands that succeeded.
 fn part_of(db: u64, args: Args<'_>, selection: &Selection) -> Option<OwnedArgs> {
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
     let is_left_out = |at: &usize| selection.leaves_out((db, args.at(*at)));
@@ -174,7 +174,7 @@ fn eviction(db: u64, written: &[(u64, &[u8])], selection: &Selection) -> Option<
     (selection.is_sample() && is_in_db).then(|| OwnedArgs::new(words))
 }
 
-/// One of [`LISTS_OF_KEYS`], with only the keys whose places `is_kept`.
+/// Rebuilds a command of [`LISTS_OF_KEYS`] with only the keys whose positions satisfy `is_kept`.
 pub(crate) fn with_keys(args: Args<'_>, is_kept: impl Fn(usize) -> bool) -> Option<OwnedArgs> {
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
     let spec = command::lookup(args.at(0))?;
@@ -189,7 +189,7 @@ pub(crate) fn with_keys(args: Args<'_>, is_kept: impl Fn(usize) -> bool) -> Opti
 
 /// `args` with the cluster's names and databases; `None` if those are the same.
 fn renamed(args: Args<'_>, mapping: &Mapping) -> Option<OwnedArgs> {
-    // The key of a RESTORE is mapped when its dump is taken apart.
+    // The key of a RESTORE is mapped later, when its payload is decoded.
     let spec = command::lookup(args.at(0)).filter(|_| !is(args.at(0), "RESTORE"))?;
     let mut changes = Vec::new();
     if !mapping.prefix.is_empty() {
@@ -210,7 +210,7 @@ fn renamed(args: Args<'_>, mapping: &Mapping) -> Option<OwnedArgs> {
     Some(OwnedArgs::new(words))
 }
 
-/// The places of the patterns with which a SORT reads other keys. Without a `*` one reads none.
+/// Returns the positions of SORT's BY and GET patterns. A pattern without `*` reads no other key.
 fn sort_patterns(args: Args<'_>) -> Vec<usize> {
     let (mut places, mut at) = (Vec::new(), 2);
     while let Some(word) = args.get(at).filter(|_| is(args.at(0), "SORT")) {

@@ -21,15 +21,15 @@ use super::options::{Options, Place, UserOptions};
 use super::survey::Survey;
 use super::target::Target;
 
-/// The words of each user's rules, by its name.
+/// The ACL rules of each user, by user name.
 type Listed = BTreeMap<Vec<u8>, Vec<Vec<u8>>>;
 
-/// What the cluster gets.
+/// The plan of which users to write to the cluster.
 #[derive(Default)]
 pub(crate) struct Users {
-    /// The source's users that the cluster has afterwards.
+    /// The number of the source's users that the cluster will have afterwards.
     pub(crate) count: u64,
-    /// The rules of those that it lacks so far, by their names.
+    /// The rules of the users that must be created or replaced, by user name.
     changes: Listed,
 }
 
@@ -68,8 +68,8 @@ fn of_source(source: &Place, notes: &mut Vec<String>) -> Outcome<Listed> {
     }
 }
 
-/// The users that this import needs to get into the cluster. A login under a name that no user has
-/// counts as `default`, and would fail once somebody has that name.
+/// Returns the user names that the import needs to log in to the cluster. A login with an unknown
+/// name counts as `default`, and would fail once a user with that name is created.
 fn own_names(options: &Options, target: &mut Target) -> Outcome<Vec<Vec<u8>>> {
     let mut names = Vec::from_iter(options.cluster.login.iter().map(|it| it.user.clone().into()));
     if let Value::Bulk(name) = target.retry(|it| it.demand(&["ACL", "WHOAMI"]))? {
@@ -79,7 +79,8 @@ fn own_names(options: &Options, target: &mut Target) -> Outcome<Vec<Vec<u8>>> {
 }
 
 impl Users {
-    /// Reads the users of both sides. Tells `survey` what can't be copied.
+    /// Compares the users of the source and the cluster. Adds users that can't be copied to
+    /// `survey`.
     pub(crate) fn plan(
         (options, chosen): (&Options, &UserOptions),
         target: &mut Target,
@@ -150,7 +151,7 @@ impl Users {
         for (name, rules) in &self.changes {
             let head: [&[u8]; 4] = [b"ACL", b"SETUSER", name, b"reset"];
             let words = Vec::from_iter(head.into_iter().chain(rules.iter().map(Vec::as_slice)));
-            // After `reset`, a second time has the same result.
+            // The rules start with `reset`, so a retry has the same result.
             if let Value::Error(why) = target.retry(|connection| connection.call(&words))? {
                 return Err(Halt::Failed(format!(
                     "the cluster rejected the user {}: {why}. Fix the user at the source, or pass \
@@ -164,8 +165,8 @@ impl Users {
     }
 }
 
-/// What the operator must know of `default`. It is never copied: the cluster's tools and its other
-/// clients log in with it.
+/// Returns a note if the user `default` differs between the source and the cluster. That user is
+/// never copied, because the cluster's tools and other clients log in with it.
 fn of_default(source: Option<&[Vec<u8>]>, existing: &Listed) -> Option<String> {
     let cluster = existing.get(DEFAULT_USER)?;
     let source = rules::translate(DEFAULT_USER, source?, &super::Mapping::default());

@@ -29,9 +29,10 @@ use super::source::Source;
 use super::target::Target;
 use super::unverified::Unverified;
 
-/// So few keys are compared within milliseconds, and another round would gain nothing.
+/// This many keys can be compared within milliseconds, so another round would gain nothing.
 const FEW_KEYS: usize = 500;
-/// A source that flushes a database during each scan is compared during the pause instead.
+/// The limit on full scans before the pause. If a flush invalidates each scan, the keys are
+/// compared during the pause instead.
 const SCANS_MAX: usize = 2;
 
 /// The number of keys in each database of the source.
@@ -42,7 +43,7 @@ type Sizes = BTreeMap<u64, u64>;
 enum Extras {
     /// Look up the cluster's keys at the source.
     Search,
-    /// Nothing, because an earlier scan has searched.
+    /// Do nothing, because an earlier scan has already searched for additional keys.
     Known,
 }
 
@@ -80,7 +81,7 @@ impl<'a> Verifier<'a> {
         let selection = &self.options.selection;
         let (mut scans, mut scanned, mut previous) = (0, 0, usize::MAX);
         loop {
-            // The loop ends, because scans are limited and each round must gain a quarter.
+            // The loop ends, because scans are limited and each round must shrink the set by 25%.
             let is_worthwhile = match unverified.count() {
                 None => scans < SCANS_MAX,
                 Some(count) => count > FEW_KEYS && count <= previous - previous / 4,
@@ -229,12 +230,13 @@ impl<'a> Verifier<'a> {
         Ok(())
     }
 
-    /// How many keys of each database have no deadline; `None` if a shard does not tell.
+    /// Counts the keys without an expiry in each database. Returns `None` if a shard reports no
+    /// counts.
     fn lasting_keys(&mut self) -> Outcome<Option<Sizes>> {
         let mut lasting = Sizes::new();
         for dumps in &mut self.shards {
             let Some(info) = dumps.keyspace()? else { return Ok(None) };
-            // A hash goes with its last field.
+            // A hash is deleted when its last field expires, so such hashes count as expiring.
             let figures = ["keys=", "expires=", "subexpiry=", "keys_with_volatile_items="];
             let [keys, expiring @ ..] = figures.map(|figure| info.databases(figure));
             keys.for_each(|(db, keys)| *lasting.entry(db).or_default() += keys);
@@ -245,7 +247,7 @@ impl<'a> Verifier<'a> {
         Ok(Some(lasting))
     }
 
-    /// Looks for keys that the cluster has in its database `to`, and the source lacks in its `db`.
+    /// Finds keys that exist in the cluster's database `to`, but not in the source's `db`.
     fn find_extras(&mut self, [db, to]: [u64; 2], comparison: &mut Comparison) -> Outcome<()> {
         let (mapping, mut seen) = (&self.options.selection.mapping, 0);
         comparison.target.another().each_page(to, mapping, |_, keys| {

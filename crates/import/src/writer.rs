@@ -21,23 +21,23 @@ use super::record::{Position, Record};
 use super::routes::{Route, Routes};
 use super::target::{self, Target};
 
-/// Blocks that may be unanswered: enough to keep the log and the state machine busy at once.
+/// The limit on blocks in flight. It is enough to keep both the log and the state machine busy.
 const FLYING_MAX: usize = 8;
 const FLYING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub(crate) struct Writer<'a> {
     target: Target,
     routes: &'a Routes,
-    /// The first route to its group.
+    /// The first route to the writer's Raft group.
     route: &'a Route,
     shards: &'a [Arc<Shard>],
-    /// As the last block in `flying` leaves it.
+    /// The import record as of the last block in `flying`.
     record: Record,
     /// The last step that is known to be applied.
     step: u64,
-    /// The blocks of the next steps, each with its head.
+    /// The blocks that are not known to be applied, each with its MULTI and `IMPORT STEP` commands.
     flying: VecDeque<(Vec<u8>, Block)>,
-    /// How many of them were sent on the present connection.
+    /// The number of blocks in `flying` that were sent on the current connection.
     sent: usize,
 }
 
@@ -85,7 +85,7 @@ impl<'a> Writer<'a> {
     }
 
     fn take(&mut self, block: Block) -> Outcome<()> {
-        // Order matters: an import goes on from the root's position.
+        // Order matters: an import resumes from the root group's position, so shards apply first.
         block.follows.iter().try_for_each(|part| part.recv().map_err(|_| Halt::Elsewhere))?;
         if let Some((shard, route)) =
             self.shards.get(block.shard).zip(self.routes.all().nth(block.route))
@@ -98,7 +98,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Sends what was not sent, and waits for the oldest block.
+    /// Sends the unsent blocks, and waits for the replies to the oldest block.
     fn advance(&mut self) -> Outcome<()> {
         let connection = self.target.connection()?;
         for (head, block) in self.flying.iter().skip(self.sent) {
@@ -115,12 +115,12 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// The oldest block is applied.
+    /// Records that the oldest block in flight has been applied.
     fn applied(&mut self) {
         let Some((_, block)) = self.flying.pop_front() else { return };
         self.step += 1;
         if let Some(root) = block.precedes {
-            // If nobody listens, the import has failed elsewhere.
+            // If the receiver is gone, the import has failed in another thread.
             root.send(()).unwrap_or_default();
         } else if let Some((shard, reached)) =
             self.shards.get(block.shard).zip(block.position.reached())
@@ -130,7 +130,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Asks which blocks were applied although their answers are lost.
+    /// Asks the cluster which blocks were applied although their replies were lost.
     fn catch_up(&mut self) -> Outcome<()> {
         let applied = self.target.status_at(self.route)?.step.checked_sub(self.step);
         let applied = applied.filter(|count| *count <= self.flying.len() as u64);
@@ -163,7 +163,7 @@ fn await_block(connection: &mut Connection, block: &Block, can_rewind: bool) -> 
         }
     }
     match connection.answer()? {
-        // The block's other commands have taken effect, and the position is beyond it.
+        // If one command failed, the others have taken effect, and the position has advanced.
         Value::Array(replies) => {
             replies.iter().enumerate().try_for_each(|(at, reply)| match reply {
                 Value::Error(why) if is_replaceable(at, why) => Err(Halt::Unfit(refused(at, why))),

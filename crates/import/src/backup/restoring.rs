@@ -23,12 +23,12 @@ use crate::sink::{Pieces, Sink};
 use crate::survey::Findings;
 use crate::target::{self, END, Target};
 
-/// What the cluster's record says that is imported.
+/// The source name that a restore stores in the cluster's import record.
 const SOURCE: &str = "a backup";
-/// A collection beyond either of these is large. The commands of a small one fit into a block.
+/// A collection that exceeds either limit is large. The commands for a small one fit in one block.
 const SMALL_ELEMENTS_MAX: usize = 2 * Fill::ELEMENTS_MAX;
 const SMALL_BYTES_MAX: usize = BYTES_TARGET / 2;
-/// The temporary key expires so long after its last piece, in case this process is killed.
+/// The TTL of the temporary key, renewed with each piece, so that a killed process leaks no key.
 const ABANDONED_AFTER_MS: u64 = OUTAGE_MAX.as_secs() * 1000;
 
 /// Encoded commands.
@@ -46,7 +46,7 @@ impl Commands {
         self.args += words.len();
     }
 
-    /// Adds the command for a piece of `key`, with `option` after it.
+    /// Adds the command that writes a piece of `key`, with `option` appended.
     fn put_piece(
         &mut self,
         (key, piece): (&Key, &Piece),
@@ -67,15 +67,15 @@ impl Commands {
     }
 }
 
-/// True if a block of `args` and `bytes` can take `more`. An empty one takes anything.
+/// True if `more` fits in a block of `args` arguments and `bytes` bytes, or the block is empty.
 fn fits([args, bytes]: [usize; 2], more: &Commands) -> bool {
     args == 0 || (args + more.args <= ARGS_TARGET && bytes + more.bytes.len() <= BYTES_TARGET)
 }
 
-/// The number of an import of this kind that the cluster has, and that a new one ends.
+/// Returns the run ID of an unfinished restore in the cluster, which a new restore will end.
 ///
 /// # Errors
-/// The cluster has one of another kind, which may go on.
+/// The cluster has an unfinished import from another source, which may still be resumed.
 pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
     let status = target.status()?;
     match status.record {
@@ -89,8 +89,8 @@ pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
     }
 }
 
-/// Fails for a user whose patterns leave out the temporary keys. Such a one could write some keys,
-/// but never end the import, which would then keep those of other sources from beginning.
+/// Fails if the user's ACL key patterns exclude the temporary keys. Such a user could write some
+/// keys but never end the import, which would then block imports from other sources.
 pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
     let name = Route::default().temporary_name(0, 0);
     target.retry(|connection| match connection.call(&[b"EXISTS", name.as_slice()])? {
@@ -102,10 +102,10 @@ pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
     })
 }
 
-/// Ends the import `run` wherever the cluster has it, and removes its temporary keys. Blocks that
-/// are still on their way can't run after that.
+/// Ends the import `run` in every Raft group that has it, and removes its temporary keys. Blocks
+/// that are still in flight can no longer run afterwards.
 fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
-    // A shard that a split has made since has a copy of the record.
+    // Reload the routes, because a shard created by a split has a copy of the import record.
     let routes = target::routes(connection)?;
     for route in routes.all().rev() {
         let status = target::status(connection, route)?;
@@ -127,7 +127,7 @@ fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
     Ok(())
 }
 
-/// True if `key` exists. The next block then runs only if nothing changes or removes it.
+/// Watches `key`, and returns whether it exists. The next block runs only if the key is unchanged.
 fn watch(connection: &mut Connection, db: &str, key: &[u8]) -> Outcome<bool> {
     connection.demand(&["SELECT", db])?;
     // The key begins with the prefix of its namespace, which can contain any bytes.
@@ -137,11 +137,11 @@ fn watch(connection: &mut Connection, db: &str, key: &[u8]) -> Outcome<bool> {
     Ok(connection.call(&[b"EXISTS", key])? == Value::Int(1))
 }
 
-/// A key that waits for its block.
+/// A small key whose commands are queued for the next block.
 struct Whole {
     name: Vec<u8>,
     commands: Commands,
-    /// The command whose reply says what has become of the key.
+    /// The index of the command whose reply shows whether the key was written.
     deciding: usize,
 }
 
@@ -155,10 +155,10 @@ pub(super) struct Restoring {
     /// The database of the keys that are being written.
     db: u64,
     waiting: Vec<Whole>,
-    /// Their arguments and bytes.
+    /// The total arguments and bytes of the `waiting` keys.
     waiting_size: [usize; 2],
     pub(super) restored: u64,
-    /// Keys that the cluster had.
+    /// The keys that were skipped because they already existed in the cluster.
     pub(super) left: Findings,
     /// Keys whose deadline has passed while they were written.
     pub(super) expired: u64,
@@ -196,7 +196,7 @@ impl Restoring {
         self.target.retry(|connection| end(connection, self.run))
     }
 
-    /// Leaves the cluster in order after `halt`, and adds to it what the operator must know.
+    /// Cleans up the cluster after `halt`, and adds advice for the operator to the error.
     pub(super) fn give_up(&mut self, halt: &Halt) -> Halt {
         let mut text = format!(
             "{halt}\n{} keys were restored, and no key was restored partially. Run the same \
@@ -206,7 +206,7 @@ impl Restoring {
         if self.target.has_other_routes(&self.routes) {
             text = format!("{}\n{text}", target::SPLIT_MEANWHILE);
         }
-        // One attempt: the cluster may be the reason for giving up.
+        // Do not retry, because the cluster itself may be the cause of the failure.
         if let Err(why) = self.target.connection().and_then(|it| end(it, self.run)) {
             let name = self.routes.root().temporary_name(self.run, self.db);
             let (key, time) = (String::from_utf8_lossy(&name), OUTAGE_MAX.as_secs());
@@ -218,9 +218,9 @@ impl Restoring {
         Halt::Failed(text)
     }
 
-    /// Runs `commands` as the next step on `route`. Returns their replies, or none if those were
-    /// lost. `growing` is the key for which they need the temporary one, as the last step has left
-    /// it.
+    /// Runs `commands` as the next step on `route`. Returns their replies, or an empty list if the
+    /// replies were lost. `growing` is the large key being built, if the commands require its
+    /// temporary key to be unchanged since the last step.
     fn run(
         &mut self,
         route: &Route,
@@ -264,8 +264,8 @@ impl Restoring {
         }
     }
 
-    /// Counts a key by the reply of its deciding command. If that was lost, the key was missing a
-    /// moment before its block ran.
+    /// Counts a key's outcome from the reply to the command that wrote it. A lost reply counts as
+    /// restored, because the key was to be written when it was checked just before its block ran.
     fn count(&mut self, name: &[u8], reply: Option<&Value>) {
         match reply {
             Some(Value::Nil | Value::Int(0)) => self.left.add(key_name(self.db, name)),
@@ -274,8 +274,8 @@ impl Restoring {
         }
     }
 
-    /// For each of `names`, whether it is to be written. This only saves work: it is the write
-    /// itself that leaves a key alone.
+    /// Returns whether each of `names` should be written. This check only saves work: the write
+    /// itself is conditional when existing keys must be kept.
     fn wanted(&mut self, names: &[&[u8]]) -> Outcome<Vec<bool>> {
         if self.replaces {
             return Ok(vec![true; names.len()]);
@@ -290,7 +290,7 @@ impl Restoring {
         Ok(wanted)
     }
 
-    /// Writes the keys that wait.
+    /// Writes the queued keys.
     fn flush(&mut self) -> Outcome<()> {
         let waiting = take(&mut self.waiting);
         self.waiting_size = [0, 0];
@@ -312,12 +312,12 @@ impl Restoring {
         Ok(())
     }
 
-    /// The name under which `key` grows.
+    /// Returns the temporary name under which `key` is built.
     fn temporary(&self, key: &Key) -> Vec<u8> {
         self.routes.of_key(key.db, &key.name).temporary_name(self.run, key.db)
     }
 
-    /// Gives the temporary key the name of `key`. Returns the place of the deciding command.
+    /// Adds commands that rename the temporary key to `key`. Returns the index of the rename.
     fn put_rename(&self, commands: &mut Commands, key: &Key) -> usize {
         let (rename, deciding) =
             (if self.replaces { "RENAME" } else { "RENAMENX" }, commands.count);
@@ -328,7 +328,7 @@ impl Restoring {
     }
 
     fn small(&mut self, key: &Key, pieces: &[Piece]) -> Outcome<()> {
-        // Only SET can be told to leave a key alone.
+        // Only SET has an NX option. Other types are protected by RENAMENX.
         let is_renamed = !self.replaces && key.kind != Kind::String;
         let option = (!self.replaces && !is_renamed).then_some(b"NX".as_slice());
         let name = if is_renamed { &self.temporary(key) } else { &key.name };
@@ -366,7 +366,7 @@ impl Restoring {
             block.append(more);
         }
         self.run(route, &block, growing)?;
-        // A block of its own: it must not run if a piece was refused.
+        // The rename needs its own block, because it must not run if a piece was rejected.
         let mut last = Commands::default();
         match key.deadline_ms {
             Some(ms) => last.put(&[b"PEXPIREAT", &temporary, ms.to_string().as_bytes()]),

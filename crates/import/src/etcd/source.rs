@@ -18,15 +18,15 @@ use quorate_etcd::messages::{
 };
 use quorate_etcd::{Client, Code, Method, Status};
 
-/// How often a call is made, and the pause in between.
+/// The number of attempts per call, and the pause between attempts.
 const ATTEMPTS: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct Source<'a> {
     endpoint: &'a Endpoint,
-    /// The client, and the task that moves its bytes.
+    /// The client, and the task that drives its connection.
     connection: Option<(Client, Task)>,
-    /// Last, so that the connection is dropped while it still exists.
+    /// Declared last, so that the connection is dropped before the executor.
     executor: Executor,
 }
 
@@ -40,14 +40,14 @@ impl<'a> Source<'a> {
         Ok(Self { endpoint, connection: None, executor })
     }
 
-    /// The present revision, and its number of keys.
+    /// Returns etcd's current revision, and the number of keys at that revision.
     pub(super) fn count(&mut self) -> Outcome<(i64, i64)> {
         let request = RangeRequest { count_only: true, ..all_from(KeyRange::all().key) };
         let found: RangeResponse = self.call(Method::Range, &request)?;
         Ok((found.header.unwrap_or_default().revision, found.count))
     }
 
-    /// Keys from `from` on, and whether there are more.
+    /// Returns up to `limit` keys starting at `from`, and whether more keys follow.
     pub(super) fn page(
         &mut self,
         from: Bytes,
@@ -73,7 +73,7 @@ impl<'a> Source<'a> {
         Ok(found.leases.into_iter().map(|lease| lease.id).collect())
     }
 
-    /// The seconds that a lease was granted; 0 if it has ended.
+    /// Returns the granted TTL of a lease in seconds, or 0 if the lease no longer exists.
     pub(super) fn granted_ttl(&mut self, id: i64) -> Outcome<i64> {
         let request = LeaseTimeToLiveRequest { id, keys: false };
         Ok(self.call::<LeaseTimeToLiveResponse>(Method::LeaseTimeToLive, &request)?.granted_ttl)
@@ -83,7 +83,7 @@ impl<'a> Source<'a> {
         self.ask(method, request).map_err(|status| self.failure(&status))
     }
 
-    /// A call that may be repeated.
+    /// Makes an idempotent call, and retries it after a transient failure.
     pub(super) fn ask<R: Message>(
         &mut self,
         method: Method,
@@ -95,7 +95,7 @@ impl<'a> Source<'a> {
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
-            // A token may have expired.
+            // Retry UNAUTHENTICATED too, because the token may have expired.
             let may_pass = [Code::Unavailable, Code::Unauthenticated].contains(&status.code);
             if !may_pass || attempt == ATTEMPTS {
                 return Err(status);
@@ -105,7 +105,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// For a call whose repetition would be refused because the first one has taken effect.
+    /// Makes a call without retries, for a request that would be rejected if it were repeated.
     pub(super) fn ask_once<R: Message>(
         &mut self,
         method: Method,
@@ -161,7 +161,7 @@ async fn connect(endpoint: &Endpoint) -> Result<(Client, Task), Status> {
     let failed = |error| unavailable(advice::unreachable(&error));
     let stream = endpoint.net.connect(&endpoint.addr).await.map_err(failed)?;
     let (mut client, driver) = Client::connect(stream, &endpoint.addr).await.map_err(failed)?;
-    // It never ends, so it can be polled again. The calls tell when the connection has failed.
+    // The task never completes, so it is always safe to poll. Calls report connection failures.
     let mut task: Task = Box::pin(async {
         driver.await;
         pending::<()>().await;

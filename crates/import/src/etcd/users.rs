@@ -16,21 +16,22 @@ use super::source::Source;
 
 const ROOT: &str = "root";
 
-/// What was copied, or for a check what would be.
+/// The users and roles that were copied or, with `--check`, would be copied.
 #[derive(Default)]
 pub(super) struct Copied {
     pub(super) users: usize,
     pub(super) roles: usize,
     /// True if a user, a role or a grant is missing.
     pub(super) is_incomplete: bool,
-    /// What was not, and what to do about it.
+    /// Warnings about what was not copied, with advice.
     pub(super) notes: Vec<String>,
 }
 
 /// Users with their roles, and roles with their permissions.
 type Found = (BTreeMap<String, Vec<String>>, BTreeMap<String, Vec<Permission>>);
 
-/// The keys have arrived by now, so a failure is recorded in the result and discards nothing.
+/// Copies the roles and users. The keys are already imported, so a failure is only recorded in the
+/// result, and discards nothing.
 pub(super) fn copy(source: &mut Source<'_>, cluster: Option<Endpoint>) -> Copied {
     let mut copied = Copied::default();
     let outcome = match (read(source), cluster) {
@@ -66,13 +67,13 @@ pub(super) fn copy(source: &mut Source<'_>, cluster: Option<Endpoint>) -> Copied
 fn permissions(etcd: &mut Source<'_>, role: &str) -> Result<Vec<Permission>, Status> {
     let request = RoleRequest { role: role.to_owned() };
     let found: RoleGetResponse = etcd.ask(Method::RoleGet, &request)?;
-    // `root` has all keys whatever is listed.
+    // The role `root` can access all keys, regardless of its listed permissions.
     let mut all = if role == ROOT { Vec::new() } else { found.perm };
     for permission in all.iter_mut().filter(|it| it.key.is_empty() && !it.range_end.is_empty()) {
-        // Older versions of etcd have taken that for the lowest key.
+        // Older versions of etcd accepted an empty key as the lowest key.
         permission.key = "\0".into();
     }
-    // They have also taken ranges without any key, which give nothing, and are refused here.
+    // Older versions of etcd also accepted empty ranges, which grant nothing and Quorate rejects.
     all.retain(|it| {
         let range = KeyRange { key: it.key.clone(), range_end: it.range_end.clone() };
         !range.key.is_empty() && !range.is_empty()
@@ -133,7 +134,8 @@ impl Copied {
         Ok(())
     }
 
-    /// True if `what` was copied. The error is one that would hit everything else, too.
+    /// Returns true if `what` was copied. Fails only for an error that would affect all other
+    /// items.
     fn note(&mut self, what: String, outcome: Result<Done, Status>) -> Result<bool, Status> {
         match outcome {
             Ok(_) => Ok(true),

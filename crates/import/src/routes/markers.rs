@@ -14,7 +14,7 @@ use super::OWN_PREFIX;
 /// About 110,000 consecutive numbers suffice to reach every slot.
 const TAG_ATTEMPTS_MAX: u32 = 1_000_000;
 
-/// For each slot, the lowest number that is in it.
+/// For each slot, the lowest number that hashes to that slot.
 static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
     let mut lowest = BTreeMap::new();
     for number in 0_u32.. {

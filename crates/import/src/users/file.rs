@@ -20,8 +20,8 @@ const USER_SETTINGS: [&str; 5] =
 const NO_USERS: &str = "no users found: --users requires an ACL file, a redis.conf or a running \
                         server. To import keys from a file, omit --users";
 
-/// Only the name tells them apart: to pass over the other lines of an ACL file would lose a user
-/// with a typo, and only a `redis.conf` has quotes.
+/// The kind of a user file, which only its name reveals. Skipping unknown lines in an ACL file
+/// would lose a user with a typo, and only a `redis.conf` supports quotes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Acl,
@@ -143,7 +143,7 @@ fn has_false_separator(words: &[Vec<u8>]) -> bool {
     (is(setting, "user") || is(setting, "acl-pubsub-default")) && rest.iter().any(has_unicode_space)
 }
 
-/// The rules with `allchannels` wherever a set of rules begins, as `acl-pubsub-default` has it.
+/// Inserts `allchannels` at the start of each rule set, to reproduce `acl-pubsub-default`.
 fn with_all_channels(words: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let mut all = vec![b"allchannels".to_vec()];
     for word in words {

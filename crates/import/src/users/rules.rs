@@ -8,14 +8,14 @@ use quorate_client::shown;
 use crate::commands::{is, number};
 use crate::mapping::Mapping;
 
-/// Categories of modules, and of types that Quorate lacks. Any other one that is unknown may have
-/// commands that Quorate has, so a user would gain rights without its `-@`.
+/// The ACL categories of modules and types that Quorate does not support. Any other unknown
+/// category may contain Quorate commands, so dropping its `-@` rule could grant extra permissions.
 const FOREIGN_CATEGORIES: [&str; 8] =
     ["array", "bloom", "cms", "cuckoo", "graph", "tdigest", "timeseries", "topk"];
 
 pub(super) struct Translated {
     pub(super) user: User,
-    /// For ACL SETUSER, with hashes instead of passwords.
+    /// The arguments for ACL SETUSER, with hashes instead of passwords.
     pub(super) rules: Vec<Vec<u8>>,
     /// The rules that were left out, because they name no command of Quorate.
     pub(super) unknown: Vec<String>,
@@ -55,7 +55,7 @@ pub(super) fn translate(
     Ok(Translated { user, rules, unknown })
 }
 
-/// One rule for keys, channels or commands; empty if it is left out.
+/// Translates one rule for keys, channels or commands. Returns an empty rule if it is omitted.
 fn mapped(rule: &[u8], mapping: &Mapping, unknown: &mut Vec<String>) -> Result<Vec<u8>, String> {
     let lower = rule.to_ascii_lowercase();
     let rule = if lower == b"allkeys" { b"~*" } else { rule };
