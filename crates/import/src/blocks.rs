@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_that_is_ahead_gets_only_the_commands_that_it_lacks_and_the_root_comes_last() {
+    fn a_route_that_is_ahead_skips_replayed_commands_and_the_root_block_is_last() {
         // b is in shard 1, and a in shard 2.
         let blocks = made_for(Routes::of_info("0-8191 8192-16383", "").unwrap(), |blocks| {
             blocks.replayed = [(1, 2), (3, 3)].into();
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_cut_only_where_a_node_would_refuse_it() {
+    fn a_transaction_is_split_only_if_it_exceeds_the_node_limit() {
         let blocks = made(|blocks| {
             blocks.begin_transaction().unwrap();
             increments(blocks, 70_000);

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_root_learns_from_a_shard_that_is_ahead_only_what_it_must_not_do_again() {
+    fn the_root_record_takes_the_stage_but_not_the_progress_of_a_shard_that_is_ahead() {
         let routes = Routes::of_info("0-16383", "").unwrap();
         let (commands, snapshot) = (Position::Commands { offset: 9, db: 1 }, |items| {
             Position::Snapshot { base: 9, items }

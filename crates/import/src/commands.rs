@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_is_cut_anywhere_is_told_from_one_that_is_damaged() {
+    fn a_truncated_command_is_distinguished_from_a_damaged_command() {
         let whole = b"#TS:1\r\n*2\r\n$3\r\nDEL\r\n$2\r\n\r\n\r\n";
         for end in 8..whole.len() {
             let mut commands = Commands::new(&whole[..end], 100);

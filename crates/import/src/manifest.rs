@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_lose_or_repeat_writes_is_refused_with_its_line() {
+    fn an_invalid_manifest_is_rejected_with_the_line_number() {
         for (second, expected) in [
             ("file b seq 1 type i", "not in the order"),
             ("file a seq 3 type i", "lists this file twice"),

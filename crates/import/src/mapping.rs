@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_import_reaches_a_cache_unless_a_flag_keeps_all_its_keys_away() {
+    fn an_import_may_write_to_a_cache_unless_its_flags_exclude_the_prefix() {
         let cache = Prefix::new(0, "cache:").unwrap();
         let list = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
         // The destination of database 0, --add-prefix, --match and --skip.
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_is_taken_letter_by_letter_also_in_a_pattern() {
+    fn glob_characters_in_a_prefix_are_matched_literally() {
         let mapping = Mapping { prefix: r"[a]*\?".to_owned(), ..Mapping::default() };
         let pattern = mapping.prefix_pattern() + "*";
         assert!(glob::matches(pattern.as_bytes(), &mapping.name(b"k")));

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_that_is_only_read_makes_no_string_longer() {
+    fn bitfield_get_does_not_count_towards_the_string_length() {
         let args = OwnedArgs::new("BITFIELD b SET u8 8 1 GET u8 400000000".split(' '));
         assert_eq!(string_bytes(args.as_args()), Some(2));
     }

@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn after_splits_a_route_has_the_position_of_the_narrowest_one_around_it() {
+    fn a_split_route_inherits_the_position_of_the_narrowest_enclosing_route() {
         let routes = Routes::of_info("0-99,200-8191 8192-16383 100-199", "").unwrap();
         let at = |offset| (String::new(), Position::Commands { offset, db: 0 });
         let stored = [("a", 1), ("a to 0-8191", 2), ("a to 0-99", 3), ("ab to 100-199", 4)];

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn another_process_goes_on_with_the_segments_that_have_no_gap() {
+    fn a_resumed_import_keeps_the_contiguous_segments() {
         let dir = tempfile::tempdir().unwrap();
         let spool = small(dir.path());
         assert_eq!(spool.recover(100, false).unwrap(), 100);

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_gains_no_right_by_a_rule_that_is_not_understood_and_no_password_is_shown() {
+    fn an_unsupported_rule_is_rejected_without_revealing_a_password() {
         for (line, why) in [
             ("on +@all -@dangerus", "-@dangerus denies a command category"),
             ("on db=0,1 +@all", "can't restrict a user to specific databases"),
