@@ -3,7 +3,7 @@
 /// The polynomial, its bits reversed.
 const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
 
-/// Table `n` is for a byte that has `n` more after it, so that eight are taken in one step.
+/// Lookup tables for processing eight bytes per step. Table `n` is for a byte followed by `n` more.
 static TABLES: [[u64; 256]; 8] = tables();
 
 #[expect(clippy::indexing_slicing, reason = "evaluated by the compiler, which refuses a bad index")]
@@ -23,7 +23,7 @@ const fn tables() -> [[u64; 256]; 8] {
     tables
 }
 
-/// Continues `crc`, which begins as 0, with `bytes`.
+/// Returns `crc` updated with `bytes`. The initial value is 0.
 #[expect(clippy::indexing_slicing, reason = "a table has a place for every byte")]
 pub(crate) fn update(mut crc: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();

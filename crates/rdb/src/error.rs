@@ -4,68 +4,67 @@ use std::{fmt, io};
 
 use crate::piece::Quoted;
 
-/// What is wrong.
+/// The reason why RDB data cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum Cause {
-    /// The input has failed.
+    /// Reading the input failed.
     #[error("{0}")]
     Io(io::Error),
     /// The input ends too early.
     #[error("the data is truncated")]
     Cut,
-    /// The checksum is not that of the data.
+    /// The checksum does not match the data.
     #[error("the checksum does not match the data")]
     Checksum,
-    /// The header is not that of an RDB file.
+    /// The data does not start with an RDB header.
     #[error("not an RDB file: the data does not begin with REDIS or VALKEY and a version number")]
     NotRdb,
-    /// The node that has written the file could not complete it, for this reason.
+    /// The node that wrote the file could not complete the export, for the given reason.
     #[error("the export has failed: {0}")]
     BrokenOff(String),
-    /// No server writes this.
+    /// The data is malformed.
     #[error("the data is damaged: {0}")]
     Damaged(&'static str),
     /// A value type or an opcode that is not known.
     #[error("type {0} is unknown: the data is damaged, or was written by a newer server")]
     UnknownType(u8),
-    /// Something that Quorate does not have, such as "an array".
+    /// The data uses a type or feature that Quorate does not support, such as "an array".
     #[error("Quorate can't hold {0}")]
     Unsupported(String),
     /// A payload exceeds the limit of [`crate::Dump::within`].
     #[error("the payload decompresses to more than {0} bytes")]
     UnpacksBeyond(usize),
-    /// Something exceeds a limit.
+    /// A key, value or command exceeds a size limit.
     #[error("{what} has {bytes} bytes, and the limit is {bytes_max}")]
     TooLong {
-        /// Such as "the key".
+        /// A description of the oversized item, such as "the key".
         what: &'static str,
-        /// Its length.
+        /// The item's length in bytes.
         bytes: u64,
         /// The limit.
         bytes_max: usize,
     },
 }
 
-/// A [`Cause`] and its place.
+/// A [`Cause`], with the key and the offset at which it occurred.
 #[derive(Debug)]
 pub struct Error {
-    /// The database and the name of the key, if it is about one. Of a name that is too long, only
-    /// the beginning.
+    /// The database and name of the affected key, if any. An overlong name is truncated.
     pub key: Option<(u64, Vec<u8>)>,
-    /// How many bytes were read when it was noticed.
+    /// The number of bytes that had been read when the error was detected.
     pub offset: u64,
-    /// What is wrong.
+    /// The reason for the error.
     pub cause: Cause,
     pub(crate) is_passable: bool,
 }
 
 impl Error {
-    /// One after which nothing more can be read.
+    /// Creates a fatal error, after which nothing more can be read.
     pub(crate) fn at(offset: u64, cause: Cause) -> Self {
         Self { key: None, offset, cause, is_passable: false }
     }
 
-    /// True if only one value is lost: [`crate::Reader::next_item`] goes on after it.
+    /// True if the error affects only one value, so that [`crate::Reader::next_item`] can continue.
     #[must_use]
     pub fn is_passable(&self) -> bool {
         self.is_passable

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// Whose format it is, and its number. Since Valkey 9 the same type byte means different things to
-/// the two.
+/// The RDB dialect and version number. Since Valkey 9, the same type byte can have different
+/// meanings in Redis and Valkey.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
     /// 10 is Redis 7.0, 11 is Redis 7.2 and Valkey 8, 12 is Redis 7.4, 14 is Redis 8.8, and 15 is
@@ -17,7 +17,7 @@ impl Version {
     /// The first number that belongs to Valkey.
     pub(crate) const VALKEY: u16 = 80;
 
-    /// The version at the end of a payload, which has only the number.
+    /// Interprets the version at the end of a DUMP payload, which does not name the dialect.
     pub(crate) fn of_number(number: u16) -> Self {
         if number < Self::VALKEY { Self::Redis(number) } else { Self::Valkey(number) }
     }
@@ -40,7 +40,7 @@ impl Version {
     }
 }
 
-/// As in the header of a file.
+/// Formats the version as it appears in a file header.
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -50,7 +50,7 @@ impl fmt::Display for Version {
     }
 }
 
-/// The byte with which a value begins.
+/// The type bytes that identify the encoding of a value.
 pub(crate) mod form {
     pub(crate) const STRING: u8 = 0;
     pub(crate) const LIST: u8 = 1;
@@ -69,17 +69,17 @@ pub(crate) mod form {
     pub(crate) const HASH_LISTPACK: u8 = 16;
     pub(crate) const ZSET_LISTPACK: u8 = 17;
     pub(crate) const QUICKLIST_2: u8 = 18;
-    /// With counters of added and read entries.
+    /// A stream with counters of added and read entries.
     pub(crate) const STREAM_2: u8 = 19;
     pub(crate) const SET_LISTPACK: u8 = 20;
-    /// With the time at which each consumer was active. The last type that both servers have.
+    /// Adds each consumer's last active time. This is the last type that Redis and Valkey share.
     pub(crate) const STREAM_3: u8 = 21;
     pub(crate) const VALKEY_HASH_WITH_DEADLINES: u8 = 22;
     pub(crate) const HASH_WITH_DEADLINES: u8 = 24;
     pub(crate) const HASH_LISTPACK_WITH_DEADLINES: u8 = 25;
-    /// With the requests that XADD IDMP remembers.
+    /// Adds the idempotency records of XADD IDMP.
     pub(crate) const STREAM_4: u8 = 26;
-    /// With the pending entries that XNACK has released.
+    /// Adds the pending entries that XNACK has released.
     pub(crate) const STREAM_5: u8 = 27;
     pub(crate) const ARRAY: u8 = 28;
     /// The compact hashes of Redis 8.10. A dump contains the field names, whereas a file refers to
@@ -90,7 +90,7 @@ pub(crate) mod form {
     pub(crate) const HASH_TEMPLATE_ARRAY_BY_ID: u8 = 32;
 }
 
-/// The numbers within the value of a module.
+/// The constants used in the encoding of module values.
 pub(crate) mod module {
     /// The low ten bits of a module ID are the version of its encoding.
     pub(crate) const VERSIONS: u64 = 1 << 10;
@@ -102,14 +102,14 @@ pub(crate) mod module {
     pub(crate) const STRING: u64 = 5;
 }
 
-/// The bytes that begin something else than a value.
+/// The opcodes, which introduce the records of a file that are not values.
 pub(crate) mod opcode {
     /// In Redis Enterprise, the access time and the slot of the next key. Each is one number.
     pub(crate) const ENTERPRISE_LRU: u8 = 107;
     pub(crate) const ENTERPRISE_SLOT: u8 = 121;
     /// In Redis, the field names that compact hashes share.
     pub(crate) const HASH_TEMPLATE: u8 = 242;
-    /// In Redis, what modules have attached to the next key. In Valkey, a slot that is moving in.
+    /// In Redis, module metadata for the next key. In Valkey, a slot that is being imported.
     pub(crate) const KEY_META: u8 = 243;
     pub(crate) const SLOT_SIZES: u8 = 244;
     pub(crate) const LIBRARY: u8 = 245;
@@ -124,17 +124,17 @@ pub(crate) mod opcode {
     pub(crate) const END: u8 = 255;
 }
 
-/// The name of the fact with which Quorate ends a file that it can't complete.
+/// The name of the AUX field with which Quorate ends a file that it can't complete.
 pub(crate) const BROKEN_OFF: &str = "quorate-error";
 
-/// The first byte of a length that has four or eight more.
+/// The first byte of a length that is stored in the next four or eight bytes.
 pub(crate) const LENGTH_32_BITS: u8 = 0x80;
 pub(crate) const LENGTH_64_BITS: u8 = 0x81;
 
 /// The end of a listpack and of a ziplist.
 pub(crate) const PACK_END: u8 = 0xff;
 
-/// Stands for a number that is not known, or a time that there is none of.
+/// The sentinel for an unknown number or an absent time.
 pub(crate) const UNKNOWN: u64 = u64::MAX;
 
 /// `None` for [`UNKNOWN`].
@@ -142,13 +142,14 @@ pub(crate) fn known(number: u64) -> Option<u64> {
     Some(number).filter(|number| *number != UNKNOWN)
 }
 
-/// Bytes of the length that follows an element of a listpack, which has seven bits in each.
+/// Returns the size of a listpack element's trailing length, which stores seven bits per byte.
 pub(crate) fn back_bytes(length: usize) -> usize {
     (length.max(1).ilog2() / 7 + 1) as usize
 }
 
-/// True for the lengths after which servers before Redis 8.8 and Valkey 9.1 have a byte more than
-/// [`back_bytes`], a leading zero. Neither kind reads such a listpack of the other.
+/// True for the element lengths that servers before Redis 8.8 and Valkey 9.1 encode with one byte
+/// more than [`back_bytes`], a leading zero. Older and newer servers can't read each other's
+/// listpacks if they contain such an element.
 pub(crate) fn is_disputed(length: usize) -> bool {
     matches!(length, 0x3fff | 0x1f_ffff | 0xfff_ffff)
 }

@@ -11,7 +11,7 @@ use crate::write::{framed, put_string};
 /// The first version with libraries: Redis 7.0.
 const VERSION: u16 = 10;
 
-/// The payload of libraries with these `codes`.
+/// Encodes the libraries with the source `codes` as a FUNCTION DUMP payload.
 pub fn dump(codes: impl IntoIterator<Item: AsRef<[u8]>>) -> Vec<u8> {
     let mut out = Vec::new();
     for code in codes {
@@ -24,7 +24,8 @@ pub fn dump(codes: impl IntoIterator<Item: AsRef<[u8]>>) -> Vec<u8> {
 /// The code of each library in `payload`.
 ///
 /// # Errors
-/// The payload is damaged, holds something else, or unpacks to more than a command may have.
+/// The payload is damaged, contains other data, or decompresses to more than the command size
+/// limit.
 pub fn read(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let (content, _) = unframed(payload)?;
     let (mut input, mut codes, mut bytes) = (Input::new(content), Vec::new(), 0);

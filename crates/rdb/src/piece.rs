@@ -20,7 +20,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// As TYPE says it.
+    /// Returns the name that the TYPE command reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -38,17 +38,18 @@ impl Kind {
 /// A key without its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// Its database. A server may have more than Quorate has.
+    /// The key's database number, which may exceed Quorate's highest database.
     pub db: u64,
-    /// Its name.
+    /// The key's name.
     pub name: Vec<u8>,
-    /// When it expires, in Unix milliseconds. It may have passed, but it is not 0.
+    /// The key's expiry time in Unix milliseconds. It may be in the past, but is never 0.
     pub deadline_ms: Option<u64>,
     /// The type of its value.
     pub kind: Kind,
 }
 
-/// A part of a value. It is not empty, and a reader ends it when its [`Fill`] is full.
+/// A bounded chunk of a value. A piece is never empty, and a reader ends it when its [`Fill`] is
+/// full.
 ///
 /// A stream has any number of `Entries`, then `Counters`, then its groups.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,12 +66,12 @@ pub enum Piece {
     Hash(Vec<Field>),
     /// The next entries of a stream.
     Entries(Vec<Entry>),
-    /// What a stream remembers besides its entries.
+    /// A stream's metadata.
     Counters(Counters),
-    /// A consumer group. A large one is in several pieces that follow each other, and its last
-    /// consumer in one piece may be the first in the next.
+    /// A consumer group. A large group spans consecutive pieces, and the last consumer of one piece
+    /// may continue in the next.
     Group(Group),
-    /// The stream remembers this many requests of `XADD IDMP`. They are not rebuilt.
+    /// The number of the stream's `XADD IDMP` idempotency records, which are not recreated.
     Producers(u64),
     /// A whole JSON document.
     Json(Document),
@@ -79,20 +80,20 @@ pub enum Piece {
 /// A field of a hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Its name.
+    /// The field's name.
     pub name: Vec<u8>,
-    /// Its value.
+    /// The field's value.
     pub value: Vec<u8>,
-    /// When it expires, in Unix milliseconds. It may have passed, but it is not 0.
+    /// The field's expiry time in Unix milliseconds. It may be in the past, but is never 0.
     pub deadline_ms: Option<u64>,
 }
 
 /// The ID of a stream's entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Id {
-    /// Its first part.
+    /// The milliseconds part.
     pub ms: u64,
-    /// Its second part.
+    /// The sequence number.
     pub seq: u64,
 }
 
@@ -116,26 +117,26 @@ impl fmt::Display for Id {
 /// An entry of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its ID.
+    /// The entry's ID.
     pub id: Id,
-    /// Names and values, in turn.
+    /// The field names and values, alternating.
     pub fields: Vec<Vec<u8>>,
 }
 
 impl Entry {
-    /// True if Redis 8.8 and Valkey 9.1 write one of its texts in another way than all earlier
-    /// servers. Neither kind reads it right in a file for the other.
+    /// True if a field has a length that Redis 8.8 and Valkey 9.1 encode differently from earlier
+    /// servers. Older and newer servers then can't read each other's encoding of this entry.
     #[must_use]
     pub fn has_disputed_length(&self) -> bool {
-        // A long text has five bytes before it.
+        // In a listpack, a long string has a five-byte header.
         self.fields.iter().any(|text| is_disputed(5 + text.len()))
     }
 }
 
-/// What XSETID sets.
+/// The stream metadata that XSETID sets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// The last ID that was given out.
+    /// The last generated ID.
     pub last: Id,
     /// The highest ID that was deleted.
     pub deleted: Id,
@@ -146,26 +147,26 @@ pub struct Counters {
 /// A consumer group, with all or some of its consumers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// Its name.
+    /// The group's name.
     pub name: Vec<u8>,
     /// The last ID that was delivered.
     pub last: Id,
-    /// How many entries it has read, if that is known.
+    /// The group's `entries-read` counter, if it is known.
     pub read: Option<u64>,
-    /// Entries that XNACK has released belong to a consumer with an empty name.
+    /// The consumers. Entries that XNACK has released belong to a consumer with an empty name.
     pub consumers: Vec<Consumer>,
 }
 
 /// A consumer, with all or some of its pending entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Consumer {
-    /// Its name.
+    /// The consumer's name.
     pub name: Vec<u8>,
-    /// When it last asked, in Unix milliseconds.
+    /// The time of the consumer's last attempted interaction, in Unix milliseconds.
     pub seen_ms: u64,
-    /// When it last got an entry.
+    /// The time at which the consumer last received an entry, in Unix milliseconds.
     pub active_ms: Option<u64>,
-    /// What it has not acknowledged. The entries themselves may be deleted.
+    /// The consumer's unacknowledged entries, which may have been deleted from the stream.
     pub pending: Vec<Pending>,
 }
 
@@ -174,14 +175,14 @@ pub struct Consumer {
 pub struct Pending {
     /// The entry's ID.
     pub id: Id,
-    /// When it was last delivered, in Unix milliseconds.
+    /// The time of the last delivery, in Unix milliseconds.
     pub delivered_ms: u64,
-    /// How often it was delivered.
+    /// The delivery count.
     pub count: u64,
 }
 
 impl Piece {
-    /// The type of the value that it belongs to.
+    /// Returns the type of the value to which this piece belongs.
     #[must_use]
     pub fn kind(&self) -> Kind {
         match self {
@@ -197,7 +198,7 @@ impl Piece {
         }
     }
 
-    /// How many elements it has. Those of a group are its consumers and pending entries.
+    /// Returns the number of elements. For a group, counts its consumers and pending entries.
     #[must_use]
     pub fn elements(&self) -> usize {
         match self {
@@ -211,7 +212,7 @@ impl Piece {
         }
     }
 
-    /// The bytes of its names, values, scores and IDs.
+    /// Returns the total size of the piece's names, values, scores and IDs.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let of_all = |words: &[Vec<u8>]| words.iter().map(Vec::len).sum::<usize>();
@@ -231,7 +232,7 @@ impl Piece {
     }
 }
 
-/// How full a piece is. Applying a full one takes about a millisecond.
+/// Tracks the size of a piece that is being built. Applying a full piece takes about a millisecond.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fill {
     elements: usize,
@@ -239,7 +240,7 @@ pub struct Fill {
 }
 
 impl Fill {
-    /// The most elements of a piece.
+    /// The maximum number of elements in a piece.
     pub const ELEMENTS_MAX: usize = 1024;
     const BYTES_MAX: usize = 256 * 1024;
 
@@ -249,14 +250,14 @@ impl Fill {
         self.bytes += bytes;
     }
 
-    /// True when the next element belongs into another piece.
+    /// True if the next element must start a new piece.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.elements >= Self::ELEMENTS_MAX || self.bytes >= Self::BYTES_MAX
     }
 }
 
-/// Shows a name in a message: in quotes, in ASCII, and cut if it is long.
+/// Formats a name for a message: quoted, escaped to ASCII, and truncated if it is long.
 #[derive(Clone, Copy, Debug)]
 pub struct Quoted<'a>(pub &'a [u8]);
 

@@ -16,20 +16,21 @@ pub struct Rebuild<'a> {
 }
 
 impl<'a> Rebuild<'a> {
-    /// For `key`, which expires at `deadline_ms`.
+    /// Creates a translator that replaces `key`, which expires at `deadline_ms`.
     #[must_use]
     pub fn new(key: &'a [u8], deadline_ms: Option<u64>) -> Self {
         Self { key, deadline_ms, has_begun: false }
     }
 
-    /// The same for pieces that are added to what the key holds. A group, a consumer or a pending
-    /// entry that is there already gets the new figures.
+    /// Creates a translator that appends to the existing value of `key`. An existing group,
+    /// consumer or pending entry is updated.
     #[must_use]
     pub fn onto(key: &'a [u8], deadline_ms: Option<u64>) -> Self {
         Self { key, deadline_ms, has_begun: true }
     }
 
-    /// The command for the next piece, which answers OK. `None` for a piece that is not rebuilt.
+    /// Returns the command for the next piece, or `None` if the piece is not recreated. The command
+    /// replies OK.
     ///
     /// # Errors
     /// The command would exceed a limit.
@@ -65,7 +66,7 @@ fn within(what: &'static str, bytes: usize, bytes_max: usize) -> Result<(), Caus
     Ok(())
 }
 
-/// The arguments of a command, so far.
+/// A buffer for the arguments of a command that is being built.
 #[derive(Default)]
 struct Line {
     bytes: Vec<u8>,

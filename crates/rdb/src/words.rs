@@ -26,10 +26,10 @@ const GROUP: u8 = 1;
 const CONSUMER: u8 = 2;
 const PENDING: u8 = 3;
 
-/// The type of a hash in which a field has a deadline.
+/// The type name for a hash in which some field has an expiry time.
 const HASH_TIMES: &str = "hash-times";
 
-/// The type by which a command takes all of `pieces`, which belong to one value.
+/// Returns the type name under which a command accepts `pieces`, which belong to one value.
 pub(crate) fn type_of(pieces: &[Piece]) -> &'static str {
     let has_deadline = |piece: &Piece| match piece {
         Piece::Hash(fields) => fields.iter().any(|field| field.deadline_ms.is_some()),
@@ -41,7 +41,8 @@ pub(crate) fn type_of(pieces: &[Piece]) -> &'static str {
     }
 }
 
-/// Hands the type and then all words of `pieces`, which belong to one collection, to `put`.
+/// Passes the type name and then the encoded arguments for `pieces` to `put`. The pieces must
+/// belong to one collection.
 pub fn of(pieces: &[Piece], put: &mut dyn FnMut(&[u8])) {
     let kind = type_of(pieces);
     put(kind.as_bytes());
@@ -98,14 +99,14 @@ fn of_consumer(consumer: &Consumer, put: &mut dyn FnMut(&[u8])) {
     }
 }
 
-/// The piece of a document, from its word. `None` if it is malformed.
+/// Decodes a document from its command argument. Returns `None` if the argument is malformed.
 #[must_use]
 pub fn document(word: &[u8]) -> Option<Piece> {
     let root = quorate_json::validate(word, &mut quorate_json::Budget::default()).ok()?;
     Some(Piece::Json(root.to_document()))
 }
 
-/// The pieces of a whole stream, from its words. `None` if they are malformed.
+/// Decodes a whole stream from its command arguments. Returns `None` if they are malformed.
 pub fn stream(words: &mut dyn Iterator<Item = &[u8]>) -> Option<Vec<Piece>> {
     let first = &mut words.next()?;
     let counters = Counters { last: id(first)?, deleted: id(first)?, added: number(first)? };

@@ -19,7 +19,7 @@ use crate::crc;
 use crate::format::{LENGTH_32_BITS, LENGTH_64_BITS, form};
 use crate::piece::{Piece, Quoted};
 
-/// The [`Target`] has no form for the value of a key.
+/// The error for a key whose value the RDB format of the [`Target`] cannot represent.
 #[derive(Debug, thiserror::Error)]
 #[error("key {} of database {db} has {what}", Quoted(name))]
 pub struct NoForm {
@@ -28,7 +28,8 @@ pub struct NoForm {
     what: &'static str,
 }
 
-/// The payload of DUMP for all `pieces` of a value, with the oldest version that has its form.
+/// Encodes all `pieces` of a value as a DUMP payload, with the oldest RDB version that supports its
+/// encoding.
 #[must_use]
 pub fn dump(pieces: &[Piece]) -> Vec<u8> {
     let mut outline = Outline::default();
@@ -50,14 +51,14 @@ pub fn dump(pieces: &[Piece]) -> Vec<u8> {
     framed(out, version)
 }
 
-/// Makes a payload of `content`.
+/// Appends the version and the checksum to `content`, which makes it a DUMP payload.
 pub(crate) fn framed(mut content: Vec<u8>, version: u16) -> Vec<u8> {
     content.extend(version.to_le_bytes());
     content.extend(crc::update(0, &content).to_le_bytes());
     content
 }
 
-/// Appends a length, or a number that is written as one.
+/// Appends a number in RDB's length encoding.
 pub(crate) fn put_number(out: &mut Vec<u8>, number: u64) {
     let [.., high, low] = number.to_be_bytes();
     match u32::try_from(number) {

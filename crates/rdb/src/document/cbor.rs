@@ -26,7 +26,7 @@ mod major {
     pub(super) const SIMPLE: u8 = 7;
 }
 
-/// The start of an item.
+/// The header of a CBOR data item.
 struct Head {
     major: u8,
     /// The lower five bits, which select the width of `argument`.

@@ -23,7 +23,7 @@ use crate::piece::{Field, Fill, Kind, Piece};
 #[derive(Debug)]
 pub(super) struct Collection {
     form: u8,
-    /// Elements or packs that are not read yet.
+    /// The number of elements or packed nodes that have not been read yet.
     left: u64,
     pack: Option<Pack>,
     /// The earliest deadline of a field.
@@ -40,7 +40,8 @@ struct Element {
     deadline_ms: Option<u64>,
 }
 
-/// The type of a collection, and what its elements are packed in. `None` for other forms.
+/// Returns the type and packed encoding of the collection with type byte `form`, or `None` if
+/// `form` is not such a collection.
 pub(super) fn layout(form: u8) -> Option<(Kind, Option<Packing>)> {
     use Packing::{Integers, Listpack, Ziplist};
     Some(match form {
@@ -156,7 +157,8 @@ impl Collection {
     }
 }
 
-/// A deadline as commands take it. To a server the number is signed, so the highest have passed.
+/// Converts a stored expiry time to one that commands accept. Servers treat it as signed, so the
+/// highest values are in the past.
 pub(super) fn deadline(ms: u64) -> u64 {
     ms.cast_signed().max(1).cast_unsigned()
 }
@@ -175,7 +177,7 @@ fn packed_element(form: u8, kind: Kind, pack: &mut Pack) -> Result<Element, Caus
     Ok(element)
 }
 
-/// A score as it was written before Redis 4.
+/// Reads a score in the text encoding used before Redis 4.
 fn score_of_text(input: &mut Input<impl BufRead>) -> Result<f64, Cause> {
     Ok(match input.byte()? {
         253 => f64::NAN,

@@ -25,7 +25,7 @@ pub struct Dump<'a> {
     value: Value,
 }
 
-/// What a payload holds, if its checksum is right.
+/// Verifies the checksum of a payload, and returns its content and version.
 pub(crate) fn unframed(payload: &[u8]) -> Result<(&[u8], Version), Error> {
     let parts = payload.split_last_chunk().and_then(|(before, crc)| {
         let (content, version) = before.split_last_chunk()?;
@@ -47,11 +47,11 @@ impl<'a> Dump<'a> {
         Self::within(payload, usize::MAX)
     }
 
-    /// As [`Dump::new`], with a limit for what all compressed strings unpack to. Counting pieces
-    /// does not limit the work: deleted entries and empty listpacks are in none.
+    /// Like [`Dump::new`], but limits the total decompressed size of all strings. Counting pieces
+    /// would not bound the work, because deleted entries and empty listpacks produce no pieces.
     ///
     /// # Errors
-    /// The same.
+    /// The payload is damaged, exceeds the limit, or contains a value that Quorate can't store.
     pub fn within(payload: &'a [u8], unpacked_bytes_max: usize) -> Result<Self, Error> {
         let (content, version) = unframed(payload)?;
         let mut input = Input::new(content);
@@ -72,7 +72,7 @@ impl<'a> Dump<'a> {
         self.kind
     }
 
-    /// The next piece. Only `None` tells that the value is sound.
+    /// Returns the next piece. The value is known to be valid only once this returns `None`.
     ///
     /// # Errors
     /// The value is damaged, or exceeds a limit.

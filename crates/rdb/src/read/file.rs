@@ -17,44 +17,44 @@ use crate::piece::{Key, Piece};
 /// The first version whose files end with a checksum.
 const VERSION_OF_CHECKSUMS: u16 = 5;
 
-/// What a file holds.
+/// A top-level item of an RDB file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// A key. [`Reader::next_piece`] has its value.
+    /// A key. Call [`Reader::next_piece`] to read its value.
     Key(Key),
     /// The code of a function library.
     Library(Vec<u8>),
-    /// A fact about the server, such as `repl-offset`.
+    /// An auxiliary metadata field, such as `repl-offset`.
     Aux {
-        /// Its name.
+        /// The field's name.
         name: Vec<u8>,
-        /// Its value.
+        /// The field's value.
         value: Vec<u8>,
     },
-    /// The keys of a database follow.
+    /// A size hint that precedes the keys of a database.
     Sizes {
         /// The database.
         db: u64,
-        /// About how many keys it has.
+        /// The approximate number of keys in the database.
         keys: u64,
     },
-    /// Data of a module that are no value were passed over, such as the definition of an index.
-    /// Some modules write them even if they were never used. The text says whose they are.
+    /// Skipped module data that is not a key's value, such as an index definition. Some modules
+    /// write such data even if they were never used. The string identifies the data's owner.
     ModuleData(String),
 }
 
-/// Reads a file from its beginning, and no byte after its end.
+/// Reads an RDB file from its start, and never consumes bytes beyond its end.
 ///
-/// It holds one piece, one listpack, the pending entries of one consumer group, and the hash
-/// templates. Only the end of the file tells that the checksum is right.
+/// The reader keeps at most one piece, one listpack, one consumer group's pending entries, and the
+/// hash templates in memory. The checksum is verified only at the end of the file.
 #[derive(Debug)]
 pub struct Reader<R> {
     input: Input<R>,
     version: Version,
     db: u64,
-    /// Of the next key.
+    /// The expiry time of the next key.
     deadline_ms: Option<u64>,
-    /// The last key.
+    /// The name of the most recently read key.
     key: Vec<u8>,
     value: Value,
     state: State,
@@ -67,7 +67,7 @@ enum State {
     Failed,
 }
 
-/// What an opcode has begun.
+/// The result of reading one opcode or type byte.
 enum Found {
     Item(Item),
     Value(u8),
@@ -78,7 +78,7 @@ impl<R: BufRead> Reader<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// It is no RDB file, or the input has failed.
+    /// The input is not an RDB file, or reading failed.
     pub fn new(input: R) -> Result<Self, Error> {
         let mut input = Input::new(input);
         input.crc = Some(0);
@@ -93,18 +93,18 @@ impl<R: BufRead> Reader<R> {
         self.version
     }
 
-    /// How many bytes are read.
+    /// Returns the number of bytes read so far.
     pub fn offset(&self) -> u64 {
         self.input.offset
     }
 
-    /// The input, after what is read.
+    /// Returns the input, positioned after the bytes read so far.
     pub fn into_inner(self) -> R {
         self.input.inner
     }
 
-    /// The next item; `None` at the end of a file whose checksum is right. Pieces that were not
-    /// taken are read first.
+    /// Returns the next item, or `None` at the end of a file with a valid checksum. First skips any
+    /// unread pieces of the previous key.
     ///
     /// # Errors
     /// Something can't be read. See [`Error::is_passable`].
@@ -126,7 +126,8 @@ impl<R: BufRead> Reader<R> {
         Ok(None)
     }
 
-    /// The next piece of the last key's value. Only `None` tells that the value is sound.
+    /// Returns the next piece of the current key's value. The value is known to be valid only once
+    /// this returns `None`.
     ///
     /// # Errors
     /// The value can't be read. See [`Error::is_passable`].
@@ -200,7 +201,7 @@ impl<R: BufRead> Reader<R> {
             opcode::MODULE_DATA => {
                 return Ok(Found::Item(Item::ModuleData(foreign::module(input.number()?, input)?)));
             }
-            // The file has only some of that slot's keys, and nothing tells which they are.
+            // The file has only some of that slot's keys, and does not identify them.
             opcode::KEY_META if !is_redis => {
                 let what = "a slot that is being migrated; save the file again after the \
                             migration has finished";
@@ -210,7 +211,8 @@ impl<R: BufRead> Reader<R> {
                 foreign::key_metadata(input)?;
                 return Ok(Found::Item(Item::ModuleData("the metadata of a key".to_owned())));
             }
-            // No key follows an opcode.
+            // Report an unknown opcode here, because unlike a type byte it is not followed by a
+            // key.
             unknown @ 0xe0.. => return Err(Cause::UnknownType(unknown)),
             form => return Ok(Found::Value(form)),
         }

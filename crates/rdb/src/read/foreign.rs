@@ -7,7 +7,7 @@ use super::input::Input;
 use crate::error::Cause;
 use crate::format::module;
 
-/// Passes over an array: `elements | 0, or 1 and the next index | { index | tag | value } ...`.
+/// Skips an array: `elements | 0, or 1 and the next index | { index | tag | value } ...`.
 pub(super) fn array(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
     let count = input.number()?;
     if input.number()? != 0 {
@@ -24,7 +24,7 @@ pub(super) fn array(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
     Ok(())
 }
 
-/// Passes over a module's data, and returns the name that its `id` spells.
+/// Skips a module's data, and returns the name that is encoded in its `id`.
 pub(super) fn module(id: u64, input: &mut Input<impl BufRead>) -> Result<String, Cause> {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     module_values(input)?;
@@ -33,7 +33,7 @@ pub(super) fn module(id: u64, input: &mut Input<impl BufRead>) -> Result<String,
     Ok((0..9).filter_map(letter).map(char::from).collect())
 }
 
-/// Passes over what modules have attached to a key: `classes | { 4 bytes | values } ...`.
+/// Skips the module metadata of a key: `classes | { 4 bytes | values } ...`.
 pub(super) fn key_metadata(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
     for _ in 0..input.number()? {
         input.skip(4)?;

@@ -14,26 +14,28 @@ use crate::error::Cause;
 use crate::format::{LENGTH_32_BITS, LENGTH_64_BITS};
 use crate::piece::Quoted;
 
-/// A listpack is read whole. It may have one element of the largest size, and many small ones.
+/// The size limit of a listpack, which is read whole. It allows one maximum-size element and many
+/// small ones.
 pub(super) const PACK_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
 
-/// An `Err` means that nothing more can be read. What spoils only the present value is a *flaw*:
-/// the value is read to its end, and its strings come back empty.
+/// The input of a reader. An `Err` means that nothing more can be read. An error that affects only
+/// the current value is stored as a *flaw* instead: the value is read to its end, and its strings
+/// are returned empty.
 #[derive(Debug)]
 pub(crate) struct Input<R> {
     pub(super) inner: R,
     pub(crate) offset: u64,
-    /// Of all bytes so far, if it is wanted.
+    /// The checksum of all bytes read so far, if it is being computed.
     pub(super) crc: Option<u64>,
     pub(crate) flaw: Option<Cause>,
-    /// What all compressed strings so far have unpacked to, and the limit for that.
+    /// The total decompressed size of all strings so far, and its limit.
     pub(super) unpacked_bytes: usize,
     pub(super) unpacked_bytes_max: usize,
     /// The hash templates that the input has defined so far.
     pub(super) templates: Templates,
 }
 
-/// What comes before the bytes of a string.
+/// The decoded header of a string.
 enum Head {
     Number(i64),
     Plain(u64),
@@ -53,7 +55,7 @@ impl<R: BufRead> Input<R> {
         }
     }
 
-    /// Notes a flaw. The first one of a value is reported.
+    /// Records an error in the current value. Only the first error of a value is reported.
     pub(super) fn spoil(&mut self, cause: Cause) {
         self.flaw.get_or_insert(cause);
     }
@@ -92,7 +94,7 @@ impl<R: BufRead> Input<R> {
         self.array().map(u8::from_le_bytes)
     }
 
-    /// A time, or another number of eight bytes.
+    /// Reads an eight-byte little-endian number, such as a timestamp.
     pub(super) fn u64(&mut self) -> Result<u64, Cause> {
         self.array().map(u64::from_le_bytes)
     }
@@ -107,7 +109,7 @@ impl<R: BufRead> Input<R> {
         self.consume(count, |_| ())
     }
 
-    /// A length, or a number that is written as one.
+    /// Reads a number in RDB's length encoding.
     pub(super) fn number(&mut self) -> Result<u64, Cause> {
         let first = self.byte()?;
         self.number_from(first)
@@ -123,7 +125,7 @@ impl<R: BufRead> Input<R> {
         })
     }
 
-    /// Passes over `count` numbers.
+    /// Skips `count` length-encoded numbers.
     pub(super) fn skip_numbers(&mut self, count: usize) -> Result<(), Cause> {
         (0..count).try_for_each(|_| self.number().map(drop))
     }
@@ -145,8 +147,8 @@ impl<R: BufRead> Input<R> {
         }
     }
 
-    /// A string of at most `bytes_max`. Of a longer one, which is a flaw, it returns enough to name
-    /// it, unless it is compressed.
+    /// Reads a string of at most `bytes_max` bytes. A longer string is recorded as a flaw, and
+    /// unless it is compressed, a prefix is returned for the error message.
     fn string(&mut self, what: &'static str, bytes_max: usize) -> Result<Vec<u8>, Cause> {
         if self.flaw.is_some() {
             return self.skip_string().map(|()| Vec::new());
@@ -181,22 +183,22 @@ impl<R: BufRead> Input<R> {
         }
     }
 
-    /// The name of a key.
+    /// Reads the name of a key.
     pub(super) fn key(&mut self) -> Result<Vec<u8>, Cause> {
         self.string("the key", KEY_BYTES_MAX)
     }
 
-    /// A string value, an element, or any other text.
+    /// Reads a string value, an element, or any other string.
     pub(crate) fn text(&mut self) -> Result<Vec<u8>, Cause> {
         self.string("a string", VALUE_BYTES_MAX)
     }
 
-    /// The text or the CBOR of a JSON document, which can be longer than its binary form.
+    /// Reads the text or CBOR of a JSON document, which can be longer than its binary form.
     pub(super) fn document(&mut self) -> Result<Vec<u8>, Cause> {
         self.string("a JSON document", quorate_json::limits::TEXT_BYTES_MAX)
     }
 
-    /// The bytes of a listpack, a ziplist or a set of integers.
+    /// Reads the bytes of a listpack, a ziplist or an intset.
     pub(super) fn pack(&mut self) -> Result<Vec<u8>, Cause> {
         self.string("a listpack", PACK_BYTES_MAX)
     }

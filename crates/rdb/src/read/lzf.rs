@@ -20,7 +20,7 @@ pub(super) fn unpacked(mut packed: &[u8], length: usize) -> Option<Vec<u8>> {
             let back = usize::from(first & 0b1_1111) << 8 | usize::from(next(&mut packed)?);
             let start = all.len().checked_sub(back + 1)?;
             let end = all.len() + count + usize::from(more) + 2;
-            // The source may overlap the destination: then it is repeated.
+            // If the back-reference overlaps the destination, its bytes repeat.
             while all.len() < end {
                 let step = (end - all.len()).min(all.len() - start);
                 all.extend_from_within(start..start + step);

@@ -12,7 +12,7 @@ use crate::format::{PACK_END, back_bytes, is_disputed};
 
 const DAMAGED: Cause = Cause::Damaged("a listpack, ziplist or intset is malformed");
 
-/// Which of them it is.
+/// The compact encoding of a collection.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Packing {
     Listpack,
@@ -20,7 +20,8 @@ pub(super) enum Packing {
     Integers,
 }
 
-/// One of them, read an element at a time: as separate strings, all would take many times its size.
+/// A listpack, ziplist or intset. It is decoded one element at a time, because separate strings for
+/// all elements would need many times its size.
 #[derive(Clone, Debug)]
 pub(super) struct Pack {
     packing: Packing,
@@ -53,7 +54,7 @@ impl Pack {
         self.at == self.end
     }
 
-    /// The next element. It is an error if there is none.
+    /// Returns the next element as a string. Fails if there are no more elements.
     pub(super) fn text(&mut self) -> Result<Vec<u8>, Cause> {
         Ok(match self.element()? {
             Element::Text(text) => text.to_vec(),

@@ -21,8 +21,8 @@ use crate::error::Cause;
 use crate::format::form;
 use crate::piece::{Counters, Entry, Fill, Id, Piece};
 
-/// A stream that is being read. Each later `form` has a higher number, and all that the earlier
-/// ones have.
+/// A stream that is being read. Each newer `form` has a higher number, and includes all fields of
+/// the older ones.
 #[derive(Debug)]
 pub(super) struct Stream {
     form: u8,
@@ -40,7 +40,7 @@ enum Part {
 struct Entries {
     nodes_left: u64,
     node: Option<Node>,
-    /// Of those that were read.
+    /// The number of entries read so far, and the IDs of the first and the last.
     count: u64,
     first: Option<Id>,
     last: Id,
@@ -94,7 +94,7 @@ impl Entries {
             self.count += 1;
             self.first.get_or_insert(entry.id);
             self.last = entry.id;
-            // An empty field takes memory, too.
+            // Add an overhead per field, because even an empty field uses memory.
             fill.add(entry.fields.iter().map(|field| 8 + field.len()).sum());
             entries.push(entry);
         }
@@ -131,7 +131,7 @@ impl Entries {
     }
 }
 
-/// Passes over what XADD IDMP remembers, and returns the number of requests.
+/// Skips the idempotency records of XADD IDMP, and returns their number.
 fn producers(input: &mut Input<impl BufRead>) -> Result<u64, Cause> {
     let mut requests = 0;
     input.skip_numbers(2)?;

@@ -19,10 +19,10 @@ use crate::format::form;
 use crate::piece::{Field, Fill, Piece};
 use crate::write::listpack::Listpack;
 
-/// The memory for all templates of a file, and what each template takes besides its names.
+/// The memory limit for all templates of a file, and the overhead of each template.
 const TEMPLATES_BYTES_MAX: usize = 1024 * 1024 * 1024;
 const TEMPLATE_BYTES: usize = 128;
-/// The most that a listpack adds to the bytes of a name.
+/// The maximum listpack overhead per field name.
 const NAME_BYTES: usize = 10;
 
 const MISMATCH: Cause = Cause::Damaged("the values of a hash do not match its template");
@@ -94,7 +94,7 @@ fn packed_values(bytes: Vec<u8>) -> Result<(u64, Pack), Cause> {
 pub(super) struct CompactHash {
     /// The names of the fields that are not read yet.
     names: Pack,
-    /// Their values; `None` if the values follow in the input.
+    /// The values of the unread fields, or `None` if the values follow in the input.
     values: Option<Pack>,
 }
 

@@ -16,7 +16,7 @@ use crate::piece::{Kind, Piece};
 /// Parses the string in which a document is stored.
 type DocumentParser = fn(&[u8]) -> Result<Piece, Cause>;
 
-/// What is left of a value.
+/// The state of the decoder for the unread part of a value.
 #[derive(Debug)]
 pub(super) enum Value {
     String,
@@ -27,7 +27,7 @@ pub(super) enum Value {
     End,
 }
 
-/// True if `form` is a type of this server that can be read, or at least passed over.
+/// True if `form` is a type byte of this RDB version that can be decoded, or at least skipped.
 pub(super) fn is_known(form: u8, version: Version) -> bool {
     match (form, version) {
         (6 | 8, _) => false,
@@ -39,7 +39,7 @@ pub(super) fn is_known(form: u8, version: Version) -> bool {
 }
 
 impl Value {
-    /// Begins a value of a known `form`. After a passable error it is passed over.
+    /// Starts reading a value of a known `form`. After a recoverable error, the value is skipped.
     pub(super) fn begin(form: u8, input: &mut Input<impl BufRead>) -> Result<(Kind, Self), Error> {
         let begun = Self::head(form, input).map_err(|cause| Error::at(input.offset, cause))?;
         let mut value = match begun {
@@ -50,7 +50,7 @@ impl Value {
         Err(value.pass_over(input))
     }
 
-    /// `None` for a value that Quorate can't hold, which is a flaw.
+    /// Reads the start of a value. Records a flaw and returns `None` if Quorate can't store it.
     fn head(form: u8, input: &mut Input<impl BufRead>) -> Result<Option<(Kind, Self)>, Cause> {
         let foreign = match form {
             form::STRING => return Ok(Some((Kind::String, Self::String))),
@@ -84,7 +84,8 @@ impl Value {
         Ok(None)
     }
 
-    /// `None` at the end of the value. After a passable error the rest is passed over.
+    /// Returns the next piece, or `None` at the end of the value. After a recoverable error, the
+    /// rest of the value is skipped.
     pub(super) fn next_piece(
         &mut self,
         input: &mut Input<impl BufRead>,

@@ -8,7 +8,7 @@ use crate::write::listpack::Listpack;
 use crate::write::{framed, put_number, put_string};
 use crate::{Cause, Dump, Entry, Error, Piece, Rebuild, dump, libraries};
 
-/// What redis-server 7.0.15 answers to DUMP.
+/// The replies of redis-server 7.0.15 to DUMP.
 const OF_REDIS: &[(&[u8], &[u8])] = &[
         (b"", b"\x00\x00\x0a\x00]\x9b\x5c@\x0f\x7f\xa2\xda"),
         (b"foo", b"\x00\x03foo\x0a\x00sI9\xdbM\xc1\xba\x97"),
@@ -81,7 +81,8 @@ fn collections_that_redis_dumps_are_understood() {
 
 #[test]
 fn a_ziplist_of_an_old_redis_is_understood() {
-    // Bytes, last, elements; then each with the length of the one before.
+    // A header with size, tail offset and count, and then each element with its predecessor's
+    // length.
     let mut list = b"\0\0\0\0\0\0\0\0\x06\0".to_vec();
     list.extend(b"\x00\x01a\x03\xf2\x02\x02bb\x04\xfe\xfb\x03\x01c\x03\xc0\x10\x27\xff");
     list[0] = list.len().to_le_bytes()[0];
@@ -265,7 +266,7 @@ fn libraries_come_back_and_a_value_is_none() {
     assert!(matches!(libraries::read(OF_REDIS[1].1).unwrap_err().cause, Cause::UnknownType(0)));
 }
 
-/// What Redis 8.8 with RedisJSON 2.8.3 answers to DUMP.
+/// The reply of Redis 8.8 with RedisJSON 2.8.3 to DUMP.
 const DOCUMENT: &[u8] = b"\x07\x81E\xe2R8\xdf\x91,\x03\x05@E{\"a\":[1,2.5,true],\"s\":\"x\",\
     \"o\":{\"p\":1},\"b\":true,\"n\":3,\"z\":null,\"e\":[]}\x00\x0e\x00\xcc\x80\xc64\xa2\x90e\xff";
 

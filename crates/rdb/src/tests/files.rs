@@ -23,7 +23,7 @@ pub(super) struct Contents {
 }
 
 pub(super) fn read(file: &[u8]) -> Result<Contents, Error> {
-    // Hardly anything arrives whole.
+    // Use a tiny buffer, so that almost every read spans several refills.
     let mut reader = Reader::new(BufReader::with_capacity(3, file))?;
     let mut all = Contents::default();
     loop {

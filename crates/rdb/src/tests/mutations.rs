@@ -44,8 +44,8 @@ fn dumped_again(payload: &[u8]) -> Vec<u8> {
     dump(&pieces(|| read.next_piece()).unwrap())
 }
 
-/// Reads as far as it can, and checks each value that it gets. Returns how many these were, and
-/// whether the file was taken as sound.
+/// Reads as much of `file` as possible, and checks each value. Returns the number of values, and
+/// whether the file was accepted as valid.
 fn check(file: &[u8]) -> (u64, bool) {
     let Ok(mut reader) = Reader::new(file) else { return (0, false) };
     let mut values = 0;

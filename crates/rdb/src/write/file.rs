@@ -7,12 +7,12 @@ use crate::crc;
 use crate::format::{BROKEN_OFF, Version, opcode};
 use crate::piece::{Key, Piece};
 
-/// Makes the bytes of a file. It holds those that are not taken yet.
+/// Encodes an RDB file, and buffers the bytes until the caller takes them.
 #[derive(Debug)]
 pub struct Writer {
     target: Target,
     buffer: Vec<u8>,
-    /// Of all that was taken.
+    /// The checksum of all bytes that the caller has taken.
     crc: u64,
     db: Option<u64>,
     /// The value that is being written, and the outline of its pieces so far.
@@ -31,7 +31,7 @@ impl Writer {
         Self { target, buffer: version.to_string().into_bytes(), crc: 0, db: None, value: None }
     }
 
-    /// Adds a fact about the file. A server ignores those that it does not know.
+    /// Adds an auxiliary metadata field. Servers ignore the fields that they do not know.
     pub fn aux(&mut self, name: &str, value: &str) {
         self.opcode(opcode::AUX);
         put_string(&mut self.buffer, name.as_bytes());
@@ -47,7 +47,7 @@ impl Writer {
     /// Begins a key. The same pieces that `outline` has counted must follow.
     ///
     /// # Errors
-    /// The target has no form for the value.
+    /// The target's RDB format cannot represent the value.
     pub fn key(&mut self, key: &Key, outline: Outline) -> Result<(), NoForm> {
         if let Some(what) = outline.lacks_form(self.target) {
             return Err(NoForm { db: key.db, name: key.name.clone(), what });
@@ -78,7 +78,7 @@ impl Writer {
         written.add(piece);
     }
 
-    /// Adds the next part of a group, in place of the pieces that are groups.
+    /// Adds the next part of a consumer group. This is an alternative to passing groups as pieces.
     ///
     /// # Panics
     /// No key was begun.
@@ -94,13 +94,13 @@ impl Writer {
         self.buffer.len()
     }
 
-    /// The next bytes of the file.
+    /// Returns the buffered bytes, and empties the buffer.
     pub fn take(&mut self) -> Vec<u8> {
         self.crc = crc::update(self.crc, &self.buffer);
         std::mem::take(&mut self.buffer)
     }
 
-    /// The last bytes of the file.
+    /// Ends the file, and returns its remaining bytes, including the checksum.
     #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
         self.opcode(opcode::END);
@@ -109,15 +109,15 @@ impl Writer {
         last
     }
 
-    /// Between two keys: the last bytes of a file that has no end, so that no server loads it. A
-    /// [`crate::Reader`] reports `reason`.
+    /// Aborts the file between two keys, and returns its remaining bytes. The file has no end
+    /// marker, so no server loads it. A [`crate::Reader`] reports `reason`.
     #[must_use]
     pub fn break_off(mut self, reason: &str) -> Vec<u8> {
         self.aux(BROKEN_OFF, reason);
         self.buffer
     }
 
-    /// Ends the last value, and begins something else.
+    /// Finishes the current value, if any, and writes `opcode`.
     fn opcode(&mut self, opcode: u8) {
         if let Some((mut encoder, written)) = self.value.take() {
             assert!(encoder.outline == written, "a value's pieces are those of its outline");

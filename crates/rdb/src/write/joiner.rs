@@ -3,33 +3,33 @@
 use crate::crc;
 use crate::format::opcode;
 
-/// The name of the format and its version.
+/// The size of the header: the format's name and version.
 const HEADER_BYTES: usize = 9;
-/// The opcode of the end, and the checksum.
+/// The size of the trailer: the end opcode and the checksum.
 const TRAILER_BYTES: usize = 9;
 
 /// Joins files that [`Writer`](super::Writer)s have made for one target, part by part. They must
 /// have different keys and libraries.
 #[derive(Debug)]
 pub struct Joiner {
-    /// Of all that was returned.
+    /// The checksum of all bytes returned so far.
     crc: u64,
-    /// The last bytes so far, which may be the trailer of the present file.
+    /// The most recent bytes, which are held back because they may be the current file's trailer.
     held: Vec<u8>,
-    /// What is still to come of the header of the present file.
+    /// The number of header bytes of the current file that remain to be skipped.
     header_bytes: usize,
 }
 
 impl Joiner {
-    /// Takes the first part of each file. The result has the highest of their versions, which has
-    /// all forms of the lower ones.
+    /// Creates a joiner from the first part of each file. The output uses the highest of their
+    /// versions, which supports all encodings of the lower ones.
     #[must_use]
     pub fn new(firsts: &[impl AsRef<[u8]>]) -> Self {
         let header = firsts.iter().filter_map(|first| first.as_ref().get(..HEADER_BYTES)).max();
         Self { crc: 0, held: header.unwrap_or_default().to_vec(), header_bytes: HEADER_BYTES }
     }
 
-    /// Takes the next part of the present file, and returns the next bytes. They may be none.
+    /// Adds the next part of the current file, and returns the next output, which may be empty.
     pub fn add(&mut self, part: &[u8]) -> Vec<u8> {
         let (header, rest) = part.split_at(self.header_bytes.min(part.len()));
         self.header_bytes -= header.len();
@@ -39,19 +39,19 @@ impl Joiner {
         std::mem::replace(&mut self.held, last)
     }
 
-    /// The present file is complete.
+    /// Marks the current file as complete, and discards its trailer.
     pub fn end_file(&mut self) {
         self.held.clear();
         self.header_bytes = HEADER_BYTES;
     }
 
-    /// The last bytes, after the end of the last file.
+    /// Returns the trailer of the joined file. Call this after the last file has ended.
     #[must_use]
     pub fn finish(self) -> Vec<u8> {
         [&[opcode::END][..], &crc::update(self.crc, &[opcode::END]).to_le_bytes()].concat()
     }
 
-    /// The last bytes if the present file has no end. They may say why.
+    /// Returns the remaining bytes if the current file was aborted. They may contain the reason.
     #[must_use]
     pub fn break_off(self) -> Vec<u8> {
         self.held

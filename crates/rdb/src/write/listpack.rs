@@ -6,7 +6,7 @@ use crate::format::{PACK_END, back_bytes, is_disputed};
 pub(crate) struct Listpack {
     elements: Vec<u8>,
     count: usize,
-    /// It is for Redis 7: see [`is_disputed`].
+    /// True if lengths are padded as Redis 7 expects; see [`is_disputed`].
     pub(crate) pads: bool,
 }
 

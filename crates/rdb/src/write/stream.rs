@@ -28,7 +28,7 @@ pub(super) fn nodes(mut entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
     })
 }
 
-/// Appends a node. Entries with the names of the first one share them.
+/// Appends a node. Entries with the same field names as the first entry store only their values.
 pub(super) fn put_node(out: &mut Vec<u8>, entries: &[Entry], mut pack: Listpack) {
     let Some(first) = entries.first() else { return };
     let length = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
@@ -54,7 +54,7 @@ pub(super) fn put_node(out: &mut Vec<u8>, entries: &[Entry], mut pack: Listpack)
     put_string(out, &pack.finish());
 }
 
-/// Adds the next `piece` of a group to those before it.
+/// Merges the next `piece` of a consumer group into `group`.
 pub(super) fn merge(group: &mut Group, piece: &Group) {
     for consumer in &piece.consumers {
         match group.consumers.last_mut().filter(|last| last.name == consumer.name) {
@@ -64,19 +64,19 @@ pub(super) fn merge(group: &mut Group, piece: &Group) {
     }
 }
 
-/// A part of a consumer group. They come in the order of the file, so nobody has to hold a whole
-/// group, as with [`crate::Piece::Group`].
+/// A part of a consumer group. Parts are written in file order, so that a whole group need not be
+/// held in memory, as it must with [`crate::Piece::Group`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupPart {
     /// A group without its consumers, and the number of its pending entries.
     Head(Group, u64),
-    /// The next of these, in the order of their IDs.
+    /// The group's next pending entries, in ID order.
     Pending(Vec<Pending>),
-    /// The number of its consumers.
+    /// The number of consumers in the group.
     Consumers(u64),
     /// A consumer without its pending entries, and their number.
     Consumer(Consumer, u64),
-    /// The next of these.
+    /// The IDs of the current consumer's next pending entries.
     Owned(Vec<Id>),
 }
 

@@ -11,11 +11,11 @@ use crate::piece::{Entry, Field, Group, Id, Kind, Piece};
 /// Redis keeps the deadline of a field in 48 bits, and refuses a file with a later one.
 const REDIS_FIELD_MS_MAX: u64 = (1 << 48) - 1;
 
-/// What must be known of a value before its first piece is written.
+/// The counts and properties of a value that must be known before its first piece is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outline {
     kind: Option<Kind>,
-    /// Those of a stream are its entries.
+    /// The number of elements or, for a stream, entries.
     elements: u64,
     /// The earliest and the latest deadline of a field.
     earliest_ms: Option<u64>,
@@ -28,7 +28,8 @@ pub struct Outline {
 }
 
 impl Outline {
-    /// That of a value with so many `elements`, if it is no stream, and no field has a TTL.
+    /// Returns the outline of a value with `elements` elements that is not a stream and has no
+    /// field with a TTL.
     #[must_use]
     pub fn plain(kind: Kind, elements: u64) -> Self {
         Self { kind: Some(kind), elements, ..Self::default() }
@@ -65,13 +66,13 @@ impl Outline {
         self.groups += u64::from(matches!(part, GroupPart::Head(..)));
     }
 
-    /// True while it has no piece.
+    /// True if no piece has been counted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.kind.is_none()
     }
 
-    /// What the value has that `target` can't load.
+    /// Describes the feature of the value that `target` can't load, if there is one.
     pub(super) fn lacks_form(&self, target: Target) -> Option<&'static str> {
         match target {
             Target::Any | Target::Redis7 if self.earliest_ms.is_some() => {
@@ -95,7 +96,7 @@ impl Outline {
 pub(super) struct Encoder {
     pub(super) outline: Outline,
     target: Target,
-    /// The group whose pieces are being gathered: its pending entries come before their owners.
+    /// The group being collected. It is buffered because its pending entries precede its consumers.
     group: Option<Group>,
 }
 

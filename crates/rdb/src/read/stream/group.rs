@@ -24,7 +24,7 @@ use crate::read::input::Input;
 pub(super) struct Groups {
     form: u8,
     counters: Counters,
-    /// The stream's first entry.
+    /// The ID of the stream's first entry.
     first: Option<Id>,
     left: u64,
     open: Option<Open>,
@@ -33,14 +33,14 @@ pub(super) struct Groups {
 /// A group whose consumers are being read.
 #[derive(Debug)]
 struct Open {
-    /// Without consumers.
+    /// The group's metadata, without its consumers.
     group: Group,
-    /// In the order of their IDs, each with whether its owner has come.
+    /// The pending entries in ID order, each with a flag that is true once its consumer was read.
     pending: Vec<(Pending, bool)>,
     consumers_left: u64,
-    /// The released entries are still to come.
+    /// True if the list of entries released by XNACK has yet to be read.
     has_released: bool,
-    /// A consumer without pending entries, and how many of them are not read yet.
+    /// A partially read consumer, and the number of its pending entries that remain to be read.
     consumer: Option<(Consumer, u64)>,
 }
 
@@ -67,7 +67,7 @@ impl Groups {
             }
         };
         if input.flaw.is_some() {
-            // Nobody gets these pieces, so nothing would limit the copies of long names.
+            // These pieces are discarded, so nothing would limit the cost of copying long names.
             open.group.name.clear();
             open.consumer.iter_mut().for_each(|(consumer, _)| consumer.name.clear());
         }
@@ -116,7 +116,8 @@ impl Groups {
         })
     }
 
-    /// How many entries a group at `id` has read, if that is known without counting.
+    /// Derives `entries-read` for a group whose last delivered ID is `id`, if that is possible
+    /// without counting entries.
     fn read_up_to(&self, id: Id) -> Option<u64> {
         match self.first {
             Some(first) if id != self.counters.last => (id <= first).then(|| (id == first).into()),
@@ -126,7 +127,7 @@ impl Groups {
 }
 
 impl Open {
-    /// A consumer, and how many IDs of its pending entries follow.
+    /// Returns the next consumer, and the number of pending entry IDs that follow it.
     fn next_consumer(
         &mut self,
         form: u8,

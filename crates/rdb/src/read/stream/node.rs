@@ -22,9 +22,9 @@ const DAMAGED: Cause = Cause::Damaged("a node of a stream is malformed");
 pub(super) struct Node {
     id: Id,
     pack: Pack,
-    /// The names that most entries share.
+    /// The field names of the node's master entry, which most entries share.
     names: Vec<Vec<u8>>,
-    /// Entries that are not deleted and not read yet.
+    /// The number of live entries that have not been read yet.
     left: i64,
 }
 
@@ -67,7 +67,7 @@ impl Node {
     }
 }
 
-/// A number of fields. An entry can't have more than an XADD can give it.
+/// Reads a field count, which must not exceed the number of fields that one XADD can add.
 fn fields(pack: &mut Pack) -> Result<usize, Cause> {
     match usize::try_from(pack.number()?) {
         Ok(count) if count <= ARGS_MAX / 2 => Ok(count),
