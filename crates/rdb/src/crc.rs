@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checksum_is_that_of_redis_wherever_the_bytes_are_cut() {
+    fn the_checksum_matches_redis_however_the_input_is_split() {
         for at in 0..=9 {
             let (front, back) = b"123456789".split_at(at);
             assert_eq!(update(update(0, front), back), 0xe9c6_d914_c4b8_d9ca);

@@ -46,7 +46,7 @@ fn strings_that_redis_dumps_are_understood_and_refused_if_cut_or_changed() {
 }
 
 #[test]
-fn every_string_comes_back() {
+fn strings_of_every_length_round_trip() {
     for length in [0, 1, 63, 64, 16_383, 16_384, 70_000] {
         let value = [Piece::String((0..length).map(|at: u32| at.to_le_bytes()[0]).collect())];
         assert_eq!(read(&dump(&value)).unwrap(), value);
@@ -95,7 +95,7 @@ fn a_ziplist_of_an_old_redis_is_understood() {
 }
 
 #[test]
-fn nonsense_with_a_right_checksum_is_refused_with_its_cause() {
+fn a_malformed_payload_with_a_valid_checksum_is_rejected_with_its_cause() {
     for (content, cause) in [
         (&b""[..], "truncated"),
         (b"\0\x05abc", "truncated"),
@@ -117,7 +117,7 @@ fn nonsense_with_a_right_checksum_is_refused_with_its_cause() {
 }
 
 #[test]
-fn what_is_unpacked_is_limited_even_if_it_has_no_elements() {
+fn the_decompression_limit_also_counts_empty_listpacks() {
     // A list of empty listpacks, each compressed, and then one element.
     let node = b"\x02\xc3\x08\x07\x06\x07\0\0\0\0\0\xff";
     let payload = framed([&b"\x12\x0b"[..], &node.repeat(10), b"\x01\x01x"].concat(), 10);
@@ -128,7 +128,7 @@ fn what_is_unpacked_is_limited_even_if_it_has_no_elements() {
 }
 
 #[test]
-fn deadlines_of_fields_come_back_and_those_of_valkey_are_understood() {
+fn field_expiry_times_round_trip_and_the_valkey_encoding_is_read() {
     let fields = [field("a", "1", Some(1_700)), field("b", "2", None), field("c", "", Some(1))];
     let pieces = [Piece::Hash(fields.to_vec())];
     assert_eq!(read(&dump(&pieces)).unwrap(), pieces);
@@ -138,7 +138,7 @@ fn deadlines_of_fields_come_back_and_those_of_valkey_are_understood() {
 }
 
 #[test]
-fn the_length_that_servers_write_in_two_ways_is_read_in_both() {
+fn padded_and_unpadded_listpack_lengths_are_both_read() {
     let long = "v".repeat(16_378);
     for (pads, end) in [(true, &b"v\0\xff\xff\x81"[..]), (false, b"v\x7f\xff\x81")] {
         let mut pack = Listpack::default();
@@ -179,7 +179,7 @@ fn large_values_come_in_pieces_and_are_the_same_when_dumped_again() {
 }
 
 #[test]
-fn a_stream_comes_back_from_its_words_and_is_refused_wherever_it_is_cut() {
+fn a_stream_round_trips_and_a_truncated_stream_is_rejected() {
     let (pieces, mut all) = (stream(4), Vec::new());
     crate::words::of(&pieces, &mut |word| all.push(word.to_vec()));
     assert_eq!(crate::words::stream(&mut all[1..].iter().map(Vec::as_slice)).unwrap(), pieces);
@@ -218,7 +218,7 @@ fn a_stream_that_contradicts_itself_is_refused() {
 }
 
 #[test]
-fn what_groups_have_read_is_found_out_for_a_dump_older_than_redis_7() {
+fn entries_read_is_derived_for_a_dump_older_than_redis_7() {
     let entries = [5, 6].map(|ms| Entry { id: id(ms, 0), fields: words(&["f", "v"]) });
     let mut content = dump(&[Piece::Entries(entries.to_vec())]);
     content.truncate(content.len() - 10);
@@ -259,7 +259,7 @@ fn the_first_command_replaces_the_key_and_each_has_its_deadline() {
 }
 
 #[test]
-fn libraries_come_back_and_a_value_is_none() {
+fn libraries_round_trip_and_a_value_payload_is_rejected() {
     let codes = words(&["#!lua name=a", "#!lua name=b"]);
     assert_eq!(libraries::read(&libraries::dump(codes.iter().map(Vec::as_slice))).unwrap(), codes);
     assert!(libraries::read(&libraries::dump([b""; 0])).unwrap().is_empty());

@@ -61,7 +61,7 @@ fn write(contents: &Contents, target: Target) -> Result<Vec<u8>, NoForm> {
 }
 
 #[test]
-fn every_form_of_three_servers_is_understood() {
+fn every_encoding_of_three_servers_is_read() {
     let long = &format!("{}7", "x".repeat(69));
     for file in [REDIS_7, REDIS_8, VALKEY] {
         let Contents { keys, libraries, .. } = read(file).unwrap();
@@ -128,7 +128,7 @@ fn streams_of_three_servers_are_understood_with_their_groups() {
 }
 
 #[test]
-fn what_quorate_cannot_hold_is_named_and_passed_over() {
+fn unsupported_values_are_reported_and_skipped() {
     let mut errors = read(REDIS_8).unwrap().passed_over;
     errors.sort();
     let expected = [
@@ -149,7 +149,7 @@ fn file_with(middle: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_damaged_value_costs_only_its_key_if_its_end_can_be_found() {
+fn a_damaged_value_is_skipped_if_its_end_can_be_found() {
     let mut long_key = b"\xfc\x01\0\0\0\0\0\0\0\x02".to_vec();
     put_string(&mut long_key, &[b'k'; 70_000]);
     long_key.extend(b"\x01\x01m");
@@ -214,7 +214,7 @@ fn nothing_after_the_checksum_is_read() {
 }
 
 #[test]
-fn what_is_written_is_read_again_and_a_target_without_a_form_says_so() {
+fn files_round_trip_and_a_value_that_the_target_cannot_load_is_an_error() {
     for (file, target) in
         [(REDIS_7, Target::Any), (VALKEY, Target::Valkey), (VALKEY, Target::Redis)]
     {

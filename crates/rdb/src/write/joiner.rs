@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn joined_files_are_the_file_of_their_contents_wherever_they_are_cut() {
+    fn joining_files_equals_writing_one_file_however_the_input_is_split() {
         let files = [(Target::Any, &[][..]), (Target::Redis, &["a", "b"]), (Target::Any, &["c"])];
         let files = files.map(|(target, libraries)| file(target, libraries));
         for bytes in 1..30 {
