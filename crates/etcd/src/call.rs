@@ -28,13 +28,13 @@ use crate::server::Server;
 use crate::status::{Code, Status};
 use crate::wire::{Format, Wire};
 
-/// A command that was not applied is sent again for this long, which is etcd's time for a request.
-/// etcd's clients repeat no write by themselves, so they would see every election.
+/// How long a command that was not applied is retried. This equals etcd's request timeout. etcd
+/// clients never retry writes, so without these retries they would see every election.
 const HOLD_TIME: Duration = Duration::from_secs(7);
 const HOLD_PAUSE: Duration = Duration::from_millis(25);
-/// The one request of a call must arrive within this time, as the body of an HTTP request.
+/// The timeout for receiving the request of a unary call, as for the body of an HTTP request.
 const REQUEST_TIME: Duration = Duration::from_secs(75);
-/// Larger messages are read and written on a lane.
+/// Messages above this size are decoded and encoded on a worker thread.
 pub(crate) const LARGE_BYTES: usize = 512 * 1024;
 
 pub(crate) struct Call {
@@ -42,13 +42,13 @@ pub(crate) struct Call {
     pub(crate) peer: Rc<Peer>,
     pub(crate) method: Method,
     pub(crate) format: Format,
-    /// The client wants to be sent away while this node has no leader.
+    /// True if the client has asked for the call to fail while this node has no leader.
     pub(crate) needs_leader: bool,
-    /// `None` only for a method that is open to strangers.
+    /// The authenticated caller. `None` only for a method that needs no authentication.
     caller: Option<Caller>,
 }
 
-/// What a client says beside its messages.
+/// The metadata that a client sends in a call's headers.
 #[derive(Clone, Copy)]
 pub(crate) struct Metadata<'a> {
     token: Option<&'a [u8]>,
@@ -56,7 +56,7 @@ pub(crate) struct Metadata<'a> {
 }
 
 impl<'a> Metadata<'a> {
-    /// `names` are those of the headers for the token and for the wish for a leader.
+    /// Reads the metadata from `headers`, given the names of the token and require-leader headers.
     pub(crate) fn of(headers: &'a HeaderMap, [token, leader]: [&str; 2]) -> Self {
         let token = headers.get(token).or_else(|| headers.get(header::AUTHORIZATION));
         let needs_leader = headers.get(leader).is_some_and(|value| value == "true");
@@ -64,7 +64,7 @@ impl<'a> Metadata<'a> {
     }
 }
 
-/// A copy counts as a call, too: it may go on after its client has left.
+/// A clone counts against the call limits too, because it may outlive the client's call.
 impl Clone for Call {
     fn clone(&self) -> Self {
         let (server, peer) = (Rc::clone(&self.server), Rc::clone(&self.peer));
@@ -91,13 +91,13 @@ impl Call {
         if needs_leader && server.is_cut_off() {
             return Err(cut_off());
         }
-        // Patroni asks for the members before it logs in.
+        // MemberList needs no authentication, because Patroni calls it before logging in.
         let is_open =
             matches!(method, Method::Authenticate | Method::MemberList | Method::HealthCheck);
         let admit = |caller| Self::admit(server, peer, (method, format), needs_leader, caller);
         let has_credentials = token.is_some() || !peer.origin.certified_names.is_empty();
         let mut identified = identify(server, peer, token);
-        // The wait counts as a call, so that the limits on calls also bound the waiting strangers.
+        // The wait counts as a call, so that the call limits also bound unauthenticated waiters.
         if identified.is_err()
             && has_credentials
             && !is_open
@@ -129,7 +129,7 @@ impl Call {
         if let Some(caller) = &caller {
             peer.origin.account.set_user(&caller.name());
         }
-        // Short calls wait in the client instead, at HTTP/2's limit on streams.
+        // Short calls have no limit here, because HTTP/2's stream limit queues them in the client.
         let (calls, calls_max) = match peer.has_logged_in.get() {
             true => {
                 (method.is_long_lived().then(|| peer.long_calls.get()), ETCD_CONNECTION_CALLS_MAX)
@@ -160,7 +160,7 @@ impl Call {
         self.caller.is_none()
     }
 
-    /// The limit for each of its requests.
+    /// Returns the size limit for each request message of this call.
     pub(crate) fn request_bytes_max(&self) -> usize {
         match self.method {
             _ if self.is_stranger() => ETCD_STRANGER_BYTES_MAX,
@@ -169,7 +169,7 @@ impl Call {
         }
     }
 
-    /// The request of a method that has one.
+    /// Receives and decodes the single request of the call.
     pub(crate) async fn request<M: Message>(&self, wire: &dyn Wire) -> Result<M, Status> {
         let (bytes, format) = (self.only_request(wire).await?, self.format);
         self.server.work(bytes.len() > LARGE_BYTES, move || format.decode(bytes)).await
@@ -188,8 +188,8 @@ impl Call {
             .ok_or_else(|| Status::invalid("the client closed the call without sending a request"))
     }
 
-    /// Waits for the client, but not for ever. Most requests are there at once, and need no timer.
-    /// The timer starts again after the request has waited for memory.
+    /// Waits for the client with a timeout. The timer is created lazily, because most requests are
+    /// available immediately, and restarts after the request has waited for memory.
     pub(crate) async fn in_time<T>(
         &self,
         wire: &dyn Wire,
@@ -221,8 +221,8 @@ impl Call {
         wire.send(self.peer.hold(Size::Small, self.format.encode(message)))
     }
 
-    /// Limits a command on all keys of a lease to the keys that the caller has now. A stream of
-    /// renewals outlasts changes of its rights.
+    /// Restricts a command on all keys of a lease to the keys that the caller may currently access.
+    /// The permissions can change during a stream of renewals.
     fn confined(&self, command: &OwnedCall) -> Option<OwnedCall> {
         let is_of_lease = matches!(
             command.spec.id,
@@ -234,7 +234,7 @@ impl Call {
         Some(command)
     }
 
-    /// The rights that the caller has now, and its user unless that has all of them.
+    /// Returns the caller's current ACL version, and its user unless the caller is unrestricted.
     pub(crate) fn user(&self) -> Result<(AclVersion, Option<Arc<Known>>), Status> {
         let users = self.server.api.roster().users();
         let now = self.caller.as_ref().ok_or(Status::NO_USER)?.now(&users);
@@ -242,12 +242,12 @@ impl Call {
             if ended == Ended::Revoked {
                 self.note(Record::of_revoked_login);
             }
-            // The client logs in again, and repeats its call.
+            // This error makes the client log in again and retry the call.
             Status::INVALID_TOKEN.because("the login is no longer valid; authenticate again")
         })
     }
 
-    /// Checks that the caller may run `command`. Returns the rights that it has now.
+    /// Checks that the caller may run `command`, and returns the caller's current ACL version.
     pub(crate) fn check(&self, command: Option<&OwnedCall>) -> Result<AclVersion, Status> {
         let (rights, known) = self.user()?;
         let Some((known, OwnedCall { spec, args, .. })) = known.zip(command) else {
@@ -260,12 +260,12 @@ impl Call {
         })
     }
 
-    /// As [`Call::check`], for what etcd allows only to the role `root`.
+    /// Like [`Call::check`], for a call that etcd allows only to the role `root`.
     pub(crate) fn check_admin(&self) -> Result<AclVersion, Status> {
         self.check_admin_or(|_| false)
     }
 
-    /// The same for what some other users may do, too.
+    /// Like `check_admin`, but also accepts the users for which `is_allowed` returns true.
     pub(crate) fn check_admin_or(
         &self,
         is_allowed: impl FnOnce(&Known) -> bool,
@@ -280,7 +280,7 @@ impl Call {
             .because("this call requires the role root, or a user with all permissions"))
     }
 
-    /// Does an administrator's `work` on the present state, and records it.
+    /// Runs the administrative `work` after a read barrier and a permission check, and audits it.
     pub(crate) async fn administer(
         &self,
         record: Record,
@@ -311,8 +311,8 @@ impl Call {
         record.by(self.peer.actor(self.caller.as_ref().map(Caller::name)))
     }
 
-    /// Passes a read barrier once for each login of a connection: a node that is behind may know a
-    /// password that was removed. The next [`Call::check`] finds that out.
+    /// Passes a read barrier once per login on a connection, because a lagging node may still
+    /// accept a removed password. The next [`Call::check`] then detects the removal.
     pub(crate) async fn confirm_login(&self) -> Result<(), Error> {
         if let Some(login) = self.unconfirmed_login() {
             self.server.api.catch_up().await?;
@@ -328,13 +328,13 @@ impl Call {
         (self.peer.confirmed.borrow().as_ref() != Some(&login)).then_some(login)
     }
 
-    /// Waits until this node has applied all that was answered before.
+    /// Waits until this node has applied all writes that were acknowledged before the call.
     pub(crate) async fn catch_up(&self) -> Result<(), Status> {
         Ok(self.through_elections(async || Ok(self.server.api.catch_up().await)).await??)
     }
 
-    /// Repeats an `attempt` that was not applied, so that an election only delays it. The outer
-    /// error is a denial.
+    /// Retries an `attempt` that was not applied, so that an election only delays it. The outer
+    /// error is a permission denial.
     pub(crate) async fn through_elections<T>(
         &self,
         mut attempt: impl AsyncFnMut() -> Result<Result<T, Error>, Status>,
@@ -351,7 +351,7 @@ impl Call {
             if Cause::NodeDiskFull.is_cause_of(error) {
                 return None;
             }
-            // The first attempt may have waited long for its turn.
+            // The first attempt may have been queued for long, so allow some time after it.
             let now = clock.now();
             let deadline = *deadline.get_or_insert((began + HOLD_TIME).max(now + HOLD_TIME / 2));
             let is_cut_off = self.needs_leader && self.server.is_cut_off();
@@ -378,7 +378,7 @@ impl Call {
         Ok(outcome??)
     }
 
-    /// The same, for a caller that repeats commands itself. The error is a denial.
+    /// Like `execute`, but without retries. The outer error is a permission denial.
     pub(crate) async fn execute_once(&self, command: &OwnedCall) -> Result<Answer, Status> {
         let mut record = None;
         let outcome = self.attempt(command, &mut record).await;
@@ -406,8 +406,8 @@ impl Call {
         Ok(self.server.execute(rights, Some(self.sender()), command).await)
     }
 
-    /// Runs work that may last for ever, unless the client must turn to another node: this one
-    /// shuts down, or has long had no leader for a stream that needs one.
+    /// Runs `work`, which may never end, until the client must switch to another node: this node
+    /// shuts down, or has had no leader for too long for a stream that requires one.
     pub(crate) async fn while_available(
         &self,
         work: impl Future<Output = Result<(), Status>>,
@@ -417,7 +417,7 @@ impl Call {
             Err(Status::STOPPED)
         };
         let without_leader = async {
-            // A lock must not be given up for that: its key may be there, and could not be removed.
+            // Do not abort a Lock call: its key may exist, and can't be removed without a leader.
             if !self.needs_leader || !self.method.is_streaming() {
                 pending::<()>().await;
             }
@@ -445,7 +445,7 @@ fn cut_off() -> Status {
 fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller, Status> {
     let users = server.api.roster().users();
     let anybody = server.tokens.anybody(&users);
-    // As in etcd, roles count only while clients must log in.
+    // As in etcd, roles apply only while authentication is enabled.
     let counts = |known: &Known| anybody.is_none() || !known.user.has_only_roles();
     if let Some(token) = token.filter(|token| !token.is_empty()) {
         match server.current_tokens().user_of(&users, token, server.env.clock.wall_ms()) {
@@ -460,7 +460,7 @@ fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller
         return Ok(Caller::of(known, Proof::Certificate));
     }
     anybody.ok_or_else(|| {
-        // For etcdctl, only this refusal of a probe's certificate means that the node is healthy.
+        // etcdctl's health check counts a node as healthy only if it gets PERMISSION_DENIED here.
         let is_named = !peer.origin.certified_names.is_empty();
         let status = if is_named { Status::PERMISSION_DENIED } else { Status::NO_USER };
         status.because(
@@ -475,7 +475,7 @@ fn note_failure(server: &Server, peer: &Peer, token: Option<&[u8]>) {
     let record = match (token, server.api.roster().users().certified(names)) {
         (Some(_), _) => Record::new(Subject::Login, "token"),
         (None, Err(why)) if !names.is_empty() => Record::of_certificate(names, why),
-        // Many clients log in only after they were asked to.
+        // Do not audit missing credentials: many clients log in only after a first rejection.
         (None, _) => return,
     };
     server.audit.note(Outcome::Failed, || record.by(peer.actor(None)));

@@ -18,9 +18,9 @@ use crate::method::Method;
 use crate::status::{Code, Status};
 
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-/// Many streams that nobody reads must leave space for the others.
+/// Large enough that many unread streams still leave flow control credit for the others.
 const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
-/// As large as protobuf allows. Memory is taken only as the bytes arrive.
+/// The largest size that protobuf allows. Memory is allocated only as the bytes arrive.
 const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// A connection to a server of etcd's API. Clones share the connection.
@@ -35,8 +35,8 @@ impl Client {
     /// Begins HTTP/2 on `stream`, a connection to `addr` (`host:port`). With TLS, the handshake
     /// must have asked for [`crate::ALPN`].
     ///
-    /// The future moves the bytes of all calls, so it must run beside them. It ends when the
-    /// connection is lost, or all clients and calls are dropped.
+    /// The returned future drives the connection, so it must run concurrently with the calls. It
+    /// ends when the connection is lost, or all clients and calls are dropped.
     ///
     /// # Errors
     /// The connection has failed, or `addr` is not an address.
@@ -54,7 +54,7 @@ impl Client {
         let (connection, driver) = handshake.await.map_err(io::Error::other)?;
         let driver = async {
             if let Err(error) = driver.await {
-                // Each call that was under way gets this error, too.
+                // Each call in progress receives this error too.
                 tracing::debug!(%error, "a gRPC connection has ended");
             }
         };
@@ -80,7 +80,8 @@ impl Client {
         Ok(())
     }
 
-    /// Gets a token for the later calls. It is no error if the server needs none.
+    /// Authenticates, and stores the token for later calls. Also succeeds if the server has
+    /// authentication disabled.
     ///
     /// # Errors
     /// The server refuses the login.
@@ -96,15 +97,15 @@ impl Client {
     /// Sends one request, and waits for the one response.
     ///
     /// # Errors
-    /// The server's, or [`Code::Unavailable`] if the connection has failed. Then the outcome is
-    /// unknown.
+    /// Returns the server's error, or [`Code::Unavailable`] if the connection has failed, in which
+    /// case the outcome is unknown.
     pub async fn call<R: Message>(
         &self,
         method: Method,
         request: &impl Message,
     ) -> Result<R, Status> {
         let (mut sender, mut receiver) = self.open(method).await?;
-        // A server may refuse a call before it has the request. Its answer then tells why.
+        // A server may reject a call before reading the request. The response gives the reason.
         drop(sender.0.send_data(framed(request), true));
         let response = receiver.next().await?;
         let is_last = receiver.next::<R>().await?.is_none();
@@ -119,7 +120,7 @@ impl Client {
         self.open_path(method.path()).await
     }
 
-    /// As [`Client::open`], for a method that Quorate does not have.
+    /// Like [`Client::open`], but by path, for a method that Quorate does not implement.
     ///
     /// # Errors
     /// The connection has failed, or `path` is not a path.
@@ -139,7 +140,7 @@ impl Client {
     }
 }
 
-/// The requests of a call.
+/// The sending half of a call.
 #[derive(Debug)]
 pub struct Sender(SendStream<Bytes>);
 
@@ -147,12 +148,12 @@ impl Sender {
     /// Queues a request.
     ///
     /// # Errors
-    /// The call has ended. Its [`Receiver`] tells why.
+    /// The call has ended. Its [`Receiver`] returns the reason.
     pub fn send(&mut self, request: &impl Message) -> Result<(), Status> {
         self.send_bytes(framed(request))
     }
 
-    /// Queues bytes that have their framing.
+    /// Queues bytes that already include the gRPC message prefix.
     ///
     /// # Errors
     /// As [`Sender::send`].
@@ -169,7 +170,7 @@ impl Sender {
     }
 }
 
-/// The responses of a call.
+/// The receiving half of a call.
 #[derive(Debug)]
 pub struct Receiver {
     stage: Stage,
@@ -184,7 +185,7 @@ enum Stage {
 }
 
 impl Receiver {
-    /// The next response; `None` when the call has ended well. Dropping the future loses nothing.
+    /// Returns the next response, or `None` when the call has ended successfully. Cancel-safe.
     ///
     /// # Errors
     /// As [`Client::call`].

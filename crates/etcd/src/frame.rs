@@ -7,23 +7,23 @@ use crate::status::{Code, Status};
 
 const PREFIX_BYTES: usize = 5;
 
-/// `message` with its prefix.
+/// Encodes `message` with its gRPC prefix.
 pub fn framed(message: &impl prost::Message) -> Bytes {
     let length = message.encoded_len();
     let mut out = Vec::with_capacity(PREFIX_BYTES + length);
     out.put_u8(0);
-    // A receiver refuses this length, so it never reads the rest as further messages.
+    // Saturate an oversized length. The receiver rejects it, and so never misparses the rest.
     out.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     message.encode_raw(&mut out);
     out.into()
 }
 
-/// Finds the messages in the pieces of a stream. A message that arrives in one piece is not copied.
+/// Splits a stream's chunks into messages. A message that arrives in one chunk is not copied.
 #[derive(Debug, Default)]
 pub struct Deframer {
     /// The beginning of a message, from earlier pieces.
     begun: BytesMut,
-    /// What is left of the last piece.
+    /// The unconsumed part of the latest chunk.
     piece: Bytes,
 }
 
@@ -48,7 +48,7 @@ impl Deframer {
     /// The next message, if all of it has arrived.
     ///
     /// # Errors
-    /// It is compressed, or longer than `bytes_max`. Its prefix is enough to know that.
+    /// The message is compressed, or longer than `bytes_max`. Both are detected from its prefix.
     pub fn next(&mut self, bytes_max: usize) -> Result<Option<Bytes>, Status> {
         if self.begun.is_empty() {
             return Ok(end_of_first(&self.piece, bytes_max)?.map(|end| {
@@ -58,7 +58,7 @@ impl Deframer {
         }
         self.push(Bytes::new());
         let Some(end) = end_of_first(&self.begun, bytes_max)? else { return Ok(None) };
-        // The rest becomes the piece, so that a quiet stream does not keep the large buffer.
+        // Copy the remainder, so that an idle stream does not retain the large buffer.
         let all = std::mem::take(&mut self.begun).freeze();
         self.piece = Bytes::copy_from_slice(all.get(end..).unwrap_or_default());
         Ok(Some(all.slice(PREFIX_BYTES..end)))

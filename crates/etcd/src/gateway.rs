@@ -28,34 +28,36 @@ use crate::status::{Code, Status};
 use crate::wire::{Format, Received, Wire};
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION, services};
 
-/// A response: its body, or the first chunk of it and where the others come from.
+/// An HTTP response. The body is the first chunk and, for a stream, a channel with the other
+/// chunks.
 pub type Response = http::Response<(Bytes, Option<mpsc::Receiver<Bytes>>)>;
 
-/// What follows `/v3/`. Other paths there may be those of a node with the name `v3`.
+/// The path segments after `/v3/` that belong to the gateway. Other paths under `/v3/` may address
+/// a node named `v3`.
 const SERVICES: [&str; 8] =
     ["kv", "watch", "lease", "cluster", "maintenance", "auth", "lock", "election"];
 
 const METADATA: [&str; 2] = ["grpc-metadata-token", "grpc-metadata-hasleader"];
 
-/// True for the paths of the gateway.
+/// True if the gateway serves `path`.
 pub fn takes(path: &str) -> bool {
     matches!(path, "/version" | "/health") || within(path).is_some()
 }
 
-/// True for those whose response may take any time.
+/// True if the response for `path` may take arbitrarily long.
 pub fn is_open_ended(path: &str) -> bool {
     let method = within(path).and_then(|path| Method::at_json(path).ok());
     matches!(method, Some(Method::Watch | Method::Observe | Method::Lock | Method::Campaign))
 }
 
-/// `path` without its version, if it is that of a service.
+/// Returns `path` without its version prefix, if it belongs to one of etcd's services.
 fn within(path: &str) -> Option<&str> {
     let rest = ["/v3/", "/v3beta/", "/v3alpha/"].iter().find_map(|it| path.strip_prefix(it))?;
     SERVICES.contains(&rest.split('/').next()?).then_some(rest)
 }
 
-/// Serves a request for a path that the gateway [`takes`], until its response has ended or nobody
-/// waits for it any more. `read_body` gets the most bytes that the body may have.
+/// Serves a request for a path that the gateway [`takes`], until the response has ended or the
+/// client has disconnected. `read_body` receives the size limit for the body.
 pub async fn serve(
     server: Rc<Server>,
     (head, origin): (Parts, Origin),
@@ -86,13 +88,13 @@ pub async fn serve(
         let metadata = Metadata::of(&head.headers, METADATA);
         let call = Call::begin(&server, &peer, (method, format), metadata).await?;
         let reading = read_body(call.request_bytes_max());
-        // A user's body may wait for memory, so only the HTTP server can tell if it has stalled.
+        // An authenticated body may wait for memory, so only the HTTP server can detect a stall.
         let body = if call.is_stranger() {
             call.in_time(&exchange, reading).await?
         } else {
             reading.await?
         };
-        // The body stays charged until the call has been answered.
+        // Keep the body charged to the buffer pool until the call has ended.
         let _charged = body.clone();
         exchange.requests.replace(Requests { body: Some(body), method: Some(method) });
         services::serve(&call, &exchange).await
@@ -127,24 +129,24 @@ struct Exchange<'a> {
     server: &'a Server,
     peer: &'a Peer,
     requests: RefCell<Requests>,
-    /// Taken by the first response.
+    /// The channel for the response's head. It is consumed when the first response is sent.
     respond: RefCell<Option<(oneshot::Sender<Response>, mpsc::Receiver<Bytes>)>>,
     chunks: mpsc::Sender<Bytes>,
     space: RefCell<Option<Space>>,
 }
 
-/// Resolves when another chunk can be sent; to false if the client has gone.
+/// Resolves to true when another chunk can be sent, or to false if the client has disconnected.
 type Space = Pin<Box<dyn Future<Output = bool>>>;
 
 #[derive(Default)]
 struct Requests {
-    /// What is left of the body.
+    /// The unread part of the body.
     body: Option<Bytes>,
     method: Option<Method>,
 }
 
 impl Exchange<'_> {
-    /// Sends the head and the first bytes, unless that was done.
+    /// Sends the response's head and first bytes, unless the head has already been sent.
     fn begin(&self, status: StatusCode, first: Bytes, format: Format) {
         let Some((respond, rest)) = self.respond.take() else { return };
         let mut response = Response::new((first, (format == Format::JsonLines).then_some(rest)));
@@ -153,14 +155,14 @@ impl Exchange<'_> {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let users = self.server.api.roster().users();
         if !self.peer.has_logged_in.get() && self.server.tokens.anybody(&users).is_none() {
-            // Otherwise anybody could keep all connections of the node for ever.
+            // Otherwise unauthenticated clients could hold all of the node's connections.
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        // It fails only if the client has gone.
+        // Sending fails only if the client has disconnected.
         drop(respond.send(response));
     }
 
-    /// Resolves when the client has gone.
+    /// Resolves when the client has disconnected.
     async fn unwanted(&self) {
         let mut closed = pin!(self.chunks.closed());
         poll_fn(|cx| match &mut *self.respond.borrow_mut() {
@@ -190,13 +192,13 @@ impl Exchange<'_> {
         if self.respond.borrow().is_some() {
             self.begin(http, line, Format::Json);
         } else {
-            // A wait for space that nobody polls any more would keep this line behind it.
+            // Drop any pending reservation, which is no longer polled and would block this send.
             drop(self.space.take());
             drop(self.chunks.send(line).await);
         }
     }
 
-    /// Answers `/version` and `/health`, for anybody.
+    /// Serves `/version` and `/health`, which need no authentication.
     async fn report(&self, head: &Parts) {
         let (status, body) = if head.uri.path() == "/version" {
             let cluster = ETCD_CLUSTER_VERSION;
@@ -227,7 +229,7 @@ impl Wire for Exchange<'_> {
         };
         let mut values =
             serde_json::Deserializer::from_slice(rest).into_iter::<serde_json::Value>();
-        // What is not JSON goes on whole, and is refused by whoever decodes it.
+        // If the JSON is invalid, pass on the rest of the body so that the decoder rejects it.
         let end = values.next().map(|value| value.map_or(rest.len(), |_| values.byte_offset()));
         Poll::Ready(Ok(end.map(|end| rest.split_to(end))))
     }

@@ -33,30 +33,31 @@ pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("applicati
 /// Clients queue their calls beyond this number. Long-lived calls are refused earlier, so they can
 /// never occupy all streams and make that queue wait for ever.
 const STREAMS_MAX: usize = ETCD_CONNECTION_CALLS_MAX + 1024;
-/// The memory for small frames that wait, at 256 bytes each; more end the connection. A client may
-/// fill the window of a stream with the renewals of its leases, each in a frame of its own.
+/// The memory budget for queued small frames, at 256 bytes each. Exceeding it closes the
+/// connection. A client may fill a stream's window with lease renewals, each in its own frame.
 const SMALL_FRAMES_BYTES_MAX: usize = 32 * STREAM_WINDOW_BYTES as usize;
-/// A stream gets no further response while this much of it is unsent.
+/// No further response is queued on a stream while this many of its bytes are unsent.
 const UNSENT_BYTES_MAX: usize = 64 * 1024;
-/// Calls that are cancelled before we have seen them. More of them at once end the connection.
-/// After a pause of this node, the deadlines of all calls of a client may have passed.
+/// The limit on calls that are cancelled before the server accepts them. Exceeding it closes the
+/// connection. It is high because all of a client's deadlines may expire while this node is paused.
 const EARLY_CANCELS_MAX: usize = 4 * ETCD_CONNECTION_CALLS_MAX;
-/// Calls that begin in one turn.
+/// The maximum number of calls that one connection starts per event loop iteration.
 const TURN_CALLS_MAX: usize = 256;
 /// How long a connection waits for a node that is loading its data.
 const LOADING_TIME: Duration = Duration::from_secs(10);
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
 /// How long a client has for the first frames of HTTP/2.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
-/// How long a client has to log in, and then again to leave.
+/// The time allowed to log in. A client that misses it gets the same time again to disconnect.
 const LOGIN_TIME: Duration = Duration::from_secs(30);
 
 type Connection = h2::server::Connection<Cork, Held>;
 
 /// Serves gRPC on `stream` until the client closes it, or the server shuts down. Dropping the
-/// future closes the connection; writes that were under way may still take effect.
+/// future closes the connection, but writes in progress may still take effect.
 pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
-    // A client sends its calls to all nodes that have answered its handshake, and repeats no write.
+    // Delay the handshake while loading, because a client sends calls to every node that has
+    // completed a handshake, and never retries a write.
     let (clock, began) = (&server.env.clock, server.env.clock.now());
     while server.api.is_loading() {
         if clock.now().since(began) > LOADING_TIME {
@@ -73,7 +74,7 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
     }
 }
 
-/// Counts an open connection.
+/// A guard that counts a connection as open until it is dropped.
 struct Open<'a>(&'a Cell<usize>);
 
 impl<'a> Open<'a> {
@@ -136,7 +137,7 @@ async fn serve_calls(
             is_closing = true;
             connection.graceful_shutdown();
         }
-        // Order matters: the responses that are ready now leave in one write.
+        // Order matters: poll the calls first, so that all ready responses go out in one write.
         while calls.poll_next_unpin(cx) == Poll::Ready(Some(())) {}
         windows.adjust(cx, &mut connection);
         let mut begun = 0;
@@ -159,8 +160,8 @@ async fn serve_calls(
     .await
 }
 
-/// Resolves when the connection must be closed, because its client has not logged in. Such a client
-/// is first asked to leave, so that it loses no call that is on its way.
+/// Resolves when the connection must be closed because its client has not logged in. The client is
+/// first asked to disconnect, so that it does not lose a call in flight.
 async fn overdue(server: &Server, peer: &Peer, is_unwelcome: &Cell<bool>) {
     loop {
         server.env.clock.sleep(LOGIN_TIME).await;

@@ -29,11 +29,11 @@ pub use server::{Options, Server};
 pub use status::{Code, Status};
 pub use wire::Format;
 
-/// The version of etcd that a node says it is. Clients decide by it which features they use, and
-/// Patroni can't parse a suffix.
+/// The etcd version that a node reports. Clients use it to choose features, and Patroni can't parse
+/// a version with a suffix.
 pub const ETCD_VERSION: &str = "3.6.5";
-/// The same for the cluster, which etcd reports without a patch level.
+/// The cluster version that a node reports. As in etcd, its patch level is 0.
 const ETCD_CLUSTER_VERSION: &str = "3.6.0";
 
-/// What a gRPC client asks for in its TLS handshake.
+/// The ALPN protocol that a gRPC client requests in its TLS handshake.
 pub const ALPN: &[u8] = b"h2";

@@ -18,15 +18,15 @@ use sha2::Sha256;
 
 use crate::server::Options;
 
-/// The end of a new token. Some clients log in only once, because in etcd each use renews a token.
-/// Version 0.3 gives tokens an hour, and reads this field, too.
+/// The expiry time of a new token. Some clients log in only once, because etcd renews a token on
+/// each use. Version 0.3 issues tokens that last an hour, and also reads this field.
 const NEVER: [u8; 8] = u64::MAX.to_be_bytes();
 const MAC_BYTES: usize = 32;
 
-/// Makes and checks tokens.
+/// Issues and verifies tokens.
 pub(crate) struct Tokens {
     pub(crate) logins: Logins,
-    /// Those of the cluster's secret; none if there is no secret.
+    /// The keys derived from the cluster secret. Empty if there is no secret.
     keys: Vec<Vec<u8>>,
     own_key: OnceCell<Vec<u8>>,
     rng: Arc<dyn Rng>,
@@ -56,12 +56,12 @@ impl Tokens {
         }
     }
 
-    /// The user of a client that proves nothing, if there is one.
+    /// Returns the caller that a client without credentials acts as, if such clients are allowed.
     pub(crate) fn anybody(&self, users: &Users) -> Option<Caller> {
         self.logins.anybody(users)
     }
 
-    /// A token, if the password is right.
+    /// Issues a token if the password is correct.
     pub(crate) fn token(&self, users: &Users, (name, password): (&str, &str)) -> Option<String> {
         let name = self.logins.meant(users, name.as_bytes(), password.as_bytes());
         let given = digest(password.as_bytes());
@@ -70,7 +70,7 @@ impl Tokens {
         Some(BASE64_URL_SAFE_NO_PAD.encode([&NEVER, &*mac, name].concat()))
     }
 
-    /// The user of a token that is valid.
+    /// Verifies `token`, and returns its user if the token is valid.
     pub(crate) fn user_of(&self, users: &Users, token: &[u8], now_ms: u64) -> Option<Caller> {
         let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
         let token = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
@@ -85,7 +85,7 @@ impl Tokens {
 }
 
 fn mac(key: &[u8], end: [u8; 8], way: &Way<'_>) -> Hmac<Sha256> {
-    // A user that was deleted and created again is another one.
+    // Include the user's creation version, so that a recreated user rejects old tokens.
     let born = if let Caller::Known(known, _) = &way.caller { known.born } else { 0 };
     let digest = way.digest.unwrap_or_default().as_bytes();
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes any key");

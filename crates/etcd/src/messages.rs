@@ -19,7 +19,7 @@ pub use kv::*;
 pub use lease::*;
 pub use watch::*;
 
-/// Defines messages. `as` gives the name of a field in JSON, if that is another one.
+/// Defines message types. `as` specifies a field's JSON name if it differs from the Rust name.
 macro_rules! messages {
     (@name $field:ident) => { stringify!($field) };
     (@name $field:ident $json:literal) => { $json };
@@ -92,7 +92,7 @@ macro_rules! messages {
 }
 pub(crate) use messages;
 
-/// Defines enumerations. They keep numbers that have no name, so that the receiver can refuse them.
+/// Defines enumerations. They preserve unknown numbers, so that the receiver can reject them.
 macro_rules! enumerations {
     ($($(#[$doc:meta])* $name:ident { $($number:literal $word:ident,)* })*) => {$(
         $(#[$doc])*
@@ -122,7 +122,7 @@ macro_rules! enumerations {
                 prost::encoding::int32::merge(wire, &mut self.0, input, context)
             }
 
-            /// Lists of numbers may be packed.
+            /// Decodes a repeated field, which may use the packed encoding.
             fn merge_repeated(
                 list: &mut Vec<Self>,
                 wire: prost::encoding::WireType,
@@ -154,7 +154,7 @@ macro_rules! enumerations {
 pub(crate) use enumerations;
 
 messages! {
-    /// Who has answered, and from which state.
+    /// Identifies the responding cluster and member, and the revision and term of the response.
     ResponseHeader {
         1 cluster_id: u64,
         2 member_id: u64,

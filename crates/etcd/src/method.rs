@@ -12,17 +12,17 @@ macro_rules! methods {
         )*}
 
         impl Method {
-            /// All of them.
+            /// All methods that Quorate serves.
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// Its path in gRPC.
+            /// Returns the method's gRPC path.
             pub fn path(self) -> &'static str {
                 match self {
                     $(Self::$name => $grpc,)*
                 }
             }
 
-            /// Its paths in the gateway, after `/v3/`.
+            /// Returns the method's paths in the JSON gateway, relative to `/v3/`.
             pub fn json_paths(self) -> &'static [&'static str] {
                 match self {
                     $(Self::$name => &[$($json),*],)*
@@ -79,8 +79,8 @@ methods! {
     HealthCheck "/grpc.health.v1.Health/Check";
 }
 
-/// What etcd does and we do in another way: how its paths begin in gRPC and in the gateway, and
-/// our way.
+/// The etcd methods that Quorate replaces with another procedure. Each entry has the gRPC path
+/// prefix, the gateway path prefix, and the advice for the user.
 const ELSEWHERE: [(&str, &str, &str); 3] = [
     (
         "/etcdserverpb.Cluster/MemberUpdate",
@@ -112,7 +112,7 @@ impl Method {
         })
     }
 
-    /// True if it may answer with any number of messages.
+    /// True if the method has a stream of responses.
     pub(crate) fn is_streaming(self) -> bool {
         matches!(self, Self::Watch | Self::LeaseKeepAlive | Self::Observe | Self::Snapshot)
     }
@@ -127,7 +127,7 @@ impl Method {
         matches!(self, Self::Lock | Self::Campaign)
     }
 
-    /// True if it also takes any number of messages.
+    /// True if the method also has a stream of requests.
     pub(crate) fn has_many_requests(self) -> bool {
         matches!(self, Self::Watch | Self::LeaseKeepAlive)
     }

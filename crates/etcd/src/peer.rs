@@ -16,13 +16,14 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use crate::server::Server;
 
-/// With more unread events, the watchers of a connection wait.
+/// A connection's watchers pause while it has more than this many bytes of unread events.
 const CONNECTION_EVENT_BYTES_MAX: usize = UNREAD_BYTES_MAX / 8;
 
-/// The first and the longest pause of a response that waits for space.
+/// The initial and the maximum polling interval of a response that waits for buffer space.
 const SPACE_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
-/// Small responses are counted apart, so that they pass the large ones of their connection.
+/// The size class of a response. Small responses are counted separately, so that they can overtake
+/// the large responses of their connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Size {
     Small,
@@ -38,11 +39,11 @@ impl Size {
 /// What is known about a client before its first call.
 #[derive(Clone, Debug, Default)]
 pub struct Origin {
-    /// Its `host:port`.
+    /// The client's address, as `host:port`.
     pub addr: String,
-    /// The user names in its certificate.
+    /// The user names in the client's certificate.
     pub certified_names: Vec<String>,
-    /// True if it uses TLS.
+    /// True if the connection uses TLS.
     pub is_encrypted: bool,
     /// The connection's account in the node's buffer pool.
     pub account: Account,
@@ -62,21 +63,22 @@ impl Origin {
 /// A gRPC connection, or one request to the gateway.
 pub(crate) struct Peer {
     pub(crate) origin: Origin,
-    /// True once a call has had a user.
+    /// True once a call on this connection has had an authenticated caller.
     pub(crate) has_logged_in: Cell<bool>,
     /// The last login that was checked after a read barrier.
     pub(crate) confirmed: RefCell<Option<(Bytes, Proof)>>,
-    /// Its calls under way.
+    /// The number of the connection's calls in progress.
     pub(crate) calls: Cell<usize>,
     /// The number of those calls that may stay open indefinitely.
     pub(crate) long_calls: Cell<usize>,
     /// The sender of the latest command.
     sender: RefCell<Option<Rc<Sender>>>,
-    /// Held by the oldest new call that waits for the client to read.
+    /// Locked by the oldest new call that is waiting for the client to read earlier responses.
     next_call: Mutex<()>,
     small: Responses,
     large: Responses,
-    /// They are counted apart, so that slow watchers can't get anybody's calls refused.
+    /// Unread events. They are counted separately, so that slow watchers can't cause other calls to
+    /// be rejected.
     events: Arc<Backlog>,
 }
 
@@ -84,7 +86,7 @@ pub(crate) struct Peer {
 #[derive(Default)]
 struct Responses {
     backlog: Arc<Backlog>,
-    /// Held by the response that is next once the client has read enough.
+    /// Locked by the response that will be sent next once the client has read enough.
     turn: Mutex<()>,
 }
 
@@ -146,8 +148,8 @@ impl Peer {
         pause_while(server, || !self.has_space(Size::Small)).await;
     }
 
-    /// Waits for [`Peer::has_space`]. The connection's other waiting responses of that size stay
-    /// behind until the result is dropped.
+    /// Waits for [`Peer::has_space`]. The connection's other waiting responses of the same size
+    /// class are blocked until the returned guard is dropped.
     pub(crate) async fn await_turn(&self, server: &Server, size: Size) -> MutexGuard<'_, ()> {
         let turn = self.responses(size).turn.lock().await;
         pause_while(server, || !self.has_space(size)).await;
@@ -165,8 +167,8 @@ impl Peer {
         bytes <= UNREAD_BYTES_FREE || self.origin.account.has_space_for(bytes)
     }
 
-    /// True if so many bytes of events may be queued. A client that does not read them has to wait
-    /// long before the others.
+    /// True if `bytes` of events may be queued. A client that does not read its events is paused
+    /// long before other clients are affected.
     pub(crate) fn has_space_for_events(&self, bytes: usize) -> bool {
         self.events.bytes.load(Relaxed) <= CONNECTION_EVENT_BYTES_MAX
             && !self.must_read(&self.events)
@@ -190,12 +192,12 @@ impl Peer {
         });
     }
 
-    /// Counts `bytes` as unread until they are dropped.
+    /// Counts the response `bytes` as unread until the result is dropped.
     pub(crate) fn hold(&self, size: Size, bytes: Bytes) -> Held {
         self.charge(&self.responses(size).backlog, bytes.len(), bytes)
     }
 
-    /// The same for events.
+    /// Counts the encoded events in `bytes` as unread until the result is dropped.
     pub(crate) fn hold_events(&self, bytes: Bytes) -> Held {
         self.charge(&self.events, bytes.len(), bytes)
     }
@@ -226,7 +228,7 @@ async fn pause_while(server: &Server, is_full: impl Fn() -> bool) {
     }
 }
 
-/// A response on its way to the client.
+/// A queued response, whose memory stays charged to the connection until it is dropped.
 pub(crate) struct Held {
     bytes: Bytes,
     /// The initial length of `bytes`.
@@ -236,7 +238,7 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// The bytes that it counts as.
+    /// Returns the number of bytes charged for the response.
     pub(crate) fn counted(&self) -> usize {
         self.charge.bytes()
     }

@@ -54,7 +54,7 @@ impl From<Refusal> for Status {
             Refusal::Other(error) if ReplyClass::of(error) == Some(ReplyClass::TooLarge) => {
                 Self::TOO_LARGE
             }
-            // Such as a cluster whose members are not all upgraded.
+            // For example, the cluster's members have not all been upgraded yet.
             _ => return own(Code::FailedPrecondition),
         };
         status.because(refusal)

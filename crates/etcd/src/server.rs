@@ -21,13 +21,15 @@ use crate::login::Tokens;
 use crate::messages::ResponseHeader;
 use crate::stats::Stats;
 
-/// Sessions that are kept for later calls.
+/// The maximum number of idle sessions that are kept for reuse.
 const IDLE_SESSIONS_MAX: usize = 1024;
-/// How old the term in a header may be. Asking for the status costs more than a whole call.
+/// How long the fields of a response header are cached. Reading the node's status costs more than a
+/// whole call.
 const HEADER_AGE_MAX: Duration = Duration::from_millis(50);
 
-/// A stream that needs a leader ends when the node has been cut off for so long. Some clients give
-/// a lease up at that, so an election must not count. Others need time to renew it elsewhere.
+/// A stream that requires a leader ends after the node has been cut off for this long. Some clients
+/// then abandon their leases, so this must outlast an election. Other clients need enough time to
+/// renew their leases on another node.
 const CUT_OFF_TIME: Duration = Duration::from_millis(1500);
 
 /// Settings and components of a [`Server`].
@@ -35,17 +37,18 @@ const CUT_OFF_TIME: Duration = Duration::from_millis(1500);
 pub struct Options {
     /// The password of the user `default`, until ACL SETUSER changes that user.
     pub password: Option<String>,
-    /// With that password the `default` user has all rights, whatever its record says.
+    /// If true, logging in as `default` with `password` grants all permissions, regardless of the
+    /// user's stored rules.
     pub is_unlocked: bool,
     /// Keys for tokens, which all members share. The first one signs, and all are accepted.
     /// There are none if the cluster has no secret.
     pub token_keys: Vec<Vec<u8>>,
-    /// The node's default for reads. Only `Lease` counts: etcd's clients rely on linearizable
-    /// reads.
+    /// The node's default read consistency. Only `Lease` is honored, because etcd clients rely on
+    /// linearizable reads.
     pub consistency: Consistency,
     /// The node's limits for transactions on versioned keys, which bound the memory for decoding.
     pub txn_limits: TxnLimits,
-    /// The port that takes HTTP, if the node's address for clients does not.
+    /// The node's HTTP port, if its client address does not serve HTTP.
     pub http_port: Option<u16>,
     /// The node's memory for requests and responses.
     pub buffers: Pool,
@@ -75,10 +78,10 @@ pub struct Server {
     pub(crate) txn_limits: TxnLimits,
     /// The consistency of reads that must see every write.
     pub(crate) linearizable: Consistency,
-    /// Calls under way.
+    /// The number of calls in progress.
     pub(crate) calls: Cell<usize>,
     pub(crate) buffers: Pool,
-    /// Held by the change of users or roles that is under way.
+    /// Serializes the changes to users and roles that this node's clients make.
     pub(crate) changes_of_users: Mutex<()>,
     pub(crate) stats: Stats,
     cut_off: watch::Sender<bool>,
@@ -124,7 +127,7 @@ impl Server {
         })
     }
 
-    /// Must be called whenever the node may have been cut off, or have got a leader again.
+    /// Must be called whenever the node may have lost or regained contact with a leader.
     pub fn topology_changed(&self) {
         let is_cut_off = self.api.status().is_cut_off;
         self.cut_off.send_if_modified(|was| std::mem::replace(was, is_cut_off) != is_cut_off);
@@ -134,7 +137,7 @@ impl Server {
         *self.cut_off.borrow()
     }
 
-    /// Resolves when that has lasted for [`CUT_OFF_TIME`].
+    /// Resolves when the node has been cut off continuously for [`CUT_OFF_TIME`].
     pub(crate) async fn long_cut_off(&self) {
         let mut changes = self.cut_off.subscribe();
         // The sender lives as long as `self`.
@@ -146,11 +149,11 @@ impl Server {
         }
     }
 
-    /// Executes one command. Each call in flight has a session of its own, because a session
-    /// answers in order, and a slow call would hold up the others.
+    /// Executes one command. Each call in flight has its own session, because a session replies in
+    /// order, and a slow call would delay the others.
     ///
-    /// Writes take turns by the user and connection of their `sender`, which only the node's own
-    /// reads may omit. Dropping the future withdraws a write that still waits for its turn.
+    /// Writes are scheduled fairly by the user and connection of their `sender`, which only the
+    /// node's own reads may omit. Dropping the future withdraws a write that is still queued.
     pub(crate) async fn execute(
         &self,
         rights: AclVersion,
@@ -189,8 +192,8 @@ impl Server {
         ResponseHeader { revision, ..*header }
     }
 
-    /// The tokens, for work on a token. Its key may depend on the number of members, which is as
-    /// recent as a header.
+    /// Returns the token issuer, after refreshing the cached member count on which its key may
+    /// depend.
     pub(crate) fn current_tokens(&self) -> &Tokens {
         self.header(0);
         &self.tokens
@@ -208,7 +211,7 @@ impl Server {
         self.api.revision()
     }
 
-    /// Does `work`, on a lane if it is large: other clients must not wait for it.
+    /// Runs `work`, on a worker thread if `is_large`, so that it does not block other clients.
     pub(crate) async fn work<T: Send + 'static>(
         &self,
         is_large: bool,
@@ -228,7 +231,7 @@ impl Server {
     }
 }
 
-/// The header that `status` gives, without a revision.
+/// Builds a response header from `status`, with revision 0.
 pub(crate) fn header_of(status: &quorate_api::Status) -> ResponseHeader {
     let digits = status.cluster.get(..16).unwrap_or(&status.cluster);
     ResponseHeader {

@@ -24,8 +24,8 @@ use crate::peer::Size;
 use crate::status::{Code, Status};
 use crate::wire::Wire;
 
-/// Serves a call to its end. Long and rare calls have an allocation of their own, so that the
-/// frequent ones need no memory for them.
+/// Serves a call to completion. The futures of long-lived and rare calls are boxed, so that they do
+/// not enlarge the future of the frequent calls.
 pub(crate) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     // A client that leaves its responses unread must wait before it causes more.
     if !call.peer.has_space(Size::Small) {
@@ -82,8 +82,8 @@ pub(crate) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     }
 }
 
-/// Executes `request`, and sends what `respond` makes of its response and a header without a
-/// revision.
+/// Executes `request`, and sends the message that `respond` builds from the result and a header
+/// without a revision.
 async fn answer<R: Request + 'static, M: Message>(
     (call, wire): (&Call, &dyn Wire),
     request: R,
@@ -98,8 +98,8 @@ async fn answer<R: Request + 'static, M: Message>(
     send(call, wire, Response { weight, is_of_write: command.spec.is_write() }, response).await
 }
 
-/// Executes `command`, and returns when its response may be queued. Only the reply tells how large
-/// that is. So a read without space drops its reply, waits for its turn, and is executed again.
+/// Executes `command`, and returns once its response may be queued. The response's size is known
+/// only from the reply, so a read without buffer space drops its reply, waits, and runs again.
 async fn execute_with_space(call: &Call, command: &OwnedCall) -> Result<Reply, Status> {
     let mut turn = None;
     loop {
@@ -107,7 +107,7 @@ async fn execute_with_space(call: &Call, command: &OwnedCall) -> Result<Reply, S
         let size = Size::of(reply.weight());
         match reply {
             reply if command.spec.is_write() => return Ok(reply),
-            // etcd's text for that error is about a full store.
+            // Use Quorate's message, because etcd's message for this code refers to a full store.
             Reply::Error(error) if error.code == ErrorCode::Oom => {
                 return Err(Status::new(Code::ResourceExhausted, error.message));
             }
@@ -118,8 +118,8 @@ async fn execute_with_space(call: &Call, command: &OwnedCall) -> Result<Reply, S
     }
 }
 
-/// Sends a response that `make` builds of shared data, when there is space for about `weight`
-/// bytes. It gets the header.
+/// Waits for buffer space for about `weight` bytes, and then sends the response that `make` builds
+/// from the header and shared data.
 async fn send_report<M: Message>(
     call: &Call,
     wire: &dyn Wire,
@@ -136,24 +136,25 @@ fn done(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     call.send(wire, &Done { header: Some(call.server.header(call.server.revision())) })
 }
 
-/// A call of a command that no client can send itself.
+/// Builds a call of an internal command, which clients cannot send directly.
 fn internal(id: CommandId, arguments: &[&[u8]]) -> OwnedCall {
     let spec = command::spec(id);
     let args = OwnedArgs::new([spec.name.as_bytes()].iter().chain(arguments));
     OwnedCall { spec, db: 0, args, consistency: Consistency::Linearizable, idempotency: None }
 }
 
-/// What is known about a response before it is made.
+/// The properties of a response that are known before it is built.
 #[derive(Clone, Copy)]
 struct Response {
-    /// About how many bytes it has.
+    /// The approximate size of the response in bytes.
     weight: usize,
-    /// The write has taken effect, so no refusal may say that nothing was changed.
+    /// True if the response is for a write that has taken effect, so that an error must not claim
+    /// that nothing was changed.
     is_of_write: bool,
 }
 
-/// Sends a response for which there is space. A large one is measured before it is encoded, both on
-/// a lane.
+/// Sends a response for which buffer space is available. A large response is measured and then
+/// encoded, both on a worker thread.
 async fn send<M: Message>(
     call: &Call,
     wire: &dyn Wire,

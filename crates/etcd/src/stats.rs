@@ -22,12 +22,12 @@ pub(crate) struct Stats {
     pub(crate) durations: Histogram,
     /// Writes that got no reply from the cluster.
     pub(crate) failed_writes: Cell<u64>,
-    /// Bytes of gRPC's messages.
+    /// The total size of the gRPC messages received and sent.
     pub(crate) received_bytes: Cell<usize>,
     pub(crate) sent_bytes: Cell<usize>,
-    /// By the places in [`Method::ALL`].
+    /// The statistics of each method, in the order of [`Method::ALL`].
     methods: Vec<OfMethod>,
-    /// Also of calls for unknown methods.
+    /// The failures by status code, including calls of unknown methods.
     failures: ByCode,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Stats {
 struct OfMethod {
     begun: Cell<u64>,
     ended: ByCode,
-    /// Of calls with one response.
+    /// The latency of calls that have a single response.
     durations: OnceCell<Histogram>,
 }
 
@@ -56,7 +56,7 @@ impl Stats {
         }
     }
 
-    /// Counts a request that is no call of a known method.
+    /// Counts a failed request that is not a call of a known method.
     pub(crate) fn count_failure(&self, status: &Status) {
         count(&self.failures, status.code as usize);
     }
@@ -67,7 +67,8 @@ impl Stats {
     }
 }
 
-/// Counts one call. If it is dropped before [`Tally::end`], the client has gone.
+/// Records the statistics of one call. If it is dropped before [`Tally::end`], the call counts as
+/// cancelled.
 pub(crate) struct Tally<'a> {
     server: &'a Server,
     method: Method,
@@ -101,7 +102,8 @@ impl Drop for Tally<'_> {
 }
 
 impl Server {
-    /// Adds its figures, after those of the node. Methods and codes appear when they first occur.
+    /// Adds the etcd front-end's metrics to the node's `figures`. A method or status code appears
+    /// only after its first occurrence.
     pub fn describe(&self, figures: &mut Figures) {
         let stats = &self.stats;
         figures.gauge("etcd_connections", "Open gRPC connections.", stats.connections.get());

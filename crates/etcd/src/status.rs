@@ -12,7 +12,8 @@ const CODE: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 const REASON: HeaderName = HeaderName::from_static("quorate-reason");
 
-/// Clients refuse large trailers, and a text may repeat what a client has sent.
+/// The length limit of an error message. Clients reject large trailers, and a message may quote the
+/// client's input.
 const TEXT_BYTES_MAX: usize = 1024;
 
 /// gRPC's codes of failure, with their numbers.
@@ -37,7 +38,7 @@ pub enum Code {
     Unauthenticated = 16,
 }
 
-/// Each code with its status in the JSON gateway.
+/// The HTTP status that the JSON gateway uses for each code.
 const CODES: [(Code, u16); 16] = [
     (Code::Cancelled, 499),
     (Code::Unknown, 500),
@@ -70,11 +71,11 @@ impl Code {
 /// The code and the message of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Its kind.
+    /// The gRPC status code.
     pub code: Code,
-    /// Its text.
+    /// The error message.
     pub message: Cow<'static, str>,
-    /// The cause and the way out, if the text does not tell them. etcd sends none.
+    /// The cause and the remedy, if the message does not include them. etcd never sends this.
     pub reason: Option<Box<str>>,
 }
 
@@ -135,12 +136,12 @@ known! {
 }
 
 impl Status {
-    /// A failure in our own words.
+    /// Creates a status with a message that is not one of etcd's.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self { code, message: message.into(), reason: None }
     }
 
-    /// True if it has the code and the text of `other`, whatever its reason is.
+    /// True if both statuses have the same code and message. The reason is ignored.
     pub fn is(&self, other: &Self) -> bool {
         self.code == other.code && self.message == other.message
     }
@@ -149,7 +150,7 @@ impl Status {
         Self { reason: Some(reason.to_string().into()), ..self }
     }
 
-    /// A request has more bytes than it may.
+    /// Returns the status for a request that exceeds `bytes_max` bytes.
     pub fn too_large(bytes_max: usize) -> Self {
         Self::TOO_LARGE
             .because(format_args!("the size limit for this request is {bytes_max} bytes"))
@@ -159,7 +160,7 @@ impl Status {
         Self::new(Code::InvalidArgument, message)
     }
 
-    /// Adds the end of a call to its last headers.
+    /// Writes the result of a call to its trailers.
     pub(crate) fn write(result: &Result<(), Self>, headers: &mut HeaderMap) {
         let Err(status) = result else {
             headers.insert(CODE, HeaderValue::from_static("0"));
@@ -172,7 +173,7 @@ impl Status {
         }
     }
 
-    /// The end of a call, if these headers tell it.
+    /// Reads the result of a call from `headers`, if they contain a gRPC status.
     pub(crate) fn read(headers: &HeaderMap) -> Option<Result<(), Self>> {
         let number = headers.get(CODE)?.to_str().ok()?.parse::<u8>().ok()?;
         if number == 0 {
@@ -195,7 +196,7 @@ impl fmt::Display for Status {
 
 impl std::error::Error for Status {}
 
-/// `text` with `%XX` for all that is not printable ASCII.
+/// Percent-encodes `%` and every byte of `text` that is not printable ASCII.
 fn escaped(text: &str) -> HeaderValue {
     let mut out = String::new();
     for byte in text.trim().bytes().take(TEXT_BYTES_MAX) {

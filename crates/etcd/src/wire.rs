@@ -15,11 +15,11 @@ use crate::messages::{Message, TxnRequest};
 use crate::peer::Held;
 use crate::status::Status;
 
-/// The most fields and list elements in a JSON request, for each operation that a transaction may
-/// have. Each takes far more memory than its few bytes of text.
+/// The maximum number of JSON fields and list elements per allowed transaction operation. Each
+/// value needs far more memory than its few bytes of text.
 const JSON_VALUES_PER_OP: usize = 16;
 
-/// Both directions of one call. One task uses it, from several futures.
+/// The transport of one call's requests and responses. Several futures of one task share it.
 pub(crate) trait Wire {
     /// The next request, which may have `bytes_max` bytes; `None` after the last one.
     fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received>;
@@ -33,7 +33,7 @@ pub(crate) trait Wire {
 
 pub(crate) type Received = Result<Option<Bytes>, Status>;
 
-/// How messages are written.
+/// The encoding of a call's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// Protobuf. Responses get gRPC's prefix.
@@ -58,9 +58,9 @@ impl Format {
         out.into()
     }
 
-    /// What [`Format::encode`] would write, found without memory for it.
+    /// Returns an upper bound on the output size of [`Format::encode`], without encoding.
     pub(crate) fn bytes_at_most(self, message: &impl Message) -> usize {
-        /// gRPC's prefix, or what makes a line of a stream.
+        /// The size of the gRPC prefix, or of the JSON wrapper around a streamed message.
         const AROUND_BYTES: usize = 12;
         let is_json = self != Self::Protobuf;
         AROUND_BYTES + if is_json { message.json_bytes_at_most() } else { message.encoded_len() }
@@ -69,7 +69,7 @@ impl Format {
     /// Reads a request. Transactions need [`Format::decode_txn`].
     ///
     /// # Errors
-    /// It is not such a message.
+    /// The bytes are not a valid message of this type.
     pub fn decode<M: Message>(self, bytes: Bytes) -> Result<M, Status> {
         self.decode_within(bytes, TxnLimits::DEFAULT)
     }
@@ -81,7 +81,7 @@ impl Format {
         if matches!(bytes.trim_ascii(), b"" | b"null") {
             return Ok(M::default());
         }
-        // Base64 has none of these.
+        // Estimate the number of values from these characters, which never occur in base64.
         let values = bytes.iter().filter(|byte| matches!(byte, b',' | b'{' | b'[')).count();
         if values > JSON_VALUES_PER_OP * limits.total() {
             return Err(Refusal::TooManyOps.into());
@@ -89,8 +89,8 @@ impl Format {
         M::from_json(&serde_json::from_slice(&bytes).map_err(undecodable)?).map_err(undecodable)
     }
 
-    /// Reads a transaction, after counting its operations: an empty one has two bytes on the wire,
-    /// and hundreds in memory.
+    /// Decodes a transaction. Its operations are counted first, because an empty operation needs
+    /// two bytes on the wire but hundreds in memory.
     ///
     /// # Errors
     /// It is not a transaction, or has too many operations or levels.
@@ -126,7 +126,7 @@ fn count_txn(txn: &[u8], depth: usize, left: &mut usize) -> Result<(), Status> {
 
 type Visit<'a> = dyn FnMut(u32, &[u8]) -> Result<(), Status> + 'a;
 
-/// Visits the fields of `message` that have a length.
+/// Visits the length-delimited fields of `message`.
 fn each_field(mut message: &[u8], visit: &mut Visit<'_>) -> Result<(), Status> {
     while !message.is_empty() {
         let (tag, wire) = decode_key(&mut message).map_err(undecodable)?;

@@ -15,11 +15,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::inbound::Inbound;
 
-/// More than this is sent at once.
+/// Buffered output is sent immediately once it reaches this size.
 const GATHERED_BYTES_MAX: usize = 64 * 1024;
 
-/// A stream that sends at the end of a turn, and not when it is flushed. Clones are
-/// the same stream.
+/// A stream that ignores flushes, and sends its output after each poll of the connection. Clones
+/// share the stream.
 #[derive(Clone)]
 pub(super) struct Cork(Rc<RefCell<State>>);
 
@@ -41,8 +41,7 @@ impl Cork {
         })))
     }
 
-    /// Runs the future that uses this stream, and sends what it has written after each of its
-    /// turns.
+    /// Runs the future that uses this stream, and sends its buffered output after each poll.
     pub(super) async fn sending(
         &self,
         mut connection: Pin<&mut impl Future<Output = io::Result<()>>>,
@@ -66,7 +65,7 @@ impl Cork {
             }
         }
         if *is_unflushed {
-            // A quiet connection keeps no buffer.
+            // Free the buffer, so that an idle connection uses no memory for it.
             *gathered = BytesMut::new();
             ready!(Pin::new(stream).poll_flush(cx))?;
             *is_unflushed = false;
@@ -102,7 +101,7 @@ impl AsyncWrite for Cork {
         Poll::Ready(Ok(taken.len()))
     }
 
-    /// So that `h2` passes large messages on without copying them into its own buffer.
+    /// Returns true, so that `h2` passes large messages on without copying them to its own buffer.
     fn is_write_vectored(&self) -> bool {
         true
     }

@@ -14,26 +14,27 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf as _, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 
-/// What a client sends before its first frame.
+/// The length of the HTTP/2 connection preface, which precedes the client's first frame.
 const PREFACE_BYTES: usize = 24;
 const FRAME_HEAD_BYTES: usize = 9;
-/// `h2` ends the connection at a larger frame.
+/// The maximum frame size. `h2` closes the connection if a frame is larger.
 const FRAME_BYTES_MAX: usize = 16 * 1024;
-/// The kind of frame that begins a request, and those of its flags that move its headers.
+/// The type of the frame that begins a request, and the flags that shift its header block.
 const HEADERS: u8 = 1;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
-/// The position of `:authority` in the fixed part of the table.
+/// The index of `:authority` in HPACK's static table.
 const AUTHORITY: usize = 1;
-/// Its name as a string, plain and in Huffman's code. gRPC's C core sends that.
+/// The name `:authority` as an HPACK literal, plain and Huffman-coded. gRPC's C core sends
+/// literals.
 const AUTHORITY_NAMES: [&[u8]; 2] = [b"\x0a:authority", b"\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f"];
-/// A string of one byte.
+/// The replacement value, as an HPACK string of one byte.
 const REPLACEMENT: &[u8] = b"\x01x";
 
-/// The bytes from a client.
+/// Buffers the bytes from a client, and rewrites its HEADERS frames.
 pub(super) struct Inbound {
     arrived: BytesMut,
-    /// So many bytes pass as they are. The next frame begins after them.
+    /// The number of bytes to pass through unchanged before the next frame begins.
     passing: usize,
 }
 
@@ -75,7 +76,8 @@ impl Inbound {
         }
     }
 
-    /// The length of the next frame, after any replacement; `None`: more of it must arrive first.
+    /// Rewrites the next frame if necessary, and returns its length. Returns `None` if more of the
+    /// frame must arrive first.
     fn begin_frame(&mut self) -> Option<usize> {
         let &[a, b, c, kind, flags, ..] = self.arrived.first_chunk::<FRAME_HEAD_BYTES>()?;
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
@@ -85,7 +87,7 @@ impl Inbound {
         }
         let frame = self.arrived.get_mut(..end)?;
         let Some(value) = authority(frame, flags) else { return Some(end) };
-        // The frame keeps its end, and begins later.
+        // Shrink the frame by moving its start, so that the following bytes stay in place.
         let saved = value.len() - REPLACEMENT.len();
         let [_, shorter @ ..] = u32::try_from(length - saved).ok()?.to_be_bytes();
         *frame.first_chunk_mut()? = shorter;
@@ -96,7 +98,7 @@ impl Inbound {
     }
 }
 
-/// Where `frame` spells out an `:authority` that is not empty. What is malformed is left to `h2`.
+/// Finds a non-empty literal `:authority` value in `frame`. Malformed frames are left to `h2`.
 fn authority(frame: &[u8], flags: u8) -> Option<Range<usize>> {
     let mut rest = frame.get(FRAME_HEAD_BYTES..)?;
     let padding = if flags & PADDED == 0 { 0 } else { usize::from(*rest.split_off_first()?) };
@@ -124,14 +126,14 @@ fn authority(frame: &[u8], flags: u8) -> Option<Range<usize>> {
     }
 }
 
-/// Takes a number that begins in the last `bits` of a byte.
+/// Consumes an HPACK integer that starts in the low `bits` of the first byte.
 fn integer(rest: &mut &[u8], bits: u8) -> Option<usize> {
     let most = (1 << bits) - 1;
     let mut number = usize::from(*rest.split_off_first()?) & most;
     if number < most {
         return Some(number);
     }
-    // A number of more bytes is too large for a frame.
+    // An integer with more continuation bytes would exceed any frame's size.
     for shift in [0, 7, 14] {
         let byte = rest.split_off_first()?;
         number += usize::from(byte & 0x7f) << shift;
@@ -142,7 +144,7 @@ fn integer(rest: &mut &[u8], bits: u8) -> Option<usize> {
     None
 }
 
-/// Takes a string, and returns its length.
+/// Consumes an HPACK string, and returns its length.
 fn skip_string(rest: &mut &[u8]) -> Option<usize> {
     let length = integer(rest, 7)?;
     rest.split_off(..length).map(<[u8]>::len)

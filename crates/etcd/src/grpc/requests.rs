@@ -21,11 +21,11 @@ const SMALL_BYTES_MAX: usize = 4 * 1024;
 pub(super) struct Requests<'a> {
     body: RecvStream,
     deframer: Deframer,
-    /// Covers the latest message until the call ends or asks for another message.
+    /// The buffer pool charge for the latest message, until the call ends or requests another.
     charge: Charge,
     method: Method,
     windows: &'a Windows,
-    /// The stream's parts of [`Windows::withheld`] and [`Windows::incomplete`].
+    /// This stream's contributions to [`Windows::withheld`] and [`Windows::incomplete`].
     withheld: usize,
     incomplete: usize,
 }
@@ -53,7 +53,8 @@ impl<'a> Requests<'a> {
         let awaits_client = received.is_pending() && !self.awaits_memory();
         self.set_incomplete(if awaits_client { self.charge.bytes() } else { 0 });
         if received.is_ready() && self.method.is_long_lived() && self.charge.is_overdrawn() {
-            // Other requests cannot wait for the overdraft until this call ends.
+            // Release the pool's overdraft, so that other requests need not wait for this long
+            // call.
             self.charge = self.charge.account().charge(self.charge.bytes());
         }
         received

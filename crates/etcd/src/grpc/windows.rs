@@ -14,7 +14,7 @@ use super::Connection;
 
 /// The number of bytes that a client may send on one stream before the node has read them.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-/// The same for all streams together.
+/// The number of unread bytes that a client may send on all streams together.
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = 16 * STREAM_WINDOW_BYTES;
 /// The window of each stream while many requests wait for memory.
 const NARROW_WINDOW_BYTES: u32 = 16 * 1024;
@@ -31,7 +31,7 @@ enum Width {
 /// The flow control state that the calls of one connection share.
 #[derive(Default)]
 pub(super) struct Windows {
-    /// The received bytes of all requests that wait for memory.
+    /// The number of bytes received for requests that are waiting for memory.
     pub(super) withheld: Cell<usize>,
     /// The total size of the requests that have their memory, but have not arrived completely.
     pub(super) incomplete: Cell<usize>,

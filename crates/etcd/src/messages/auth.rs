@@ -42,7 +42,7 @@ messages! {
         4 hashed_password as "hashedPassword": String,
     }
 
-    /// Names a user, or a role that is to be created.
+    /// A request that names a user, or a role to create.
     NameRequest {
         1 name: String,
     }
@@ -54,13 +54,13 @@ messages! {
         3 hashed_password as "hashedPassword": String,
     }
 
-    /// Gives a user a role.
+    /// Grants a role to a user.
     UserGrantRoleRequest {
         1 user: String,
         2 role: String,
     }
 
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     UserRevokeRoleRequest {
         1 name: String,
         2 role: String,
@@ -72,7 +72,7 @@ messages! {
         2 users: Vec<String>,
     }
 
-    /// All roles, or those of a user.
+    /// All roles, or the roles of one user.
     RolesResponse {
         1 header: Option<ResponseHeader>,
         2 roles: Vec<String>,
@@ -83,7 +83,7 @@ messages! {
         1 role: String,
     }
 
-    /// A right on a range of keys.
+    /// A permission on a range of keys.
     Permission {
         1 kind as "permType": PermissionType,
         2 key: Bytes,
@@ -96,13 +96,13 @@ messages! {
         2 perm: Vec<Permission>,
     }
 
-    /// Gives a role a permission, in place of one for the same range.
+    /// Grants a permission to a role, replacing any permission for the same range.
     RoleGrantPermissionRequest {
         1 name: String,
         2 perm: Option<Permission>,
     }
 
-    /// Takes the permission for exactly this range from a role.
+    /// Revokes a role's permission for exactly this range.
     RoleRevokePermissionRequest {
         1 role: String,
         2 key: Bytes,

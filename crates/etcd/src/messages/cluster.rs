@@ -53,7 +53,7 @@ messages! {
         2 alarms: Vec<AlarmMember>,
     }
 
-    /// Whether the cluster goes back to an older version. `etcdctl` expects it in every status.
+    /// Whether the cluster is being downgraded. `etcdctl` expects this field in every status.
     DowngradeInfo {
         1 enabled: bool,
         2 target_version as "targetVersion": String,
@@ -76,12 +76,12 @@ messages! {
         13 downgrade_info as "downgradeInfo": Option<DowngradeInfo>,
     }
 
-    /// Asks for a checksum of the keys at a revision; 0: the present one.
+    /// Requests a checksum of the keys at a revision. Revision 0 means the current revision.
     HashRequest {
         1 revision: i64,
     }
 
-    /// That checksum.
+    /// A checksum of the keys at a revision.
     HashResponse {
         1 header: Option<ResponseHeader>,
         2 hash: u32,
@@ -102,7 +102,7 @@ messages! {
         1 target_id as "targetID": u64,
     }
 
-    /// The answer to gRPC's own health check.
+    /// The response to gRPC's standard health check.
     HealthCheckResponse {
         1 status: ServingStatus,
     }

@@ -29,7 +29,7 @@ messages! {
         3 value: Bytes,
     }
 
-    /// What a leader shows to prove that it leads.
+    /// Identifies the leader of an election, and proves its leadership in later requests.
     LeaderKey {
         1 name: Bytes,
         2 key: Bytes,
@@ -37,7 +37,7 @@ messages! {
         4 lease: i64,
     }
 
-    /// The caller leads.
+    /// Confirms that the caller has won the election.
     CampaignResponse {
         1 header: Option<ResponseHeader>,
         2 leader: Option<LeaderKey>,
@@ -60,7 +60,7 @@ messages! {
         2 value: Bytes,
     }
 
-    /// Gives up the lead.
+    /// Resigns the leadership of an election.
     ResignRequest {
         1 leader: Option<LeaderKey>,
     }

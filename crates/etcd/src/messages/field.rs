@@ -15,7 +15,7 @@ use prost::DecodeError;
 use prost::encoding::{self, DecodeContext, WireType};
 use serde_json::Value as Json;
 
-/// A number of 64 bits in quotes.
+/// The maximum length of a quoted 64-bit number.
 pub(super) const NUMBER_BYTES_MAX: usize = 22;
 
 /// A request or a response.
@@ -23,7 +23,7 @@ pub trait Message: prost::Message + Default + PartialEq + 'static {
     /// Appends the fields that are set, each with a comma after it.
     fn write_fields(&self, out: &mut Vec<u8>);
 
-    /// No fewer bytes than [`Message::to_json`] appends.
+    /// Returns an upper bound on the number of bytes that [`Message::to_json`] appends.
     fn json_bytes_at_most(&self) -> usize;
 
     /// Sets a field. Names that the message does not have are ignored, as in protobuf.
@@ -42,7 +42,7 @@ pub trait Message: prost::Message + Default + PartialEq + 'static {
     /// Reads the message from JSON.
     ///
     /// # Errors
-    /// The text names the field that is wrong.
+    /// A field is invalid. The message names the field.
     fn from_json(json: &Json) -> Result<Self, String> {
         let mut message = Self::default();
         let fields = json.as_object().ok_or("expected an object")?;
@@ -188,7 +188,7 @@ impl<T: Value> Field for Vec<T> {
     }
 }
 
-/// The protobuf half of a [`Value`], from a module of `prost::encoding`.
+/// Implements the protobuf methods of a [`Value`] with a module of `prost::encoding`.
 macro_rules! encoded_as {
     ($module:ident) => {
         fn encode(&self, tag: u32, out: &mut impl BufMut) {
@@ -242,7 +242,7 @@ impl Value for Bytes {
     fn read_json(json: &Json) -> Result<Self, String> {
         const BREAKS: [char; 2] = ['\r', '\n'];
         let mut text = Cow::Borrowed(json.as_str().ok_or("expected a string in base64")?);
-        // The program `base64` breaks its lines.
+        // Accept line breaks, which the `base64` command inserts.
         if text.as_bytes().contains(&b'\n') {
             text = text.replace(BREAKS, "").into();
         }
@@ -351,7 +351,7 @@ pub(super) fn field_bytes_at_most(name: &str, field: &impl Field) -> usize {
     if field.is_set() { r#""":,"#.len() + name.len() + field.json_bytes_at_most() } else { 0 }
 }
 
-/// Clients write `range_end` or `rangeEnd`.
+/// Compares field names, ignoring case and underscores: clients write `range_end` or `rangeEnd`.
 pub(super) fn is_same_name(one: &str, other: &str) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = u8> {
         name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())

@@ -26,7 +26,7 @@ messages! {
         6 lease: i64,
     }
 
-    /// Reads one key, or those from `key` to before `range_end`.
+    /// Reads one key, or the keys from `key` up to but excluding `range_end`.
     RangeRequest {
         1 key: Bytes,
         2 range_end: Bytes,
@@ -61,7 +61,7 @@ messages! {
         6 ignore_lease: bool,
     }
 
-    /// What a put has replaced, if that was asked for.
+    /// The result of a put, with the previous key-value pair if it was requested.
     PutResponse {
         1 header: Option<ResponseHeader>,
         2 prev_kv: Option<KeyValue>,
@@ -74,7 +74,7 @@ messages! {
         3 prev_kv: bool,
     }
 
-    /// What was deleted.
+    /// The result of a deletion.
     DeleteRangeResponse {
         1 header: Option<ResponseHeader>,
         2 deleted: i64,
@@ -97,7 +97,7 @@ messages! {
         4 response_txn: Option<TxnResponse>,
     }
 
-    /// A condition of a transaction. Of the optional fields, `target` names the one that counts.
+    /// A condition of a transaction. `target` selects which of the optional fields is compared.
     Compare {
         1 result: CompareResult,
         2 target: CompareTarget,
@@ -124,7 +124,7 @@ messages! {
         3 responses: Vec<ResponseOp>,
     }
 
-    /// Gives up the history before a revision.
+    /// Discards the history before a revision.
     CompactionRequest {
         1 revision: i64,
         2 physical: bool,

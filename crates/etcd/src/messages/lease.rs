@@ -11,8 +11,8 @@ messages! {
         2 id as "ID": i64,
     }
 
-    /// A lease that was granted or renewed, and its seconds. After a renewal, 0 means that the
-    /// lease has ended.
+    /// A granted or renewed lease, and its TTL in seconds. After a renewal, a TTL of 0 means that
+    /// the lease no longer exists.
     LeaseResponse {
         1 header: Option<ResponseHeader>,
         2 id as "ID": i64,
@@ -24,13 +24,13 @@ messages! {
         1 id as "ID": i64,
     }
 
-    /// Asks how long a lease still lasts.
+    /// Requests the remaining TTL of a lease.
     LeaseTimeToLiveRequest {
         1 id as "ID": i64,
         2 keys: bool,
     }
 
-    /// The seconds that are left; -1 if there is no such lease.
+    /// The remaining TTL of a lease in seconds, or -1 if the lease does not exist.
     LeaseTimeToLiveResponse {
         1 header: Option<ResponseHeader>,
         2 id as "ID": i64,

@@ -43,8 +43,8 @@ messages! {
         1 watch_id: i64,
     }
 
-    /// News for one watcher, or with the id -1 for all. If only the header is set, it tells
-    /// progress.
+    /// A response for one watcher, or for all watchers if the ID is -1. A response with only a
+    /// header is a progress notification.
     WatchResponse {
         1 header: Option<ResponseHeader>,
         2 watch_id: i64,

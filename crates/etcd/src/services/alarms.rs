@@ -15,7 +15,7 @@ use crate::messages::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, Ala
 use crate::status::{Code, Status};
 use crate::wire::Wire;
 
-/// How long disarming waits for the end of our alarm. etcdctl gives up after 5 seconds.
+/// How long disarming waits for Quorate's own alarm to clear. etcdctl times out after 5 seconds.
 const DISARM_TIME: Duration = Duration::from_millis(3500);
 const DISARM_PAUSE: Duration = Duration::from_millis(100);
 
@@ -24,7 +24,7 @@ fn is_out_of_memory(status: &quorate_api::Status) -> bool {
     status.is_over_memory() && !status.has_versioned_reserve
 }
 
-/// The members that lack space, if writes through this node are refused for that.
+/// Returns the members that are out of memory or disk space, if that makes this node reject writes.
 fn without_space(status: &quorate_api::Status) -> BTreeSet<u64> {
     let is_of_space = |alarm: &&Alarm| {
         let is_of_memory = alarm.kind == AlarmKind::MemoryFull && !status.has_versioned_reserve;
@@ -35,14 +35,14 @@ fn without_space(status: &quorate_api::Status) -> BTreeSet<u64> {
     let names = Vec::from_iter(status.alarms.iter().filter(is_of_space).flat_map(|it| &it.members));
     let members = status.members.iter().filter(|member| names.contains(&&member.id));
     let mut members = BTreeSet::from_iter(members.map(|member| member.node));
-    // An alarm follows its cause by a moment.
+    // An alarm is raised shortly after its cause, so also check this node's own state.
     if members.is_empty() && (is_out_of_memory(status) || status.read_only.is_some()) {
         members.insert(status.node);
     }
     members
 }
 
-/// The members with an alarm; 0 stands for all.
+/// Returns the IDs of the members with an alarm. The ID 0 means all members.
 pub(super) fn members(status: &quorate_api::Status) -> BTreeSet<u64> {
     without_space(status).into_iter().chain(status.raised_alarms.iter().copied()).collect()
 }
@@ -81,7 +81,7 @@ async fn disarm(
     if !without_space(status).contains(&member) {
         return Ok(BTreeSet::new());
     }
-    // As a rule, the operator has just deleted keys, and our alarm stays for some seconds.
+    // The operator has usually just deleted keys, and Quorate's alarm takes some seconds to clear.
     let clock = &call.server.env.clock;
     let (end, mut status) = (clock.now() + DISARM_TIME, call.server.api.status());
     while without_space(&status).contains(&member) && clock.now() < end {

@@ -20,14 +20,15 @@ use crate::server::Server;
 use crate::status::{Code, Status};
 use crate::wire::Wire;
 
-/// How often a change is tried while clients of other nodes change the same.
+/// The maximum attempts for a change that conflicts with changes made through other nodes.
 const TRIES_MAX: usize = 64;
 
 fn record(action: &str, name: &str) -> Record {
     Record::new(Subject::Users, action).on([name])
 }
 
-/// Needs no leader. The token is confirmed when it is first used for something that does.
+/// Issues a token. This needs no leader, because the login is confirmed by the first call that
+/// does.
 pub(super) async fn authenticate(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let AuthenticateRequest { name, password } = call.request(wire).await?;
     let server = &call.server;
@@ -108,10 +109,10 @@ pub(super) async fn disable(call: &Call, wire: &dyn Wire) -> Result<(), Status> 
     .await
 }
 
-/// The command for a change; `None` if everything is as it should be.
+/// The command that makes a change, or `None` if no change is needed.
 type Plan = Result<Option<OwnedCall>, Status>;
 
-/// Serves an administrator's change that takes one command.
+/// Serves an administrative change that consists of one command.
 async fn change(
     call: &Call,
     wire: &dyn Wire,
@@ -122,10 +123,10 @@ async fn change(
     done(call, wire)
 }
 
-/// Executes what `plan` makes of the users, and plans again if they have changed meanwhile.
+/// Executes the command that `plan` derives from the current users. Plans again after a conflict.
 async fn apply(call: &Call, plan: impl Fn(&Users) -> Plan) -> Result<(), Status> {
     let server = &call.server;
-    // Otherwise the changes of this node's clients would keep making each other fail.
+    // Serialize this node's changes, which would otherwise keep conflicting with each other.
     let _turn = server.changes_of_users.lock().await;
     let attempt = async || {
         let rights = call.check_admin()?;
@@ -170,7 +171,7 @@ fn check_name(name: &str, if_empty: Status) -> Result<(), Status> {
     Ok(())
 }
 
-/// Names in a response. ACL SETUSER takes some that are no UTF-8.
+/// Converts names to strings for a response, lossily, because ACL SETUSER accepts invalid UTF-8.
 fn texts(names: impl IntoIterator<Item: AsRef<[u8]>>) -> Vec<String> {
     names.into_iter().map(|name| String::from_utf8_lossy(name.as_ref()).into_owned()).collect()
 }

@@ -16,7 +16,7 @@ use crate::status::{Code, Status};
 use crate::wire::Wire;
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 
-/// A stranger learns only the names and the addresses for clients.
+/// Lists the members. The peer addresses are hidden from an unauthenticated client.
 pub(super) async fn members(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let MemberListRequest { linearizable } = call.request(wire).await?;
     let server = &call.server;
@@ -47,8 +47,8 @@ pub(super) async fn members(call: &Call, wire: &dyn Wire) -> Result<(), Status> 
     )
 }
 
-/// Where the member with this address for clients takes HTTP. Members don't tell each other about
-/// a separate port for it, so all are taken to have the same one as this node.
+/// Returns the HTTP address of the member with the client address `addr`. Members do not publish a
+/// separate HTTP port, so all are assumed to use the same port as this node.
 fn http_addr(addr: &str, http_port: Option<u16>) -> Option<String> {
     let Some(port) = http_port else { return Some(addr.to_owned()) };
     addr.rsplit_once(':').map(|(host, _)| format!("{host}:{port}"))
@@ -66,7 +66,7 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let response = StatusResponse {
         header: at(header_of(&status), call.server.revision()),
         version: ETCD_VERSION.to_owned(),
-        // etcdctl divides by it.
+        // Report at least 1, because etcdctl divides by the size.
         db_size: signed(size.max(1)),
         db_size_in_use: signed(size.max(1)),
         db_size_quota: if is_in_memory { signed(status.max_memory_bytes) } else { 0 },
@@ -82,7 +82,7 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     call.send(wire, &response)
 }
 
-/// Any member takes this request; in etcd only the leader does.
+/// Transfers leadership. Any member accepts this request, whereas in etcd only the leader does.
 pub(super) async fn move_leader(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let MoveLeaderRequest { target_id } = call.request(wire).await?;
     let members = call.server.api.status().members;
@@ -106,7 +106,7 @@ pub(super) async fn move_leader(call: &Call, wire: &dyn Wire) -> Result<(), Stat
     done(call, wire)
 }
 
-/// Both engines give space back by themselves.
+/// Does nothing, because both storage engines reclaim space automatically.
 pub(super) async fn defragment(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     done(call, wire)
@@ -121,14 +121,14 @@ pub(super) async fn health_check(call: &Call, wire: &dyn Wire) -> Result<(), Sta
     call.send(wire, &HealthCheckResponse { status })
 }
 
-/// What a health check demands besides a node that runs.
+/// The conditions that a health check requires in addition to a running node.
 #[derive(Clone, Copy)]
 pub(crate) struct Needs {
     pub(crate) leader: bool,
     pub(crate) space: bool,
 }
 
-/// Whether this node serves, with etcd's word for the reason if not. Strangers may ask.
+/// Checks this node's health. The error is the reason, in etcd's wording. Needs no authentication.
 pub(crate) async fn health(server: &Server, needs: Needs) -> Result<(), &'static str> {
     let status = server.api.status();
     if status.loading || status.stopped.is_some() {

@@ -24,7 +24,8 @@ use crate::messages::{
 use crate::status::{Code, Status};
 use crate::wire::Wire;
 
-/// As in etcd, a claim without a lease gets one of this many seconds, which nobody renews.
+/// The TTL in seconds of the lease that a lock request without a lease gets, as in etcd. The lease
+/// is never renewed.
 const DEFAULT_TTL: i64 = 60;
 
 pub(super) async fn lock(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
@@ -74,7 +75,7 @@ pub(super) async fn proclaim(call: &Call, wire: &dyn Wire) -> Result<(), Status>
     if was_leader { call.send(wire, &done) } else { Err(Status::NOT_ELECTED) }
 }
 
-/// As in etcd, it is no error if the lead was already lost.
+/// Resigns an election. As in etcd, this succeeds even if leadership was already lost.
 pub(super) async fn resign(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let ResignRequest { leader } = call.request(wire).await?;
     let LeaderKey { key, rev, .. } = leader.ok_or_else(no_leader_key)?;
@@ -85,7 +86,8 @@ fn no_leader_key() -> Status {
     Status::new(Code::Unknown, "\"leader\" field must be provided")
 }
 
-/// Runs a transaction whose condition is that the caller leads. Also returns whether it does.
+/// Runs a transaction that is conditional on the caller's leadership. Also returns whether the
+/// condition held.
 async fn as_leader(call: &Call, txn: Txn) -> Result<(bool, Done), Status> {
     let response = Txn::parse(call.execute(&txn.call()).await?)?;
     Ok((response.succeeded, Done { header: Some(call.server.header(response.revision)) }))
@@ -109,7 +111,7 @@ async fn send_leader(
     send(call, wire, about, move || Ok(LeaderResponse { header, kv: Some(leader.into()) })).await
 }
 
-/// etcd says nothing while there is no candidate.
+/// Streams the leaders of an election. As in etcd, nothing is sent while there is no candidate.
 pub(super) async fn observe(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let LeaderRequest { name } = call.request(wire).await?;
     let mut observer = Observer::new(call.clone(), name);

@@ -11,7 +11,7 @@ use crate::messages::{HashRequest, HashResponse};
 use crate::status::Status;
 use crate::wire::Wire;
 
-/// Pages begin with one key, and grow while they are smaller than this.
+/// The target size of a page. The first page has one key, and later pages grow up to this size.
 const PAGE_BYTES: usize = 1024 * 1024;
 const PAGE_KEYS_MAX: i64 = 1024;
 

@@ -19,10 +19,10 @@ pub(super) async fn range(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     answer((call, wire), range_of(request)?, consistency, range_response).await
 }
 
-/// That of a request with these operations; `None` stands for one that is no range. Conditions
-/// alone are linearizable, because their client has not asked for less.
+/// Returns the consistency for a request with these operations, where `None` is an operation that
+/// is not a range. A request with only conditions is linearizable, because it can't ask for less.
 fn consistency_of(call: &Call, ranges: &[Option<&RangeRequest>]) -> Consistency {
-    // A node that is behind must not say that a revision lies in the future.
+    // A lagging node must not report a committed revision as a future revision.
     let is_local = |it: &RangeRequest| it.serializable && it.revision <= call.server.revision();
     if !ranges.is_empty() && ranges.iter().all(|range| range.is_some_and(is_local)) {
         return Consistency::Stale { max_staleness: None };
@@ -48,7 +48,8 @@ pub(super) async fn txn(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     answer((call, wire), txn_of(request)?, consistency, txn_response).await
 }
 
-/// Nobody can see whether old records are already removed, so `physical` changes nothing.
+/// Compacts the history. `physical` is ignored, because clients can't observe when old records are
+/// removed.
 pub(super) async fn compact(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let CompactionRequest { revision, physical: _ } = call.request(wire).await?;
     answer((call, wire), versioned::Compact { revision }, Consistency::Linearizable, done).await
@@ -182,7 +183,7 @@ fn txn_response(response: versioned::TxnResponse, header: ResponseHeader) -> Txn
     TxnResponse { header: at(header, revision), succeeded, responses }
 }
 
-/// As in etcd, its header has only the revision.
+/// Converts the result of one operation. As in etcd, its header contains only the revision.
 fn op_response(response: OpResponse) -> ResponseOp {
     let (mut op, header) = (ResponseOp::default(), ResponseHeader::default());
     match response {

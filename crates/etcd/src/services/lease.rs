@@ -25,8 +25,8 @@ use crate::messages::{
 use crate::status::Status;
 use crate::wire::Wire;
 
-/// Renewals of one stream that are under way. A client renews all its leases on one stream, and
-/// each renewal is an entry: one after the other, thousands would take longer than they last.
+/// The maximum concurrent renewals per stream. A client renews all its leases on one stream, and
+/// each renewal is a log entry, so thousands of sequential renewals would outlast the leases' TTLs.
 const RENEWALS_MAX: usize = 256;
 
 pub(super) async fn grant(call: &Call, wire: &dyn Wire) -> Result<(), Status> {

@@ -16,7 +16,7 @@ use crate::messages::{Empty, SnapshotResponse};
 use crate::status::Status;
 use crate::wire::Wire;
 
-/// etcdctl takes a file for complete if its length is a multiple of this, plus a SHA-256.
+/// etcdctl considers a snapshot complete if its length is a multiple of this size plus a SHA-256.
 const SECTOR_BYTES: usize = 512;
 /// Many clients refuse messages above 4 MiB.
 const BLOB_BYTES_MAX: usize = 256 * 1024;
@@ -40,9 +40,9 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
 }
 
 async fn send(call: &Call, wire: &dyn Wire, blob: Bytes, is_last: bool) -> Result<(), Status> {
-    // A client that reads nothing would keep the old state in memory.
+    // Time out, because a client that stops reading would keep the frozen state in memory.
     call.in_time(wire, poll_fn(|cx| wire.poll_ready(cx))).await?;
-    // The size is not known before the end. Some clients stop reading at 0.
+    // The total size is unknown. Report a nonzero remainder, because some clients stop at 0.
     let remaining_bytes = if is_last { 0 } else { Sha256::output_size() as u64 };
     let version = ETCD_CLUSTER_VERSION.to_owned();
     call.send(wire, &SnapshotResponse { header: None, remaining_bytes, blob, version })
@@ -50,7 +50,7 @@ async fn send(call: &Call, wire: &dyn Wire, blob: Bytes, is_last: bool) -> Resul
 
 async fn begin(call: &Call) -> Result<Backup, Status> {
     let server = &call.server;
-    // As in etcd, a member without a majority gives what it has: it may be the last one.
+    // As in etcd, a member without a majority serves its local state: it may be the last survivor.
     let is_led = !server.is_cut_off() && call.catch_up().await.is_ok();
     let consistency = Consistency::Stale { max_staleness: None };
     call.check_admin_or(|known| known.user.may_back_up())?;
@@ -81,20 +81,22 @@ async fn begin(call: &Call) -> Result<Backup, Status> {
     backup
 }
 
-/// The role `root` has only the versioned keys and their users, and a backup has everything.
+/// Fails unless the cluster contains only versioned keys and their users. A backup includes all
+/// data, but the role `root` may read only those.
 async fn check_only_versioned(call: &Call, consistency: Consistency) -> Result<(), Status> {
     let server = &call.server;
-    // Order matters: nothing was applied since the backup's state was frozen.
+    // Order matters: read these first, before anything is applied after the backup's frozen state.
     let (status, users) = (server.api.status(), server.api.roster().users());
     let mut records = users.iter().filter_map(|known| users.record(&known.name));
     let has_others = records.any(|known| !known.user.has_only_versioned_keys());
-    // The figures of shards are older than their states in the backup, and so prove nothing.
+    // Shard statistics are older than the shards' states in the backup, so any shard counts as
+    // data.
     let has_keys = !status.databases.is_empty() || status.has_garbage || !status.shards.is_empty();
     let has_more = has_others || has_keys;
     let counts = OwnedCall { consistency, ..internal(CommandId::FunctionStats, &[b"SCRIPTS"]) };
     match server.execute(AclVersion::TRUSTED, None, &counts).await? {
         Reply::Map(counts) if !has_more && counts.iter().all(|it| it.1 == Reply::Int(0)) => Ok(()),
-        // etcdctl shows only the text.
+        // Put the advice in the message, because etcdctl does not show the reason.
         _ => Err(Status::new(
             Status::PERMISSION_DENIED.code,
             "a snapshot would include this cluster's Redis keys, scripts or users, so the role \

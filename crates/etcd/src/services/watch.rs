@@ -21,13 +21,13 @@ use crate::peer;
 use crate::status::{Code, Status};
 use crate::wire::{Format, Wire};
 
-/// The id in a response that is about no watcher, or about all.
+/// The watch ID of a response that concerns no watcher, or all watchers.
 const NO_WATCHER: WatchId = -1;
-/// A watcher that takes fragments gets no larger ones, unless a single event is.
+/// The maximum size of a fragment, unless a single event is larger.
 const FRAGMENT_BYTES: usize = 1536 * 1024;
-/// The first and the longest pause of a stream that waits for memory.
+/// The initial and the maximum polling interval of a stream that waits for memory.
 const MEMORY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_secs(1));
-/// Requests and notices of one stream in one turn.
+/// The maximum number of requests and notices that a stream processes before it yields.
 const TURN_STEPS_MAX: usize = 128;
 
 pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
@@ -47,7 +47,7 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
         let (id, revision, events) = poll_fn(|cx| watchers.poll_events(cx)).await?;
         let weight = events.iter().map(|event| event.weight()).sum();
         let reserved = reserve(call, weight).await;
-        // The node ends a stream whose rights change, but knows nothing about passwords.
+        // The node ends a stream if its permissions change, but not if its password does.
         call.check(None).map_err(resumable)?;
         let response = watchers.response(id, revision);
         let bytes_max = if watchers.fragmented.contains(&id) { FRAGMENT_BYTES } else { usize::MAX };
@@ -63,7 +63,7 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     }
 }
 
-/// Waits until there is memory for so many bytes of events.
+/// Waits until memory is available for `bytes` of events, and reserves it.
 async fn reserve(call: &Call, bytes: usize) -> peer::Held {
     let mut pause = MEMORY_PAUSES.0;
     while !call.peer.has_space_for_events(bytes) {
@@ -73,8 +73,8 @@ async fn reserve(call: &Call, bytes: usize) -> peer::Held {
     call.peer.reserve_for_events(bytes)
 }
 
-/// Ends a stream so that etcd's clients go on with another one. "No leader" ends their watches for
-/// good.
+/// Returns a status that makes etcd clients resume their watches on a new stream. "No leader" would
+/// end the watches permanently.
 fn resumable(why: impl std::fmt::Display) -> Status {
     Status::new(Code::Unavailable, why.to_string())
 }
@@ -83,15 +83,16 @@ struct Watchers<'a> {
     call: &'a Call,
     wire: &'a dyn Wire,
     stream: Box<dyn WatchStream>,
-    /// The watchers that take fragments.
+    /// The watchers that accept fragmented responses.
     fragmented: BTreeSet<WatchId>,
-    /// Watchers whose creation the client has not been told of.
+    /// The number of watchers whose creation has not been confirmed to the client yet.
     unannounced: usize,
-    /// What must wait until there are none: clients match answers to requests by their order.
+    /// A response that waits until `unannounced` is 0, because clients match responses to requests
+    /// by their order.
     held: Option<Held>,
-    /// False after the client's last request. Its watchers go on.
+    /// False once the client has closed its request stream. Its watchers continue.
     has_requests: bool,
-    /// Steps since this stream has last let others run.
+    /// The number of steps since this stream last yielded.
     steps: usize,
 }
 
@@ -100,7 +101,7 @@ enum Held {
     Cancel(WatchId),
 }
 
-/// A watcher, up to which revision it has then been sent everything, and its events.
+/// A watcher's ID, the revision up to which the events bring it, and the events.
 type Events = (WatchId, i64, Vec<Arc<versioned::Event>>);
 
 impl Watchers<'_> {
@@ -152,7 +153,7 @@ impl Watchers<'_> {
         Poll::Ready(Ok(()))
     }
 
-    /// The error is etcd's text for the refusal.
+    /// Creates a watcher. The error is etcd's message for the rejection.
     fn create(&mut self, create: WatchCreateRequest) -> Result<(), String> {
         let key = if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key };
         let range = KeyRange { key, range_end: create.range_end };
@@ -191,7 +192,7 @@ impl Watchers<'_> {
                 WatchResponse { created: true, cancel_reason, ..self.cancelled(NO_WATCHER) }
             }
             Held::Cancel(id) if self.stream.cancel(id) => self.cancelled(id),
-            // etcd is silent about a watcher that it does not have.
+            // etcd does not respond to the cancellation of an unknown watcher.
             Held::Cancel(_) => return Ok(()),
         };
         self.call.send(self.wire, &response)
@@ -228,7 +229,7 @@ impl Watchers<'_> {
     }
 }
 
-/// `events` in copies of `response`, each with at most `bytes_max` bytes of them.
+/// Encodes `events` into copies of `response`, each with at most `bytes_max` bytes of events.
 fn fragments(
     format: Format,
     response: &WatchResponse,

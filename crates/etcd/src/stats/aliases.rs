@@ -11,7 +11,7 @@ use crate::method::Method;
 use crate::status::Code;
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 
-/// etcd's name, and ours for the same figure. The label `member` becomes `To`.
+/// Pairs of an etcd metric name and the equivalent Quorate name. The label `member` becomes `To`.
 const SAME: [(&str, &str); 12] = [
     ("etcd_server_proposals_committed_total", "commit_index"),
     ("etcd_server_proposals_applied_total", "applied_index"),
@@ -72,7 +72,7 @@ fn size(aliases: &mut Figures, status: &Status, own: &Figures) {
     let help = "Equal to the total data size, because space is freed without defragmentation.";
     aliases.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", help, bytes);
     let quota = match status.engine {
-        // A cache is always at its limit, and takes writes all the same.
+        // Report no quota for a cache, which is always at its limit but still accepts writes.
         "memory" => Some(status.max_memory_bytes).filter(|_| !status.can_evict()),
         _ => own.sum("disk_free_bytes").map(|free| free + bytes),
     };

@@ -26,13 +26,14 @@ fn put(users: &Users, name: &str, permissions: Vec<acl::Permission>) -> Plan {
     Ok(Some(change_of_roles(users, &[b"PUT", name.as_bytes(), &record])))
 }
 
-/// The permissions of a role, but for the one of `range`.
+/// Returns the permissions of `role`, except the permission for `range`.
 fn without(role: &Role, range: &KeyRange) -> Vec<acl::Permission> {
     role.permissions().iter().filter(|it| it.range != *range).cloned().collect()
 }
 
-/// Takes a role that has no record from the users whose rules still name it. It gives them nothing,
-/// but a new role of that name would. One entry can't do that: there may be thousands of them.
+/// Revokes a nonexistent role from the users whose rules still name it, because a new role of that
+/// name would grant them its permissions. Uses one log entry per user, since there may be
+/// thousands.
 async fn forget(call: &Call, name: &[u8]) -> Result<(), Status> {
     let all = call.server.api.roster().users();
     for holder in all.iter().filter(|known| known.user.holds(name)) {
@@ -123,7 +124,7 @@ pub(in crate::services) async fn get(call: &Call, wire: &dyn Wire) -> Result<(),
     call.check_admin_or(|known| known.user.holds(name.as_bytes()))?;
     let mut role = Arc::clone(find(&call.server.api.roster().users(), &name)?);
     if name.as_bytes() == ROOT {
-        // etcd shows its range with an empty first key.
+        // etcd reports the range of the role `root` with an empty first key.
         let range = KeyRange { key: "".into(), ..KeyRange::all() };
         role = Role::new(vec![acl::Permission { range, reads: true, writes: true }]).into();
     }

@@ -22,7 +22,7 @@ fn find<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
     Ok(known.ok_or(Status::USER_NOT_FOUND)?)
 }
 
-/// As [`find`], for a change of how the user logs in.
+/// Like [`find`], for a change that is allowed only if the user is limited to the versioned keys.
 fn find_own<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
     let why = "the etcd API can't modify a user that has permissions beyond the versioned keys: \
                use ACL SETUSER or ACL DELUSER";
@@ -33,7 +33,7 @@ fn find_own<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
     Err(Status::PERMISSION_DENIED.because(why))
 }
 
-/// The command that makes `change` to a user.
+/// Returns the command that applies `change` to the user `known`.
 pub(super) fn changed(known: &Known, change: impl FnOnce(&mut User)) -> OwnedCall {
     put(&known.name, (&known.user, known.changed), change)
 }
