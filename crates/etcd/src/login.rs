@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_holds_on_other_nodes_until_its_password_or_its_user_ends() {
+    fn a_token_is_valid_on_other_nodes_until_its_password_or_user_is_removed() {
         let users = ann("on >one >two", 7);
         assert_eq!(logins(&["key"]).token(&users, ("ann", "file")), None);
         let token = logins(&["key"]).token(&users, ("ann", "two")).unwrap();
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_of_an_older_node_keeps_its_end() {
+    fn a_token_from_an_older_version_still_expires() {
         let (logins, users, end) = (logins(&["key"]), Users::default(), YEAR_MS.to_be_bytes());
         let mac =
             mac(b"key", end, &logins.logins.ways(&users, DEFAULT_USER)[0]).finalize().into_bytes();
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn no_byte_of_a_token_can_be_changed() {
+    fn a_token_with_any_modified_byte_is_rejected() {
         let (logins, users) = (logins(&["key"]), Users::default());
         let token = logins.token(&users, ("root", "file")).unwrap();
         assert_eq!(logins.user_of(&users, token.as_bytes(), 0).unwrap().name(), "default");

@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_text_stays_text_in_a_trailer() {
+    fn special_characters_round_trip_through_a_trailer() {
         let status = Status::invalid("100% caf\u{e9}\r\nx: y").because("a\0b");
         let mut headers = HeaderMap::new();
         Status::write(&Err(status.clone()), &mut headers);

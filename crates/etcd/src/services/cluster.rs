@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_separate_port_for_http_replaces_that_of_redis() {
+    fn a_separate_http_port_replaces_the_redis_port() {
         assert_eq!(http_addr("[::1]:7400", Some(2379)).unwrap(), "[::1]:2379");
         assert_eq!(http_addr("n1:7400", None).unwrap(), "n1:7400");
         assert_eq!(http_addr("", Some(2379)), None);

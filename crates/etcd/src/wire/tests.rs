@@ -44,7 +44,7 @@ fn filters_are_read_packed_by_name_and_by_number() {
 }
 
 #[test]
-fn a_line_of_json_has_no_zeros_and_its_numbers_as_strings() {
+fn json_omits_zero_fields_and_quotes_64_bit_numbers() {
     let header = Some(ResponseHeader { cluster_id: u64::MAX, ..ResponseHeader::default() });
     let line = Format::JsonLines.encode(&LeaseResponse { header, id: 7, ttl: 0 });
     assert_eq!(
@@ -54,7 +54,7 @@ fn a_line_of_json_has_no_zeros_and_its_numbers_as_strings() {
 }
 
 #[test]
-fn every_beginning_of_a_transaction_is_refused_or_is_a_shorter_one() {
+fn a_truncated_transaction_decodes_only_at_a_field_boundary() {
     let whole = (0..TXN.len())
         .filter(|end| Format::Protobuf.decode_txn(TXN[..*end].into(), LIMITS).is_ok());
     assert_eq!(whole.collect::<Vec<_>>(), [0, 15, 38]);
