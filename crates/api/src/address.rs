@@ -52,8 +52,8 @@ pub fn split(text: &str) -> Result<(String, Option<u16>), String> {
     Ok((host.to_owned(), port.transpose()?))
 }
 
-/// What is wrong with a text that is not an address, but that somebody may take for one: a URL, a
-/// list, a port.
+/// Returns an error message if `text` is commonly mistaken for an address: a URL, a list or a port
+/// number.
 fn misread(text: &str) -> Option<String> {
     if let Some((scheme, rest)) = text.split_once("://") {
         let place = rest.split(['/', '?', '#']).next().unwrap_or_default();

@@ -93,8 +93,8 @@ pub enum AdminRequest {
     },
     /// Terminate the script that is blocking other commands. Refused if no such script is running.
     KillScript,
-    /// Return the status as the leader sees it, with the progress of all members. If this node does
-    /// not lead, it asks the leader.
+    /// Return the status as the leader sees it, with the progress of all members. If this node is
+    /// not the leader, it asks the leader.
     ClusterStatus,
     /// Return the cluster events that this node has seen since the position `after`. If there are
     /// none, wait a limited time for one.
@@ -150,7 +150,7 @@ pub enum AdminReply {
         /// The entry's content, as text.
         data: String,
     },
-    /// Some entries of the log.
+    /// A range of log entries.
     Log(crate::log::Excerpt),
     /// The number of replicas that have stored the awaited log index.
     Replicas(u64),

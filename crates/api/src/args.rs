@@ -107,7 +107,7 @@ impl OwnedArgs {
     }
 }
 
-/// Collects arguments one by one. It panics where [`OwnedArgs::new`] does.
+/// Collects arguments one by one. Panics under the same conditions as [`OwnedArgs::new`].
 #[derive(Default)]
 pub(crate) struct ArgsBuilder {
     bytes: Vec<u8>,

@@ -13,11 +13,11 @@ use crate::command::Family;
 use crate::versioned::Footprint;
 use crate::{Answer, Args, CommandId, Error, Reply, Spec};
 
-/// A record names this many targets, and counts the others.
+/// The maximum number of targets that a record lists. Further targets are only counted.
 const TARGETS_MAX: usize = 16;
-/// A longer name of a target is cut.
+/// Longer target names are truncated.
 const TARGET_BYTES_MAX: usize = 256;
-/// A longer detail is cut.
+/// Longer detail texts are truncated.
 const DETAIL_BYTES_MAX: usize = 16 * 1024;
 
 /// The category of an audit record.
@@ -73,7 +73,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// The outcome of a command with this answer.
+    /// The outcome of a command that returned a reply or a node failure.
     pub fn of(answer: &Answer) -> Self {
         answer.as_ref().map_or_else(Self::of_error, Self::of_reply)
     }

@@ -9,7 +9,7 @@
 //!    a smaller account. Memory that is not covered is *debt*. Debt does not reduce the free
 //!    memory, and a connection with debt [pauses](Account::must_pause).
 //! 2. **A request waits until it is covered, and the oldest waiting request gets the *overdraft*:**
-//!    the right to finish on debt. Its holder needs no further permission, so every request
+//!    the permission to finish on debt. Its holder needs no further permission, so every request
 //!    finishes, in order of arrival at the latest.
 //! 3. **A read waits while the pool is over its limit, unless its reply is covered.** A reply never
 //!    needs the overdraft. A read that cannot be repeated fails instead, but only above the

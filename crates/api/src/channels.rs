@@ -18,7 +18,7 @@ pub enum TopicKind {
     Channel,
     /// All channels whose names match a glob pattern.
     Pattern,
-    /// One shard channel (SSUBSCRIBE). Patterns don't match these.
+    /// One shard channel (SSUBSCRIBE). Patterns don't match shard channels.
     ShardChannel,
 }
 
@@ -302,7 +302,8 @@ pub trait Subscriber {
     fn queued_bytes(&self) -> usize {
         0
     }
-    /// True if the subscriber let too many messages queue up. It receives nothing from then on.
+    /// True if the subscriber let too many messages queue up. The subscriber then receives no
+    /// further messages.
     fn is_cut_off(&self) -> bool;
     /// Wakes `waker` when a message arrives in an empty queue, or when the subscriber is cut off.
     fn wake(&self, waker: &Waker);

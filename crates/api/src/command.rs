@@ -81,7 +81,7 @@ pub(crate) const NUMBERS: usize = id::COUNT;
 
 /// Buckets of the name index: a power of two well above the number of commands.
 const BUCKETS: usize = 1024;
-/// The longest name of any row.
+/// The maximum length of a command name.
 const NAME_BYTES_MAX: usize = 24;
 
 /// Name and id indexes, built by the compiler. An entry is (family + 1, row), 0 means empty.
@@ -173,7 +173,7 @@ pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     let mut bucket = hash(name) % BUCKETS;
     loop {
         let spec = row(*BY_NAME.get(bucket)?)?;
-        // Most clients send capitals, and those are compared faster.
+        // Most clients send upper-case names, and an exact comparison is faster.
         if spec.name.as_bytes() == name || spec.name.as_bytes().eq_ignore_ascii_case(name) {
             return Some(spec);
         }
@@ -310,8 +310,8 @@ mod tests {
         }
     }
 
-    /// The file lists what the logs of releases may hold. Its lines never change; a release adds
-    /// those of its format.
+    /// The file lists the commands that the logs of released versions may contain. Its lines never
+    /// change; a release adds the commands of its format.
     #[test]
     fn released_commands_keep_their_number_and_format_and_new_ones_have_a_newer_format() {
         let released: Vec<&str> = include_str!("command/released.txt").lines().collect();

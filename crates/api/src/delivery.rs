@@ -25,7 +25,8 @@ use crate::{Answer, Call, Error, ErrorCode, OwnedCall, Reply, Session};
 /// The first cluster format in which nodes confirm blocked clients and return elements.
 pub const DELIVERY_FORMAT: u64 = 6;
 
-/// A rejected return is retried this often, which takes at least ten minutes.
+/// The maximum number of retries for a rejected command that returns an element to its key. The
+/// retries take at least ten minutes.
 const RETURN_RETRIES_MAX: u32 = 610;
 /// The pause between retries grows by this much, up to ten times this much.
 const RETURN_RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -57,7 +58,7 @@ pub enum Presence {
     Asked(RemoteAnswer),
 }
 
-/// Receives another node's answer whether a client is connected.
+/// Receives another node's reply about whether a client is connected.
 pub type RemoteAnswer = oneshot::Receiver<bool>;
 
 /// The pops of a client that has left without receiving their replies.

@@ -1,7 +1,7 @@
 //! Formats floating-point numbers identically for replies, stored data and scripts.
 
-/// `number` as an integer, if it is one and at most half of the largest `i64`: Redis writes all
-/// digits of these.
+/// Returns `number` as an integer if it is a whole number of at most half of the largest `i64`.
+/// Redis prints all digits of such numbers.
 #[expect(clippy::cast_possible_truncation, reason = "what does not fit is not the same")]
 #[expect(clippy::cast_precision_loss, reason = "a whole double comes back as it was")]
 fn whole(number: f64) -> Option<i64> {

@@ -88,7 +88,8 @@ pub fn rounded(time: Duration) -> String {
     }
 }
 
-/// The milliseconds in numbers with units. The units must fall: `1m30m` is a typo.
+/// Sums numbers with units into milliseconds. The units must be in descending order, because
+/// `1m30m` is a typo.
 fn sum(text: &str) -> Result<u64, String> {
     let (mut rest, mut units, mut all) = (text, UNITS.iter(), 0_u64);
     loop {
@@ -108,14 +109,16 @@ fn sum(text: &str) -> Result<u64, String> {
     }
 }
 
-/// A decimal number times `unit`. A very large one becomes the largest, which no range has.
+/// Multiplies a decimal number by `unit`. A very large result saturates, and so is outside every
+/// accepted range.
 fn scaled(number: &str, unit: u64) -> Result<u64, String> {
     let (whole, decimals) = number.split_once('.').unwrap_or((number, "0"));
     let is_number = |digits: &str| !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
     if !is_number(whole) || !is_number(decimals) {
         return Err(FORMS.to_owned());
     }
-    // From the last digit to the first, so that no number of digits overflows.
+    // Work from the last digit to the first, so that any number of digits can be parsed without
+    // overflow.
     let fraction = decimals.bytes().rev().try_fold(0, |after, digit| {
         let tenths = u64::from(digit - b'0').saturating_mul(unit).saturating_add(after);
         tenths.is_multiple_of(10).then_some(tenths / 10)

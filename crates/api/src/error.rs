@@ -17,7 +17,7 @@ pub enum Error {
     NotApplied {
         /// Why the request was not applied.
         reason: Cow<'static, str>,
-        /// The client address of a member that may be able to answer.
+        /// The client address of a member that may be able to serve the request.
         hint: Option<String>,
     },
     /// The command may have taken effect, or may still do so. Only the client can know whether it

@@ -93,7 +93,7 @@ impl Figures {
         &self.own
     }
 
-    /// The samples of the figure `name`; none if there is no such figure.
+    /// Returns the samples of the metric `name`, or an empty slice if there is no such metric.
     fn samples(&self, name: &str) -> &[(Labels, Value)] {
         self.own.iter().find(|figure| figure.name == name).map_or(&[], |figure| &figure.samples)
     }

@@ -12,9 +12,9 @@ use std::cell::OnceCell;
 
 use self::automaton::{Automaton, ELEMENTS_MAX};
 
-/// Backtracking may read this many bytes of the pattern for each byte of the text ...
+/// The backtracking budget, in pattern bytes read for each byte of the text.
 const STEPS_PER_BYTE: usize = 8;
-/// ... and this many besides, which cost as much as compiling a short pattern.
+/// An additional fixed backtracking budget, which costs as much as compiling a short pattern.
 const STEPS_FREE: usize = 512;
 
 /// True when all of `text` matches all of `pattern`.
@@ -87,22 +87,22 @@ fn backtrack(mut pattern: &[u8], mut text: &[u8], mut steps: usize) -> Option<bo
                 continue;
             }
         }
-        // The last `*` takes one more byte. Earlier ones need not be tried again: if an earlier `*`
-        // took more, the last one would only find the same text later.
+        // The last `*` consumes one more byte. Earlier stars need not be retried: if an earlier `*`
+        // consumed more, the last one would only find the same text later.
         let Some((tail, [_, next @ ..])) = retry else { return Some(false) };
         (retry, pattern, text) = (Some((tail, next)), tail, next);
     }
 }
 
-/// A part of a pattern that takes one byte.
+/// A part of a pattern that matches exactly one byte.
 enum Element {
     Any,
     Byte(u8),
     Class { is_negated: bool },
 }
 
-/// The first element of `pattern`, which is not a `*`, and the rest. `list` gets the ranges of a
-/// class.
+/// Splits `pattern`, which must not start with `*`, into its first element and the rest. Calls
+/// `list` with each range of a character class.
 fn element(pattern: &[u8], list: impl FnMut(u8, u8)) -> Option<(Element, &[u8])> {
     Some(match pattern {
         [] => return None,

@@ -62,7 +62,7 @@ pub fn channel() -> (Handle, Requests) {
     (Handle { requests }, receiver)
 }
 
-/// The node's thread ended while a request was with it.
+/// The error for a request that was in progress when the node's thread ended.
 const LOST: Error = Error::Unknown {
     reason: std::borrow::Cow::Borrowed("the node was shut down before it answered"),
 };
@@ -256,7 +256,7 @@ where
     }
 }
 
-/// Sends the session's answer. If the caller leaves first, a command that has not started is
+/// Sends the session's reply. If the caller leaves first, a command that has not started is
 /// cancelled, as for a closed connection.
 async fn answer(mut session: Box<dyn Session>, mut sender: oneshot::Sender<Answer>) {
     let reply = async { Some(reply_or_withdraw(&mut *session).await) };

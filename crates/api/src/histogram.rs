@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-/// How many bits below a duration's highest one choose its bucket. So a percentile is too long by
-/// at most a sixteenth.
+/// The number of bits below a duration's highest set bit that select its bucket. A percentile is
+/// therefore overestimated by at most a sixteenth.
 const KEPT_BITS: u32 = 4;
 /// The highest bit that buckets tell apart. Durations of 2^41 ns (37 minutes) or more go into the
 /// last bucket.
@@ -29,7 +29,8 @@ impl Default for Histogram {
     }
 }
 
-/// The bucket of a duration: its highest bit and those kept below it.
+/// Returns the bucket of a duration, which is determined by its highest set bit and the next
+/// `KEPT_BITS` bits.
 #[inline]
 fn bucket(ns: u64) -> usize {
     let ns = ns.min((1 << (HIGHEST_BIT_MAX + 1)) - 1);

@@ -6,9 +6,9 @@ use std::fmt;
 /// The letters for the two kinds of channels, and then one for each class of events. Redis also has
 /// a class for reads that find nothing, and channels for the fields of hashes.
 const LETTERS: &[u8] = b"KEg$lshzxetdnoc";
-/// These classes are not among `A`. They exist since cluster format 3.
+/// The event classes that `A` does not include. They require cluster format 3.
 const RARE: &[u8] = b"noc";
-/// `A` stands for these.
+/// The event classes that `A` stands for.
 const ALL: &[u8] = b"g$lshzxetd";
 
 /// A set of event classes, and the kinds of channels on which they are published.

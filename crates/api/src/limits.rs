@@ -41,7 +41,7 @@ pub const PIPELINE_COMMANDS_MAX: usize = 16 * 1024;
 pub const PIPELINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The minimum size of the pool for the requests and replies of all clients of a node.
 pub const BUFFER_POOL_BYTES_MIN: usize = 2 * COMMAND_BYTES_MAX;
-/// The maximum size of that pool, which also applies to a node without a memory limit.
+/// The maximum size of the buffer pool, which also applies to a node without a memory limit.
 pub const BUFFER_POOL_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
 /// The size of unsent replies above which a connection's commands are paused, provided that the
 /// buffers of all connections also exceed [`UNREAD_BYTES_EASY`]. The pause ends when the client
@@ -176,7 +176,7 @@ pub const SEARCH_RECORDS_MAX: u64 = 32 * 1024 * 1024;
 /// The maximum nesting depth of RESP aggregates in replies that the client decodes.
 pub const NESTING_MAX: usize = 32;
 
-// Each level of a transaction is a map and a list in the reply; a range and MULTI add four.
+// In a reply, each transaction level nests a map and a list. A range and MULTI add four levels.
 const _: () = assert!(2 * TXN_DEPTH_MAX + 4 < NESTING_MAX);
 const _: () = assert!(JSON_RESP_DEPTH_MAX + 2 <= NESTING_MAX);
 const _: () = assert!(KEY_BYTES_MAX + VALUE_BYTES_MAX < COMMAND_BYTES_MAX);

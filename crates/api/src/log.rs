@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-/// Some entries of a member's log.
+/// A range of entries from a member's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Excerpt {
     /// The first index in the log.

@@ -200,7 +200,7 @@ impl Namespaces {
         out
     }
 
-    /// Reads what [`Namespaces::encode`] wrote.
+    /// Decodes the output of [`Namespaces::encode`].
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (spread, mut input) = bytes.split_first_chunk()?;
         let mut entries = Vec::new();

@@ -43,12 +43,12 @@ pub fn are_enforced(status: &Status, mut limits: impl Iterator<Item = u64>) -> b
 /// The effect of a quota on its namespace, in ascending order of severity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuotaState {
-    /// Every shard uses at most nine tenths of its part.
+    /// Every shard uses at most nine tenths of its share of the quota.
     #[default]
     Ok,
-    /// A shard is near its part, and evicts keys to stay within that part.
+    /// A shard is near its share of the quota, and evicts keys to stay within that share.
     Evicting,
-    /// A shard is near its part, and has no keys to evict.
+    /// A shard is near its share of the quota, and has no keys to evict.
     NearlyFull,
     /// A shard rejects writes that add data.
     Full,
@@ -82,7 +82,7 @@ pub struct QuotaUsage {
     pub quota_bytes: u64,
     /// The size of one replica of each of the namespace's shards.
     pub used_bytes: u64,
-    /// The most severe state of any of those shards.
+    /// The most severe state of any of the namespace's shards.
     pub state: QuotaState,
     /// The command that raises the quota, or removes a quota that is not enforced.
     pub remedy: String,

@@ -29,7 +29,7 @@ pub enum ErrorCode {
     NoProto = 7,
     /// The idempotency key was used for another request.
     Conflict = 8,
-    /// The target key of RESTORE exists. Only the front-end gives this error.
+    /// The target key of RESTORE exists. Only the front-end returns this error.
     BusyKey = 9,
     /// No cached script has the given SHA1. Clients respond by sending the script body.
     NoScript = 10,
@@ -64,7 +64,7 @@ impl ErrorCode {
         }
     }
 
-    /// All of them.
+    /// All error codes.
     const ALL: [Self; 14] = [
         Self::Err,
         Self::WrongType,
@@ -129,8 +129,9 @@ impl ReplyError {
 
 /// A command's reply, independent of the wire protocol.
 #[derive(Clone, Debug, PartialEq)]
-// A four-byte tag. With one byte, the seven after it are copied by two overlapping loads, which
-// stall on the preceding stores in every function that passes a reply on.
+// The enum has a four-byte tag. With a one-byte tag, the seven bytes after the tag are copied by
+// two overlapping loads, which stall on the preceding stores in every function that passes a reply
+// on.
 #[repr(u32)]
 pub enum Reply {
     /// `+OK`.

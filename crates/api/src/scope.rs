@@ -110,7 +110,7 @@ pub fn is_divided(id: Id) -> bool {
     matches!(command::spec(id).routing, Routing::Divided(_))
 }
 
-/// True for a command that makes its transaction a block of an import.
+/// True for a command that marks its transaction as part of an import.
 fn is_of_import(id: Id) -> bool {
     matches!(id, Id::ImportStep | Id::ImportStatus)
 }

@@ -184,7 +184,7 @@ pub struct ShardStatus {
     pub slots: Slots,
     /// The namespace to which the slots belong.
     pub namespace: NamespaceId,
-    /// The prefixes of that namespace. The default namespace has none.
+    /// The prefixes of the shard's namespace. The default namespace has none.
     pub prefixes: Vec<Prefix>,
     /// True if the namespace is not spread, so that any request can use all of its keys.
     pub is_whole: bool,

@@ -1,6 +1,7 @@
 //! Parses byte sizes with Redis units, such as `512mb`, and formats sizes for display.
 
-/// The units. If one ends in another one, the longer one comes first.
+/// The unit suffixes with their factors. If one suffix ends with another, the longer suffix comes
+/// first.
 const UNITS: [(&str, u64); 17] = [
     ("kib", 1 << 10),
     ("mib", 1 << 20),
@@ -20,7 +21,7 @@ const UNITS: [(&str, u64); 17] = [
     ("t", 1_000_000_000_000),
     ("b", 1),
 ];
-/// More digits after the point would mean less than a byte.
+/// The maximum number of decimal places. Further digits would represent less than a byte.
 const DECIMALS_MAX: usize = 12;
 
 /// Parses a size such as `512mb` into a number of bytes.

@@ -19,7 +19,7 @@ pub fn put(out: &mut Vec<u8>, field: &[u8]) {
 #[inline]
 pub fn read<T>(bytes: &[u8], take: impl FnMut(Range<usize>) -> T) -> Option<Vec<T>> {
     let places = || std::iter::successors(place(bytes, 0), |field| place(bytes, field.end));
-    // Counted first, so that a reply takes no more memory than it needs.
+    // Count the items first, so that a reply allocates no more memory than it needs.
     let (count, end) = places().fold((0, 0), |(count, _), field| (count + 1, field.end));
     (end == bytes.len()).then(|| {
         let mut fields = Vec::with_capacity(count);

@@ -47,7 +47,7 @@ impl Master {
         std::iter::once(&self.member).chain(&self.replicas)
     }
 
-    /// The masters of a cluster whose only group, or whose root, is `group`.
+    /// Returns the masters of a cluster whose only Raft group, or whose root group, is `group`.
     fn all(status: &Status, group: &Group) -> Vec<Self> {
         let Group { slots, term, leader, followers } = group.clone();
         if status.shards.is_empty() {
@@ -63,11 +63,11 @@ impl Master {
         // Other namespaces have the same slots, and clients can't route by prefix.
         let shards = status.shards.iter().filter(|it| it.namespace == NamespaceId::DEFAULT);
         for ShardStatus { slots, known: shard, .. } in shards {
-            // A machine has one name in all groups, but a number in each.
+            // A node has the same name in all groups, but a separate Raft ID in each group.
             let leader = shard.members.iter().find(|it| it.node == shard.last_leader);
             let machine = leader.and_then(|it| status.members.iter().find(|of| of.id == it.id));
             let id = machine.map(|machine| node_id(&status.cluster, machine.node));
-            // Clients refuse a map with a gap, and any machine passes commands on to the leader.
+            // Clients reject a slot map with a gap, and any node forwards commands to the leader.
             let at = masters.iter().position(|it| Some(&it.member.id) == id.as_ref());
             if let Some(master) = masters.get_mut(at.unwrap_or(0)) {
                 master.slots.extend_from_slice(slots.ranges());

@@ -29,7 +29,7 @@ pub const TRACKED_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const TRACKED_PREFIXES_MAX: usize = 1024;
 /// The memory limit for the tracked prefixes of all connections of a node.
 pub const TRACKED_PREFIX_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Bytes of invalidations that may wait for one connection.
+/// The maximum size of the invalidations queued for one connection.
 const INVALIDATION_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The maximum total size of the invalidations queued for all connections of a node.
 pub const INVALIDATIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -75,7 +75,8 @@ impl Invalidation {
     }
 }
 
-/// Bytes that may always wait for one connection, even if the node is over its total limit.
+/// The size of the invalidations that can always be queued for one connection, even if the node is
+/// over its total limit.
 const FREE_BYTES: usize = 4 * 1024;
 
 /// The queue of invalidations for one connection. On overflow, [`Invalidation::All`] replaces the
@@ -83,7 +84,7 @@ const FREE_BYTES: usize = 4 * 1024;
 #[derive(Debug)]
 pub struct Invalidations {
     state: RefCell<State>,
-    /// The bytes that wait for all connections.
+    /// The total size of the invalidations queued for all connections.
     total: Rc<Cell<usize>>,
     charge: RefCell<Charge>,
 }

@@ -7,12 +7,12 @@ use crate::Spec;
 use crate::command::subcommand::{self, SUBCOMMANDS, Subcommand};
 use crate::command::{self, Categories, Family, Flags, NUMBERS, missing};
 
-/// What a rule names.
+/// The command or subcommand that an ACL rule names.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Named {
     Command(&'static Spec),
     Subcommand(&'static Subcommand),
-    /// A command that Redis has and Quorate lacks. Rules written for Redis may name it.
+    /// A Redis command that Quorate does not implement. Rules written for Redis may name it.
     Missing,
 }
 
@@ -28,7 +28,7 @@ const ONLY_IN_REDIS: [&str; 7] = [
     "waitaof",
 ];
 
-/// The command or subcommand of this name (`config|get`), in any case.
+/// Looks up a command or subcommand (`config|get`) by its case-insensitive name.
 pub(super) fn named(name: &[u8]) -> Option<Named> {
     let is_it = |other: &&str| name.eq_ignore_ascii_case(other.as_bytes());
     in_tables(name).or_else(|| ONLY_IN_REDIS.iter().any(is_it).then_some(Named::Missing))
@@ -125,7 +125,7 @@ impl Allowed {
         self.first_args.retain(|(of, _)| *of != place);
     }
 
-    /// Allows or forbids what a rule names; a command with all of its subcommands.
+    /// Allows or forbids a subcommand, or a command together with all of its subcommands.
     pub(super) fn change(&mut self, what: Named, allow: bool) {
         match what {
             Named::Command(spec) => {
@@ -149,7 +149,7 @@ impl Allowed {
         }
     }
 
-    /// Allows or forbids all of a category.
+    /// Allows or forbids all commands and subcommands in a category.
     pub(super) fn change_category(&mut self, category: Categories, allow: bool) {
         for spec in command::all() {
             if Categories::of(spec).overlap(category) {

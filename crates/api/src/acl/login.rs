@@ -27,7 +27,7 @@ pub async fn catch_up_for_login(
 pub struct Logins {
     /// The hash of the password of `default`, as long as that user has no record.
     password: Option<String>,
-    /// If true, the node's password gives all rights even if `default` has a record.
+    /// If true, the node's password grants all permissions even if `default` has a record.
     is_unlocked: bool,
 }
 

@@ -74,7 +74,7 @@ impl Access {
     }
 }
 
-/// Keys or channels for which commands are allowed.
+/// A key or channel pattern, with the access that it grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct KeyPattern {
     access: Access,
@@ -83,7 +83,7 @@ struct KeyPattern {
     prefix: Option<Vec<u8>>,
 }
 
-/// Different patterns, in the order in which they were given.
+/// Distinct patterns, in the order in which they were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Patterns {
     all: Vec<KeyPattern>,
@@ -124,7 +124,7 @@ impl Patterns {
     }
 }
 
-/// One set of rules. Nothing is allowed by an empty one.
+/// One set of ACL rules. An empty selector allows nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Selector {
     /// All keys are allowed, and `keys` is ignored.
@@ -166,7 +166,7 @@ pub(super) fn has_spaces(text: &[u8]) -> bool {
     text.iter().any(|byte| byte.is_ascii_whitespace() || matches!(byte, 0 | 0x0b))
 }
 
-/// Rules.
+/// Methods that apply ACL rules.
 impl Selector {
     /// Applies one rule.
     pub(super) fn set(&mut self, rule: &[u8]) -> Result<(), Wrong> {
@@ -311,9 +311,9 @@ fn access(rule: &[u8]) -> Result<(Access, &[u8]), Wrong> {
     Ok((access, pattern.get(1..).unwrap_or_default()))
 }
 
-/// Texts.
+/// Methods that format the rules.
 impl Selector {
-    /// The rules for commands, as ACL GETUSER has them.
+    /// The command rules, as ACL GETUSER shows them.
     pub(super) fn commands(&self) -> Vec<u8> {
         let mut text = if self.is_open { b"+@all".to_vec() } else { b"-@all".to_vec() };
         for (allow, name) in &self.rules {
@@ -357,15 +357,16 @@ impl Selector {
     }
 }
 
-/// Checks.
+/// Methods that check permissions.
 impl Selector {
-    /// True when it allows everything, now and later.
+    /// True if the selector allows all keys, channels and commands, including future commands.
     pub(super) fn is_unrestricted(&self) -> bool {
         self.all_keys && self.all_channels && self.is_open && self.allowed.are_all()
     }
 
-    /// True when it reads all keys and names SYNC or PSYNC, with which Redis sends all its data. A
-    /// category is not enough: `+@all` is often given to users who must not see the passwords.
+    /// True if the selector can read all keys and allows SYNC or PSYNC by name, the commands with
+    /// which Redis sends all its data. A category is not enough: `+@all` is often granted to users
+    /// who must not see the passwords.
     pub(super) fn allows_backups(&self) -> bool {
         let names = |command: &[u8]| {
             let decides = |name: &[u8]| {
@@ -378,15 +379,17 @@ impl Selector {
         self.reads_all_keys() && (names(b"sync") || names(b"psync"))
     }
 
-    /// Why the command is denied; `None` if it is allowed. Not for commands on versioned keys.
+    /// Returns why the command is denied, or `None` if it is allowed. Does not handle commands on
+    /// versioned keys.
     pub(super) fn denial(
         &self,
         spec: &'static Spec,
         row: Option<&'static Subcommand>,
         args: Args<'_>,
     ) -> Option<Denied> {
-        // Commands such as AUTH need no right. Otherwise a client could not log in as another user.
-        // Nor does SENTINEL, which only reads: rules that were written for Redis never name it.
+        // Commands such as AUTH need no permission. Otherwise a client could not log in as another
+        // user. SENTINEL, which only reads, needs none either, because rules that were written for
+        // Redis never name it.
         let is_free = spec.flags.has(Flags::NO_AUTH) || spec.id == CommandId::Sentinel;
         if !is_free && !self.allowed.allows(place(spec, row), args.get(1)) {
             return Some(Denied::Command);
@@ -431,12 +434,12 @@ impl Selector {
     }
 
     /// True if this command on versioned keys is allowed with this first argument. An unrestricted
-    /// selector allows them all, because its user could grant itself that right anyway.
+    /// selector allows them all, because its user could grant itself that permission anyway.
     pub(super) fn allows_versioned(&self, spec: &Spec, first: Option<&[u8]>) -> bool {
         self.is_unrestricted() || self.versioned.allows(place(spec, None), first)
     }
 
-    /// The patterns of keys that allow `access`.
+    /// Returns the key patterns that grant `access`.
     pub(super) fn patterns(&self, access: Access) -> impl Iterator<Item = &[u8]> {
         let some = self.keys.iter().filter(move |it| it.access.covers(access));
         self.all_keys.then_some(b"*".as_slice()).into_iter().chain(some.map(|it| &*it.pattern))

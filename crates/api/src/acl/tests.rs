@@ -28,7 +28,8 @@ fn check(user: &User, line: &str) -> Result<(), Denied> {
     user.check(spec, args.as_args())
 }
 
-/// What may be done, and what may not and why.
+/// Asserts that `rules` permit the `allowed` commands, and reject each `denied` command for the
+/// given reason.
 fn expect(rules: &str, allowed: &[&str], denied: &[(&str, Denied)]) {
     let user = user(rules);
     for line in allowed {
@@ -343,7 +344,8 @@ fn a_change_that_takes_nothing_away_is_known_as_one() {
     ] {
         assert!(!grows(before, after), "{before} -> {after}");
     }
-    // It does, but only the meaning of the patterns says so.
+    // The change only adds permissions, but this is not detected, because patterns are compared by
+    // their text.
     assert!(!grows("~ab", "~a*"));
 }
 

@@ -15,9 +15,9 @@ use super::denied::Denied;
 use super::roles::{ROOT, Role, Roles};
 use super::selector::{Access, Selector, Wrong};
 
-/// How the rule for a role begins.
+/// The prefix of a rule that grants a role.
 const ROLE: &[u8] = b"role:";
-/// The digits of a SHA-256.
+/// The number of hexadecimal digits in a SHA-256 hash.
 const DIGEST_DIGITS: usize = 64;
 
 /// A password's SHA-256, in hexadecimal.
@@ -33,14 +33,14 @@ pub fn digest(password: &[u8]) -> String {
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct User {
     is_on: bool,
-    /// Any password will do.
+    /// The `nopass` flag: any password is accepted.
     has_no_password: bool,
     /// Redis' `skip-sanitize-payload`. It has no effect: RESTORE always checks its payload.
     skips_checks: bool,
     digests: Arc<Vec<String>>,
     root: Arc<Selector>,
     others: Arc<Vec<Selector>>,
-    /// The names of its roles, in order.
+    /// The sorted names of the user's roles.
     roles: Arc<Vec<Bytes>>,
     /// The definitions of the roles. This field and the next don't come from rules:
     /// [`super::Users`] sets them.

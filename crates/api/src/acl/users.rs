@@ -63,7 +63,7 @@ pub type UserChanges = BTreeMap<Bytes, Option<User>>;
 pub struct Users {
     by_name: BTreeMap<Bytes, Arc<Known>>,
     by_acl_version: BTreeMap<AclVersion, Arc<Known>>,
-    /// The records of the users that depend on the roles: their holders, and `default`.
+    /// The stored form of the users whose permissions depend on roles: role holders and `default`.
     records: BTreeMap<Bytes, Arc<Known>>,
     roles: Arc<Roles>,
 }
@@ -222,17 +222,18 @@ impl Users {
             }
         }
         if enabled > 0 && known.name == DEFAULT_USER && known.user.has_no_password() {
-            // The guest counts as a different user. Otherwise its connections would gain all rights
-            // when `default` is given a password.
+            // The guest counts as a different user. Otherwise its connections would gain all
+            // permissions when `default` is given a password.
             (known.user.is_guest, known.born) = (true, u64::MAX);
             known.acl_version = known.acl_version.and(enabled);
         }
         known
     }
 
-    /// Returns a copy in which `default` requires this node's password, which `implied` has.
+    /// Returns a copy in which `default` requires this node's password, taken from `implied`.
     /// Returns `None` if the stored passwords of `default` apply, or if `default` is implicit.
-    /// Stored passwords do not apply if the record was last changed by `overridden_until`.
+    /// Stored passwords do not apply if the record was last changed at or before the revision
+    /// `overridden_until`.
     fn with_node_password(&self, implied: &User, overridden_until: Option<u64>) -> Option<Self> {
         let mut default = Known::clone(self.get(DEFAULT_USER)?);
         if let Some(record) = self.record(DEFAULT_USER) {
@@ -313,7 +314,7 @@ pub struct Roster {
     applied: RefCell<Arc<Users>>,
     /// The applied users, with the pending changes and this node's password for `default`.
     users: RefCell<Arc<Users>>,
-    /// `default` without a record, if this node has a password for it.
+    /// The implicit `default` user, if this node has a password for that user.
     implied: RefCell<Option<User>>,
     /// This node's password overrides the passwords that were stored up to this revision.
     overridden_until: Cell<Option<u64>>,

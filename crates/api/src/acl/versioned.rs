@@ -13,8 +13,8 @@ use super::{Role, User};
 
 const READ: Access = Access { reads: true, writes: false };
 const WRITE: Access = Access { reads: false, writes: true };
-/// The most bytes of ranges in a confined lease renewal, because each renewal writes the user's
-/// ranges to the log again.
+/// The maximum number of bytes of ranges in a confined lease renewal, because each renewal writes
+/// the user's ranges to the log again.
 const RENEWAL_BYTES_MAX: usize = 2048;
 
 /// Maps an internal variant that the arguments have selected, such as VKV.TXN_RO, back to the
@@ -28,7 +28,8 @@ fn named_in_rules(spec: &'static Spec) -> &'static Spec {
     })
 }
 
-/// What a command on a lease does with its keys, and the keys to which it is confined.
+/// Returns the access that a lease command needs to the lease's keys, and the keys to which the
+/// command is confined.
 fn keys_of_lease(lease: Lease) -> Option<(Access, Within)> {
     match lease {
         Lease::Revoke(_, within) | Lease::KeepAlive(_, within) => Some((WRITE, within)),
@@ -37,8 +38,8 @@ fn keys_of_lease(lease: Lease) -> Option<(Access, Within)> {
     }
 }
 
-/// The keys of a user for one command: those of its roles, and of a selector that allows the
-/// command.
+/// The keys that a user may access with one command, through its roles and through a selector that
+/// allows the command.
 struct Reach<'a> {
     user: &'a User,
     selector: Option<&'a Selector>,

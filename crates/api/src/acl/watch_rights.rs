@@ -33,7 +33,7 @@ impl WatchRights {
         let is_same = users.record(&before.name).is_some_and(|it| it.acl_version == *stored);
         let now = users.get(&before.name).filter(|now| is_same && now.born == before.born);
         let Some(now) = now else { return false };
-        // Most roles have not changed, and their ranges need no comparing.
+        // Most roles have not changed, so their ranges need not be compared.
         let is_kept = |old: &Role| {
             now.user.held_roles().any(|new| std::ptr::eq(new, old))
                 || now.user.held_roles().any(|new| new.covers(old))

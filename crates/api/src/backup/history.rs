@@ -7,13 +7,13 @@ use std::time::Duration;
 use super::archive::{ArchiveStatus, Point};
 use crate::shards::ShardId;
 
-/// The longest text in the record. Longer ones are cut.
+/// The maximum length of a text in the history record. Longer texts are truncated.
 const TEXT_BYTES_MAX: usize = 600;
 /// The maximum size of an encoded [`History`], which contains ten strings (seven of them names) and
 /// a few numbers for each shard.
 pub const HISTORY_BYTES_MAX: usize = 10 * 1024;
-/// The least time by which a backup may be late. With less, a change of leader would be enough to
-/// make it overdue.
+/// The minimum grace period before a late backup is overdue. With less, a change of leader would be
+/// enough to make a backup overdue.
 const GRACE_MS_MIN: u64 = 10_000;
 
 /// Separates a backup location from the ID of its encryption key.
@@ -271,8 +271,8 @@ impl History {
         Self { last, restorable, ..Self::default() }
     }
 
-    /// Decodes the history of `cluster`. An empty record, or one of another cluster, gives an empty
-    /// history.
+    /// Decodes the history of `cluster`. An empty record, or one of another cluster, yields an
+    /// empty history.
     pub fn of(cluster: &str, record: &[u8]) -> Self {
         let own = Self::decode(record).filter(|history| history.cluster == cluster);
         own.unwrap_or_else(|| Self { cluster: cluster.to_owned(), ..Self::default() })
@@ -321,7 +321,7 @@ pub struct BackupStatus {
 #[derive(Debug, Default)]
 pub struct Age(Cell<Option<Sighting>>);
 
-/// When a member first saw a backup in the record.
+/// The moment at which a member first saw a backup in the history.
 #[derive(Clone, Copy, Debug)]
 struct Sighting {
     backup_ms: u64,

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 
 use super::state::Ticket;
 
-/// For how many reviews after a departure the newest requests get grants. These take one second.
+/// The number of reviews after a client's departure during which the newest requests get grants.
+/// These reviews take one second.
 const STORM_REVIEWS: u32 = 10;
-/// The most stale requests between two grants to the newest request.
+/// The maximum number of stale requests between two grants to the newest request.
 const STALE_REQUESTS_MAX: u32 = 15;
 
 #[derive(Debug, Default)]
@@ -19,7 +20,8 @@ pub(super) struct GrantOrder {
     storm_reviews_left: u32,
     /// The grants to the oldest request since the last grant to the newest request.
     oldest_grants: u32,
-    /// The number of grants that have turned out to be stale during that time.
+    /// The number of grants since the last grant to the newest request whose client had already
+    /// left.
     stale_requests: u32,
 }
 
@@ -53,7 +55,7 @@ impl GrantOrder {
         self.stale_requests = STALE_REQUESTS_MAX.min(self.stale_requests + 1);
     }
 
-    /// Reviews end with the pressure, so the storm must end then too.
+    /// Reviews stop when the memory pressure ends, so the retry storm must end then too.
     pub(super) fn on_review(&mut self, is_under_pressure: bool) {
         self.storm_reviews_left =
             if is_under_pressure { self.storm_reviews_left.saturating_sub(1) } else { 0 };

@@ -14,14 +14,15 @@ use crate::limits::UNREAD_BYTES_FREE;
 /// A client that sends a request is stalled after this many reviews without progress, which take
 /// one second.
 const STALL_REVIEWS: u32 = 10;
-/// The same for a client that reads its replies. The node sees only what the socket accepts, and
-/// the kernel buffers of both sides empty in bursts of up to 2 MB. A client that steadily reads
-/// 500 KB per second therefore appears to pause for 3 to 5 seconds.
+/// The stall threshold for a client that reads its replies. The node sees only what the socket
+/// accepts, and the kernel buffers of both sides empty in bursts of up to 2 MB. A client that
+/// steadily reads 500 KB per second therefore appears to pause for 3 to 5 seconds.
 const READING_STALL_REVIEWS: u32 = 10 * STALL_REVIEWS;
-/// The same for a client that also waits for memory. Such a client usually reads as soon as it has
-/// sent the rest of its pipeline.
+/// The stall threshold for a client that also waits for memory. Such a client usually reads as soon
+/// as it has sent the rest of its pipeline.
 const WAITING_STALL_REVIEWS: u32 = 10 * STALL_REVIEWS;
-/// A smaller transfer per second is not progress. Otherwise a trickle would keep any memory.
+/// Transferring fewer bytes per second does not count as progress. Otherwise a client could hold
+/// any amount of memory by sending a trickle.
 const PROGRESS_BYTES_MIN: usize = 16 * 1024;
 
 /// A position in the queue for memory.

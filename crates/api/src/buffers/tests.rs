@@ -149,7 +149,7 @@ struct Client {
 }
 
 impl Client {
-    /// Takes one step, and returns whether the client has finished.
+    /// Performs one step, and returns whether the client has finished.
     fn step(&mut self) -> bool {
         let account = self.charge.account().clone();
         if account.is_evicted() {

@@ -2,7 +2,7 @@
 
 use super::{CommandId as Id, Family, Flags, Spec};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::new(Id::Ping, "PING", -1, Family::Connection)
         .fast()

@@ -2,12 +2,12 @@
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Merge, Routing, Spec};
 
-/// The first cluster format with collections, and so with SORT.
+/// The first cluster format with collections, and therefore with SORT.
 const SORTING: u64 = 2;
 const SORT_COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements, and M the number of elements returned; BY \
      and GET look up a key for each element.";
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Del, "DEL", -2, Family::Generic, Format(1), Cost::ByArguments)
         .write()

@@ -5,7 +5,7 @@ use super::{CommandId as Id, Cost, Family, Format, Spec};
 const SEARCH_COMPLEXITY: &str = "O(N+log(M)) where N is the number of members in the geohash cells that cover the search area, \
      and M the number of all members.";
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Geoadd, "GEOADD", -5, Family::Geo, Format(2), Cost::ByArguments)
         .grow()

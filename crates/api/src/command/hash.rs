@@ -2,7 +2,7 @@
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Hset, "HSET", -4, Family::Hash, Format(2), Cost::ByArguments)
         .grow()

@@ -2,7 +2,7 @@
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Pfadd, "PFADD", -2, Family::Hyperloglog, Format(2), Cost::ByValues)
         .grow()

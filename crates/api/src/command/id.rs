@@ -706,8 +706,8 @@ pub enum CommandId {
     FtSearch = 594,
 }
 
-/// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets
-/// from 336, lists from 368, streams from 400, scripts from 460, pub/sub from 480, bits,
-/// HyperLogLog and places from 512, JSON from 560, search from 590. Commands of any family that
-/// came later are from 600.
+/// An exclusive upper bound for command IDs. Each family has a range: hashes from 256, sorted sets
+/// from 288, sets from 336, lists from 368, streams from 400, scripts from 460, pub/sub from 480,
+/// bitmaps, HyperLogLog and geospatial commands from 512, JSON from 560, search from 590. Commands
+/// of any family that were added later start at 600.
 pub(super) const COUNT: usize = 704;

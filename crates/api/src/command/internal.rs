@@ -3,7 +3,7 @@
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Merge, Routing, Spec};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::KvGet, "KV.GET", 2, Family::Internal, Format(1), Cost::ByArguments)
         .read()

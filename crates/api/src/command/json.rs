@@ -16,7 +16,7 @@ const fn write(spec: Spec) -> Spec {
     spec.write().rewrites().keys(1, 1, 1).uses(&["RW access update"])
 }
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     write(Spec::data(Id::JsonSet, "JSON.SET", -4, Family::Json, FORMAT, Cost::ByElements))
         .grow()

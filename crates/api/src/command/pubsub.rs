@@ -6,7 +6,7 @@ const fn row(id: Id, name: &'static str, arity: i32) -> Spec {
     Spec::new(id, name, arity, Family::PubSub).flags(Flags::PUBSUB).flags(Flags::ANYTIME)
 }
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     row(Id::Publish, "PUBLISH", 3).fast().doc(
         "2.0.0",

@@ -3,7 +3,7 @@
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Eval, "EVAL", -3, Family::Scripting, Format(2), Cost::ByElements)
         .write()

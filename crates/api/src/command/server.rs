@@ -2,7 +2,7 @@
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::new(Id::Time, "TIME", 1, Family::Server)
         .fast()

@@ -2,7 +2,7 @@
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Sadd, "SADD", -3, Family::Set, Format(2), Cost::ByArguments)
         .grow()

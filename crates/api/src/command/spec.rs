@@ -112,11 +112,11 @@ impl Flags {
     /// A reply that is an array of pairs is sent as a map in RESP3. This is the reverse of `PAIRS`.
     pub const NAMED: Self = Self(1 << 20);
 
-    /// Its row states [`Cost::ByArguments`].
+    /// The command's row declares [`Cost::ByArguments`].
     const BY_ARGUMENTS: Self = Self(1 << 21);
-    /// Its row states [`Cost::ByValues`].
+    /// The command's row declares [`Cost::ByValues`].
     const BY_VALUES: Self = Self(1 << 22);
-    /// Its row states a cost and a format: see [`Spec::data`].
+    /// The command's row declares a cost and a format: see [`Spec::data`].
     pub(super) const STATED: Self = Self(1 << 23);
 
     /// The command belongs to pub/sub.
@@ -270,8 +270,8 @@ impl Spec {
         }
     }
 
-    /// A row for a command that reads or writes data. Such rows must be made here, or the table
-    /// does not compile.
+    /// Creates the row for a command that reads or writes data. The table does not compile if such
+    /// a row is created in another way.
     pub(super) const fn data(
         id: CommandId,
         name: &'static str,
@@ -436,7 +436,7 @@ impl Spec {
         self.routed_by_keys()
     }
 
-    /// Argument `at` gives the number of pairs of a key and a value that follow it.
+    /// Declares that argument `at` is the number of key-value pairs that follow it.
     pub(super) const fn counted_pairs(self, at: usize) -> Self {
         self.keys(0, 0, 2).counted_keys(at)
     }
@@ -648,7 +648,7 @@ impl Spec {
             Keys { stored: 0, counted: 0, behind: None, .. } => (fixed, 0..0),
             _ => self.with_movable_keys(args, fixed),
         };
-        // Not `step_by`, which divides: this runs for every command.
+        // Avoids `step_by`, which performs a division, because this code runs for every command.
         let (mut at, end) = (range.start, range.end);
         std::iter::from_fn(move || {
             let here = Some(at).filter(|at| *at < end)?;

@@ -2,7 +2,7 @@
 
 use super::{CommandId as Id, Cost, Family, Format, Spec, Timeout};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Xadd, "XADD", -5, Family::Stream, Format(2), Cost::ByElements)
         .grow()

@@ -2,7 +2,7 @@
 
 use super::{CommandId as Id, Cost, Family, Format, Merge, Routing, Spec};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Get, "GET", 2, Family::String, Format(1), Cost::ByArguments)
         .read()

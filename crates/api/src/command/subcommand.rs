@@ -185,7 +185,7 @@ impl Subcommand {
         self
     }
 
-    /// With one key, at `position`.
+    /// Declares a single key at `position`.
     const fn keyed(mut self, position: i32, uses: &'static [&'static str]) -> Self {
         self.keys = Keys { first: position, last: position, step: 1, ..Keys::NONE };
         self.uses = uses;

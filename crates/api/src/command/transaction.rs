@@ -2,7 +2,7 @@
 
 use super::{CommandId as Id, Family, Flags, Spec};
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::new(Id::Multi, "MULTI", 1, Family::Transaction)
         .fast()

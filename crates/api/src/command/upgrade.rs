@@ -7,7 +7,7 @@ use crate::{Args, Reply};
 /// Returns the error for a call that a cluster in this `format` must neither log nor forward.
 #[cold]
 pub fn format_refusal(format: u64, spec: &'static Spec, args: Args<'_>) -> Option<Reply> {
-    // Check the command that the log will get, which the arguments may select.
+    // Check the command variant that would be logged, which can depend on the arguments.
     let logged = spec.asked_for(args);
     if logged.format > format {
         let newer = if spec.format > format { spec } else { logged };

@@ -12,7 +12,7 @@ const fn row(id: Id, name: &'static str, arity: i32) -> Spec {
         .routing(Routing::Root)
 }
 
-/// The rows.
+/// This family's rows of the command table.
 pub(super) const COMMANDS: &[Spec] = &[
     row(Id::VkvRange, "VKV.RANGE", -2).read().doc(
         "0.3.0",

@@ -6,8 +6,8 @@ use crate::{Args, CommandId as Id, Consistency, OwnedArgs, OwnedCall, Reply, Spe
 
 /// The maximum number of elements that one command returns, which keeps its log entry cheap.
 const RETURNED_ELEMENTS_MAX: usize = 256;
-/// The maximum total size of those elements, unless a single element is larger. Such a command fits
-/// into the smallest log segment.
+/// The maximum total size of the elements in one return command, unless a single element is larger.
+/// Such a command fits into the smallest log segment.
 const RETURNED_BYTES_MAX: usize = 16 * 1024;
 
 const LEFT: &[u8] = b"LEFT";
@@ -46,7 +46,7 @@ pub struct Pop {
 /// The elements that one blocking command has removed.
 #[derive(Debug)]
 pub struct Popped {
-    /// The pop. For a list or a sorted set, its `arguments` now begin with the key.
+    /// The pop. For a list or a sorted set, its `arguments` begin with the key.
     pop: Pop,
     /// The elements in the order of their removal, each with its score if it has one.
     elements: Vec<(Bytes, Option<f64>)>,

@@ -10,7 +10,7 @@ use crate::status::{Role, Status};
 
 type Read = fn(&Status) -> u64;
 
-/// The gauges that are about one Raft group, and mean nothing as a sum.
+/// The gauges that describe one Raft group and are meaningless as a sum.
 const OF_GROUP: [(&str, Read); 10] = [
     ("term", |it| it.term),
     ("commit_index", |it| it.commit),
@@ -48,7 +48,8 @@ pub(super) fn describe(figures: &mut Figures, status: &Status) {
     }
     for ShardStatus { shard, member, known, .. } in &status.shards {
         let mut add = |name, label, number| figures.add_of_shard(name, label, *shard, number);
-        // If all machines of a shard are down, only those that lack it can tell.
+        // If all nodes of a shard are down, only nodes without a replica of the shard can report
+        // that.
         add("has_leader", None, (known.leader != 0).into());
         let Some(own) = member else { continue };
         for (name, read) in OF_GROUP.into_iter().chain(PARTS.map(|(name, .., read)| (name, read))) {
@@ -124,7 +125,8 @@ impl Figures {
         now.sum("layout_shards").map(|_| counts.map(|it| it.2).sum())
     }
 
-    /// Each number of the figure `name`, after its shard and its first label.
+    /// Returns the shard, the first label and the value of each per-shard sample of the metric
+    /// `name`.
     fn of_shards<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, &'a str, u64)> {
         let figure = self.own.iter().find(|figure| figure.name == name).into_iter();
         figure.flat_map(|it| &it.of_shards).filter_map(|sample| {

@@ -108,7 +108,7 @@ fn policy(figures: &mut Figures, status: &Status) {
     }
 }
 
-/// Only the leader knows how far the other members are.
+/// Only the leader knows the replication progress of the other members.
 fn members(figures: &mut Figures, status: &Status) {
     let leads = status.role == Role::Leader;
     // The leaders of shards add their samples later.
@@ -129,7 +129,7 @@ fn members(figures: &mut Figures, status: &Status) {
         Kind::Gauge,
         "Entries by which the member is behind the leader.",
     );
-    // The lag of a member is unknown until it has answered this leader.
+    // The lag of a member is unknown until it has responded to this leader.
     for member in known.iter().filter(|member| member.matched > 0) {
         figures.labelled(&[("member", &member.id)], member.lag);
     }
@@ -217,7 +217,7 @@ fn traffic(figures: &mut Figures, status: &Status) {
     );
 }
 
-/// Without a schedule, the figures of backups have no values, so that no alert fires.
+/// Without a schedule, the backup metrics have no samples, so that no alert fires.
 fn backups(figures: &mut Figures, status: &Status) {
     let backup = status.backup.as_ref();
     let last = backup.and_then(|backup| backup.history.last.as_ref());
@@ -264,7 +264,7 @@ fn backups(figures: &mut Figures, status: &Status) {
     backup.into_iter().for_each(|backup| figures.labelled(&[], backup.history.failures));
 }
 
-/// Without an archive, its figures have no values.
+/// Without an archive, the archive metrics have no samples.
 fn archive(figures: &mut Figures, status: &Status) {
     let archive = status.backup.as_ref().and_then(|backup| backup.archive.as_ref());
     let span = archive.and_then(|archive| archive.restorable);

@@ -6,10 +6,10 @@
 use super::{Element, element};
 
 const WORD_BITS: usize = u64::BITS as usize;
-/// A pattern with more elements is not compiled: the table takes 32 bytes for each.
+/// Longer patterns are not compiled, because the table needs 32 bytes for each element.
 pub(super) const ELEMENTS_MAX: usize = crate::limits::KEY_BYTES_MAX;
 
-/// 64 bits of each mask.
+/// A 64-bit slice of each of the automaton's bit masks.
 #[derive(Debug)]
 struct Word {
     /// For each byte, the elements that match it.
@@ -28,7 +28,7 @@ pub(super) struct Automaton {
 }
 
 impl Automaton {
-    /// `None` for a pattern with too many elements.
+    /// Compiles `pattern`. Returns `None` if the pattern has too many elements.
     pub(super) fn new(mut pattern: &[u8]) -> Option<Self> {
         let empty = || Word { takes: [0; 256], any: 0, stars: 0 };
         let (mut words, mut elements) = (vec![empty()], 0);

@@ -102,7 +102,7 @@ pub enum ReplyClass {
 }
 
 impl ReplyClass {
-    /// Returns the class of `error`, or `None` if its code says everything.
+    /// Returns the class of `error`, or `None` if its error code is sufficient.
     pub fn of(error: &ReplyError) -> Option<Self> {
         let text = &*error.message;
         match error.code {

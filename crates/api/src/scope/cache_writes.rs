@@ -18,7 +18,7 @@ fn is_unconditional(spec: &Spec, args: Args<'_>) -> bool {
         (Id::Set, 4) => has_option(&"KEEPTTL"),
         (Id::Set, 5) => ["EX", "PX", "EXAT", "PXAT"].iter().any(has_option),
         (Id::Set, _) => false,
-        // If the last key lacks its value, only one part of the command would fail.
+        // If the last key has no value, only one part of the command would fail.
         (_, count) => spec.is_cache_write() && (count - 1).is_multiple_of(spec.args_per_key()),
     }
 }

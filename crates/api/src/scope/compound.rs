@@ -122,7 +122,8 @@ impl Namespaces {
         self.scope_of_all(others, &[]).map(Some)
     }
 
-    /// Like [`Namespaces::scope_of_all`], but leaves the keys that SORT derives to the shard.
+    /// Like [`Namespaces::scope_of_all`], but lets the shard check the keys that SORT derives from
+    /// its patterns.
     pub(super) fn scope_of_all_with_derived_keys<'a>(
         &self,
         queued: &Queued<'_, impl Calls<'a>>,

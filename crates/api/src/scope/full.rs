@@ -5,7 +5,7 @@ use super::Scope;
 use crate::namespace::NamespaceId;
 use crate::slot::SLOTS;
 
-/// The numbers that stand for scopes without slots.
+/// The numbers that encode scopes without slots.
 const DATABASES: u16 = SLOTS;
 const ROOT: u16 = SLOTS + 1;
 const SHARD: u16 = SLOTS + 2;

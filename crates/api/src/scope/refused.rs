@@ -8,7 +8,8 @@ use crate::namespace::SLOTS_ONLY;
 use crate::prefix::PrefixSet;
 use crate::{Args, Call, CommandId as Id, Consistency, Spec, Watch};
 
-/// Each member tells its names to all others once a second, so there are few, and they are short.
+/// Each member sends its list of request names to all other members once a second, so the list and
+/// the names must be short.
 const NAMES_MAX: usize = 8;
 const NAME_CHARS_MAX: usize = 64;
 
@@ -59,7 +60,8 @@ pub fn may_refuse(spec: &Spec) -> bool {
     }
 }
 
-/// Members send their own commands to their own group, with any keys.
+/// Returns true if clients can send the command. Members send their internal commands to their own
+/// group, with any keys.
 fn is_of_clients(spec: &Spec) -> bool {
     !matches!(spec.routing, Routing::None | Routing::OwnGroup)
 }

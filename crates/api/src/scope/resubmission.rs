@@ -17,7 +17,7 @@ pub enum Request {
 /// A request, with the settings that its session had when the request was submitted.
 #[derive(Debug)]
 pub struct Resubmission {
-    /// What the client has asked for.
+    /// The client's command or transaction.
     pub request: Request,
     /// The consistency level of a read. `None` for a write.
     pub consistency: Option<Consistency>,

@@ -6,9 +6,9 @@ use crate::command::{self, Flags, Merge};
 use crate::prefix::{Prefix, PrefixSet};
 use crate::{OwnedCall, Watch};
 
-/// The commands that a connection answers itself. With shards they need no data, or reach them
-/// through a command that has a routing. A new one is added here once it is known to be right with
-/// shards, and to `docs/operate/shard-rules.md` if it behaves differently there.
+/// The commands that the front-end executes itself. In a sharded cluster they need no data, or
+/// access data through a command that has a routing. Add a new command here once it is known to
+/// work with shards, and to `docs/operate/shard-rules.md` if it behaves differently there.
 const OF_CONNECTIONS: &str = "ACL AUTH CLIENT CLUSTER COMMAND CONFIG DEBUG DISCARD DUMP ECHO EXEC \
     FUNCTION HELLO HOTKEYS IMPORT INFO LATENCY LCS LEADER MODULE MONITOR MULTI PING PSUBSCRIBE \
     PUBLISH PUBSUB PUNSUBSCRIBE QUIT READONLY READWRITE REPLCONF RESET RESTORE ROLE SCRIPT SELECT \

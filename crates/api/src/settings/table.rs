@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Definition, Field, Kind, Target};
 use crate::duration::{MILLISECOND, SECOND};
 
-/// All rows.
+/// All settings that can be changed at runtime.
 pub const ALL: &[Definition] = &[
     MAX_MEMORY,
     MAX_MEMORY_POLICY,

@@ -67,7 +67,7 @@ impl Status {
         self.layout.iter().flat_map(|layout| &layout.moves).filter(|it| it.has_begun())
     }
 
-    /// Why `group` can't copy its data to `machines`.
+    /// Returns the reason why `group` can't copy its data to the nodes `machines`, if there is one.
     fn hindrance(&self, group: ShardId, machines: &[String]) -> Option<String> {
         let is_unled = match group.pick(&self.shards) {
             Some(shard) => shard.leader().is_none(),

@@ -60,8 +60,8 @@ impl ShardMap {
         Self::of_owners((1..=u16::MAX).zip(shards).map(owner).collect())
     }
 
-    /// Creates a map from the records of all shards, in order, and unites their tables. Returns
-    /// `None` unless every key belongs to exactly one shard.
+    /// Creates a map from the records of all shards, in order, and merges their namespace tables.
+    /// Returns `None` unless every key belongs to exactly one shard.
     pub fn of_owners(mut shards: Vec<Ownership>) -> Option<Self> {
         let Some(first) = shards.first() else { return Some(Self::default()) };
         if shards.len() > SHARDS_MAX {

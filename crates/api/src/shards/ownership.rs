@@ -81,11 +81,12 @@ pub struct Ownership {
     pub slots: Slots,
     /// The shard's namespace.
     pub namespace: NamespaceId,
-    /// The cluster's table as of the shard's last split. Later splits of other shards are missing,
-    /// but cannot affect the keys of this shard.
+    /// The cluster's namespace table as of the shard's last split. Later splits of other shards are
+    /// missing, but cannot affect the keys of this shard.
     pub namespaces: Arc<Namespaces>,
-    /// The number of the last split in which this shard gave a namespace away, or 0. Such a split
-    /// leaves the slots unchanged, so only the version reveals that a router is outdated.
+    /// The number of the last split in which this shard handed a namespace over to a new shard,
+    /// or 0. Such a split leaves the slots unchanged, so only the version reveals that a router is
+    /// outdated.
     pub version: u32,
 }
 
@@ -119,7 +120,8 @@ pub struct Split {
     /// The prefixes of the new shard's namespace. If the list is empty, the new shard takes `slots`
     /// of the parent's namespace instead.
     pub prefixes: Vec<Prefix>,
-    /// The cluster's table before the split. The split of the root group chooses the first table.
+    /// The cluster's namespace table before the split. The split of the root group chooses the
+    /// first table.
     pub namespaces: Arc<Namespaces>,
     /// The parent's [version](Ownership::version) before the split, which an adoption restores.
     pub parent_version: u32,

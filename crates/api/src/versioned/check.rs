@@ -32,7 +32,8 @@ impl Txn {
         Writes::of(&self.failure).map(drop)
     }
 
-    /// A nested transaction may have as many operations as the ones around it have left over.
+    /// A nested transaction may use only the part of the operation limit that its enclosing
+    /// transactions have left over.
     fn check_ops(&self, ops_max: usize) -> Result<(), Refusal> {
         let ops = self.compare.len().max(self.success.len()).max(self.failure.len());
         let left = ops_max.checked_sub(ops).ok_or(Refusal::TooManyOps)?;
@@ -46,7 +47,7 @@ impl Txn {
     }
 }
 
-/// What a branch may write.
+/// The keys that one branch of a transaction may put or delete.
 #[derive(Default)]
 struct Writes<'a> {
     puts: BTreeSet<&'a [u8]>,

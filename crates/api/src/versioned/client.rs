@@ -13,10 +13,10 @@ use super::{Refusal, Request};
 use crate::retry::{Operation, RetryPolicy};
 use crate::{Answer, Error, Idempotency, OwnedCall};
 
-/// How often a request is sent before its failure is reported. A node keeps each attempt while a
-/// leader is being elected, so a few are enough.
+/// The number of attempts before a request's failure is reported. A node holds each attempt while a
+/// leader is being elected, so a few attempts are enough.
 const ATTEMPTS: u32 = 4;
-/// How often the withdrawal of a waiter that has left is sent. If all attempts fail, the waiter's
+/// The number of attempts to withdraw a waiter that has left. If all attempts fail, the waiter's
 /// key stays until its lease ends or its owner releases it.
 const WITHDRAWAL_ATTEMPTS: u32 = 60;
 /// The pause between two attempts.
@@ -62,7 +62,7 @@ impl Notices for Box<dyn WatchStream> {
 /// The reason why a request on versioned keys failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The node could not answer.
+    /// The node could not complete the request.
     #[error(transparent)]
     Node(#[from] Error),
     /// The request was refused.

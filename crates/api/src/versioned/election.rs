@@ -36,11 +36,11 @@ pub struct Observed {
 pub struct Observer<C: Client> {
     requester: Requester<C>,
     name: Bytes,
-    /// What was returned last.
+    /// The leader that was last returned to the caller.
     last: Option<Observed>,
     /// `None` if the current leader must be read before watching.
     watcher: Option<C::Watcher>,
-    /// The events of one notice that have not been looked at.
+    /// The unprocessed events of the latest watch notification.
     events: VecDeque<Arc<Event>>,
 }
 
@@ -83,7 +83,7 @@ impl<C: Client> Observer<C> {
         }
     }
 
-    /// Takes a notice or an event. Returns the leader if that may have changed.
+    /// Processes one watch notification or event. Returns the leader if it may have changed.
     async fn step(&mut self) -> Result<Option<Observed>, Failure> {
         let Some(watcher) = &mut self.watcher else {
             let seen = self.read(0).await?;
@@ -115,7 +115,7 @@ impl<C: Client> Observer<C> {
         Ok(seen)
     }
 
-    /// The leader at `revision`; with 0, at present.
+    /// Reads the election's leader at `revision`, or at the latest revision if `revision` is 0.
     async fn read(&self, revision: i64) -> Result<Observed, Failure> {
         let request = RangeRequest { revision, ..lock::holder(&self.name) };
         let mut found = self.requester.run(&request).await?;

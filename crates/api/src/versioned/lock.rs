@@ -105,7 +105,7 @@ pub fn acquire_with<C: Client>(client: &C, claim: Claim, timeout: Option<RetryTi
     Waiter(receiver)
 }
 
-/// The result, and where to confirm that it has arrived.
+/// The result of an acquisition, and the channel on which the waiter confirms receiving it.
 type Delivery = (Result<Outcome, Failure>, oneshot::Sender<()>);
 
 /// The future returned by [`acquire`]. It can be awaited on any thread.
@@ -158,7 +158,7 @@ async fn contend<C: Client>(
     };
     let withdrawal = entry.withdrawal();
     let result = match result {
-        // Delete the key before answering, because the answer says that the caller has no claim.
+        // Delete the key before replying, because the reply tells the caller that it has no claim.
         Some(Ok(Outcome::TimedOut)) => {
             Some(requester.run(&withdrawal).await.map(|done| match done.responses.first() {
                 // The key became the oldest just in time, so the withdrawal has kept it.
@@ -180,7 +180,7 @@ async fn contend<C: Client>(
         }
         None => {}
     }
-    // Nobody is left to be told of a failure.
+    // The caller has left, so a failure cannot be reported.
     drop(requester.withdraw(&withdrawal).await);
 }
 
@@ -190,12 +190,13 @@ struct QueueEntry {
     key: Bytes,
     /// The key's create revision.
     token: i64,
-    /// The revision at which this claim wrote it. It is above the token if the key existed.
+    /// The revision at which this claim wrote the key. It is above the token if the key already
+    /// existed.
     written: i64,
 }
 
 impl QueueEntry {
-    /// Writes the key. Also returns whether it is the oldest.
+    /// Writes the contender's key. Also returns whether that key is the oldest in the queue.
     async fn write(
         requester: &Requester<impl Client>,
         claim: &Claim,
@@ -258,7 +259,8 @@ impl QueueEntry {
     }
 }
 
-/// Waits until `key` is deleted after `revision`, or until the watcher can't tell any more.
+/// Waits until `key` is deleted after `revision`, or until the watcher can no longer detect the
+/// deletion.
 async fn deletion(client: &impl Client, key: Bytes, revision: i64) -> Result<(), Failure> {
     let request = WatchRequest::new(KeyRange::key(key)).starting_at(revision + 1);
     let mut watcher = client.watch(WatchRequest { no_put: true, ..request }).await?;
@@ -273,7 +275,7 @@ async fn deletion(client: &impl Client, key: Bytes, revision: i64) -> Result<(),
     }
 }
 
-/// Takes the last response, which must be that of a range, and returns its key.
+/// Removes the last response, which must be a range response, and returns its key.
 fn last_key(response: &mut TxnResponse) -> Result<Option<KeyValue>, Refusal> {
     match response.responses.pop() {
         Some(OpResponse::Range(mut range)) => Ok(range.kvs.pop()),

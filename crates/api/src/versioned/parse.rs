@@ -103,14 +103,15 @@ pub(crate) struct Shape {
     pub(crate) has_deletes: bool,
 }
 
-/// Scans a VKV.TXN command without allocating, because a node does so several times on its loop.
+/// Scans a VKV.TXN command without allocating, because a node does so several times on its event
+/// loop.
 pub(crate) fn shape(args: Args<'_>, limits: TxnLimits) -> Parsed<Shape> {
     let words = Words { copies: Copies::Nothing, limits, ..Words::new(args) };
     words.whole(|words| words.shape(1))
 }
 
 /// Parses a command that names keys into a transaction, without values and without checks. That is
-/// enough to tell what it reads and writes.
+/// enough to determine what the command reads and writes.
 pub(crate) fn outline(id: CommandId, args: Args<'_>) -> Parsed<Txn> {
     let mut words = Words { copies: Copies::Keys, ..Words::new(args) };
     let op = match id {
@@ -226,7 +227,7 @@ enum Copies {
 struct Words<'a> {
     args: Args<'a>,
     at: usize,
-    /// Conditions and operations so far.
+    /// The number of conditions and operations parsed so far.
     ops: usize,
     limits: TxnLimits,
     copies: Copies,

@@ -88,7 +88,7 @@ mod tests {
         assert_eq!(Vec::from_iter(union.iter()), expected);
     }
 
-    /// Every pair of ranges over a few keys, against every range.
+    /// Checks the union of every pair of ranges over a few keys against every range.
     #[test]
     fn a_range_is_covered_exactly_if_each_of_its_keys_is_in_a_part() {
         let names = ["a", "a\0", "b", "b/", "c"];

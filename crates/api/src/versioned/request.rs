@@ -48,7 +48,7 @@ pub struct RangeRequest {
     pub sort_order: SortOrder,
     /// The field by which keys are sorted.
     pub sort_target: SortTarget,
-    /// Leaves the values out.
+    /// Omits the values from the response.
     pub keys_only: bool,
     /// Returns only the count.
     pub count_only: bool,

@@ -202,7 +202,7 @@ impl Response for OpResponse {
 
     fn from_reply(reply: Reply) -> Option<Self> {
         let fields = pairs(reply)?;
-        // The field after the revision tells them apart.
+        // The name of the field after the revision identifies the response type.
         let Reply::Bulk(name) = fields.get(1)?.0.clone() else { return None };
         let reply = Reply::Map(fields);
         match &*name {

@@ -124,7 +124,7 @@ impl Words {
             .option("LIMIT", changes.limit)
             .flag("PREVKV", changes.prev_kv);
         let Some(block) = changes.block else { return self };
-        // Rounded up, because 0 would wait without end.
+        // Round up, because 0 would block indefinitely.
         let millis = block.as_nanos().div_ceil(1_000_000);
         self.word("BLOCK").number(i64::try_from(millis).unwrap_or(0))
     }
@@ -149,7 +149,8 @@ impl Words {
     }
 }
 
-/// Implements [`Request`]: the response, the command's name, its id, and its other words.
+/// Implements [`Request`], given the response type, the command's name, its ID and its other
+/// arguments.
 macro_rules! request {
     ($request:ty => $response:ty, $name:literal, |$it:pat_param, $words:ident| $id:expr, $spell:expr) => {
         impl Request for $request {

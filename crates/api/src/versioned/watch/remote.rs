@@ -59,7 +59,7 @@ pub(crate) async fn serve(
         Err(error) => return drop(asker.send(Err(error))),
     };
     let ((sender, notices), (progress, mut requests)) = (mpsc::channel(1), mpsc::channel(1));
-    // If the caller has gone, the channels are closed, which ends the loop.
+    // If the caller has left, the channels are closed, which ends the loop.
     drop(asker.send(Ok(Watcher { notices, progress })));
     while let Ok(room) = sender.reserve().await {
         let mut closed = pin!(sender.closed());
