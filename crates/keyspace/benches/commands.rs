@@ -1,8 +1,8 @@
 //! Measures the nanoseconds needed to apply a command, using log entries of 200 commands on 100,000
 //! keys or collection members.
 //!
-//! The benchmark covers both creating and updating them. `cargo test` runs it with only a few keys,
-//! to check that it still works.
+//! The benchmark covers both creating and updating keys and members. `cargo test` runs it with only
+//! a few keys, to check that it still works.
 //!
 //! Run it with `cargo bench -p quorate-keyspace`. The optional arguments after `--` are a prefix
 //! that selects the command to measure, the number of keys, and the number of uses per key. On a
@@ -30,8 +30,8 @@ const COMMANDS: [&str; 7] = [
 
 const ENTRY_COMMANDS: usize = 200;
 
-/// Has no common divisor with the number of keys, so its multiples reach each key once, in
-/// scattered order.
+/// The step between keys. It is coprime to the number of keys, so its multiples reach each key
+/// once, in scattered order.
 const STRIDE: usize = 61_803;
 
 #[allow(
@@ -57,7 +57,7 @@ fn main() {
                     OwnedArgs::new(line.split(' '))
                 })
                 .collect();
-            // Other programs may use the machine, so this takes the fastest quarter of the entries.
+            // Other programs may load the host, so only the fastest quarter of the entries is used.
             let mut nanos: Vec<u128> = commands
                 .chunks(ENTRY_COMMANDS)
                 .map(|entry| {

@@ -16,7 +16,7 @@ use crate::system::{
 use crate::types::{bitmap, hash, hyperloglog, json, list, set, sorted_set, stream, string};
 use crate::{search, versioned};
 
-/// Carries out a write.
+/// Executes a write command.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     match id {
         Id::Set | Id::SetDigest => string::set::set(on, args),
@@ -97,7 +97,7 @@ fn write_in_family(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outc
     }
 }
 
-/// Carries out a read.
+/// Executes a read command.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
     match id {
         Id::Get => string::get::get(on, args),
@@ -148,13 +148,13 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
     }
 }
 
-/// A log may only hold commands of the table that touch keys; the answer to any other one is still
-/// the same on every replica.
+/// The error for a command that does not operate on keys. A log should never contain such a
+/// command, but the reply must still be the same on every replica.
 fn no_such(name: &str) -> Reply {
     Reply::err(format!("command '{}' does not work on keys", name.to_lowercase()))
 }
 
-/// ATTEMPT.REFUSED text: answers with an `OOM` error. The leader logs this in place of a blocked
+/// ATTEMPT.REFUSED text: replies with an `OOM` error. The leader logs this in place of a blocked
 /// command that needs more memory than is free.
 fn refused_attempt(args: Args<'_>) -> Reply {
     Reply::error(ErrorCode::Oom, String::from_utf8_lossy(args.at(1)).into_owned())

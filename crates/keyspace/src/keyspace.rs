@@ -52,11 +52,11 @@ use crate::store::Store;
 use crate::store::{chance, once};
 use crate::system::watch::{self, WatchRef};
 
-/// The entry under way.
+/// The log entry that is being applied.
 #[derive(Clone, Copy, Debug)]
 struct Open {
     moment: Moment,
-    /// Commands so far.
+    /// The number of commands applied so far.
     position: u64,
 }
 
@@ -84,7 +84,7 @@ impl Keyspace {
     /// Loads the system records of `engine`; an empty engine becomes an empty keyspace.
     ///
     /// # Errors
-    /// The engine failed, or its records are not those of a keyspace at its applied index.
+    /// The engine failed, or its records do not form a valid keyspace at its applied index.
     pub fn open(engine: Box<dyn Engine>) -> Result<Self, EngineError> {
         let mut store = Store::open(engine)?;
         store.system.eviction.fit_usage();
@@ -106,17 +106,17 @@ impl Keyspace {
         }
     }
 
-    /// Starts the entry of `moment`. A timestamp below the last one is raised to it, so time never
-    /// goes back.
+    /// Starts the entry of `moment`. A timestamp below the last one is raised to the last one, so
+    /// time never goes backwards.
     ///
     /// # Panics
-    /// If the entry does not directly follow the last applied one, or that one is unfinished. Going
-    /// on would make this replica differ from the others.
+    /// If the entry does not directly follow the last applied one, or that one is unfinished.
+    /// Continuing would make this replica differ from the others.
     pub fn begin(&mut self, moment: Moment) {
         assert!(self.open.is_none(), "the entry before was not finished");
         let next = self.applied() + 1;
         assert_eq!(moment.index, next, "entries are applied in order and once");
-        // A trial, or an entry that was rolled back, may have left some.
+        // A dry run, or an entry that was rolled back, may have left recorded flushes.
         self.store.changes.flushes.clear();
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
         self.open = Some(Open { moment: Moment { timestamp_ms, ..moment }, position: 0 });
@@ -135,8 +135,8 @@ impl Keyspace {
     }
 
     /// Makes it possible to roll back the next entry, and ends its commands with
-    /// [`EngineError::Deferred`] if they take too long for the loop. Returns false if the engine
-    /// has no savepoints.
+    /// [`EngineError::Deferred`] if they take too long for the event loop. Returns false if the
+    /// engine has no savepoints.
     ///
     /// # Panics
     /// Within an entry.
@@ -146,15 +146,15 @@ impl Keyspace {
         self.store.set_savepoint()
     }
 
-    /// Keeps the changes of the entry under way, and lifts the limit on its work.
+    /// Keeps the changes of the current entry, and lifts the limit on its work.
     pub fn release_savepoint(&mut self) {
         self.store.release_savepoint();
     }
 
-    /// Undoes the entry under way, so that it can be begun again.
+    /// Undoes the current entry, so that it can be begun again.
     ///
     /// # Panics
-    /// Without a savepoint.
+    /// If no savepoint is set.
     pub fn roll_back(&mut self) {
         self.store.roll_back();
         self.open = None;
@@ -165,15 +165,15 @@ impl Keyspace {
         self.open.is_none()
     }
 
-    /// The entry under way.
+    /// The current entry.
     ///
     /// # Panics
-    /// Without one.
+    /// Outside of an entry.
     fn entry(&self) -> Open {
         self.open.expect("state changes only between begin and finish")
     }
 
-    /// The seeds of the next writes, if an entry is under way.
+    /// Returns the random seeds of the next writes, if an entry is being applied.
     pub(crate) fn next_seeds(&self) -> impl Iterator<Item = u64> + use<> {
         self.open.into_iter().flat_map(|Open { moment, position }| {
             let positions = position..ENTRY_COMMANDS_MAX as u64;
@@ -225,7 +225,7 @@ impl Keyspace {
         self.unless_out_of_memory(reply)
     }
 
-    /// The budget of a read within an entry. A trial may have less memory.
+    /// The budget of a read within an entry. A dry run may have a lower memory limit.
     fn budget_of_an_entry(&self) -> Budget {
         match self.store.metered().memory_max() {
             Some(bytes) => Budget::of_memory(bytes.min(OUTPUT_BYTES_MAX as u64)),
@@ -233,8 +233,8 @@ impl Keyspace {
         }
     }
 
-    /// In a trial with a memory limit, turns an OOM reply into an error that ends the whole trial.
-    /// Otherwise the other commands would take effect without this one.
+    /// In a dry run with a memory limit, turns an OOM reply into an error that ends the whole dry
+    /// run. Otherwise the other commands would take effect without this one.
     #[inline]
     fn unless_out_of_memory(
         &self,
@@ -273,7 +273,7 @@ impl Keyspace {
         Ok((reply, has_changed))
     }
 
-    /// The revision of the last command of the entry under way.
+    /// The revision of the last command of the current entry.
     ///
     /// # Panics
     /// Outside of an entry.
@@ -282,7 +282,7 @@ impl Keyspace {
         revision(moment.index, position.saturating_sub(1))
     }
 
-    /// The revisions of the commands of the entry under way, from the position `first` on. The
+    /// The revisions of the commands of the current entry, from the position `first` on. The
     /// highest revision of an entry is left out, because housekeeping uses that one, too.
     ///
     /// # Panics
@@ -293,7 +293,7 @@ impl Keyspace {
         start + first..revision_after(moment.index).min(start + position)
     }
 
-    /// How many commands of the entry under way have been applied.
+    /// How many commands of the current entry have been applied.
     ///
     /// # Panics
     /// Outside of an entry.
@@ -360,13 +360,13 @@ impl Keyspace {
         once::before(&self.store, &system_space::once_key(client, sequence), fingerprint)
     }
 
-    /// Remembers the reply of a request for which [`Keyspace::once_before`] gave `None`.
+    /// Remembers the reply of a request for which [`Keyspace::once_before`] returned `None`.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
     ///
     /// # Panics
-    /// Outside of an entry, and when the request is remembered already.
+    /// Outside of an entry, and when the request's reply is already stored.
     pub fn once_after(
         &mut self,
         client: &[u8],
@@ -403,8 +403,8 @@ impl Keyspace {
         housekeep::run(&mut self.store, now_ms, revision, expire_max, clear_max)
     }
 
-    /// Puts a record of the node's own (members, used ids) into the entry's batch. FLUSHALL does
-    /// not touch it; snapshots carry it and the digest covers it.
+    /// Adds a record of the node's own metadata (members, used IDs) to the entry's batch. FLUSHALL
+    /// does not affect the record; snapshots include it and the digest covers it.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
@@ -416,7 +416,7 @@ impl Keyspace {
         self.store.put_of_node(name, value)
     }
 
-    /// Removes what [`Keyspace::system_put`] has put, if it is there.
+    /// Removes a record written by [`Keyspace::system_put`], if it exists.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
@@ -431,17 +431,17 @@ impl Keyspace {
         Ok(())
     }
 
-    /// The cluster format in force.
+    /// Returns the active cluster format version.
     pub fn format(&self) -> u64 {
         self.store.format()
     }
 
-    /// All users, including changes made so far by the entry under way.
+    /// All users, including changes made so far by the current entry.
     pub fn users(&self) -> &Arc<Users> {
         &self.store.system.users
     }
 
-    /// A record of the node's own.
+    /// Reads a record of the node's own metadata, as written by `system_put`.
     ///
     /// # Errors
     /// The engine failed.
@@ -474,13 +474,13 @@ impl Keyspace {
         let mut copy = Self::of(self.store.over(engine));
         copy.take_counts(self);
         copy.counts = Arc::clone(&self.counts);
-        // While the copy stands in, it is asked for this setting, also to publish the events of
-        // earlier entries.
+        // While the copy replaces this keyspace, the node reads this setting from the copy,
+        // including to publish the events of earlier entries.
         copy.store.set_key_events(self.key_events());
         Some(copy)
     }
 
-    /// The store, for tests that make records no command makes yet.
+    /// Returns the store, for tests that create records which no command creates yet.
     #[cfg(test)]
     pub(crate) fn store_for_test(&mut self) -> &mut Store {
         &mut self.store

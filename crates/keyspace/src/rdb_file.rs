@@ -20,8 +20,8 @@ use crate::layout::space;
 use crate::types::data_type::DataType;
 use crate::types::pieces::{self, Cursor};
 
-/// The most steps per part, each about one piece of a value. A limit in bytes is not enough,
-/// because measuring a value takes steps but adds no bytes.
+/// The maximum number of steps per part of the file. A step handles about one piece of a value. A
+/// limit in bytes is not enough, because measuring a value takes steps but adds no bytes.
 const STEPS_MAX: usize = 1024;
 
 /// Makes the parts of an RDB file from a view. Between two parts it keeps the view, and one batch
@@ -32,7 +32,7 @@ pub struct RdbFile {
     timestamp_ms: u64,
     /// Keys and fields with a deadline up to this time are left out.
     expired_ms: u64,
-    /// How many versioned keys are left out, because the format has no form for them.
+    /// The number of versioned keys that are omitted, because the RDB format cannot represent them.
     left_out: u64,
     has_libraries: bool,
     stage: Stage,
@@ -50,7 +50,7 @@ enum Stage {
     Over,
 }
 
-/// A value may need two passes, because the file has its counts before its elements.
+/// A value may need two passes, because the file stores a value's counts before its elements.
 enum Pass {
     Begin,
     Measure(Outline, Cursor),
@@ -62,7 +62,7 @@ enum Pass {
 pub enum RdbError {
     /// The engine has failed.
     State(EngineError),
-    /// The target has no form for a value.
+    /// The target server's format cannot represent a value.
     NoForm(NoForm),
 }
 
@@ -79,8 +79,8 @@ impl std::fmt::Debug for RdbFile {
 }
 
 impl Keyspace {
-    /// The present state as a file, to be made on another thread. If any hash field has a TTL,
-    /// [`Target::Any`] produces a file for Redis.
+    /// Returns an RDB export of the current state, to be generated on another thread. If any hash
+    /// field has a TTL, [`Target::Any`] produces a file for Redis.
     ///
     /// # Panics
     /// Within an entry.
@@ -102,16 +102,18 @@ impl Keyspace {
 }
 
 impl RdbFile {
-    /// The file of a shard, whose libraries are copies of the root's.
+    /// Omits the function libraries. Used for a shard, whose libraries are copies of the root
+    /// group's.
     #[must_use]
     pub fn without_libraries(self) -> Self {
         Self { has_libraries: false, ..self }
     }
 
-    /// The next bytes, about `enough` of them or fewer; `None` after the last.
+    /// Returns the next part of the file, of about `enough` bytes or fewer, or `None` after the
+    /// last part.
     ///
     /// # Errors
-    /// The file can't be completed. [`RdbFile::break_off`] has its last bytes.
+    /// The file can't be completed. [`RdbFile::break_off`] returns its last bytes.
     pub fn next_part(&mut self, enough: usize) -> Result<Option<Vec<u8>>, RdbError> {
         let mut writer = match std::mem::replace(&mut self.stage, Stage::Over) {
             Stage::Head(target) => Box::new(self.head(target)?),
@@ -162,7 +164,7 @@ impl RdbFile {
     fn has_fields_that_expire(&self) -> Result<bool, EngineError> {
         let (all, mut found) = (space::KeyBuf::new(space::FIELDS), Ok(false));
         self.view.visit(all.as_slice(), &all.end(), &mut |index, _| {
-            // The keys of a flushed database stay until housekeeping has come to them.
+            // The keys of a flushed database stay until housekeeping has cleared them.
             found = space::parts_of_expiry(index)
                 .map(|(_, physical, key)| self.databases.of_own(physical, key).is_some());
             if matches!(found, Ok(false)) {

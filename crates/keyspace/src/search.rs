@@ -48,7 +48,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 }
 
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
-    // Charging first moves the parsing of a large query to a worker thread.
+    // Charge the parsing to the budget first, so that a large query is parsed on a worker thread.
     if let Err(error) = on.budgeted.spend_steps(PARSE_STEPS * (args.len() + args.payload_bytes())) {
         return Some(Err(error.into()));
     }

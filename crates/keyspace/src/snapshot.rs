@@ -27,7 +27,7 @@ pub use restore::{Restore, work_off};
 pub use sieve::{Sieve, Sifted, TakeSifted};
 pub use stream::{StreamReader, StreamRecord, StreamWriter, TakeRecord};
 
-/// What a stream starts with; its last two characters are the version.
+/// The magic bytes at the start of a snapshot stream. The last two characters are the version.
 const MAGIC: [u8; 8] = *b"QUORKS01";
 const RECORD: u8 = 1;
 const END: u8 = 0;

@@ -41,7 +41,7 @@ use crate::store::event::Event;
 use crate::store::long_hash::LongHashes;
 use crate::store::meter::{Meter, Metered};
 
-/// A key and where its record is.
+/// A user key together with the engine key of its record.
 #[derive(Debug)]
 pub(crate) struct Place<'k> {
     /// The logical database.
@@ -52,37 +52,38 @@ pub(crate) struct Place<'k> {
     meta: KeyBuf,
 }
 
-/// The most elements held in memory at once while a collection is copied.
+/// The maximum number of elements held in memory at once while a collection is copied.
 const COPIED_MAX: usize = 1024;
 
 /// What happens to a removed collection's elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Elements {
-    /// They are garbage.
+    /// The elements become garbage, which housekeeping clears.
     Drop,
-    /// Another record has taken them over (RENAME, MOVE).
+    /// Another record has taken the elements over (RENAME, MOVE).
     Keep,
 }
 
-/// The engine and the system records that are cached over it.
+/// The storage engine, together with its decoded system records.
 pub(crate) struct Store {
     engine: Metered,
     savepoint: Option<savepoint::Savepoint>,
     digest: Digest,
     state: State,
     pub(crate) system: SystemRecords,
-    /// Keys of databases that were flushed since the process started, and wait for clearing.
+    /// The number of keys that were flushed since the process started and have not been cleared
+    /// yet.
     pub(crate) flushed: u64,
     /// Keys of flushed databases, and deleted collections, that housekeeping has cleared.
     pub(crate) freed: u64,
     /// Keys removed because they had expired, since the process started.
     pub(crate) expired: u64,
-    /// Records of elements and indexes that were put since the process started.
+    /// The number of element and index records written since the process started.
     pub(crate) puts: u64,
-    /// The most memory for a result that is being computed. Only a plan or a trial may have a
+    /// The memory limit for a result that is being computed. Only a plan or a dry run may have a
     /// limit, because an entry must have the same effect on every replica.
     pub(crate) gathered_bytes_max: usize,
-    /// Keys that were created or removed since the last hint.
+    /// The number of keys created or removed since the last prefetch hint.
     index_changes: Cell<usize>,
     /// A reusable buffer for building small records.
     scratch: Vec<u8>,
@@ -90,7 +91,7 @@ pub(crate) struct Store {
     elements: Vec<u8>,
     /// Cached block sums of long strings, so that a small change need not hash the whole string.
     long_hashes: LongHashes,
-    /// What has happened to the keys that somebody listens to.
+    /// The recorded changes to keys that have listeners.
     pub(crate) changes: Changes,
     /// The setting `notify-keyspace-events`.
     key_events: KeyEvents,
@@ -147,7 +148,7 @@ impl Store {
         Ok(store)
     }
 
-    /// A store with this state on top of `engine`, for a trial or a read-only copy.
+    /// A store with this state on top of `engine`, for a dry run or a read-only copy.
     pub(crate) fn over(&self, engine: Box<dyn Engine>) -> Self {
         let mut store = Self {
             digest: self.digest,
@@ -155,7 +156,7 @@ impl Store {
             system: self.system.clone(),
             long_hashes: LongHashes::default(),
             changes: Changes::default(),
-            // A trial must publish no keyspace events.
+            // A dry run must publish no keyspace events.
             key_events: KeyEvents::default(),
             told: KeyEvents::default(),
             flushed: self.flushed,
@@ -184,13 +185,13 @@ impl Store {
         [self.digest.value(), databases.changes, housekeeping.changes, once.changes]
     }
 
-    /// The cluster format in force. A command may write or answer in a new way only from the format
+    /// The active cluster format. A command may write or reply in a new way only from the format
     /// that introduced it, because older members and older logs must reach the same digest.
     pub(crate) fn format(&self) -> u64 {
         self.system.format
     }
 
-    /// Puts a record of the node's own.
+    /// Writes a record of the node's own metadata.
     pub(crate) fn put_of_node(&mut self, name: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.put(system_space::node_key(name).as_slice(), value)?;
         if name == system_space::CLUSTER_FORMAT {
@@ -242,7 +243,7 @@ impl Store {
         }
     }
 
-    /// The engine, for commands: what is read through it is counted.
+    /// Returns the engine for use by commands. Reads through it are counted by the meter.
     pub(crate) fn engine(&self) -> &dyn Engine {
         &self.engine
     }
@@ -257,12 +258,12 @@ impl Store {
         &mut self.engine
     }
 
-    /// The work so far, and its limit.
+    /// Returns the meter, which counts and limits the work of commands.
     pub(crate) fn meter(&self) -> &Meter {
         &self.engine.meter
     }
 
-    /// The engine, for what does not change the state.
+    /// Returns the unmetered engine, for operations that do not change the state.
     pub(crate) fn engine_mut(&mut self) -> &mut dyn Engine {
         &mut *self.engine.engine
     }
@@ -272,7 +273,7 @@ impl Store {
         &self.state
     }
 
-    /// Writes what is dirty and ends the entry's batch.
+    /// Writes the modified system records and commits the entry's batch.
     pub(crate) fn finish(&mut self, applied: u64, timestamp_ms: u64) -> Result<(), EngineError> {
         if self.system.databases.take_dirty() {
             let bytes = self.system.databases.get().encode();
@@ -293,7 +294,7 @@ impl Store {
         self.engine.write(applied)
     }
 
-    /// Where the record of `key` is.
+    /// Returns the storage location of the record of `key`.
     #[inline]
     pub(crate) fn place<'k>(&self, db: u8, key: &'k [u8]) -> Place<'k> {
         let physical = self.system.databases.get().row(db).physical;
@@ -305,7 +306,8 @@ impl Store {
         self.engine.get(place.meta.as_slice())?.map(Record::decode).transpose()
     }
 
-    /// What a write has to know of the record at `place`, expired or not.
+    /// Returns the summary that a write needs of the record at `place`, even if the record has
+    /// expired.
     pub(crate) fn brief(&self, place: &Place<'_>) -> Result<Option<Brief>, EngineError> {
         match self.engine.replaced(place.meta.as_slice())? {
             Replaced::Absent => Ok(None),
@@ -314,7 +316,7 @@ impl Store {
         }
     }
 
-    /// Puts `new` at `place`, where `old` is now.
+    /// Writes `new` at `place`, replacing `old`.
     pub(crate) fn write(
         &mut self,
         place: &Place<'_>,
@@ -336,8 +338,8 @@ impl Store {
         }
     }
 
-    /// Puts a record of `head` and `value` at `place`, where `old` is now. A small one is
-    /// written over the old one where it fits.
+    /// Writes a record of `head` and `value` at `place`, replacing `old`. A small record is
+    /// overwritten in place if it fits.
     pub(crate) fn write_whole(
         &mut self,
         place: &Place<'_>,
@@ -559,15 +561,15 @@ impl Store {
         }
     }
 
-    /// Empties `db` in O(1); the records are left to housekeeping. Its foreign keys go, too: a
-    /// flush is meant for all shards, so they must not come back with their slots.
+    /// Empties `db` in O(1); the records are left to housekeeping. Its foreign keys are removed
+    /// too: a flush is meant for all shards, so they must not come back with their slots.
     pub(crate) fn flush(&mut self, db: u8, revision: u64) -> Result<(), EngineError> {
         self.changes.any_key(Change::Flush { revision, db });
         self.drop_indexes(&|index| index.schema.db == db)?;
         self.discard(db, revision)
     }
 
-    /// As [`Store::flush`], but tells no listener.
+    /// As [`Store::flush`], but does not notify listeners.
     pub(crate) fn discard(&mut self, db: u8, revision: u64) -> Result<(), EngineError> {
         let keys = self.system.databases.get().whole(db).keys;
         if keys == 0 {
@@ -608,8 +610,7 @@ impl Store {
         self.engine.put(key, value)
     }
 
-    /// As [`Store::put`], of a value that is copied. A small one is written over the old one where
-    /// it fits.
+    /// As [`Store::put`], but copies the value. A small value is overwritten in place if it fits.
     pub(crate) fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
         self.puts += 1;
         self.digest.put(key, value);
@@ -620,7 +621,7 @@ impl Store {
         }
     }
 
-    /// As [`Store::put_copy`], of the value that `encode` appends.
+    /// As [`Store::put_copy`], for the value that `encode` appends.
     #[inline]
     pub(crate) fn put_with(
         &mut self,
@@ -638,7 +639,7 @@ impl Store {
         put
     }
 
-    /// Gives a record of any space another key. Its value is neither copied nor hashed.
+    /// Moves a record of any space to another engine key. The value is neither copied nor hashed.
     pub(crate) fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
         self.puts += 1;
         self.digest.rename(from, to);
@@ -657,7 +658,7 @@ impl Store {
         self.engine.delete_all(keys)
     }
 
-    /// The first record of those that start with `prefix`.
+    /// Returns the first record whose key starts with `prefix`.
     pub(crate) fn first_of(
         &self,
         prefix: &KeyBuf,
@@ -665,7 +666,8 @@ impl Store {
         self.engine.first(prefix.as_slice(), &prefix.end())
     }
 
-    /// Finds out whether anything waits for clearing.
+    /// Updates the flag that says whether any flushed database or deleted collection waits to be
+    /// cleared.
     pub(crate) fn look_for_garbage(&mut self) -> Result<(), EngineError> {
         self.system.garbage = self.first_of(&system_space::garbage_prefix())?.is_some()
             || self.first_of(&system_space::orphan_prefix())?.is_some();

@@ -20,7 +20,7 @@ use crate::types::dictionary::Spread;
 use crate::types::packed;
 use crate::types::sorted_set::fences::FENCES_MAX;
 
-/// The time at which every play starts.
+/// The time at which every test keyspace starts.
 pub(crate) const START_MS: u64 = 1_700_000_000_000;
 
 /// A fresh engine.
@@ -28,7 +28,7 @@ pub(crate) fn engine() -> Box<dyn Engine> {
     Box::new(quorate_engine::MemoryEngine::new())
 }
 
-/// A keyspace and the time of its next entry.
+/// A test keyspace, with the timestamp of its next entry.
 pub(crate) struct Play {
     pub(crate) keyspace: Keyspace,
     pub(crate) now_ms: u64,
@@ -70,7 +70,7 @@ impl Play {
         self.entry(|keyspace| keyspace.apply(db, spec, args.as_args()).expect("applied"))
     }
 
-    /// Reads at the play's time.
+    /// Executes a read at the test keyspace's current time.
     pub(crate) fn read(&self, line: &str) -> Read {
         let args = OwnedArgs::new(words(line));
         let spec = command::lookup(args.as_args().at(0)).expect("a command of the table");
@@ -78,9 +78,9 @@ impl Play {
         self.keyspace.read(&budget, self.now_ms, self.db, spec, args.as_args()).expect("read")
     }
 
-    /// Executes a command line as a client would see it. A write is applied. A read is answered, if
-    /// necessary after an entry with a later timestamp. Inside of an entry it must give the same
-    /// answer.
+    /// Executes a command line as a client would see it. A write is applied. A read is executed, if
+    /// necessary after an entry with a later timestamp. The read must return the same reply inside
+    /// an entry.
     pub(crate) fn run(&mut self, line: &str) -> Reply {
         let words = words(line);
         let spec = command::lookup(&words[0]).expect("a command of the table");
@@ -119,7 +119,7 @@ impl Play {
         show(&self.run(line))
     }
 
-    /// The whole snapshot of the present state.
+    /// The whole snapshot of the current state.
     pub(crate) fn snapshot(&self) -> Vec<u8> {
         let mut stream = Vec::new();
         export(&*self.keyspace.view(), &mut |piece| {
@@ -137,7 +137,7 @@ pub(crate) fn play(lines: &[(&str, &str)]) {
     play_on(Play::default(), lines);
 }
 
-/// The same on the keyspace of `play`.
+/// Like `play`, but uses the keyspace of the given `play`.
 pub(crate) fn play_on(mut play: Play, lines: &[(&str, &str)]) {
     println!("~ fresh");
     for (line, expected) in lines {
@@ -296,7 +296,7 @@ fn audit_elements(engine: &dyn Engine) {
         if record.head().is_spread {
             let number =
                 |at: usize| u64::from_be_bytes(record.payload()[at..at + 8].try_into().unwrap());
-            // For every type, this is the object id, and the number of elements.
+            // For every type, the payload starts with the object ID and the number of elements.
             assert!(spread.insert(number(0), number(8)).is_none(), "one object, two keys");
         }
     }

@@ -17,7 +17,7 @@ use crate::system::staging;
 use crate::types::string::set;
 use crate::versioned;
 
-/// Something that an entry will read.
+/// A key or record that a log entry will read.
 #[derive(Clone, Copy, Debug)]
 pub enum Access<'a> {
     /// A key of a command.
@@ -26,7 +26,7 @@ pub enum Access<'a> {
         db: u8,
         /// The command.
         command: Id,
-        /// Its arguments.
+        /// The command's arguments.
         args: Args<'a>,
         /// The index of the argument with the key.
         at: usize,
@@ -35,7 +35,7 @@ pub enum Access<'a> {
     Internal {
         /// The command.
         command: Id,
-        /// Its arguments.
+        /// The command's arguments.
         args: Args<'a>,
     },
     /// A key that is only read.
@@ -52,11 +52,11 @@ pub enum Access<'a> {
         /// The key.
         key: &'a [u8],
     },
-    /// The name of a request for the idempotency table.
+    /// A request's record in the idempotency table.
     Once {
         /// The client.
         client: &'a [u8],
-        /// The number of its request.
+        /// The client's request number.
         sequence: u64,
     },
 }
@@ -82,8 +82,8 @@ fn may_remove_keys(command: Id) -> bool {
 }
 
 /// True for commands that replace or remove the records of their keys without reading them. If this
-/// is wrongly true, the main loop may have to wait for the disk. If it is wrongly false, a record
-/// is read for nothing.
+/// is wrongly true, the event loop may have to wait for the disk. If it is wrongly false, a record
+/// is read needlessly.
 fn only_replaces(command: Id, args: Args<'_>) -> bool {
     match command {
         Id::Setnx | Id::Setex | Id::Psetex | Id::Mset | Id::Msetnx | Id::Del | Id::Unlink => true,
@@ -95,9 +95,9 @@ fn only_replaces(command: Id, args: Args<'_>) -> bool {
     }
 }
 
-/// True if the keys of this write can be read without the disk afterwards, provided that its read
-/// set was prefetched. If this is wrongly true, the main loop may have to wait. If it is wrongly
-/// false, a record is read for nothing.
+/// True if the keys of this write can be read afterwards without disk access, provided that its
+/// read set was prefetched. If this is wrongly true, the event loop may have to wait for the disk.
+/// If it is wrongly false, a record is read needlessly.
 pub fn leaves_keys_known(command: Id, args: Args<'_>) -> bool {
     match command {
         Id::Setex | Id::Psetex | Id::Mset | Id::KvPut => true,
@@ -112,7 +112,8 @@ pub fn leaves_keys_known(command: Id, args: Args<'_>) -> bool {
 /// keys, or ranges of versioned keys.
 pub fn reads_elements(command: Id) -> bool {
     use Family as F;
-    // No wildcard: the elements of a forgotten family would be read on the loop.
+    // No wildcard arm, because the elements of a forgotten family would be read from disk on the
+    // event loop.
     match spec(command).family {
         F::List => {
             !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx | Id::ListReturn)
@@ -132,15 +133,15 @@ pub fn reads_only_named_keys(spec: &Spec, args: Args<'_>) -> bool {
         && (spec.id == Id::Dbsize || spec.key_positions(args).next().is_some())
 }
 
-/// True for a read whose answer stays the same while the keys that it names do.
+/// True for a read whose reply does not change as long as the keys that it names do not change.
 pub fn depends_only_on_its_keys(spec: &Spec, args: Args<'_>) -> bool {
     // WATCH reads the revision of the whole state, and an outdated revision could abort its
     // transaction needlessly.
     reads_only_named_keys(spec, args) && !matches!(spec.id, Id::Dbsize | Id::Revisions)
 }
 
-/// Visits the keys that a command may change. False for a write that names none, such as FLUSHDB or
-/// a change of users: it may change anything.
+/// Visits the keys that a command may change. Returns false for a write that names no keys, such as
+/// FLUSHDB or a change of users, because such a write may change anything.
 pub fn written_keys(spec: &Spec, args: Args<'_>, mut visit: impl FnMut(&[u8])) -> bool {
     let is_unseen = matches!(
         spec.id,
@@ -153,8 +154,8 @@ pub fn written_keys(spec: &Spec, args: Args<'_>, mut visit: impl FnMut(&[u8])) -
     }
     let mut any = false;
     for (nth, at) in spec.key_positions(args).enumerate() {
-        // Trust the RO flag only for a source beside a destination. Redis also flags XREADGROUP's
-        // key as RO, although the command changes it.
+        // Trust the RO flag only for the source key of a command that also has a destination key.
+        // Redis also flags XREADGROUP's key as RO, although the command changes it.
         let used = spec.uses.get(nth).or(spec.uses.last()).filter(|_| spec.uses.len() > 1);
         if !used.is_some_and(|used| used.starts_with("RO")) {
             visit(args.at(at));

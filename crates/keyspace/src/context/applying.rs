@@ -16,9 +16,9 @@ use crate::store::{Elements, Place, Store};
 /// The context of a write command.
 #[derive(Debug)]
 pub(crate) struct Applying<'a> {
-    /// The state.
+    /// The store that the command reads and modifies.
     pub(crate) store: &'a mut Store,
-    /// Where small parts of its reply go.
+    /// The buffer into which small parts of the reply are copied.
     pub(crate) copies: &'a Copies,
     /// The database the command runs in.
     pub(crate) db: u8,
@@ -36,31 +36,31 @@ pub(crate) struct Applying<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Lifetime {
     Endless,
-    /// As long as the value that it replaces.
+    /// The string keeps the expiry of the value that it replaces.
     Kept,
-    /// Until this time, in Unix milliseconds.
+    /// The string expires at this time, in Unix milliseconds.
     Until(u64),
 }
 
 impl Applying<'_> {
-    /// A random number. For one command it is always the same, on every replica.
+    /// Returns the command's random number, which is the same in every call and on every replica.
     pub(crate) fn random(&self) -> u64 {
         chance::seed_of_write(self.seed, self.revision)
     }
 
     /// The time against which deadlines are checked: a deadline at or before it has expired. It is
-    /// [`Applying::now_ms`], unless an import holds expiry back.
+    /// [`Applying::now_ms`], unless an import has suspended expiry.
     #[inline]
     pub(crate) fn expiry_clock(&self) -> u64 {
         self.store.system.databases.get().expiry_clock(self.now_ms)
     }
 
-    /// The place of `key` in the command's own database.
+    /// Returns the storage location of `key` in the command's database.
     pub(crate) fn place<'k>(&self, key: &'k [u8]) -> Place<'k> {
         self.store.place(self.db, key)
     }
 
-    /// The record at `place`. If it has expired, it is removed, and the result is `None`.
+    /// Returns the record at `place`. Removes an expired record and returns `None` for it.
     pub(crate) fn find(
         &mut self,
         place: &Place<'_>,
@@ -74,8 +74,8 @@ impl Applying<'_> {
         }
     }
 
-    /// What `take` makes of the collection at `place`, which must be of this `kind`. Unlike
-    /// [`Applying::find`], it does not copy the record.
+    /// Calls `take` on the record of the collection at `place`, which must be of this `kind`, and
+    /// returns the result. Unlike [`Applying::find`], this does not copy the record.
     #[inline]
     pub(crate) fn find_collection<T>(
         &mut self,
@@ -134,8 +134,8 @@ impl Applying<'_> {
         }
     }
 
-    /// Puts `record` at `place`, and replaces `old`. If the record has already expired, `old` is
-    /// only removed.
+    /// Writes `record` at `place`, replacing `old`. If `record` has already expired, this only
+    /// removes `old`.
     pub(crate) fn write(
         &mut self,
         place: &Place<'_>,
@@ -148,8 +148,8 @@ impl Applying<'_> {
         old.map_or(Ok(()), |old| self.remove(place, old))
     }
 
-    /// Gives `old` at `place` another expiry, or none. If that time has passed, it is removed.
-    /// The event is `expire`, `persist` or `del`.
+    /// Sets or clears the expiry of the record `old` at `place`, or removes the key if the new time
+    /// has passed. Emits the event `expire`, `persist` or `del`.
     pub(crate) fn set_expiry(
         &mut self,
         place: &Place<'_>,
@@ -207,7 +207,7 @@ impl Applying<'_> {
         self.write_string_as(place, old, self.string_head(Encoding::Auto, expire_ms), value)
     }
 
-    /// As [`Applying::write_string`], with another head.
+    /// As [`Applying::write_string`], but with the given record header.
     pub(crate) fn write_string_as(
         &mut self,
         place: &Place<'_>,
@@ -222,7 +222,7 @@ impl Applying<'_> {
         self.store.write_whole(place, old, head, value)
     }
 
-    /// The head of a string that this command writes.
+    /// Returns the record header for a string that this command writes.
     pub(crate) fn string_head(&self, encoding: Encoding, expire_ms: Option<u64>) -> Head {
         Head { encoding, expire_ms, ..Head::new(Kind::String, self.revision) }
     }

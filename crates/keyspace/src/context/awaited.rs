@@ -5,11 +5,11 @@ use crate::context::patience::Patience;
 /// What a blocked command waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockedOn {
-    /// How long.
+    /// The command's timeout.
     pub patience: Patience,
     /// What must arrive at one of the command's keys.
     pub kind: AwaitedKind,
-    /// How much of it the command takes at most.
+    /// The maximum number of elements that the command consumes.
     pub most: u64,
 }
 

@@ -24,16 +24,17 @@ use quorate_search::Interrupt;
 use crate::layout::copies::{Copies, ELEMENT_BYTES};
 use crate::store::meter::{Meter, records_in};
 
-/// The records that every read may look at, even if earlier reads have used up the budget.
+/// The number of records that every read may visit, even if earlier reads have used up the budget.
 const FREE: usize = 64;
 /// Steps of matching a pattern that count as one record.
 const STEPS: usize = 128;
-/// A reply that takes more memory than this is also too long to be sent.
+/// The maximum memory for a reply. A reply that needs more would also be too long to send.
 const REPLY_BYTES_MAX: usize = 8 * OUTPUT_BYTES_MAX;
-/// The memory that a kept record takes in a reply, besides its own bytes: several nested replies.
+/// The memory overhead of a record that is included in a reply, which is the size of several nested
+/// replies.
 const KEPT_RECORD_BYTES: usize = 6 * ELEMENT_BYTES;
 
-/// From this cluster format on, the limit of memory holds for every read within an entry.
+/// From this cluster format on, the memory limit applies to every read within a log entry.
 const COUNTS_ALL_FORMAT: u64 = 3;
 
 /// The error for a read whose reply does not fit into the memory.
@@ -44,14 +45,14 @@ pub fn reply_too_large() -> Reply {
     Reply::error(ErrorCode::Oom, text)
 }
 
-/// A number of records for reads that are executed one after the other.
+/// The number of records that a sequence of reads may visit.
 #[derive(Debug)]
 pub struct Budget {
-    /// The most records that a single read may look at.
+    /// The maximum number of records that a single read may visit.
     each: usize,
     /// The records left for all remaining reads together.
     left: Cell<usize>,
-    /// The most memory that the reply of a single read may take.
+    /// The maximum memory for the reply of a single read.
     reply_bytes: usize,
     /// False in older cluster formats, which leave some parts of a reply out of the memory count.
     /// All members must give the same reply, so those parts stay uncounted there.
@@ -72,46 +73,47 @@ impl Budget {
         }
     }
 
-    /// For the reads of one turn of a thread that serves everybody: some two milliseconds.
+    /// The budget for the reads of one event loop iteration: about two milliseconds.
     #[must_use]
     pub fn of_a_turn() -> Self {
         Self::new(4 * 1024, 16 * 1024)
     }
 
-    /// For reads on a thread on which only other reads wait: some ten milliseconds.
+    /// The budget for reads on a worker thread, where only other reads wait: about ten
+    /// milliseconds.
     #[must_use]
     pub fn of_a_lane() -> Self {
         Self::new(32 * 1024, 64 * 1024)
     }
 
-    /// For the reads of scripts on a thread that serves everybody. The work of each script limits
-    /// how many there are.
+    /// The budget for the reads of scripts on the event loop. Each script's own work limit bounds
+    /// the number of reads.
     #[must_use]
     pub fn of_a_script() -> Self {
         Self::of_one(4 * 1024)
     }
 
-    /// For any number of reads, each of which may look at so many records.
+    /// A budget for any number of reads, each of which may visit `records` records.
     pub(crate) fn of_one(records: usize) -> Self {
         Self::new(records, usize::MAX)
     }
 
-    /// The smallest budget: only the records that every read may look at.
+    /// The smallest budget, which allows only the `FREE` records that every read may visit.
     #[must_use]
     pub fn least() -> Self {
         Self::new(FREE, 0)
     }
 
-    /// For reads that hold up nothing urgent: any number of records, but each reply may take at
-    /// most `bytes` of memory.
+    /// The budget for reads that delay nothing urgent: any number of records, but each reply may
+    /// use at most `bytes` of memory.
     #[must_use]
     pub fn of_memory(bytes: u64) -> Self {
         let reply_bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(REPLY_BYTES_MAX);
         Self { reply_bytes, ..Self::of_one(usize::MAX) }
     }
 
-    /// For reads within an entry or a script: any number of records. The memory limit is fixed,
-    /// because all members must give the same reply.
+    /// The budget for reads within an entry or a script: any number of records. The memory limit is
+    /// fixed, because all members must return the same reply.
     #[must_use]
     pub fn of_an_entry() -> Self {
         Self::of_memory(OUTPUT_BYTES_MAX as u64)
@@ -142,7 +144,7 @@ impl Budget {
         self.cancelled.as_ref().is_some_and(|cancelled| cancelled.load(Ordering::Relaxed))
     }
 
-    /// The memory for the reply to one request.
+    /// Returns the memory limit for the reply to one request.
     #[must_use]
     pub fn reply_bytes(&self) -> usize {
         self.reply_bytes
@@ -154,18 +156,18 @@ pub(crate) struct Budgeted<'a> {
     reader: &'a dyn Reader,
     budget: &'a Budget,
     meter: &'a Meter,
-    /// How many more records this read may look at.
+    /// The number of records that this read may still visit.
     left: Cell<usize>,
     /// Counts the elements of the reply, from `elements_before` on.
     copies: &'a Copies,
     elements_before: usize,
-    /// The reply keeps every record that is visited.
+    /// True if every visited record becomes part of the reply.
     keeps_all: Cell<bool>,
     is_too_large: Cell<bool>,
 }
 
 impl<'a> Budgeted<'a> {
-    /// For the next read, whose reply is made by `copies`.
+    /// Creates the reader for the next read, whose reply is built with `copies`.
     pub(crate) fn new(
         reader: &'a dyn Reader,
         budget: &'a Budget,
@@ -183,7 +185,7 @@ impl<'a> Budgeted<'a> {
         self.keeps_all.set(true);
     }
 
-    /// The memory for the reply.
+    /// Returns the memory limit for the reply.
     pub(crate) fn reply_bytes(&self) -> usize {
         self.budget.reply_bytes
     }
@@ -193,7 +195,7 @@ impl<'a> Budgeted<'a> {
         self.is_too_large.get().then(reply_too_large)
     }
 
-    /// Counts a visited record of so many bytes.
+    /// Charges one visited record of size `bytes` to the budget.
     fn spend_record(&self, bytes: usize) -> Result<(), EngineError> {
         if self.keeps_all.get() {
             self.copies.count_element(KEPT_RECORD_BYTES + bytes);
@@ -220,12 +222,13 @@ impl<'a> Budgeted<'a> {
         Ok(())
     }
 
-    /// Counts `records` with so many `bytes` that are about to be copied.
+    /// Charges `records` records, and the `bytes` that are about to be copied, to the budget.
     pub(crate) fn spend_bytes(&self, records: u64, bytes: usize) -> Result<(), EngineError> {
         self.spend(records.saturating_add(records_in(bytes)))
     }
 
-    /// Allows at most `records` more. Returns true if a larger budget would not help the read.
+    /// Limits this read to at most `records` more records. Returns true if a larger budget would
+    /// not help the read.
     pub(crate) fn restrict(&self, records: u64) -> bool {
         let records = usize::try_from(records).unwrap_or(usize::MAX);
         self.left.update(|left| left.min(records));
@@ -250,7 +253,7 @@ impl<'a> Budgeted<'a> {
         self.meter.records_left().min(self.left.get() as u64)
     }
 
-    /// Counts the steps of matching a pattern, before they are done.
+    /// Charges pattern matching steps to the budget, before they are executed.
     pub(crate) fn spend_steps(&self, steps: usize) -> Result<(), EngineError> {
         self.spend((steps / STEPS) as u64)
     }
@@ -268,7 +271,7 @@ impl<'a> Budgeted<'a> {
         self.meter.spend(records)
     }
 
-    /// Visits with `visit` until too much was seen.
+    /// Runs the scan `visit` with `visitor`, and stops the scan when the budget is exhausted.
     fn visit_with(
         &self,
         visitor: Visitor<'_>,
@@ -347,7 +350,7 @@ mod tests {
                 words[0]
             );
         }
-        // Those before it have used up what there was.
+        // The earlier reads use up the shared budget.
         let shared = budget(300, 700);
         let is_answered = |words| read(keyspace, &shared, words).is_ok();
         assert!(is_answered(&["KEYS", "*"]) && is_answered(&["KEYS", "*"]));
@@ -399,7 +402,7 @@ mod tests {
         for line in wholes.split(',') {
             assert!(is_refused(line, 100_000) && !is_refused(line, 2_000_000), "{line}");
         }
-        // They keep little of what they visit.
+        // These commands include little of the visited data in their replies.
         for line in ["HKEYS h", "LPOS l none", "SINTERCARD 2 s s", "XRANGE x - + COUNT 50"] {
             assert!(!is_refused(line, 100_000), "{line}");
         }

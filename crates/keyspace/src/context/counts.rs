@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-/// The keys with `from <= key < to`; without `to`, all from there on.
+/// The keys with `from <= key < to`. Without `to`, the range has no upper bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) from: Bytes,
@@ -26,8 +26,8 @@ pub(crate) struct Count {
     pub(crate) keys: i64,
 }
 
-/// The latest counts, the newest first. The loop and the lanes share them. They are no part of the
-/// state.
+/// The most recent counts, newest first. The event loop and the worker threads share this cache,
+/// which is not part of the replicated state.
 #[derive(Debug, Default)]
 pub(crate) struct Counts(Mutex<VecDeque<Count>>);
 
@@ -36,7 +36,7 @@ impl Counts {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that `span` has so many `keys` at `revision`.
+    /// Caches the number of `keys` in `span` at `revision`.
     pub(crate) fn remember(&self, span: Span, revision: i64, keys: i64) {
         if keys >= COUNT_MIN {
             let mut all = self.all();

@@ -43,7 +43,7 @@ impl Event {
     }
 }
 
-/// What a new value takes the place of, as far as events need to know.
+/// What a new value replaces, which determines the keyspace events to emit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Replaced {
     Nothing,
@@ -63,14 +63,15 @@ impl Replaced {
 }
 
 impl Applying<'_> {
-    /// Tells subscribers of `event`. Call it after the write, because `new` must come first.
+    /// Emits the keyspace event `event`. Call this after the write, because the `new` event must
+    /// come first.
     #[inline]
     pub(crate) fn notify(&mut self, place: &Place<'_>, event: Event) {
         self.store.notify(place.db, place.key, event);
     }
 
-    /// What a value of this `kind` would replace at `place`, where `old` is. Call it before the
-    /// write.
+    /// Determines what a value of this `kind` would replace at `place`, whose current record is
+    /// `old`. Call this before the write.
     pub(crate) fn replaced(
         &self,
         place: &Place<'_>,
@@ -87,7 +88,7 @@ impl Applying<'_> {
         Ok(if is_other { Replaced::OtherType } else { Replaced::Value })
     }
 
-    /// Tells subscribers that `event` has put a whole value at `place`.
+    /// Emits the keyspace events for `event`, which has stored a whole value at `place`.
     pub(crate) fn notify_replacing(&mut self, place: &Place<'_>, replaced: Replaced, event: Event) {
         // For RENAME, COPY and RESTORE, Redis deletes the old key and adds a new one.
         if event.0 == Class::Generic {
@@ -108,20 +109,21 @@ impl Applying<'_> {
         }
     }
 
-    /// Says `new` for a key that has replaced another. For other keys, the store has said it.
+    /// Emits `new` for a key that has replaced another key. For other keys, the store has already
+    /// emitted that event.
     pub(crate) fn notify_recreated(&mut self, place: &Place<'_>, replaced: Replaced) {
         if replaced != Replaced::Nothing {
             self.notify(place, Event::NEW);
         }
     }
 
-    /// Says `overwritten` and `type_changed`, as far as they are true.
+    /// Emits the `overwritten` and `type_changed` events that apply to `replaced`.
     pub(crate) fn notify_overwritten(&mut self, place: &Place<'_>, replaced: Replaced) {
         replaced.events().iter().for_each(|event| self.notify(place, *event));
     }
 }
 
-/// KEY.EVENTS classes: chooses which events are told.
+/// KEY.EVENTS classes: selects the classes of keyspace events to publish.
 pub(crate) fn choose(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     // Refuse classes that are newer than the cluster format. Older members refuse them, and all
     // members must reach the same state.

@@ -10,9 +10,7 @@ use crate::context::stop::Stop;
 /// The unit of a time argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unit {
-    /// Seconds.
     Seconds,
-    /// Milliseconds.
     Milliseconds,
 }
 
@@ -30,14 +28,14 @@ pub(crate) enum Origin {
 pub(crate) struct Time<'a> {
     /// The text from the client.
     pub(crate) text: &'a [u8],
-    /// Its unit.
     pub(crate) unit: Unit,
-    /// Its origin.
+    /// The time to which the argument is relative.
     pub(crate) origin: Origin,
 }
 
 impl<'a> Time<'a> {
-    /// The time `text` behind the option `word`, if that is EX, PX, EXAT or PXAT.
+    /// Returns the time argument `text` that follows the option `word`, if the option is EX, PX,
+    /// EXAT or PXAT.
     pub(crate) fn of_option(word: &[u8], text: &'a [u8]) -> Option<Self> {
         let words = [
             ("EX", Unit::Seconds, Origin::Timestamp),
@@ -95,14 +93,13 @@ pub(crate) struct Conditions(u8);
 impl Conditions {
     /// Only if the key has no expiry.
     const NX: u8 = 1;
-    /// Only if it has one.
+    /// Only if the key has an expiry.
     const XX: u8 = 2;
     /// Only if the new time is later.
     const GT: u8 = 4;
     /// Only if the new time is earlier.
     const LT: u8 = 8;
 
-    /// Parses the conditions.
     #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub(crate) fn parse<'a>(conditions: impl Iterator<Item = &'a [u8]>) -> Result<Self, Stop> {
         let words = [("NX", Self::NX), ("XX", Self::XX), ("GT", Self::GT), ("LT", Self::LT)];
@@ -130,8 +127,8 @@ impl Conditions {
         self.0 & bits != 0
     }
 
-    /// Whether the time `when` may replace `current`. A key without an expiry counts as one that
-    /// expires in infinite time.
+    /// Whether the time `when` may replace `current`. A key without an expiry counts as expiring
+    /// infinitely late.
     pub(crate) fn hold(self, current: Option<u64>, when: i64) -> bool {
         let current = current.map(|current| i64::try_from(current).unwrap_or(i64::MAX));
         let later = current.is_some_and(|current| when > current);

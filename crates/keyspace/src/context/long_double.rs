@@ -21,16 +21,15 @@ const TEXT_BYTES_MAX: usize = 5 * 1024;
 const FRACTION_DIGITS: usize = 17;
 const FRACTION_SCALE: u128 = 10u128.pow(17);
 
-/// A number.
+/// An 80-bit floating-point number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LongDouble {
     /// Zero (mantissa 0), or a mantissa whose highest bit is set.
     Finite {
-        /// The sign.
         negative: bool,
         /// The 64 bits of the significand.
         mantissa: u64,
-        /// The power of two it is multiplied with.
+        /// The power of two by which the mantissa is multiplied.
         exponent: i64,
     },
     /// Positive or negative infinity, with which nothing can be computed.
@@ -38,7 +37,6 @@ pub(crate) enum LongDouble {
 }
 
 impl LongDouble {
-    /// 0.
     pub(crate) const ZERO: Self = Self::Finite { negative: false, mantissa: 0, exponent: 0 };
 
     /// The number in `text`, as C's `strtold` reads it; it must be the whole text. `None` when it
@@ -61,7 +59,8 @@ impl LongDouble {
             }
             digits => {
                 let (digits, exponent) = Scanned::new(digits, 10, b'e')?.into_parts(1)?;
-                // Outside of these powers, the number is infinite or zero.
+                // Outside this range of decimal exponents, the number overflows to infinity or
+                // underflows to zero.
                 let magnitude = digits.decimal_digits_about().saturating_add(exponent);
                 if !digits.is_zero() && !(-4_970..=4_940).contains(&magnitude) {
                     return None;
@@ -98,7 +97,8 @@ impl LongDouble {
         Self::round(negative, quotient, exponent, inexact)
     }
 
-    /// `value * 2^exponent`, plus a little more if `inexact`; `None` when it is too large.
+    /// Rounds `value * 2^exponent` to 64 bits. `inexact` means that the true value is slightly
+    /// larger. Returns `None` on overflow.
     fn round(negative: bool, value: u128, exponent: i64, inexact: bool) -> Option<Self> {
         if value == 0 {
             return Some(Self::ZERO);
@@ -223,7 +223,7 @@ fn u128_low(value: u128) -> u64 {
     value as u64
 }
 
-/// Digits with a point and an exponent, as in the text.
+/// The digits, point position and exponent of a number as written in the text.
 struct Scanned {
     digits: Big,
     any: bool,
@@ -262,7 +262,7 @@ impl Scanned {
     }
 }
 
-/// A decimal exponent. A very large one has the same effect as the largest.
+/// Parses a decimal exponent. A very large exponent saturates.
 fn scan_exponent(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),

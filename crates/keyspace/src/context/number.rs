@@ -4,7 +4,7 @@ use quorate_api::Reply;
 
 use crate::context::stop::Stop;
 
-/// The most bytes of an `i64` or a `u64` in decimal.
+/// The maximum number of bytes of an `i64` or a `u64` in decimal.
 const DECIMAL_BYTES_MAX: usize = 20;
 
 /// Parses an integer in canonical decimal form *only*: no spaces, no `+`, no leading zeros, no
@@ -33,7 +33,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<i64> {
     if negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }
 
-/// As [`parse`], or the error that Redis gives.
+/// As [`parse`], but returns Redis' error reply for invalid input.
 pub(crate) fn parse_or_error(bytes: &[u8]) -> Result<i64, Stop> {
     parse(bytes).ok_or_else(|| Reply::not_an_integer().into())
 }

@@ -6,12 +6,12 @@ use quorate_api::Reply;
 
 use crate::context::stop::Stop;
 
-/// How long a client waits.
+/// The timeout of a blocking command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Patience {
-    /// Until there is something.
+    /// The client waits until data arrives.
     Forever,
-    /// At most for so long.
+    /// The client waits at most for this duration.
     For(Duration),
 }
 
@@ -24,7 +24,7 @@ impl Patience {
         }
     }
 
-    /// Reads a number of seconds, which may have fractions.
+    /// Parses a timeout in seconds, which may have a fraction.
     pub(crate) fn of_seconds(text: &[u8]) -> Result<Self, Stop> {
         let seconds = std::str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
         let Some(seconds) = seconds.filter(|seconds| !seconds.is_nan()) else {

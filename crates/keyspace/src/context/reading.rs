@@ -21,9 +21,9 @@ use crate::store::usage::Usage;
 
 /// The context of a read command.
 pub(crate) struct Reading<'a> {
-    /// The records.
+    /// Reads the stored records.
     pub(crate) reader: &'a dyn Reader,
-    /// The same reader, with its budget.
+    /// The same reader as `reader`, with access to its budget.
     pub(crate) budgeted: &'a Budgeted<'a>,
     /// Copies of small values for the reply.
     pub(crate) copies: &'a Copies,
@@ -31,7 +31,7 @@ pub(crate) struct Reading<'a> {
     pub(crate) databases: &'a Databases,
     /// The database the command runs in.
     pub(crate) db: u8,
-    /// The last timestamp that was applied. Keys that had expired by then are gone for good.
+    /// The last timestamp that was applied. Keys that had expired by then are permanently gone.
     pub(crate) timestamp_ms: u64,
     /// The time of the read, not before `timestamp_ms`.
     pub(crate) now_ms: u64,
@@ -41,30 +41,32 @@ pub(crate) struct Reading<'a> {
     pub(crate) chance: [u64; 2],
     /// The command's name, for error texts.
     pub(crate) name: &'static str,
-    /// The read is part of an entry: every replica must read the same, whatever its version.
+    /// True if the read is part of a log entry, so that every replica must produce the same reply,
+    /// whatever its version.
     pub(crate) is_replicated: bool,
-    /// This node's table of key usage, if it keeps one and the reply may depend on it.
+    /// This node's key usage table (LRU or LFU data), if the node keeps one and the reply may
+    /// depend on it.
     pub(crate) usage: Option<&'a Usage>,
-    /// The counts of ranges that this node remembers; `None` within an entry.
+    /// This node's cache of key counts for versioned key ranges; `None` within an entry.
     pub(crate) counts: Option<&'a Counts>,
-    /// What this read has found so far.
+    /// The hits, misses and expiries that this read has encountered so far.
     pub(crate) met: Met,
 }
 
-/// What a read has found.
+/// The hits, misses and expiries that a read has encountered.
 #[derive(Debug, Default)]
 pub(crate) struct Met {
     /// How many keys existed.
     pub(crate) hits: Cell<u64>,
     /// How many keys did not exist.
     pub(crate) misses: Cell<u64>,
-    /// The latest expiry that the read has met between the applied timestamp and the time of the
-    /// read; 0 if there was none.
+    /// The latest expiry that the read has encountered between the applied timestamp and the time
+    /// of the read; 0 if there was none.
     pub(crate) crossed_ms: Cell<u64>,
 }
 
 impl<'a> Reading<'a> {
-    /// A random number; always the same for one command.
+    /// Returns the command's random number, which is the same in every call.
     pub(crate) fn random(&self) -> u64 {
         let mut bytes = [0; 16];
         for (target, word) in bytes.chunks_exact_mut(8).zip(self.chance) {
@@ -79,24 +81,25 @@ impl<'a> Reading<'a> {
         Ok(pattern.matches(name))
     }
 
-    /// The reply of the command, whichever way it ended.
+    /// Converts the handler's outcome, including an early return, into the command's reply.
     pub(crate) fn settle(&self, outcome: Outcome) -> Result<Reply, EngineError> {
         self.budgeted.refusal().map_or_else(|| settle(outcome), Ok)
     }
 
     /// True if the read may use behaviour that cluster format `format` introduced. Within an entry
-    /// all versions must answer alike, because the reply to a request with an idempotency key is
-    /// stored in the state.
+    /// all versions must return the same reply, because the reply to a request with an idempotency
+    /// key is stored in the state.
     pub(crate) fn may_answer_as_in(&self, format: u64) -> Result<bool, EngineError> {
         Ok(!self.is_replicated || system_space::cluster_format(self.reader)? >= format)
     }
 
-    /// The row of the database that is read.
+    /// Returns the metadata of the database that is being read.
     pub(crate) fn row(&self) -> &Database {
         self.databases.row(self.db)
     }
 
-    /// False for a foreign key. Only commands that find keys by themselves have to ask.
+    /// Returns false for a foreign key, which belongs to another Raft group after a split. Only
+    /// commands that enumerate keys need this check.
     #[inline]
     pub(crate) fn owns(&self, key: &[u8]) -> bool {
         !self.databases.is_foreign(self.db, key)
@@ -184,7 +187,8 @@ impl<'a> Reading<'a> {
         record.expire_ms().is_none_or(|expire_ms| !self.has_passed(expire_ms))
     }
 
-    /// True when `expire_ms` is in the past; noted as in [`Reading::visible`].
+    /// Returns true if `expire_ms` has passed. Records a recent expiry as [`Reading::visible`]
+    /// does.
     pub(crate) fn has_passed(&self, expire_ms: u64) -> bool {
         let has_passed = expire_ms <= self.expiry_clock();
         if has_passed && expire_ms > self.timestamp_ms {
@@ -193,8 +197,8 @@ impl<'a> Reading<'a> {
         has_passed
     }
 
-    /// The time with which deadlines are compared: [`Reading::now_ms`], unless an import holds
-    /// expiry back.
+    /// The time with which deadlines are compared: [`Reading::now_ms`], unless an import has
+    /// suspended expiry.
     #[inline]
     pub(crate) fn expiry_clock(&self) -> u64 {
         self.databases.expiry_clock(self.now_ms)

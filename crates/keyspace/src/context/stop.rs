@@ -7,9 +7,9 @@ use quorate_engine::EngineError;
 /// Ends a command early, with `?`.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    /// The reply is known; mostly it is an error for the client.
+    /// The reply is already determined. It is usually an error reply.
     Answer(Reply),
-    /// The replica must stop.
+    /// The storage engine has failed, so the replica must stop.
     Engine(EngineError),
 }
 
@@ -28,7 +28,7 @@ impl From<EngineError> for Stop {
     }
 }
 
-/// A command's reply, whichever way it ended.
+/// Converts a handler's outcome, including an early return, into the command's reply.
 pub(crate) fn settle(outcome: Outcome) -> Result<Reply, EngineError> {
     match outcome {
         Ok(reply) | Err(Stop::Answer(reply)) => Ok(reply),

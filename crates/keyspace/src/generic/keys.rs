@@ -47,7 +47,7 @@ pub(crate) fn type_of(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Simple(found.map_or("none", |record| record.kind().name()).into()))
 }
 
-/// KEYS pattern, in the order of keys. Only keys with the literal beginning of the pattern are
+/// KEYS pattern, in the order of keys. Only keys that start with the pattern's literal prefix are
 /// visited.
 pub(crate) fn keys(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let pattern = args.at(1);

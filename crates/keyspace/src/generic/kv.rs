@@ -15,7 +15,7 @@ use crate::store::Place;
 /// The condition of a KV.PUT or KV.DELETE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
-    /// Nothing.
+    /// No condition.
     None,
     /// `*`: the key must be absent (`If-None-Match: *`).
     Absent,

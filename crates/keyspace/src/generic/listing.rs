@@ -18,12 +18,13 @@ use crate::layout::record::{Head, Record};
 use crate::layout::space;
 use crate::types::data_type;
 
-/// The most records that one page examines, so that a worker thread needs only milliseconds.
+/// The maximum number of records that one page examines, so that a worker thread needs only
+/// milliseconds.
 const RECORDS_MAX: usize = 16 * 1024;
-/// Each time a record has this many bytes, or pattern matching takes this many steps, one more
-/// record is counted.
+/// Each multiple of this many record bytes, or of this many pattern matching steps, counts as one
+/// more record.
 const RECORD_BYTES: usize = 4 * 1024;
-/// A page ends when its names have so many bytes.
+/// A page ends when the total size of its names reaches this limit.
 const NAME_BYTES_MAX: usize = 1024 * 1024;
 
 /// KV.LIST prefix separator pattern type limit \[after\]: returns the keys, the prefixes, and the
@@ -53,7 +54,7 @@ pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Array(vec![Reply::Array(keys), Reply::Array(page.prefixes), next]))
 }
 
-/// KV.DESCRIBE key: the key as on a page, or nil.
+/// KV.DESCRIBE key: returns the key in the format of KV.LIST, or nil.
 pub(crate) fn describe(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let name = args.at(1);
     on.peek(name)?.map_or(Ok(Reply::Nil), |record| Key::of(name, &record).reply(on))
@@ -72,12 +73,12 @@ struct Page<'a> {
     records: usize,
     keys: Vec<Key>,
     prefixes: Vec<Reply>,
-    /// The last key that was looked at, or the prefix into which it was rolled up.
+    /// The last key that was examined, or the prefix into which it was rolled up.
     last: Vec<u8>,
     is_last_listed: bool,
 }
 
-/// Why a visit ends before the last record.
+/// Why a scan of the records stops early.
 enum Interruption {
     Full,
     /// The listing must continue after all keys that begin with [`Page::last`].
@@ -89,7 +90,7 @@ impl Page<'_> {
     /// remain for another page.
     fn fill(&mut self, literal: &[u8], after: Option<&[u8]>) -> Result<bool, EngineError> {
         let on = self.on;
-        // Without this check, the engine might have to pass many deleted records.
+        // Without this check, the engine might have to skip many deleted records.
         if on.row().keys == 0 {
             return Ok(false);
         }
@@ -207,7 +208,8 @@ mod tests {
     use super::*;
     use crate::testing::Play;
 
-    /// The names of the keys and prefixes, and what comes next.
+    /// Returns the names of the keys and prefixes on one page, and the `after` argument for the
+    /// next page.
     fn page(play: &mut Play, arguments: &str) -> (Vec<String>, Option<String>) {
         let text = |reply: &Reply| match reply {
             Reply::Bulk(name) => String::from_utf8(name.to_vec()).ok(),

@@ -27,7 +27,7 @@ const HELP: [&str; 10] = [
 
 /// The engine's approximate overhead per record.
 const RECORD_BYTES: usize = 48;
-/// Elements that are looked at, unless the client says how many.
+/// The number of elements that are sampled unless the client specifies SAMPLES.
 pub(crate) const SAMPLES: usize = 5;
 /// From this cluster format on, USAGE also counts index entries and a collection's other records,
 /// and STATS and DOCTOR exist.
@@ -59,7 +59,7 @@ pub(crate) fn memory(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Int(i64::try_from(bytes).unwrap_or(i64::MAX)))
 }
 
-/// About how much memory `key` takes with its `record`, judged by `samples` elements.
+/// Estimates the memory used by `key` and its `record`, by sampling `samples` elements.
 pub(crate) fn bytes_of(
     on: &Reading<'_>,
     key: &[u8],
@@ -90,7 +90,8 @@ pub(crate) fn bytes_of(
     Ok(bytes)
 }
 
-/// The tags of the records of a large collection, each with about how many records have it.
+/// Returns the record tags of a large collection, each with the approximate number of records that
+/// have the tag.
 fn records_by_tag(
     on: &Reading<'_>,
     record: &Record<'_>,
@@ -102,7 +103,8 @@ fn records_by_tag(
     Ok(tags)
 }
 
-/// The bytes of the `count` records that begin with `prefix`, judged by the first `samples`.
+/// Estimates the size of the `count` records that begin with `prefix`, by sampling the first
+/// `samples` records.
 fn estimate(
     on: &Reading<'_>,
     prefix: &KeyBuf,
@@ -149,7 +151,7 @@ mod tests {
         assert_eq!(play.run("MEMORY USAGE nosuch"), Reply::Nil);
     }
 
-    /// Lines that make `k` a collection with records beside its elements.
+    /// Command lines that make `k` a collection with auxiliary records in addition to its elements.
     fn collections() -> [Vec<String>; 4] {
         let each = |line: fn(u32) -> String| (1_000..4_000).map(line).collect::<Vec<_>>();
         let fields = each(|n| format!("HSET k {n} v"));

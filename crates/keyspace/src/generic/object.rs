@@ -13,9 +13,9 @@ use crate::store::usage::KeyHash;
 use crate::types::data_type::DataType;
 use crate::types::string;
 
-/// Redis shares the objects for numbers below this ...
+/// Redis uses shared objects for integers below this value.
 const SHARED_INTEGERS: i64 = 10_000;
-/// ... and reports this many references to them.
+/// The reference count that Redis reports for a shared object.
 const SHARED_REFERENCES: i64 = 2_147_483_647;
 
 const HELP: [&str; 15] = [
@@ -67,7 +67,7 @@ pub(crate) fn object(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// OBJECT IDLETIME. It is 0 if the policy needs no usage table, because tracking uses would slow
-/// every read for nothing. Under LFU it is an error.
+/// every read needlessly. Under LFU it is an error.
 fn idle_time(on: &Reading<'_>, hash: KeyHash) -> Reply {
     match on.usage.map_or(Some(Duration::ZERO), |usage| usage.idle_time(hash)) {
         Some(time) => Reply::Int(time.as_secs().cast_signed()),

@@ -26,23 +26,27 @@ use crate::store::chance::Chance;
 
 /// Up to this many keys, all of them are visited and one is picked.
 const FEW_KEYS: u64 = 128;
-/// The length of a run is chosen so that it averages between this many keys and twice as many.
+/// A run is a range of consecutive slots. Its length is chosen so that it averages between this
+/// many keys and twice as many.
 const RUN_KEYS: u64 = 16;
-/// A run with this many keys is never rejected. A higher number is fairer, but causes more
+/// A run of slots with this many keys is never rejected. A higher number is fairer, but causes more
 /// rejections.
 const RUN_KEYS_MAX: u64 = 8 * RUN_KEYS;
-/// If keys are spread evenly, only one command in a thousand has this many rejections.
+/// The maximum number of rejected samples. If keys are spread evenly, only one command in a
+/// thousand reaches this limit.
 const TRIES_MAX: u32 = 64;
 /// If no more slots than this have keys, all of them are weighted.
 const FEW_SLOTS: usize = 16;
-/// How many slots of a run are weighted.
+/// The maximum number of slots in one run that are weighted.
 const SLOTS_WEIGHED_MAX: usize = 32;
 /// The number of keys used to estimate a slot's weight. Inside a slot, keys are spread evenly by
 /// their hashes.
 const SAMPLE_KEYS: u64 = 64;
-/// How often an expired key may be drawn before any live key is taken instead.
+/// The number of times that an expired key may be drawn before the command falls back to any live
+/// key.
 const EXPIRED_MAX: u32 = 16;
-/// How many index records are searched for an own key among the keys of other namespaces.
+/// The number of index records that are searched for one of this shard's keys among the keys of
+/// other namespaces.
 const WINDOW_KEYS: usize = 1024;
 
 /// RANDOMKEY.
@@ -58,7 +62,7 @@ pub(crate) fn randomkey(on: &Reading<'_>) -> Outcome {
             return Ok(Reply::Bulk(key.into()));
         }
     }
-    // Nearly all keys have expired, so this takes any one that has not.
+    // Nearly all keys have expired, so return any live key.
     let (all, middle) = (ALL, draw.below(ALL.to));
     for span in [Span { from: middle, ..all }, Span { to: middle, ..all }] {
         if let Some(key) = draw.first_visible(span)? {
@@ -84,11 +88,11 @@ impl Span {
     }
 }
 
-/// The keys that a visit has found.
+/// A reservoir sample of one key from a scan of the slot index.
 #[derive(Default)]
 struct KeySample {
     count: u64,
-    /// One of the keys; each had the same chance.
+    /// One of the visited keys, chosen uniformly at random.
     one: Vec<u8>,
     /// The position of the last key.
     last: u64,
@@ -106,7 +110,8 @@ impl Draw<'_, '_> {
     }
 
     /// Returns a live key while a split has left keys of other namespaces in the database. These
-    /// keys can outnumber the own keys by millions, so bounded work takes priority over fairness.
+    /// keys can outnumber this shard's keys by millions, so bounded work takes priority over
+    /// fairness.
     fn among_foreign(&mut self, ranges: KeyRanges<'_>) -> Result<Option<Vec<u8>>, EngineError> {
         let on = self.on;
         if on.row().keys == 0 {
@@ -200,8 +205,8 @@ impl Draw<'_, '_> {
         Ok(met)
     }
 
-    /// A key in `span`, which has too many keys to count. It takes one of the next keys after a
-    /// random position, which reduces the effect of wide gaps.
+    /// Picks a key in `span`, which has too many keys to count. The key is one of the next keys
+    /// after a random position, which reduces the effect of wide gaps.
     fn within(&mut self, span: Span) -> Result<Vec<u8>, EngineError> {
         let middle = span.from + self.below(span.to - span.from);
         let behind = self.visit(Span { from: middle, ..span }, SAMPLE_KEYS)?;
@@ -214,7 +219,7 @@ impl Draw<'_, '_> {
         Ok(if takes_ahead { ahead.one } else { behind.one })
     }
 
-    /// At most `most` slots in `span` that have keys, from a random one on.
+    /// Returns at most `most` non-empty slots in `span`, starting at a random slot.
     fn filled_slots(&mut self, span: Span, most: usize) -> Result<Vec<u64>, EngineError> {
         let [first, end] = [span.from, span.to].map(|position| position >> HASH_BITS);
         let start = first + self.below(end - first);
@@ -252,8 +257,8 @@ impl Draw<'_, '_> {
         Ok((met.count > 0).then_some(met.last >> HASH_BITS))
     }
 
-    /// About how many keys `slot` has. Few keys are counted; for many, the distance between them is
-    /// used.
+    /// Estimates the number of keys in `slot`. A few keys are counted exactly; otherwise the
+    /// estimate uses the distance between the keys.
     fn weight(&mut self, slot: u64) -> Result<u64, EngineError> {
         let span = Span::slots(slot, 1);
         let met = self.visit(span, SAMPLE_KEYS)?;
@@ -302,7 +307,7 @@ mod tests {
         most: f64,
     }
 
-    /// Chooses `each` times as many keys as there are, at random times from `seed`.
+    /// Runs RANDOMKEY `each` times per key, at random times derived from `seed`.
     fn spread(names: &[String], each: u32, seed: u64) -> Bounds {
         let mut play = Play::default();
         for name in names {

@@ -22,7 +22,7 @@ pub(crate) const FOR_SORT: &[u8] = b"SORT";
 /// The position of the type in KV.RESTORE, and of the first piece in KV.LOAD.
 const VALUE: usize = 5;
 
-/// The deadline for a `ttl`, of which 0 means none.
+/// Converts `ttl` into a deadline. A `ttl` of 0 means no expiry.
 fn deadline(on: &Applying<'_>, ttl: &[u8], is_absolute: bool) -> Result<Option<u64>, Stop> {
     let moment = match number::parse_u64(ttl) {
         Some(0) => return Ok(None),

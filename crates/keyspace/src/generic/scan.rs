@@ -54,12 +54,14 @@ fn short_cursor(position: u64) -> u64 {
     if position == 0 { 0 } else { position >> FINE_BITS | SHORT_MARK }
 }
 
-/// The slot at which SCAN goes on from this cursor; `None` if it is no cursor, or beyond all slots.
+/// Returns the slot at which SCAN continues from this cursor, or `None` if the cursor is invalid or
+/// beyond all slots.
 pub fn slot_of_cursor(text: &[u8]) -> Option<u16> {
     u16::try_from(position_of(cursor(text)?) >> HASH_BITS).ok().filter(|slot| *slot < SLOTS)
 }
 
-/// The cursor from which SCAN goes on with the first key of `slot`; 0 beyond the last slot.
+/// Returns the cursor from which SCAN continues with the first key of `slot`, or 0 beyond the last
+/// slot.
 pub fn cursor_of_slot(slot: u16) -> u64 {
     short_cursor(u64::from(slot % SLOTS) << HASH_BITS)
 }
@@ -104,7 +106,7 @@ pub(super) fn page(
     count: usize,
     fine_bits: u32,
 ) -> Result<(Vec<Vec<u8>>, u64), EngineError> {
-    // Without this check, the engine might have to pass many deleted records.
+    // Without this check, the engine might have to skip many deleted records.
     if on.row().keys == 0 {
         return Ok((Vec::new(), 0));
     }

@@ -61,7 +61,7 @@ pub(crate) fn sort(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
     Ok(Reply::Array(values))
 }
 
-/// A copy of an element; small ones share their memory.
+/// Copies an element. Small elements share one allocation.
 fn keep(on: &Reading<'_>, element: &[u8]) -> Bytes {
     if element.len() <= COPY_BYTES_MAX {
         on.copies.copy(element)

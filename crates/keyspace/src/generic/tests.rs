@@ -347,7 +347,7 @@ fn a_key_beyond_the_limit_is_refused_and_nothing_is_done() {
     audit(&play.keyspace);
 }
 
-/// A play with a hash `h` whose elements have records of their own.
+/// Returns a test keyspace with a hash `h` whose fields are stored in separate records.
 fn with_a_hash() -> Play {
     let mut play = Play::default();
     for field in 0..200 {

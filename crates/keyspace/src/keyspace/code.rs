@@ -7,7 +7,7 @@ use crate::keyspace::Keyspace;
 use crate::system::functions::{self, Counts, Function};
 use crate::system::scripts;
 
-/// The scripts and functions of one state. On the loop, each method may fail with
+/// The scripts and functions of one state. On the event loop, each method may fail with
 /// [`EngineError::Deferred`].
 #[derive(Clone, Copy)]
 pub struct StoredCode<'a>(pub(crate) &'a dyn Reader);
@@ -19,7 +19,7 @@ impl std::fmt::Debug for StoredCode<'_> {
 }
 
 impl Keyspace {
-    /// The stored scripts and functions, including changes made so far by the entry under way.
+    /// The stored scripts and functions, including changes made so far by the current entry.
     pub fn code(&self) -> StoredCode<'_> {
         StoredCode(self.engine().resident())
     }
@@ -34,7 +34,7 @@ impl StoredCode<'_> {
         scripts::body(self.0, sha)
     }
 
-    /// How many scripts are kept.
+    /// Returns the number of cached scripts.
     ///
     /// # Errors
     /// The engine failed.
@@ -42,7 +42,7 @@ impl StoredCode<'_> {
         scripts::count(self.0)
     }
 
-    /// The function of this name, in any case.
+    /// Looks up the function `name`, ignoring case.
     ///
     /// # Errors
     /// The engine failed.

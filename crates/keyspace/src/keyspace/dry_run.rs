@@ -19,10 +19,10 @@ use crate::layout::revision::Moment;
 use crate::search::Indexing;
 use crate::system::scripts;
 
-/// The outcome of one command of a trial.
+/// The outcome of one command in a trial, which is a dry run on the leader.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tried {
-    /// Its reply.
+    /// The command's reply.
     pub reply: Reply,
     /// The command changed the state, so it must go into the entry.
     pub has_changed: bool,
@@ -32,7 +32,7 @@ pub struct Tried {
 #[derive(Debug)]
 pub struct DryRun {
     keyspace: Keyspace,
-    /// Filled when the layer is dropped.
+    /// The records read from disk, which are stored here when the scratch layer is dropped.
     fetched: Arc<Mutex<Fetched>>,
 }
 
@@ -77,7 +77,7 @@ impl DryRun {
 }
 
 impl Keyspace {
-    /// A dry run on the present state, for a thread that may wait for a device.
+    /// Creates a dry run on the current state, for a thread that may block on the disk.
     ///
     /// # Panics
     /// Within an entry.
@@ -85,7 +85,7 @@ impl Keyspace {
         self.dry_run_on(self.view(), None)
     }
 
-    /// A dry run on this thread. A record that only the device has is
+    /// Performs a dry run on this thread. Reading a record that is only on disk is
     /// [deferred](EngineError::Deferred).
     ///
     /// # Panics
@@ -110,8 +110,8 @@ impl Keyspace {
         DryRun { keyspace: Self::of(self.store.over(Box::new(scratch))), fetched }
     }
 
-    /// Runs a command of a script within the entry of a trial. Reads take no position in the entry,
-    /// so `draw` gives each of them its own random seed.
+    /// Runs a command of a script within the entry of a dry run. Reads take no position in the
+    /// entry, so `draw` gives each of them its own random seed.
     ///
     /// # Errors
     /// The engine failed, or returned [`EngineError::Deferred`], as it does when `budget` is too
@@ -139,7 +139,7 @@ impl Keyspace {
     /// SCRIPT.USED so that it is not forgotten.
     ///
     /// # Errors
-    /// The engine failed, or is [`EngineError::Deferred`].
+    /// The engine failed, or returned [`EngineError::Deferred`].
     pub fn use_script(&self, sha: &[u8]) -> Result<Option<(Bytes, bool)>, EngineError> {
         scripts::for_use(self.engine().resident(), sha, self.format())
     }

@@ -45,7 +45,7 @@ impl Keyspace {
             && (0..DATABASES).any(|db| eviction.candidates(databases, db) > 0)
     }
 
-    /// How keys are used, if the policy needs to know.
+    /// Returns the key usage table (LRU or LFU data), if the policy needs one.
     pub fn usage(&self) -> Option<&Arc<Usage>> {
         self.store.system.eviction.usage.as_ref()
     }

@@ -11,8 +11,8 @@ use crate::layout::record::Record;
 use crate::layout::space;
 
 impl Keyspace {
-    /// True if a record may be on the device only. The loop then has to fetch what an entry reads,
-    /// and a value that was read is a copy, which the engine does not keep.
+    /// True if a record may be only on disk. The event loop then has to prefetch the records that
+    /// an entry reads, and a value that was read is a copy, which the engine does not keep.
     pub fn may_be_cold(&self) -> bool {
         self.engine().background().is_some()
     }
@@ -28,8 +28,9 @@ impl Keyspace {
         }
     }
 
-    /// How many records the elements of a collection take that are not in memory as a whole. `need`
-    /// is that of its key. 0 for any other key, and if the key's own record is not in memory.
+    /// Returns the number of element records of a collection that is not entirely in memory. `need`
+    /// is the prefetch of the collection's key. Returns 0 for any other key, and if the key's own
+    /// record is not in memory.
     pub fn cold_element_records(&self, need: &Prefetch) -> u64 {
         let Some(record) = self.decoded_in_memory(&need.key) else { return 0 };
         let known = record.brief().object().zip(self.engine().background());
@@ -57,8 +58,8 @@ impl Keyspace {
         self.store.engine_mut().background_mut()?.fetch(needs)
     }
 
-    /// Adds the records that `access` needs to `needs`. That of a command's key comes last. Their
-    /// keys are valid only for the current [`Keyspace::placement`].
+    /// Adds the records that `access` needs to `needs`. The record of a command's key comes last.
+    /// The record keys are valid only for the current [`Keyspace::placement`].
     pub fn add_needs_of(&self, access: &Access<'_>, needs: &mut Vec<Prefetch>) {
         let before = needs.len();
         read_set::needs_of(access, self.store.system.databases.get(), needs);

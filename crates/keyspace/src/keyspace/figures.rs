@@ -6,7 +6,7 @@ use quorate_engine::{Deferral, EngineError};
 use super::Keyspace;
 use crate::system::housekeep;
 
-/// Figures since the process started; no part of the state.
+/// Statistics since the process started. They are not part of the replicated state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Keys that reads found.
@@ -21,10 +21,10 @@ pub struct Counters {
     pub freed: u64,
 }
 
-/// What a logical database holds.
+/// The key counts of a logical database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseFigures {
-    /// Its number.
+    /// The database number.
     pub db: u8,
     /// Keys, expired ones included until they are removed (as Redis counts).
     pub keys: u64,
@@ -33,7 +33,7 @@ pub struct DatabaseFigures {
 }
 
 impl Keyspace {
-    /// Figures since the process started.
+    /// Returns the statistics since the process started.
     pub fn counters(&self) -> Counters {
         let (hits, misses) = (self.hits.get(), self.misses.get());
         Counters {
@@ -77,12 +77,14 @@ impl Keyspace {
         self.store.system.garbage
     }
 
-    /// Keys of databases that were flushed since the process started, and wait for clearing.
+    /// Returns the number of keys that were flushed since the process started and have not been
+    /// cleared yet.
     pub fn flushed_keys(&self) -> u64 {
         self.store.flushed
     }
 
-    /// Grows by at least one with each key and each record of an element that is added.
+    /// Returns a counter that increases by at least one for each key and each element record that
+    /// is added.
     pub fn records_put(&self) -> u64 {
         self.store.puts
     }
@@ -98,7 +100,8 @@ impl Keyspace {
     /// Like `housekeeping_due`, for a thread that must not wait for the disk.
     ///
     /// # Errors
-    /// The engine failed, or only a [dry run](Keyspace::dry_run) on another thread can tell.
+    /// The engine failed, or only a [dry run](Keyspace::dry_run) on another thread can determine
+    /// the result.
     pub fn try_housekeeping_due(&self, now_ms: u64) -> Result<bool, EngineError> {
         // The check searches indexes, whose ranges no cache keeps, so it may have to read the disk.
         if self.may_be_cold() {

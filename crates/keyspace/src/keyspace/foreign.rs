@@ -17,8 +17,9 @@ impl Keyspace {
     }
 
     /// Prepares [`Keyspace::keep_only`]: housekeeping counts the keys in each of `parts`, which
-    /// must not overlap. Writes then keep these counts right, until [`Keyspace::remove_foreign`] or
-    /// a call with other parts. A call without parts ends the counting.
+    /// must not overlap. Writes then keep these counts up to date, until
+    /// [`Keyspace::remove_foreign`] or a call with other parts. A call without parts ends the
+    /// counting.
     ///
     /// # Panics
     /// Outside of an entry.
@@ -27,7 +28,7 @@ impl Keyspace {
         foreign::count_keys(&mut self.store, parts);
     }
 
-    /// True until housekeeping has counted what [`Keyspace::count_keys`] has asked for.
+    /// True until housekeeping has finished the count that [`Keyspace::count_keys`] has requested.
     pub fn is_counting(&self) -> bool {
         self.store.system.databases.get().is_counting()
     }
@@ -36,8 +37,9 @@ impl Keyspace {
     /// `versioned` is true. Foreign keys are not counted, listed or
     /// evicted, and cause no events. The caller must refuse commands that name them.
     ///
-    /// They stay until [`Keyspace::remove_foreign`], so a later call may name other things. Only
-    /// the alarms, roles and the record of backups go at once, unless `versioned` is true.
+    /// Foreign keys remain stored until [`Keyspace::remove_foreign`], so a later call may select a
+    /// different set. Only the alarms, roles and the backup history are removed immediately, unless
+    /// `versioned` is true.
     ///
     /// The time is constant if `keys` consists of entire databases and of counted parts.
     /// Otherwise this counts the keys, which reads the indexes of the whole database.
@@ -52,7 +54,8 @@ impl Keyspace {
         foreign::keep_only(&mut self.store, keys, versioned)
     }
 
-    /// Lets housekeeping remove what is foreign now. A later [`Keyspace::keep_only`] stops that.
+    /// Lets housekeeping remove the keys that are currently foreign. A later
+    /// [`Keyspace::keep_only`] stops the removal.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.

@@ -21,7 +21,7 @@ use crate::store::eviction::Eviction;
 use crate::store::meter::Meter;
 use crate::store::usage::Usage;
 
-/// A state that is read between entries.
+/// A state from which a read is served between entries.
 pub(crate) struct StateRead<'a> {
     pub(crate) reader: &'a dyn Reader,
     pub(crate) budget: &'a Budget,
@@ -38,7 +38,7 @@ pub(crate) struct StateRead<'a> {
 }
 
 impl StateRead<'_> {
-    /// Answers a read command. Calls `count` with the hits and misses, unless the read must be
+    /// Executes a read command. Calls `count` with the hits and misses, unless the read must be
     /// repeated at a later timestamp.
     pub(crate) fn read(
         &self,
@@ -113,8 +113,8 @@ impl std::fmt::Debug for Frozen {
     }
 }
 
-/// What reads of a frozen state have fetched from the disk, and how many keys they have found and
-/// not found: for [`crate::Keyspace::admit`].
+/// The records that reads of a frozen state have fetched from disk, and the reads' hit and miss
+/// counts. Pass them to [`crate::Keyspace::admit`].
 #[derive(Debug, Default)]
 pub struct FetchedRecords {
     pub(crate) records: Fetched,
@@ -153,7 +153,7 @@ impl Frozen {
         }
     }
 
-    /// Answers a read command, as [`crate::Keyspace::read`].
+    /// Executes a read command, as [`crate::Keyspace::read`].
     ///
     /// # Errors
     /// The engine failed. Or the result is [`EngineError::Deferred`], because the command needs
@@ -173,12 +173,12 @@ impl Frozen {
         })
     }
 
-    /// The timestamp of its entry.
+    /// Returns the timestamp of the frozen state's log entry.
     pub fn timestamp_ms(&self) -> u64 {
         self.timestamp_ms
     }
 
-    /// Its scripts and functions.
+    /// Returns the scripts and functions of the frozen state.
     pub fn code(&self) -> StoredCode<'_> {
         StoredCode(&*self.view)
     }

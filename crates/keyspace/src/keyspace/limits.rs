@@ -7,7 +7,8 @@ use crate::keyspace::Keyspace;
 use crate::store::meter::{Spent, records_in};
 
 impl Keyspace {
-    /// The work since the last [`Keyspace::take_spent`], that of trials included.
+    /// Returns the work counted since the last [`Keyspace::take_spent`], including the work of dry
+    /// runs.
     pub fn spent(&self) -> Spent {
         self.store.meter().spent()
     }
@@ -26,45 +27,46 @@ impl Keyspace {
         self.store.meter().add(Spent { records, excess: 0 });
     }
 
-    /// For a trial: from now on, commands that take too long for the loop end with
-    /// [`EngineError::Deferred`]. Their trial can't go on.
+    /// Makes subsequent commands of a dry run fail with [`EngineError::Deferred`] if they take too
+    /// long for the event loop. The dry run then cannot continue.
     pub fn limit_work(&mut self) {
         self.store.meter().limit_work();
     }
 
-    /// For a trial: from now on, a command is ended if the trial would hold more than `bytes`.
+    /// Makes subsequent commands of a dry run fail if the dry run would hold more than `bytes`.
     pub fn limit_memory(&mut self, bytes: u64) {
         // A result gets only half, because it is held twice: first gathered, then written.
         self.store.gathered_bytes_max = usize::try_from(bytes / 2).unwrap_or(usize::MAX);
         self.store.metered_mut().limit_memory(bytes);
     }
 
-    /// For a trial: counts a reply of `bytes` that applying the entry will hold.
+    /// In a dry run, accounts for a reply of `bytes` that applying the entry will hold in memory.
     ///
     /// # Errors
-    /// [`EngineError::Deferred`]: there is no memory for it.
+    /// [`EngineError::Deferred`]: there is no memory for the reply.
     pub fn keep_reply(&mut self, bytes: usize) -> Result<(), EngineError> {
         let records = records_in(bytes);
         self.store.meter().add(Spent { records, excess: records });
         self.store.metered_mut().keep_reply(bytes)
     }
 
-    /// About how many bytes a trial has added to the data since its memory was first limited.
+    /// Estimates how many bytes a dry run has added to the data since its memory was first limited.
     /// Replaced or removed data are not subtracted. A result below `exact_from` is only an upper
     /// bound, which is cheaper to compute.
     pub fn growth(&self, exact_from: u64) -> u64 {
         self.store.metered().growth(exact_from)
     }
 
-    /// How many bytes a trial has added to the data beyond those that it has replaced or removed.
+    /// Returns the bytes that a dry run has added to the data, minus the bytes that it has replaced
+    /// or removed.
     ///
     /// # Errors
-    /// The engine failed, or is [`EngineError::Deferred`].
+    /// The engine failed, or returned [`EngineError::Deferred`].
     pub fn net_growth(&self) -> Result<u64, EngineError> {
         self.store.metered().net_growth()
     }
 
-    /// The limit at which a command was ended, if one was.
+    /// Returns the limit that caused a command to be aborted, if any.
     pub fn exceeded(&self) -> Option<Deferral> {
         self.store.meter().exceeded()
     }

@@ -17,7 +17,7 @@ impl Keyspace {
         self.store.changes.unlisten(db, key);
     }
 
-    /// True if somebody listens to a key of this name, in any database.
+    /// True if a key of this name has a listener, in any database.
     pub fn listens_to(&self, key: &[u8]) -> bool {
         self.store.changes.hears(key)
     }
@@ -33,13 +33,13 @@ impl Keyspace {
     }
 
     /// The changes recorded since the last call, in log order. They include the enabled keyspace
-    /// events, and at least the changes that somebody listens to.
+    /// events, and at least the changes of keys that have listeners.
     #[inline]
     pub fn take_changes(&mut self) -> Vec<Change> {
         self.store.changes.take()
     }
 
-    /// The flushes of the entry under way since the last call, if there were any.
+    /// The flushes of the current entry since the last call, if there were any.
     #[inline]
     pub fn take_flushes(&mut self) -> Option<Vec<Flush>> {
         let flushes = &mut self.store.changes.flushes;
@@ -56,12 +56,12 @@ impl Keyspace {
         self.store.changes.replace(&mut old.store.changes);
     }
 
-    /// Leaves the listeners with `copy`, while this state applies an entry on another thread.
+    /// Moves the listeners to `copy` while this keyspace applies an entry on another thread.
     pub fn lend_listeners(&mut self, copy: &mut Self) {
         self.store.changes.lend_listeners(&mut copy.store.changes);
     }
 
-    /// Ends what [`Keyspace::lend_listeners`] began.
+    /// Takes back the listeners that [`Keyspace::lend_listeners`] has moved to `copy`.
     pub fn take_listeners_back(&mut self, copy: &mut Self) {
         self.store.changes.take_listeners_back(&mut copy.store.changes);
     }

@@ -2,13 +2,13 @@
 
 use super::Keyspace;
 
-/// A result may always take the memory limit divided by this.
+/// A command's result may always use the memory limit divided by this.
 const SPARE_SHARE: u64 = 8;
 /// Memory that the disk engine needs but does not report: for flushes and compactions, and for
 /// caches that have not filled yet.
 const UNCOUNTED_BYTES_ON_DISK: u64 = 128 * 1024 * 1024;
 
-/// The system's own records take at least this, and no flush frees them.
+/// The minimum size of the system records, which no flush frees.
 const SYSTEM_BYTES_MIN: u64 = 256;
 
 impl Keyspace {
@@ -47,7 +47,7 @@ impl Keyspace {
         self.held_and_waiting(false).1
     }
 
-    /// What counts against the memory limit.
+    /// Returns the bytes that count against the memory limit.
     pub fn used_bytes(&self) -> u64 {
         let (held, waiting) = self.held_and_waiting(false);
         held.saturating_sub(waiting)
@@ -67,13 +67,13 @@ impl Keyspace {
         (!self.may_be_cold()).then(live)
     }
 
-    /// The most data for a node that has `limit` bytes of memory.
+    /// Returns the maximum data size for a node with a memory limit of `limit` bytes.
     pub fn data_limit(&self, limit: u64) -> u64 {
         if self.may_be_cold() { u64::MAX } else { limit }
     }
 
     /// How much memory is left below a node's `limit`. The result is never less than a fixed share
-    /// of the limit, because the machine has free memory above the limit.
+    /// of the limit, because the host has free memory above the limit.
     pub fn spare_bytes(&self, limit: u64) -> u64 {
         let spare = if self.may_be_cold() {
             let stats = self.engine().stats();

@@ -14,27 +14,26 @@ use crate::keyspace::frozen::{Frozen, StateRead};
 use crate::layout::revision::{Moment, revision, revision_after};
 use crate::store::usage::Usage;
 
-/// The answer to a read.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Read {
     /// The reply.
     Reply(Reply),
-    /// The read met a key that expires between the applied timestamp and the time of the read.
-    /// Apply an entry with at least this timestamp, then read again.
+    /// The read encountered a key that expires between the applied timestamp and the time of the
+    /// read. Apply an entry with at least this timestamp, then read again.
     NeedsTimestamp(u64),
 }
 
 impl Keyspace {
-    /// Answers a read command from the state after the last entry. `now_ms` is the time of the
+    /// Executes a read command from the state after the last entry. `now_ms` is the time of the
     /// read; a time before the applied timestamp counts as that timestamp.
     ///
     /// # Errors
     /// The engine failed, or returned [`EngineError::Deferred`], as it does when `budget` is too
-    /// small. A deferred read can be answered from a [`Keyspace::freeze`], on a thread that may
-    /// wait.
+    /// small. A deferred read can be served from a [`Keyspace::freeze`], on a thread that may wait.
     ///
     /// # Panics
-    /// Within an entry: what is half applied must not be seen.
+    /// Within an entry, because a partly applied entry must not be visible.
     pub fn read(
         &self,
         budget: &Budget,
@@ -83,7 +82,7 @@ impl Keyspace {
         self.applied_state(budget)
     }
 
-    /// The state within the entry under way, for internal reads whose results no client sees.
+    /// The state within the current entry, for internal reads whose results no client sees.
     pub(crate) fn state_within<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
         let (timestamp_ms, seen) = (self.entry().moment.timestamp_ms, self.revision_within());
         StateRead { reader: self.engine(), timestamp_ms, seen, ..self.applied_state(budget) }
@@ -106,9 +105,9 @@ impl Keyspace {
         }
     }
 
-    /// Answers a read between two commands of the entry under way, without changing the state.
-    /// Other replicas may not run this read, so unlike [`Keyspace::apply`] it takes no position:
-    /// later commands must get the same revisions everywhere.
+    /// Executes a read between two commands of the current entry, without changing the state. Other
+    /// replicas may not run this read, so unlike [`Keyspace::apply`] it takes no position: later
+    /// commands must get the same revisions everywhere.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
@@ -143,7 +142,7 @@ impl Keyspace {
         )
     }
 
-    /// The revision of the state within the entry under way.
+    /// The revision of the state within the current entry.
     fn revision_within(&self) -> u64 {
         let Open { moment, position } = self.entry();
         match position.checked_sub(1) {
@@ -152,8 +151,7 @@ impl Keyspace {
         }
     }
 
-    /// Answers a read from the state within the entry under way. `seen` is the revision of that
-    /// state.
+    /// Executes a read on the state within the current entry. `seen` is the revision of that state.
     pub(super) fn read_within(
         &self,
         budget: &Budget,
@@ -187,7 +185,7 @@ impl Keyspace {
         self.unless_out_of_memory(reply)
     }
 
-    /// A frozen state for answering reads on another thread.
+    /// Returns a frozen state for serving reads on another thread.
     ///
     /// # Panics
     /// Within an entry.

@@ -5,8 +5,8 @@ use super::Keyspace;
 use crate::system::backups;
 use crate::versioned::alarms;
 
-/// From this memory limit on, the system's tables reach their fixed limits before their shares of
-/// the memory, so the exact limit does not matter.
+/// At or above this memory limit, the system tables reach their fixed limits before they reach
+/// their shares of the memory, so the exact limit does not matter.
 const AMPLE_BYTES: u64 = 2 << 30;
 impl Keyspace {
     /// The argument for MEMORY.LIMIT, or `None` if the system's tables are already sized for
@@ -16,7 +16,8 @@ impl Keyspace {
         (bytes != self.store.system.memory_limit).then_some(bytes)
     }
 
-    /// The version and the content of the record of backups; 0 and nothing before the first write.
+    /// Returns the version and the content of the backup history record, or 0 and an empty slice
+    /// before the first write.
     pub fn backups(&self) -> (u64, &[u8]) {
         backups::parts(&self.store.system.backups)
     }
@@ -26,17 +27,18 @@ impl Keyspace {
         alarms::members(&self.store.system.alarms)
     }
 
-    /// In a root: nothing that the shards copy has changed after this revision.
+    /// In the root group: no state that shards copy (users, functions, settings) has changed after
+    /// this revision.
     pub fn shared_revision(&self) -> u64 {
         self.store.system.shared_revision
     }
 
-    /// In a shard: the root's revision up to which it has copied every change.
+    /// In a shard: the root group's revision up to which the shard has copied every change.
     pub fn copied_revision(&self) -> u64 {
         self.store.system.copied.whole
     }
 
-    /// True while an import lets no key expire.
+    /// True while expiry is suspended because an import is in progress.
     pub fn holds_expiry(&self) -> bool {
         self.store.system.databases.get().holds_expiry
     }

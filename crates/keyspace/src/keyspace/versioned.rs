@@ -17,28 +17,28 @@ const SKIPPED_PER_SECOND: i64 = 100_000;
 /// The counters of the versioned keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VersionedFigures {
-    /// The present revision.
+    /// The current revision.
     pub revision: i64,
     /// The oldest revision that can be watched, or 0. After an import it is `revision + 1`.
     pub compacted: i64,
-    /// Present keys.
+    /// The number of existing keys.
     pub keys: u64,
-    /// Leases.
+    /// The number of leases.
     pub leases: u64,
     /// The lease clock.
     pub lease_clock_ms: u64,
     /// No lease ends before the lease clock reaches this time.
     pub first_deadline_ms: u64,
-    /// About how much memory the stored history takes, or would take.
+    /// The approximate memory that the stored history uses, or would use.
     pub history_bytes: u64,
-    /// Compacted history waits for housekeeping.
+    /// True while compacted history waits to be removed by housekeeping.
     pub is_cleaning: bool,
-    /// An import is under way, so all other requests are refused.
+    /// True while an import is in progress, so that all other requests are refused.
     pub is_importing: bool,
 }
 
 impl Keyspace {
-    /// The counters of the versioned keys; reads nothing.
+    /// Returns the counters of the versioned keys, without reading any record.
     #[inline]
     pub fn versioned(&self) -> VersionedFigures {
         let is_foreign = self.store.system.databases.get().has_foreign_versioned();

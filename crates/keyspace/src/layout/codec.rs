@@ -9,27 +9,23 @@ use crate::layout::space::damaged;
 pub(crate) struct Decoder<'a>(&'a [u8]);
 
 impl<'a> Decoder<'a> {
-    /// Decodes `bytes` from the front.
+    /// Creates a decoder that reads `bytes` from the front.
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
-    /// A byte.
     pub(crate) fn u8(&mut self) -> Option<u8> {
         self.array::<1>().map(|[byte]| byte)
     }
 
-    /// Two bytes.
     pub(crate) fn u16(&mut self) -> Option<u16> {
         self.array().map(u16::from_be_bytes)
     }
 
-    /// Four bytes.
     pub(crate) fn u32(&mut self) -> Option<u32> {
         self.array().map(u32::from_be_bytes)
     }
 
-    /// Eight bytes.
     pub(crate) fn u64(&mut self) -> Option<u64> {
         self.array().map(u64::from_be_bytes)
     }
@@ -41,7 +37,7 @@ impl<'a> Decoder<'a> {
         Some(head)
     }
 
-    /// A length in four bytes, and that many bytes.
+    /// Reads a four-byte length, followed by that many bytes.
     pub(crate) fn slice(&mut self) -> Option<&'a [u8]> {
         let count = usize::try_from(self.u32()?).ok()?;
         self.take(count)
@@ -52,7 +48,6 @@ impl<'a> Decoder<'a> {
         std::mem::take(&mut self.0)
     }
 
-    /// True when nothing is left.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -67,14 +62,14 @@ impl<'a> Decoder<'a> {
 /// Appends a length in four bytes, and the bytes.
 ///
 /// # Panics
-/// `bytes` have more than 4 GiB. All limits are far below that.
+/// `bytes` is longer than 4 GiB. All limits are far below that.
 pub(crate) fn put_slice(out: &mut Vec<u8>, bytes: &[u8]) {
     let len = u32::try_from(bytes.len()).expect("below 4 GiB by the limits");
     out.extend_from_slice(&len.to_be_bytes());
     out.extend_from_slice(bytes);
 }
 
-/// The first `N` numbers of `bytes`.
+/// Decodes the first `N` big-endian 64-bit integers of `bytes`.
 pub(crate) fn numbers<const N: usize>(bytes: &[u8]) -> Result<[i64; N], EngineError> {
     let words = bytes.as_chunks::<8>().0.first_chunk::<N>();
     Ok(words.ok_or_else(|| damaged("record of versioned keys"))?.map(i64::from_be_bytes))

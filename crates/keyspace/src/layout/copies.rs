@@ -12,7 +12,7 @@ use quorate_engine::Found;
 
 /// Longer values are shared instead of copied.
 pub(crate) const COPY_BYTES_MAX: usize = 1024;
-/// The most memory that a reply can keep in use if nobody reads it.
+/// The chunk size, which is the most memory that an unread reply can keep allocated.
 const CHUNK_BYTES: usize = 32 * 1024;
 /// About the size of a [`Reply`]. It is a fixed number, because all members must count alike.
 pub(crate) const ELEMENT_BYTES: usize = 40;
@@ -42,7 +42,7 @@ impl Copies {
         }
     }
 
-    /// `value` in a form that stays valid: a small one is copied, a large one shared.
+    /// Returns `value` as owned bytes. A small value is copied, and a large value is shared.
     pub(crate) fn keep(&self, value: &Found<'_>) -> Bytes {
         if value.len() <= COPY_BYTES_MAX { self.copy(value) } else { value.to_bytes() }
     }
@@ -52,12 +52,13 @@ impl Copies {
         self.element_bytes.update(|bytes| bytes.wrapping_add(ELEMENT_BYTES + len));
     }
 
-    /// The memory of all elements so far. It wraps around, so only differences are meaningful.
+    /// Returns the memory counted for all reply elements so far. The counter wraps around, so only
+    /// differences are meaningful.
     pub(crate) fn element_bytes(&self) -> usize {
         self.element_bytes.get()
     }
 
-    /// A copy of `bytes`, which may have at most [`COPY_BYTES_MAX`].
+    /// Copies `bytes`, whose length must be at most [`COPY_BYTES_MAX`].
     pub(crate) fn copy(&self, bytes: &[u8]) -> Bytes {
         self.join(&[bytes])
     }
@@ -67,7 +68,7 @@ impl Copies {
     pub(crate) fn join(&self, parts: &[&[u8]]) -> Bytes {
         let mut chunk = self.chunk.borrow_mut();
         if chunk.capacity() - chunk.len() < parts.iter().map(|part| part.len()).sum() {
-            // This uses the same memory again if all copies in it were dropped.
+            // This reuses the chunk's memory if all copies in the chunk were dropped.
             chunk.reserve(CHUNK_BYTES);
         }
         parts.iter().for_each(|part| chunk.extend_from_slice(part));

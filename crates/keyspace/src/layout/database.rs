@@ -21,7 +21,7 @@ use crate::layout::slot::HASH_BITS;
 /// [`DATABASES`], as a length.
 const ROWS: usize = DATABASES as usize;
 
-/// The bits of the byte that may follow the rows.
+/// The flags in the optional byte after the rows of the databases record.
 const HOLDS_EXPIRY: u8 = 1;
 const HAS_FOREIGN: u8 = 2;
 const HAS_COUNTS: u8 = 4;
@@ -30,14 +30,14 @@ const FOREIGN_HAS_TABLE: u8 = 8;
 const COUNTS_HAVE_TABLES: u8 = 16;
 const HAS_CACHE_COUNTS: u8 = 32;
 
-/// One row.
+/// The metadata of one logical database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Database {
-    /// The physical database with its records.
+    /// The ID of the physical database that holds the records.
     pub(crate) physical: u32,
-    /// How many keys it has, without foreign ones. Expired ones count until they are removed.
+    /// The number of keys, excluding foreign keys. Expired keys count until they are removed.
     pub(crate) keys: u64,
-    /// How many of them have an expiry.
+    /// The number of keys that have an expiry.
     pub(crate) expiring: u64,
     /// The revision at which the database last changed as a whole (FLUSHDB, FLUSHALL, SWAPDB) while
     /// it had keys. It applies to the logical database, because that is what a watch names.
@@ -56,16 +56,17 @@ impl Database {
     }
 }
 
-/// All rows, and the next physical id to try.
+/// The metadata of all logical databases, and the next physical ID to try.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Databases {
     rows: [Database; ROWS],
     next_physical: u32,
     /// True while nothing may expire, because an import follows a source that decides what expires.
     pub(crate) holds_expiry: bool,
-    /// From a split until its foreign keys are gone.
+    /// The foreign keys. Set from a split until its foreign keys are removed.
     pub(crate) foreign: Option<Box<Foreign>>,
-    /// From the preparation of a split until its foreign keys may go.
+    /// The key counts of a split's sides. Set from the preparation of the split until its foreign
+    /// keys may be removed.
     pub(crate) counts: Option<Box<SplitCounts>>,
     /// The cache list. The list has its own record, so [`Databases::decode`] leaves it empty.
     pub(crate) caches: Arc<PrefixSet>,
@@ -73,7 +74,8 @@ pub(crate) struct Databases {
     pub(crate) cache_counts: Option<Box<IndexCounts>>,
     /// The search indexes, which also have their own records.
     pub(crate) indexes: Indexes,
-    /// In a shard: the keys that it serves. The replica stores them, and supplies this copy.
+    /// In a shard: the keys that the shard serves. The replica stores this set, and supplies this
+    /// copy.
     pub(crate) served: Option<Arc<KeySet>>,
 }
 
@@ -106,7 +108,7 @@ impl Databases {
         if self.holds_expiry { 0 } else { now_ms }
     }
 
-    /// The row of `db`.
+    /// Returns the metadata of the database `db`.
     ///
     /// # Panics
     /// There is no such database; every caller checks this.
@@ -129,7 +131,7 @@ impl Databases {
         self.rows().find(|(_, row)| row.physical == physical).map(|(db, _)| db)
     }
 
-    /// Counts the record `index` of `key`, as [`Tally::count`] does.
+    /// Updates the key counts for the index record `index` of `key`, as [`Tally::count`] does.
     #[inline]
     pub(crate) fn count(&mut self, db: u8, key: &[u8], index: &[u8], change: i64) {
         let has_subsets =
@@ -165,7 +167,7 @@ impl Databases {
     }
 
     /// Gives `db` a new, empty physical database, and returns the old one's id. After 2^32 flushes
-    /// the ids start again; `taken` then tells which ones still have records.
+    /// the IDs wrap around, and `taken` reports which IDs still have records.
     pub(crate) fn replace<E>(
         &mut self,
         db: u8,
@@ -186,7 +188,7 @@ impl Databases {
         Ok(std::mem::replace(self.row_mut(db), fresh).physical)
     }
 
-    /// The bytes of the system record: next id, the rows, and what is there only at times.
+    /// Encodes the system record: the next physical ID, the rows, and the optional fields.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(4 + ROWS * 28);
         bytes.extend_from_slice(&self.next_physical.to_be_bytes());
@@ -281,7 +283,7 @@ impl Databases {
     }
 }
 
-/// What a split changes.
+/// Methods that handle splits and foreign keys.
 impl Databases {
     pub(crate) fn start_split_counts(&self, parts: &[KeySet]) -> Option<Box<SplitCounts>> {
         SplitCounts::start(parts, |db| self.whole(db).keys > 0).map(Box::new)
@@ -344,12 +346,13 @@ impl Databases {
         self.foreign.as_mut()?.tallies.get_mut(usize::from(db))
     }
 
-    /// The keys of `db`, with the foreign ones.
+    /// Returns the key counts of `db`, including foreign keys.
     pub(crate) fn whole(&self, db: u8) -> Tally {
         self.row(db).tally().plus(self.foreign_tally(db))
     }
 
-    /// The parts of `positions` in the slot index of `db` that are in own slots, in order.
+    /// Returns the parts of `positions` in the slot index of `db` that are in this group's slots,
+    /// in order.
     pub(crate) fn own_positions(
         &self,
         db: u8,
@@ -366,7 +369,8 @@ impl Databases {
         parts.filter(|part| !part.is_empty())
     }
 
-    /// True if the key is foreign, so that its row must not count it.
+    /// Updates the split and cache counts for `key`. Returns true if the key is foreign, so that
+    /// its database's row must not count it.
     #[inline(never)]
     fn count_in_subsets(&mut self, db: u8, key: &[u8], index: &[u8], change: i64) -> bool {
         if let Some(split) = &mut self.counts

@@ -12,14 +12,14 @@ use crate::layout::codec::{Decoder, put_slice};
 use crate::layout::index_counts::{IndexCounts, Tally};
 use crate::layout::key_set::{self, Coverage};
 
-/// The records that a group still has, although another one owns them.
+/// The records that a Raft group still stores although another group owns them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Foreign {
     /// The keys that are not foreign.
     pub(crate) own: KeySet,
-    /// There are versioned keys, and they are foreign.
+    /// True if versioned keys are stored here and are foreign.
     pub(crate) has_versioned: bool,
-    /// The foreign keys of each database. Its row does not count them.
+    /// The foreign key counts of each database. The database's row does not include these keys.
     pub(crate) tallies: [Tally; DATABASES as usize],
     /// The key at which removal continues, in the first database that has foreign keys. `None`
     /// while the keys must stay.
@@ -31,7 +31,7 @@ impl Foreign {
         !self.own.contains(db, key)
     }
 
-    /// The foreign keys of all databases.
+    /// Returns the number of foreign keys in all databases.
     pub(crate) fn keys(&self) -> u64 {
         self.tallies.iter().map(|tally| tally.keys).sum()
     }

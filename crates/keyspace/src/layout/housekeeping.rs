@@ -8,7 +8,7 @@ pub(crate) struct Housekeeping {
     /// Tombstones up to this revision may be gone. So a transaction aborts if it watched an absent
     /// key at an earlier revision.
     pub(crate) floor: u64,
-    /// The next floor, and the timestamp at which it was taken.
+    /// The next value of `floor`, and the timestamp at which that value was recorded.
     pub(crate) checkpoint: u64,
     pub(crate) checkpoint_ms: u64,
     /// Where the removal of tombstones continues; `None` when all below the floor are gone.
@@ -16,7 +16,6 @@ pub(crate) struct Housekeeping {
 }
 
 impl Housekeeping {
-    /// The bytes of the system record.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes =
             [self.floor, self.checkpoint, self.checkpoint_ms].map(u64::to_be_bytes).concat();

@@ -9,16 +9,17 @@ use quorate_api::limits::DATABASES;
 use crate::layout::codec::{Decoder, put_slice};
 use crate::layout::space::SLOT;
 
-/// A number of keys.
+/// The number of keys in a set, and how many of those keys have an expiry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) keys: u64,
-    /// How many of them have an expiry.
+    /// The number of keys that have an expiry.
     pub(crate) expiring: u64,
 }
 
 impl Tally {
-    /// Counts a record of the slot index or the expiry index: 1 if it comes, -1 if it goes.
+    /// Counts a record of the slot index or the expiry index. `change` is 1 for an added record and
+    /// -1 for a removed record.
     #[inline]
     pub(crate) fn count(&mut self, index: &[u8], change: i64) {
         let count = if index.first() == Some(&SLOT) { &mut self.keys } else { &mut self.expiring };

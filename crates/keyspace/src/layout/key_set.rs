@@ -30,12 +30,13 @@ pub(crate) fn coverage(set: &KeySet, db: u8) -> Coverage {
     }
 }
 
-/// Returns true if the set's table has prefixes, so that storing the set needs cluster format 5.
+/// Returns true if the set's namespace table has prefixes, so that storing the set needs cluster
+/// format 5.
 pub(crate) fn has_prefixes(set: &KeySet) -> bool {
     !set.namespaces.prefixes().is_empty()
 }
 
-/// Returns the slots that the set has of its namespace in `db`.
+/// Returns the slots that the set covers in `db`, within its namespace.
 pub(crate) fn slot_ranges(set: &KeySet, db: u8) -> &[RangeInclusive<u16>] {
     if db == 0 || set.namespace != NamespaceId::DEFAULT {
         set.slots.ranges()
@@ -66,7 +67,8 @@ pub(crate) fn key_ranges(set: &KeySet, db: u8) -> (KeyRanges<'_>, KeyRanges<'_>)
 /// Returns the indexes of the disjoint `parts` that together have exactly the keys of `set` in
 /// `db`, if there are such parts. The sets may have different tables.
 pub(crate) fn partition(set: &KeySet, parts: &[KeySet], db: u8) -> Option<Vec<usize>> {
-    // No table changes its namespace between two of these keys, so the keys represent all others.
+    // No namespace table assigns a different namespace between two adjacent keys of this list, so
+    // these keys represent all others.
     let ranges = parts.iter().chain([set]).flat_map(|it| it.namespaces.prefixes().ranges(db));
     let keys = Vec::from_iter(ranges.map(|range| range.start));
     let slots_at = |of: &KeySet, key: &[u8]| {

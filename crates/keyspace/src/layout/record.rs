@@ -25,9 +25,9 @@ use crate::layout::space::damaged;
 
 /// Flag: an expiry follows the revision.
 const EXPIRES: u8 = 1;
-/// Flag: the elements are records of their own.
+/// Flag: the elements are stored in separate records.
 const SPREAD: u8 = 1 << 3;
-/// Flag: the head includes the time at which the first field of a hash expires.
+/// Flag: the header includes the time at which the first field of a hash expires.
 const FIELDS_EXPIRE: u8 = 1 << 4;
 /// Flag: there is no expiry, but its field is present and holds zeros.
 const EXPIRY_SPACE: u8 = 1 << 5;
@@ -35,13 +35,13 @@ const EXPIRY_SPACE: u8 = 1 << 5;
 const ENCODING_SHIFT: u32 = 1;
 const ENCODING_MASK: u8 = 0b11;
 
-/// Bytes of a head without expiry.
+/// The size of a record header without an expiry.
 const HEAD_BYTES: usize = 10;
-/// Bytes of the expiry.
+/// The size of the expiry field.
 const EXPIRE_BYTES: usize = 8;
 
-/// The answer of OBJECT ENCODING. Quorate stores values in its own forms; this only remembers what
-/// Redis would answer.
+/// The encoding that OBJECT ENCODING reports. Quorate stores values in its own formats, so this
+/// only records what Redis would report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Encoding {
@@ -55,27 +55,27 @@ pub(crate) enum Encoding {
     Raw = 2,
 }
 
-/// What every record starts with.
+/// The header with which every key's record starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// The type.
+    /// The key's data type.
     pub(crate) kind: Kind,
     pub(crate) encoding: Encoding,
-    /// When the key was last written.
+    /// The revision at which the key was last written.
     pub(crate) revision: u64,
-    /// When it expires, in Unix milliseconds.
+    /// The key's expiry time, in Unix milliseconds.
     pub(crate) expire_ms: Option<u64>,
     /// The expiry field is kept even when unused, so a long string need not move to get or lose an
     /// expiry.
     pub(crate) keeps_expiry_space: bool,
-    /// Whether its elements are records of their own.
+    /// Whether the collection's elements are stored in separate records.
     pub(crate) is_spread: bool,
     /// When the first field of a hash expires, if any field does.
     pub(crate) fields_expire_ms: Option<u64>,
 }
 
 impl Head {
-    /// The head of a new collection.
+    /// Creates the header of a new collection.
     pub(crate) fn new(kind: Kind, revision: u64) -> Self {
         Self {
             kind,
@@ -88,12 +88,12 @@ impl Head {
         }
     }
 
-    /// True when it has a place for an expiry, used or not.
+    /// True if the header has an expiry field, whether or not the field is used.
     pub(crate) fn has_space(&self) -> bool {
         self.keeps_expiry_space || self.expire_ms.is_some()
     }
 
-    /// The numbers that follow the revision.
+    /// Returns the expiry times that follow the revision in the header.
     fn times(&self) -> impl Iterator<Item = u64> {
         self.expire_ms
             .or(self.keeps_expiry_space.then_some(0))
@@ -110,7 +110,7 @@ impl Head {
         bytes
     }
 
-    /// Appends the head.
+    /// Appends the encoded header.
     pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
         let space = if self.keeps_expiry_space { EXPIRY_SPACE } else { 0 };
         let expires = if self.expire_ms.is_some() { EXPIRES } else { space };
@@ -159,8 +159,7 @@ impl Head {
     }
 }
 
-/// Returns the head of a stored record, the facts for a write that replaces it, and the start of
-/// the payload.
+/// Splits a stored record into its header, its `Brief` and the offset of its payload.
 #[inline]
 fn split(record: &Found<'_>) -> Option<(Head, Brief, usize)> {
     let bytes = record.front();
@@ -173,8 +172,8 @@ fn split(record: &Found<'_>) -> Option<(Head, Brief, usize)> {
     Some((head, brief, bytes.len() - payload.len()))
 }
 
-/// What a write must know about the record that it replaces or removes: the other records that
-/// belong to it.
+/// What a write must know about a record that it replaces or removes: the expiry times and the
+/// object ID, which locate the associated index and element records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Brief {
     expire_ms: Option<u64>,
@@ -183,25 +182,25 @@ pub(crate) struct Brief {
 }
 
 impl Brief {
-    /// The brief of a record that has neither an expiry nor records for elements.
+    /// The summary of a record that has neither an expiry nor separate element records.
     pub(crate) const PLAIN: Self = Self { expire_ms: None, object: None, fields_expire_ms: None };
 
     fn of(head: &Head, object: Option<u64>) -> Self {
         Self { expire_ms: head.expire_ms, object, fields_expire_ms: head.fields_expire_ms }
     }
 
-    /// The brief of a record with this head and without records for elements.
+    /// The summary of a record with this header and without separate element records.
     pub(crate) fn of_whole(head: Head) -> Self {
         Self::of(&head, None)
     }
 
-    /// The brief of a record with this head and payload.
+    /// The summary of a record with this header and payload.
     #[inline]
     pub(crate) fn of_parts(head: &Head, payload: &[u8]) -> Self {
         Self::of(head, head.is_spread.then(|| Decoder::new(payload).u64()).flatten())
     }
 
-    /// Reads it from a stored record.
+    /// Reads the summary from a stored record.
     #[inline]
     pub(crate) fn decode(bytes: &Found<'_>) -> Result<Self, EngineError> {
         split(bytes).map(|(_, brief, _)| brief).ok_or_else(|| damaged("record"))
@@ -217,12 +216,12 @@ impl Brief {
         self.fields_expire_ms
     }
 
-    /// True when it has expired at `now_ms`.
+    /// True if the record has expired at `now_ms`.
     pub(crate) fn expired_at(&self, now_ms: u64) -> bool {
         self.expire_ms.is_some_and(|expire_ms| expire_ms <= now_ms)
     }
 
-    /// The object id of a collection whose elements have records of their own.
+    /// The object id of a collection whose elements are stored in separate records.
     pub(crate) fn object(&self) -> Option<u64> {
         self.object
     }
@@ -265,61 +264,59 @@ impl<'a> Record<'a> {
         Ok(Self { head, brief, payload_at, bytes })
     }
 
-    /// The record in a form that stays valid when the engine changes. Copies a small one.
+    /// Converts the record into a form that stays valid when the engine changes. A small record is
+    /// copied.
     pub(crate) fn into_owned(self) -> Record<'static> {
         let Self { head, brief, payload_at, bytes } = self;
         Record { head, brief, payload_at, bytes: bytes.into_owned() }
     }
 
-    /// What a write that replaces it must know.
+    /// Returns the summary that a write needs in order to replace this record.
     pub(crate) fn brief(&self) -> &Brief {
         &self.brief
     }
 
-    /// Its head.
     pub(crate) fn head(&self) -> &Head {
         &self.head
     }
 
-    /// Its type.
     pub(crate) fn kind(&self) -> Kind {
         self.head.kind
     }
 
-    /// When it was last written.
+    /// Returns the revision at which the key was last written.
     pub(crate) fn revision(&self) -> u64 {
         self.head.revision
     }
 
-    /// When it expires.
+    /// Returns the key's expiry time, if it has one.
     pub(crate) fn expire_ms(&self) -> Option<u64> {
         self.brief.expire_ms()
     }
 
-    /// True when it has expired at `now_ms`.
+    /// True if the key has expired at `now_ms`.
     pub(crate) fn expired_at(&self, now_ms: u64) -> bool {
         self.brief.expired_at(now_ms)
     }
 
-    /// The type's own data. For a long string that a trial has changed, this makes a full copy;
-    /// [`Record::payload_len`] and [`Record::part`] avoid that.
+    /// Returns the type-specific data. For a long string that a dry run has changed, this makes a
+    /// full copy; [`Record::payload_len`] and [`Record::part`] avoid that.
     pub(crate) fn payload(&self) -> &[u8] {
         self.bytes.get(self.payload_at..).unwrap_or_default()
     }
 
-    /// How many bytes the payload has.
     pub(crate) fn payload_len(&self) -> usize {
         self.bytes.len() - self.payload_at
     }
 
-    /// The bytes of the payload in `range`, as far as it reaches.
+    /// Returns the bytes of the payload in `range`, truncated at the end of the payload.
     pub(crate) fn part(&self, range: Range<usize>) -> Cow<'_, [u8]> {
         let [start, end] = [range.start, range.end].map(|at| at.saturating_add(self.payload_at));
         self.bytes.part(start..end)
     }
 
-    /// The payload as a reply. A small one in the engine's memory is copied: that costs less than
-    /// changing a reference count that is in no processor cache.
+    /// Returns the payload as a reply. A small payload in the engine's memory is copied, which is
+    /// cheaper than updating a reference count that is not in the CPU cache.
     pub(crate) fn reply(&self, copies: &Copies) -> Reply {
         match &self.bytes {
             Found::Small(_) | Found::Lent(_) if self.payload().len() <= COPY_BYTES_MAX => {
@@ -329,7 +326,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// The payload in a form that stays valid. Copies a small one.
+    /// Returns the payload as owned bytes. A small payload is copied.
     pub(crate) fn value(&self) -> Bytes {
         match &self.bytes {
             Found::Small(_) => Bytes::copy_from_slice(self.payload()),
@@ -339,8 +336,8 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// How many elements have records of their own. Every type stores this number after the object
-    /// id.
+    /// Returns the number of elements that are stored in separate records. Every type stores this
+    /// number after the object ID.
     pub(crate) fn elements_in_records(&self) -> u64 {
         let count = || Decoder::new(self.payload().get(size_of::<u64>()..)?).u64();
         self.brief.object().and_then(|_| count()).unwrap_or_default()
@@ -351,13 +348,13 @@ impl<'a> Record<'a> {
         self.bytes.into_bytes()
     }
 
-    /// The same large collection with another head and another object id.
+    /// Returns the same large collection with another header and another object ID.
     pub(crate) fn with_object(&self, head: Head, object: u64) -> Record<'static> {
         let rest = self.payload().get(size_of::<u64>()..).unwrap_or_default();
         Record::new(head, &[&object.to_be_bytes(), rest].concat())
     }
 
-    /// The same payload with another head.
+    /// Returns a record with the same payload and another header.
     pub(crate) fn with_head(&self, head: Head) -> Record<'static> {
         Record::new(head, self.payload())
     }

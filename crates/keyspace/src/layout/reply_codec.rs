@@ -24,7 +24,8 @@ const DOUBLE: u8 = 11;
 const BOOL: u8 = 12;
 const VERBATIM: u8 = 13;
 
-/// The most levels of a reply: those that a script may return, inside the list of a transaction.
+/// The maximum nesting depth of a reply: the depth that a script may return, plus one level for a
+/// transaction's array.
 const LEVELS_MAX: usize = NESTING_MAX + 1;
 
 /// Appends `reply`. False when it needs more than `bytes_max`, or is too deep for [`decode`]; then

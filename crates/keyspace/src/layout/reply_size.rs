@@ -4,7 +4,7 @@ use quorate_api::Reply;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::reply::ReplyCause;
 
-/// The bytes that `reply` holds besides itself.
+/// Returns the heap memory that `reply` holds, excluding the size of the `Reply` itself.
 pub fn bytes_of(reply: &Reply) -> usize {
     let of_one = |reply: &Reply| size_of::<Reply>() + bytes_of(reply);
     match reply {

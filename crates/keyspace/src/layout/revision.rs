@@ -7,7 +7,7 @@
 
 use quorate_api::limits::ENTRY_COMMANDS_MAX;
 
-/// The lowest bits, which have the position.
+/// The number of low bits of a revision that hold the command's position in its entry.
 const POSITION_BITS: u32 = 20;
 /// The highest position within an entry.
 const POSITION_MAX: u64 = (1 << POSITION_BITS) - 1;
@@ -17,9 +17,9 @@ const _: () = assert!(ENTRY_COMMANDS_MAX == 1 << POSITION_BITS);
 /// The entry that is being applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moment {
-    /// Its index in the log.
+    /// The entry's log index.
     pub index: u64,
-    /// The leader's timestamp for it, in Unix milliseconds.
+    /// The timestamp that the leader has assigned to the entry, in Unix milliseconds.
     pub timestamp_ms: u64,
     /// The random seed. Commands that need random numbers compute them from it.
     pub seed: u64,

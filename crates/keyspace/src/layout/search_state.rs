@@ -39,9 +39,9 @@ const IS_UPGRADING: u8 = 4;
 pub(crate) struct State {
     /// The object ID of the index's records.
     pub(crate) object: u64,
-    /// The listings of valid documents.
+    /// The number of listings of valid documents.
     pub(crate) documents: u64,
-    /// The listings of documents with a value that does not fit its field's type.
+    /// The number of listings of documents with a value that does not fit its field's type.
     pub(crate) failures: u64,
     /// Housekeeping drains this generation of the queue, while writes fill the next generation.
     /// The queue's start thus only advances, and never reaches a disk engine's deleted records.

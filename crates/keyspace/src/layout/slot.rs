@@ -4,13 +4,13 @@
 pub use quorate_api::slot::{SLOTS, slot};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Bits of a position below the slot.
+/// The number of hash bits below the slot in a position.
 pub(crate) const HASH_BITS: u32 = 48;
-/// Bits of a position.
+/// The total number of bits in a position.
 pub(crate) const POSITION_BITS: u32 = HASH_BITS + SLOTS.ilog2();
 
-/// The place of `key` in the order of SCAN: `slot << 48 | low 48 bits of XXH3(key)`. It depends
-/// only on the key, so a cursor is valid on any node and after a failover.
+/// The position of `key` in SCAN order: `slot << 48 | low 48 bits of XXH3(key)`. It depends only on
+/// the key, so a cursor is valid on any node and after a failover.
 pub(crate) fn position(key: &[u8]) -> u64 {
     let hash = xxh3_64(key) & ((1 << HASH_BITS) - 1);
     (u64::from(slot(key)) << HASH_BITS) | hash

@@ -31,7 +31,7 @@ pub(crate) const EXPIRY: u8 = 0x05;
 /// The hashes with expiring fields, by their earliest deadline.
 pub(crate) const FIELDS: u8 = 0x06;
 
-/// Versioned keys as they are now.
+/// The current versions of versioned keys.
 pub(crate) const PRESENT: u8 = 0x07;
 /// Earlier versions of versioned keys, by key.
 pub(crate) const PAST: u8 = 0x08;
@@ -44,7 +44,7 @@ pub(crate) const LEASES: u8 = 0x0b;
 /// Leases by deadline.
 pub(crate) const DEADLINES: u8 = 0x0c;
 
-/// All spaces. A snapshot with a record of another one is refused.
+/// All spaces. A snapshot that contains a record of any other space is refused.
 pub(crate) const ALL: std::ops::RangeInclusive<u8> = SYSTEM..=DEADLINES;
 
 /// Bytes that a [`KeyBuf`] holds without an allocation.
@@ -61,10 +61,9 @@ pub(crate) struct KeyBuf {
 }
 
 impl KeyBuf {
-    /// No bytes yet.
     pub(crate) const EMPTY: Self = Self { inline: [0; INLINE_BYTES], len: 0, heap: Vec::new() };
 
-    /// A key in `space`.
+    /// Starts an engine key in `space`.
     #[inline]
     pub(crate) fn new(space: u8) -> Self {
         debug_assert!(ALL.contains(&space), "no snapshot with such a record could be read");
@@ -73,7 +72,6 @@ impl KeyBuf {
         key
     }
 
-    /// Appends bytes.
     #[inline]
     pub(crate) fn push(&mut self, bytes: &[u8]) -> &mut Self {
         let end = self.len + bytes.len();
@@ -103,7 +101,6 @@ impl KeyBuf {
         self.heap.extend_from_slice(bytes);
     }
 
-    /// The key.
     #[inline]
     pub(crate) fn as_slice(&self) -> &[u8] {
         self.inline.get(..self.len).unwrap_or(&self.heap)
@@ -122,7 +119,7 @@ impl KeyBuf {
     }
 }
 
-/// The record of `key`.
+/// Returns the engine key of the record of the user key `key`.
 #[inline]
 pub(crate) fn meta(physical: u32, key: &[u8]) -> KeyBuf {
     let mut buf = KeyBuf::new(META);
@@ -229,7 +226,7 @@ pub(crate) fn parts_of_expiry(record: &[u8]) -> Result<(u64, u32, &[u8]), Engine
     decoded.ok_or_else(|| damaged("expiry index key"))
 }
 
-/// The error for a record that no version of this code can have written.
+/// The error for a record that no version of this code could have written.
 pub(crate) fn damaged(what: &str) -> EngineError {
     EngineError::Damage(format!("malformed {what}"))
 }

@@ -113,7 +113,7 @@ pub(crate) fn garbage_prefix() -> KeyBuf {
     kind(GARBAGE)
 }
 
-/// Key that says that a flushed database waits for clearing.
+/// Key of the marker for a flushed database that waits to be cleared.
 pub(crate) fn garbage_key(physical: u32) -> KeyBuf {
     let mut key = kind(GARBAGE);
     key.push(&physical.to_be_bytes());
@@ -132,7 +132,7 @@ pub(crate) fn orphan_prefix() -> KeyBuf {
     kind(ORPHAN)
 }
 
-/// Key that says that a deleted collection's elements wait for clearing.
+/// Key of the marker for a deleted collection whose elements wait to be cleared.
 pub(crate) fn orphan_key(object: u64) -> KeyBuf {
     let mut key = kind(ORPHAN);
     key.push(&object.to_be_bytes());
@@ -188,7 +188,7 @@ pub(crate) fn memory_limit_key() -> KeyBuf {
     kind(MEMORY_LIMIT)
 }
 
-/// Key of the import that is under way.
+/// Key of the record of the import in progress.
 pub(crate) fn import_key() -> KeyBuf {
     kind(IMPORT)
 }
@@ -206,7 +206,7 @@ pub(crate) fn versioned_key() -> KeyBuf {
 /// The name of the node's record with the cluster format. Without it the format is 1.
 pub const CLUSTER_FORMAT: &[u8] = b"format";
 
-/// The cluster format in force in the state of `reader`.
+/// Returns the active cluster format in the state of `reader`.
 pub(crate) fn cluster_format(reader: &dyn Reader) -> Result<u64, EngineError> {
     let Some(stored) = reader.get(node_key(CLUSTER_FORMAT).as_slice())? else { return Ok(1) };
     // A varint: the lowest seven bits come first.
@@ -214,7 +214,7 @@ pub(crate) fn cluster_format(reader: &dyn Reader) -> Result<u64, EngineError> {
     if format == 0 { Err(damaged("cluster format")) } else { Ok(format) }
 }
 
-/// Key of a record of the node's own.
+/// Key of a record of the node's own metadata.
 pub(crate) fn node_key(name: &[u8]) -> KeyBuf {
     let mut key = kind(NODE);
     key.push(name);
@@ -238,7 +238,7 @@ pub(crate) fn script_key(sha: &[u8]) -> KeyBuf {
     key
 }
 
-/// Key of the script `number` among those of an origin.
+/// Key of the entry `number` in the ordered list of the scripts with this `origin`.
 pub(crate) fn script_order_key(origin: u8, number: u64) -> KeyBuf {
     let mut key = kind(SCRIPTS);
     key.push(&[2, origin]).push(&number.to_be_bytes());
@@ -316,14 +316,14 @@ pub(crate) fn copied_key() -> KeyBuf {
     kind(COPIED)
 }
 
-/// How far a shard has copied users, functions and settings from the root.
+/// How far a shard has copied users, functions and settings from the root group.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Copied {
-    /// How many differences it has taken.
+    /// The number of diffs that the shard has applied.
     pub(crate) copies: u64,
-    /// The root's revision from which the last one was made.
+    /// The root group's revision from which the last diff was made.
     pub(crate) begun: u64,
-    /// The root's revision up to which it has every change.
+    /// The root group's revision up to which the shard has copied every change.
     pub(crate) whole: u64,
 }
 
@@ -341,14 +341,14 @@ impl Copied {
     }
 }
 
-/// What every entry changes: written once per entry.
+/// The state that every log entry changes. It is written once per entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct State {
     /// Index of the last entry applied.
     pub(crate) applied: u64,
-    /// Its timestamp.
+    /// The timestamp of the last applied entry.
     pub(crate) timestamp_ms: u64,
-    /// The digest after it.
+    /// The digest after the last applied entry.
     pub(crate) digest: u64,
 }
 

@@ -6,7 +6,7 @@ use quorate_engine::{EngineError, Reader};
 use crate::layout::codec::numbers;
 use crate::layout::system_space;
 
-/// The record has these numbers, with 8 bytes each.
+/// The counters of the versioned keys. The record stores each number in 8 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     pub(crate) revision: i64,

@@ -17,7 +17,8 @@ use crate::keyspace::frozen::StateRead;
 use crate::keyspace::{Keyspace, Read};
 use crate::types::{sorted_set, stream};
 
-/// What this command waits for after it has answered nil; `None` for one that does not wait.
+/// Returns what this command waits for after it has replied nil, or `None` if the command does not
+/// block.
 pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
     if !spec.flags.has(Flags::BLOCKING) {
         return None;
@@ -49,9 +50,9 @@ pub fn awaited_keys(spec: &Spec, args: Args<'_>) -> impl Iterator<Item = usize> 
 /// What a command adds to one of its keys, if it succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Push {
-    /// The position of the key.
+    /// The argument index of the key.
     pub at: usize,
-    /// How many elements, at most.
+    /// The maximum number of elements that are added.
     pub count: u64,
     family: Family,
 }
@@ -169,7 +170,7 @@ impl Keyspace {
         Ok(true)
     }
 
-    /// The delivery time of the longest-idle pending entry of `group`.
+    /// Returns the delivery time of the longest-idle pending entry of `group`.
     ///
     /// # Errors
     /// [`EngineError::Deferred`] if there are too many entries to examine, or they are only on the

@@ -24,8 +24,8 @@ pub type Upcoming<'a> = (u8, &'static Spec, Args<'a>);
 const ELEMENTS_MIN: u64 = 8192;
 
 impl Keyspace {
-    /// A hint that `commands` come next. Worth its cost for up to [`EXPECTED_MAX`] keys. It never
-    /// changes an answer.
+    /// Hints to the engine that `commands` come next. This is worthwhile for up to [`EXPECTED_MAX`]
+    /// keys, and never changes a reply.
     #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub fn expect<'a>(&self, commands: impl Iterator<Item = Upcoming<'a>>) {
         let mut commands = commands.take(EXPECTED_MAX).filter(|(db, ..)| *db < DATABASES);
@@ -111,7 +111,7 @@ impl Keyspace {
         }
         hint.give();
         for (set, member, id, args) in moving.iter().flatten() {
-            // Errors are ignored here: the command will meet the same one, and report it.
+            // Errors are ignored here: the command will encounter the same error and report it.
             let Ok(old) = self.engine().resident().get(set.key(member).as_slice()) else {
                 continue;
             };
@@ -122,12 +122,13 @@ impl Keyspace {
         hint.give();
     }
 
-    /// How many elements of `key` have records of their own; 0 if only the disk knows.
+    /// Returns the number of elements of `key` that are stored in separate records, or 0 if the
+    /// key's record is only on disk.
     pub fn element_records(&self, db: u8, key: &[u8]) -> u64 {
         self.record_in_memory(db, key).map_or(0, |record| record.elements_in_records())
     }
 
-    /// The collection at `key`, if it has so many elements that hints about them pay.
+    /// Returns the collection at `key` if it is large enough for prefetch hints to pay off.
     fn large(&self, db: u8, key: &[u8]) -> Option<Spread> {
         let record = self.record_in_memory(db, key)?;
         (record.elements_in_records() >= ELEMENTS_MIN)

@@ -15,16 +15,19 @@ use crate::keyspace::frozen::Frozen;
 use crate::layout::record::Record;
 use crate::layout::slot::HASH_BITS;
 
-/// So many keys of a slot are counted. They are spread evenly by their hashes, so the last of them
-/// tells the number of the others to within about an eighth.
+/// The maximum number of keys that are counted in a slot. Keys are spread evenly by their hashes,
+/// so the position of the last counted key estimates the number of the other keys to within about
+/// an eighth.
 const COUNTED_MAX: u64 = 64;
-/// So many of them are measured. Each may cost a read of the disk.
+/// The maximum number of keys per slot whose size is measured. Each measurement may cost a disk
+/// read.
 const MEASURED_MAX: usize = 8;
 
 impl Frozen {
-    /// The highest of `slots` that together have about half of their bytes: neither none nor all
-    /// of them. With them come the bytes of all `slots`. `None` if there are fewer than two slots.
-    /// It may miss a few very large keys that share their slots with many small ones.
+    /// Returns the highest slots of `slots` that together hold about half of the bytes, and the
+    /// total bytes of all `slots`. The selection is never empty and never contains all slots.
+    /// Returns `None` if there are fewer than two slots. The estimate may miss a few very large
+    /// keys that share their slots with many small keys.
     ///
     /// # Errors
     /// The engine failed.

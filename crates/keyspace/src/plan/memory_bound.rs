@@ -16,18 +16,18 @@ use crate::system::eviction;
 use crate::types::{json, stream};
 use crate::versioned;
 
-/// The memory for an element that is returned, or removed from a disk, if it is short.
+/// The memory for a short element that a command returns, or removes from disk.
 const ELEMENT_BYTES: u64 = 256;
-/// The most that the replies of a transaction can take: see
+/// The maximum memory for the replies of a transaction: see
 /// [`crate::layout::reply_size::transaction_reply`].
 const REPLIES_BYTES_MAX: u64 = 2 * OUTPUT_BYTES_MAX as u64;
 /// The bound of a command whose memory can't be estimated.
 const UNKNOWN: u64 = u64::MAX;
-/// The most keys of one command whose sizes are looked up, because the loop can't pause within a
-/// command.
+/// The maximum number of keys of one command whose sizes are looked up, because the event loop
+/// can't pause within a command.
 const KEYS_MAX: usize = 8 * 1024;
 
-/// What is known of the state that a command will find.
+/// What is known about the sizes of a command's keys at the time when the command will be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sizes {
     /// The command's keys have their current sizes, plus at most this many bytes from earlier
@@ -38,14 +38,15 @@ pub enum Sizes {
 }
 
 impl Sizes {
-    /// `Unknown` if the command has too many keys to look up on the loop; otherwise `self`.
+    /// `Unknown` if the command has too many keys to look up on the event loop; otherwise `self`.
     fn of(self, spec: &Spec, args: Args<'_>) -> Self {
         let has_many = args.len() > KEYS_MAX && spec.key_positions(args).nth(KEYS_MAX).is_some();
         if has_many { Self::Unknown } else { self }
     }
 }
 
-/// The most elements that a write takes, if its arguments tell.
+/// Returns the maximum number of elements that a write removes, if its arguments specify that
+/// number.
 fn elements_asked(spec: &Spec, args: Args<'_>) -> Option<u64> {
     use Id::{Blmpop, Bzmpop, Lmpop, Lpop, Rpop, Spop, Zmpop, Zpopmax, Zpopmin};
     match spec.id {
@@ -79,8 +80,8 @@ fn length_asked(id: Id, args: Args<'_>) -> Option<u64> {
 }
 
 impl Keyspace {
-    /// The most memory that a command takes besides that of its arguments: for what it adds to the
-    /// data, for its reply, and for what it removes from a disk.
+    /// Returns an upper bound for the memory that a command needs in addition to its arguments: for
+    /// the data that it adds, for its reply, and for the data that it removes from disk.
     ///
     /// # Panics
     /// For a read within an entry.
@@ -127,8 +128,8 @@ impl Keyspace {
         }
     }
 
-    /// The most bytes of long values that a write brings from a disk and keeps until its entry is
-    /// applied: strings that it changes, and elements that it returns or moves.
+    /// Returns an upper bound for the bytes of long values that a write loads from disk and keeps
+    /// until its entry is applied: strings that it changes, and elements that it returns or moves.
     #[must_use]
     pub fn load_bound(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
         if spec.cost() == Cost::ByArguments || spec.is_read() {
@@ -157,8 +158,9 @@ impl Keyspace {
         values.saturating_mul(VALUE_BYTES_MAX as u64)
     }
 
-    /// The most memory for the result that a command builds from its source keys. It is unknown for
-    /// a large collection, whose record does not say how long the elements are.
+    /// Returns an upper bound on the memory for the result that a command builds from its source
+    /// keys. It is unknown for a large collection, whose record does not say how long the elements
+    /// are.
     fn copied(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
         // A small collection may become a large one, and a short string a dense HyperLogLog.
         const SMALL_BYTES: u64 = 32 * 1024;

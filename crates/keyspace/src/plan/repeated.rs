@@ -21,16 +21,16 @@ const BEFORE_ALL: &[u8] = b"0-0";
 /// A blocking command that only reads.
 #[derive(Debug)]
 pub struct RepeatedRead {
-    /// The read without BLOCK, so that it answers at once.
+    /// The read without BLOCK, so that it replies immediately.
     pub call: OwnedCall,
-    /// How long it is repeated.
+    /// How long the read is repeated before it times out.
     pub patience: Patience,
-    /// Set if it reads versioned keys instead of streams.
+    /// Set if the command reads versioned keys instead of streams.
     changes: Option<AwaitedChanges>,
 }
 
 impl RepeatedRead {
-    /// `None` for any other call.
+    /// Returns `None` unless `call` is an XREAD or VKV.CHANGES with BLOCK.
     #[inline]
     pub fn of(call: &Call<'_>) -> Option<Self> {
         let Call { spec, db, args, consistency, .. } = *call;
@@ -78,10 +78,10 @@ impl RepeatedRead {
         wanted.map(|(_, key)| last_entry(call.db, call.args.at(key))).collect()
     }
 
-    /// Takes the replies to [`RepeatedRead::questions`].
+    /// Substitutes the IDs in the replies to [`RepeatedRead::questions`] for each `$`.
     ///
     /// # Errors
-    /// A reply without an ID, which becomes the reply to the command.
+    /// Returns a reply that contains no ID. That reply becomes the command's reply.
     pub fn resolve(&mut self, replies: Vec<Reply>) -> Result<(), Reply> {
         let found = replies.into_iter().map(|reply| last_id(&reply).ok_or(reply));
         let mut found = found.collect::<Result<Vec<_>, _>>()?.into_iter();
@@ -126,7 +126,7 @@ fn last_entry(db: u8, key: &[u8]) -> OwnedCall {
     OwnedCall { spec, db, args, consistency: Consistency::Configured, idempotency: None }
 }
 
-/// The ID in the answer to [`last_entry`].
+/// The ID in the reply to [`last_entry`].
 fn last_id(reply: &Reply) -> Option<Bytes> {
     let Reply::Array(entries) = reply else { return None };
     match entries.first() {

@@ -34,16 +34,16 @@ const ARGS_MAX: usize = 1024;
 /// The memory per short element of a result that is not staged, for both computing and storing it.
 const ELEMENT_BYTES: u64 = 160;
 
-/// What [`Keyspace::planner`] has found.
+/// The result of [`Keyspace::planner`].
 #[derive(Debug)]
 pub enum Planned {
     /// The command can be staged.
     Plan(Box<Plan>),
     /// The command must be executed without staging, or planning was cancelled.
     AsItIs,
-    /// It would fail or change nothing, so executing it as it is takes no memory.
+    /// The command would fail or change nothing, so executing it without staging needs no memory.
     StoresNothing,
-    /// It must not be executed; this is its reply.
+    /// The command must not be executed, and receives this reply.
     Refused(Reply),
 }
 
@@ -54,7 +54,7 @@ pub struct Plan {
     pub pieces: VecDeque<OwnedArgs>,
     /// The arguments of STAGE.PUBLISH.
     pub publish: OwnedArgs,
-    /// The reply to the client, if STAGE.PUBLISH answers OK.
+    /// The reply to the client, if STAGE.PUBLISH replies OK.
     pub reply: Reply,
 }
 
@@ -69,8 +69,8 @@ fn destination_at(spec: &Spec) -> usize {
 }
 
 impl Keyspace {
-    /// About how many elements a command reads, if it can be staged. 0 for other commands, and for
-    /// sources that only the disk knows.
+    /// Estimates how many elements a command reads, if the command can be staged. Returns 0 for
+    /// other commands, and for sources that are only on disk.
     #[must_use]
     pub fn staged_elements(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> u64 {
         let sizes = || sources(spec, args).map(|key| self.element_records(db, key));
@@ -104,8 +104,8 @@ impl Keyspace {
         self.fetch(&sources(spec, args).map(need).collect::<Vec<_>>())
     }
 
-    /// The error for a command that could be staged, if executing it as it is would probably take
-    /// more memory than `bytes_max`.
+    /// The error for a command that could be staged, if executing it without staging would probably
+    /// take more memory than `bytes_max`.
     #[must_use]
     pub fn refusal_unstaged(
         &self,
@@ -126,8 +126,8 @@ impl Keyspace {
         records.any(|record| record.revision() > revision)
     }
 
-    /// Returns the work that makes a [`Plan`] of a command on the present state, for another
-    /// thread. `object` is from STAGE.BEGIN. The work takes at most `bytes_max` of memory, and
+    /// Returns a job for another thread that computes the [`Plan`] of a command on the current
+    /// state. `object` comes from STAGE.BEGIN. The job uses at most `bytes_max` of memory, and
     /// `cancelled` ends it early.
     ///
     /// # Panics
@@ -140,8 +140,8 @@ impl Keyspace {
         cancelled: Arc<AtomicBool>,
     ) -> impl FnOnce() -> Result<Planned, EngineError> + Send + use<> {
         let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
-        // Gathering gets a third, because a member of a sorted set takes about twice as much in the
-        // pieces.
+        // Computing the result gets a third of the memory, because a sorted set member needs about
+        // twice as much in the pieces.
         let gathered_bytes_max = if spec.id == Id::Copy { 0 } else { bytes_max / 3 };
         let cutter = Arc::new(Mutex::new(Cutter::new(object, bytes_max - gathered_bytes_max)));
         let pieces = into_pieces(tried_object(self), Arc::clone(&cutter));
@@ -233,7 +233,7 @@ fn plan(
     Ok(Planned::Plan(Box::new(Plan { pieces, publish, reply })))
 }
 
-/// A view that answers [`Deferral::Cancelled`] once nobody wants the result. It keeps no
+/// A view that returns [`Deferral::Cancelled`] once the result is not needed any more. It keeps no
 /// ranges for the engine's cache, because they are read only once.
 struct Cancellable {
     view: Box<dyn View>,

@@ -22,8 +22,8 @@ use crate::store::chance::Chance;
 use crate::store::eviction::Eviction;
 use crate::store::usage::KeyHash;
 
-/// The most keys evicted at once, and the most bytes of their names, so that they fit one short
-/// entry.
+/// The maximum number of keys evicted at once, and the maximum size of their names, so that they
+/// fit into one small log entry.
 const VICTIMS_MAX: u64 = 4096;
 const NAMES_BYTES_MAX: usize = 512 * 1024;
 /// The smallest sample. Otherwise a sample has `maxmemory-samples` keys for each victim needed.
@@ -34,9 +34,9 @@ const SAMPLE_BYTES_MAX: usize = 64 << 20;
 /// Keys to evict.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Victims {
-    /// The revision of the state in which they were chosen.
+    /// The revision of the state in which the keys were chosen.
     pub seen: u64,
-    /// Each with its database, in ascending order.
+    /// The keys with their databases, in ascending order.
     pub keys: BTreeSet<(u8, Vec<u8>)>,
 }
 
@@ -87,8 +87,8 @@ impl<'r> Sample<'_, 'r> {
             }
             self.add(db, key)?;
         }
-        // Only the coldest part of the sample may go, even if its keys are too small to free
-        // enough.
+        // Only the coldest part of the sample may be evicted, even if its keys are too small to
+        // free enough.
         Ok(self.ranked.len().div_ceil(if compares { samples as usize } else { 1 }))
     }
 

@@ -18,7 +18,8 @@ fn bytes(mut file: RdbFile) -> Vec<u8> {
     parts.concat()
 }
 
-/// A new state of the keys in database 0 of `file`, and the others' databases and names.
+/// Imports the keys in database 0 of `file` into a new keyspace. Also returns the databases and
+/// names of all other keys.
 fn imported(file: &[u8]) -> (Play, Vec<(u64, Vec<u8>)>) {
     let (mut play, mut others) = (Play::in_format(3), Vec::new());
     let mut reader = Reader::new(file).unwrap();

@@ -78,7 +78,7 @@ pub(super) fn of_plan(
     if *plan == Plan::Scan {
         return Ok(None);
     }
-    // No statistics tell which operand of an intersection is the most selective. With a growing
+    // No statistics show which operand of an intersection is the most selective. With a growing
     // limit, the work for each operand is proportional to the size of the smallest operand.
     let mut list = List::new(on, state, BYTES_MIN);
     while !list.add_plan(plan)? {

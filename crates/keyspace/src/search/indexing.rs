@@ -26,7 +26,8 @@ pub struct Indexing {
     pub records_max: usize,
     /// The store is full, so the step may remove postings but must not add any.
     pub is_full: bool,
-    /// The store is nearly full, so an upgrade must not take the rest from the clients' writes.
+    /// The store is nearly full, so an upgrade must not take the remaining space from the clients'
+    /// writes.
     pub pauses_upgrades: bool,
 }
 

@@ -7,7 +7,8 @@
 //! | with KNN or `VECTOR_RANGE` | those that their vector's sketch does not exclude |
 //! | any other query, or before the index is built | all documents |
 //!
-//! The [unsettled](candidates::unsettled) keys are always read, because their postings say nothing.
+//! The [unsettled](candidates::unsettled) keys are always read, because their postings are outdated
+//! or incomplete.
 
 use std::collections::BTreeSet;
 
@@ -202,7 +203,7 @@ impl Traversal<'_> {
         Ok(())
     }
 
-    /// Answers a search for `*`. Returns `None` if the search must scan after all.
+    /// Executes a search for `*`. Returns `None` if the search must scan after all.
     fn walk(mut self, walk: Walk) -> Result<Option<Results>, Stop> {
         let Some(unsettled) = candidates::unsettled_or_expired(self.on, self.index)? else {
             return Ok(None);

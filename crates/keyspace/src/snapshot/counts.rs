@@ -37,10 +37,11 @@ pub struct Census {
 }
 
 impl Census {
-    /// Reads the `start` of a stream. It must include the second record, that of the databases.
+    /// Reads the census from the `start` of a stream, which must include the second record, the
+    /// databases record.
     ///
     /// # Errors
-    /// It is malformed.
+    /// The stream is malformed.
     pub fn of(start: &[u8]) -> Result<Self, RestoreError> {
         let mut reader = CensusReader::default();
         reader.feed(start)?;

@@ -16,9 +16,9 @@ const PIECE_BYTES: usize = 64 * 1024;
 pub enum Exported {
     /// The sink has received the whole stream.
     Whole {
-        /// Records in it.
+        /// The number of records in the stream.
         records: u64,
-        /// Bytes of it.
+        /// The size of the stream in bytes.
         bytes: u64,
     },
     /// The sink has returned `Break`.

@@ -37,7 +37,7 @@ use crate::system::{caches, import, scripts};
 const ENTRY_BYTES: usize = 4 * 1024 * 1024;
 /// The bytes that a record counts in addition to its key and value, for its index records.
 const OVERHEAD_BYTES: usize = 128;
-/// The most records that are deleted at once.
+/// The maximum number of records that are deleted at once.
 const DELETED_MAX: usize = 4096;
 /// The temporary object whose elements map a shard's object IDs to their new IDs. No real object
 /// has this ID, because log indexes start at 1.
@@ -157,7 +157,7 @@ impl Merge {
         target.spend(key.len() + value.len())
     }
 
-    /// Ends the merge, and returns the state between two entries.
+    /// Ends the merge, and returns the merged keyspace, which has no open entry.
     ///
     /// # Errors
     /// The engine failed, or the records of the last shard are inconsistent.

@@ -5,18 +5,19 @@ use quorate_engine::{Engine, EngineError};
 use super::{RestoreError, StreamReader, StreamRecord};
 use crate::keyspace::Keyspace;
 
-/// Bytes that are put into one batch of the engine.
+/// The number of bytes written in one engine batch.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// The budget for each call of the engine's `maintain`, in small steps of reclaiming memory.
 const MAINTAINED: usize = 100_000;
 
-/// A restore under way: fed with the stream in pieces of any size, ends as a [`Keyspace`].
+/// A restore in progress. It receives the stream in pieces of any size, and produces a
+/// [`Keyspace`].
 pub struct Restore {
     stream: StreamReader,
     filling: Filling,
 }
 
-/// The engine that is filled.
+/// The engine into which the snapshot is being restored.
 struct Filling {
     engine: Box<dyn Engine>,
     batch_bytes: usize,
@@ -36,10 +37,10 @@ impl Restore {
         Self { stream: StreamReader::default(), filling: Filling { engine, batch_bytes: 0 } }
     }
 
-    /// Takes the next piece of the stream.
+    /// Restores the next piece of the stream.
     ///
     /// # Errors
-    /// The stream is malformed, or the engine failed: the restore is over.
+    /// The stream is malformed, or the engine failed. The restore cannot continue.
     pub fn feed(&mut self, piece: &[u8]) -> Result<(), RestoreError> {
         let filling = &mut self.filling;
         self.stream.feed(piece, &mut |record| filling.put(record))
@@ -55,7 +56,7 @@ impl Restore {
     /// snapshot's index.
     ///
     /// # Errors
-    /// The stream was not whole, was not a keyspace's, or the engine failed.
+    /// The stream was incomplete or did not contain a keyspace, or the engine failed.
     pub fn finish(self) -> Result<Keyspace, RestoreError> {
         self.stream.finish()?;
         let mut filling = self.filling;

@@ -15,16 +15,17 @@ use crate::layout::space::SYSTEM;
 /// A part of the stream.
 #[derive(Debug)]
 pub enum Sifted<'a> {
-    /// The replica's own records, as a keyspace without keys. It comes once, before all others.
+    /// The system records, as a keyspace without keys. This part comes once, before all other
+    /// parts.
     System(Box<Keyspace>),
-    /// One of the other records.
+    /// The key and value of a record outside the system space.
     Record(&'a [u8], &'a [u8]),
 }
 
 /// Receives the parts.
 pub type TakeSifted<'a> = &'a mut dyn FnMut(Sifted<'_>) -> Result<(), RestoreError>;
 
-/// Tells the replica's own records in a stream from the keys.
+/// Separates the system records in a snapshot stream from the user data.
 #[derive(Debug, Default)]
 pub struct Sieve {
     stream: StreamReader,
@@ -57,8 +58,8 @@ impl Sieve {
     /// Reads the next part of the stream.
     ///
     /// # Errors
-    /// The stream is malformed or does not contain a keyspace, or `take` has failed. Reading has
-    /// ended.
+    /// The stream is malformed or does not contain a keyspace, or `take` has failed. Reading cannot
+    /// continue.
     pub fn feed(&mut self, piece: &[u8], take: TakeSifted<'_>) -> Result<(), RestoreError> {
         let collected = &mut self.collected;
         self.stream.feed(piece, &mut |record| match &mut collected.0 {

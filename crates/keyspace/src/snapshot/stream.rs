@@ -13,10 +13,10 @@ const RECORD_PART_BYTES_MAX: usize = ENTRY_BYTES_MAX;
 
 const _: () = assert!(REPLY_BYTES_MAX + 64 < RECORD_PART_BYTES_MAX);
 
-/// Bytes of a record's head: a mark and two lengths.
+/// The size of a record's header: a marker byte and two lengths.
 pub(super) const HEAD_BYTES: usize = 9;
 
-/// The head of a record.
+/// Encodes the header of a record.
 pub(super) fn head(key: &[u8], value: &[u8]) -> [u8; HEAD_BYTES] {
     let length = |bytes: &[u8]| {
         u32::try_from(bytes.len()).expect("records are far below 4 GiB").to_be_bytes()
@@ -47,13 +47,13 @@ impl StreamWriter {
         out.extend_from_slice(value);
     }
 
-    /// Appends the end.
+    /// Appends the end marker and the record count.
     pub fn end(&self, out: &mut Vec<u8>) {
         out.push(END);
         out.extend_from_slice(&self.records.to_be_bytes());
     }
 
-    /// Records so far.
+    /// Returns the number of records written so far.
     pub fn records(&self) -> u64 {
         self.records
     }
@@ -71,11 +71,11 @@ enum Expecting {
 /// A record of a stream.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamRecord<'a> {
-    /// The index of the stream's state.
+    /// The applied log index of the state in the stream.
     pub applied: u64,
     /// The record's key.
     pub key: &'a [u8],
-    /// Its value.
+    /// The record's value.
     pub value: &'a [u8],
 }
 
@@ -95,12 +95,12 @@ pub struct StreamReader {
 }
 
 impl StreamReader {
-    /// The index of the state; 0 until the stream has named it.
+    /// Returns the applied log index of the state, or 0 until the stream's header has been read.
     pub fn applied(&self) -> u64 {
         self.applied
     }
 
-    /// Records so far.
+    /// Returns the number of records read so far.
     pub fn records(&self) -> u64 {
         self.records
     }
@@ -108,7 +108,7 @@ impl StreamReader {
     /// Reads the next part of the stream, and passes all complete records to `take`.
     ///
     /// # Errors
-    /// The stream is malformed, or `take` has failed. Reading has ended.
+    /// The stream is malformed, or `take` has failed. Reading cannot continue.
     pub fn feed(&mut self, piece: &[u8], take: TakeRecord<'_>) -> Result<(), RestoreError> {
         if self.pending.is_empty() {
             let taken = self.decode(piece, take)?;
@@ -123,7 +123,7 @@ impl StreamReader {
         Ok(())
     }
 
-    /// Decodes the complete records in `bytes`; returns how many bytes they had.
+    /// Decodes the complete records in `bytes`; returns the number of bytes consumed.
     fn decode(&mut self, bytes: &[u8], take: TakeRecord<'_>) -> Result<usize, RestoreError> {
         let mut rest = bytes;
         while !rest.is_empty() {

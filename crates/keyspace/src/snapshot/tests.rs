@@ -248,7 +248,7 @@ fn a_sieve_refuses_what_a_restore_refuses() {
         let (sifted, restored) = texts(&changed);
         assert_eq!(sifted, restored, "byte {at}");
     }
-    // A replica's own records without any key are a valid state, too.
+    // System records without any key are a valid state, too.
     let mut bare = Play::default();
     bare.entry(|_| ());
     assert!(sift(&bare.snapshot()).is_ok());

@@ -18,16 +18,17 @@ use quorate_api::CommandId;
 /// A logical database and a key in it.
 pub type DbKey = (u8, Box<[u8]>);
 
-/// One item of the stream.
+/// One item of the change stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Something has happened to one key.
+    /// One key has changed.
     Key {
-        /// The revision of the command, or the highest one of its entry for housekeeping.
+        /// The revision of the command, or the entry's highest revision for a change made by
+        /// housekeeping.
         revision: u64,
         /// The database and the key.
         key: DbKey,
-        /// What has happened.
+        /// The kind of change.
         kind: KeyChange,
     },
     /// A database was emptied.
@@ -54,7 +55,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// True when it does not say which keys have changed.
+    /// True if this change does not identify which keys have changed.
     #[must_use]
     pub fn concerns_any_key(&self) -> bool {
         !matches!(self, Self::Key { .. })
@@ -74,11 +75,11 @@ impl Change {
 /// What has happened to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyChange {
-    /// Its value or its expiry was written.
+    /// The key's value or expiry was written.
     Written,
-    /// It was removed.
+    /// The key was removed.
     Removed,
-    /// It was removed because it had expired.
+    /// The key was removed because it had expired.
     Expired,
     /// A consumer group of this stream has changed. The key keeps its revision.
     Groups,
@@ -86,17 +87,19 @@ pub enum KeyChange {
     Event(&'static str),
 }
 
-/// A FLUSHALL, FLUSHDB or SWAPDB. It is recorded for operators, whoever listens to the stream.
+/// A FLUSHALL, FLUSHDB or SWAPDB. It is recorded for operators, even if the change stream has no
+/// listeners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flush {
-    /// Which of the three it was.
+    /// The command: FLUSHALL, FLUSHDB or SWAPDB.
     pub command: CommandId,
-    /// Its databases, each with the keys that it had before. FLUSHALL leaves out the empty ones.
+    /// The affected databases, each with its previous number of keys. FLUSHALL omits empty
+    /// databases.
     pub databases: Vec<(u8, u64)>,
 }
 
-/// The most items that wait to be taken, and the most bytes of their keys. The loop goes through
-/// all of them in one step.
+/// The maximum number of uncollected items, and the maximum size of their keys. The event loop
+/// processes all of them in one step.
 const ITEMS_MAX: usize = 128 * 1024;
 const KEY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -108,21 +111,21 @@ pub(crate) struct Mark {
     lost: Option<usize>,
 }
 
-/// Who listens to what, and the items that were not taken yet.
+/// The registered listeners, and the recorded changes that have not been collected yet.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "two flags cache tests for every write")]
 pub(crate) struct Changes {
-    /// The revision of the command under way.
+    /// The revision of the current command.
     pub(crate) revision: u64,
-    /// The flushes of the entry under way that were not taken yet.
+    /// The flushes of the current entry that have not been collected yet.
     pub(crate) flushes: Vec<Flush>,
-    /// True while anybody listens to any key.
+    /// True while any key has a listener.
     is_heard: bool,
     /// Set once the store has a search index, and never reset.
     has_indexes: bool,
     /// Whether `is_heard` or `has_indexes` is set, so that a write tests only one flag.
     is_observed: bool,
-    /// Somebody listens to all keys.
+    /// True if a listener is registered for all keys.
     hears_all: bool,
     /// The number of listeners of single keys, by database.
     heard: BTreeMap<u8, BTreeMap<Box<[u8]>, usize>>,
@@ -178,7 +181,7 @@ impl Changes {
         self.heard.values().any(|keys| keys.contains_key(key))
     }
 
-    /// Adds a change of `key`, if somebody listens to it.
+    /// Records a change of `key`, if the key has a listener.
     #[inline]
     pub(crate) fn key(&mut self, db: u8, key: &[u8], kind: KeyChange) {
         if self.is_heard {
@@ -193,7 +196,7 @@ impl Changes {
         }
     }
 
-    /// Adds a change of `key`, whoever listens.
+    /// Records a change of `key`, even if the key has no listener.
     #[inline(never)]
     pub(crate) fn push_key(&mut self, db: u8, key: &[u8], kind: KeyChange) {
         if self.has_space(key.len()) {
@@ -204,7 +207,7 @@ impl Changes {
         }
     }
 
-    /// Adds a change that may concern any key, if anybody listens.
+    /// Records a change that may affect any key, if there is any listener.
     pub(crate) fn any_key(&mut self, change: Change) {
         if !self.is_heard {
             return;
@@ -253,7 +256,8 @@ impl Changes {
         std::mem::take(&mut self.items)
     }
 
-    /// Takes over the listeners of `other`, and puts its items in front of these.
+    /// Takes over the listeners of `other`, and puts the items of `other` before this stream's
+    /// items.
     fn take_over(&mut self, other: &mut Self) {
         self.key_bytes += other.key_bytes;
         self.items.splice(..0, other.take());
@@ -261,14 +265,15 @@ impl Changes {
         self.listen_to_all(other.hears_all);
     }
 
-    /// Hands the listeners to `copy`, which stands in while this state applies an entry on a lane.
-    /// Listeners may come and go meanwhile, so if there are any now, this state records all keys.
+    /// Hands the listeners to `copy`, which stands in while this state applies an entry on a worker
+    /// thread. Listeners may come and go meanwhile, so if there are any now, this state records all
+    /// keys.
     pub(crate) fn lend_listeners(&mut self, copy: &mut Self) {
         copy.take_over(self);
         self.listen_to_all(copy.is_heard);
     }
 
-    /// Ends what [`Changes::lend_listeners`] began.
+    /// Takes back the listeners that [`Changes::lend_listeners`] has handed to `copy`.
     pub(crate) fn take_listeners_back(&mut self, copy: &mut Self) {
         let has_recorded = self.hears_all;
         self.take_over(copy);

@@ -41,8 +41,8 @@ impl Store {
         self.take_away(place, old, Elements::Drop, None)
     }
 
-    /// Runs `expire` on a key whose time has come. A foreign key must expire here, too, or it would
-    /// block the index. But only its owner tells of that.
+    /// Runs `expire` on an expired key. A foreign key must expire here too, or it would block the
+    /// expiry index. However, only the group that owns the key reports the expiry to listeners.
     pub(crate) fn quietly_if_foreign<T>(
         &mut self,
         db: u8,

@@ -24,7 +24,6 @@ impl Digest {
         Self(value)
     }
 
-    /// Its value.
     pub(crate) fn value(self) -> u64 {
         self.0
     }
@@ -45,7 +44,7 @@ impl Digest {
         self.chain(PATCH, xxh3_64(patch.bytes), 0);
     }
 
-    /// Adds a record that got another key.
+    /// Adds a record that was moved to another key.
     pub(crate) fn rename(&mut self, from: &[u8], to: &[u8]) {
         self.chain(RENAME, xxh3_64(from), xxh3_64(to));
     }

@@ -14,21 +14,22 @@ use crate::store::usage::{KeyHash, Usage};
 /// In EVICTION.SET and in the record: the policy that the leader was started with.
 pub(crate) const CONFIGURED: &str = "configured";
 
-/// What a store keeps about eviction.
+/// The eviction settings and the key usage table of a store.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Eviction {
     pub(crate) settings: EvictionSettings,
     /// The policy that the last leader was started with. A policy from CONFIG SET lasts until a
     /// leader is elected that was started with a different one.
     pub(crate) configured: EvictionPolicy,
-    /// `None` unless the policy needs it. Trials, read-only copies and frozen states share it.
+    /// The key usage table, or `None` if the policy needs none. Dry runs, read-only copies and
+    /// frozen states share the table.
     pub(crate) usage: Option<Arc<Usage>>,
     /// Keys that were evicted since the process started.
     pub(crate) evicted: u64,
 }
 
 impl Eviction {
-    /// The settings of a state, without a table of uses.
+    /// Loads the eviction settings from a state. The result has no usage table.
     pub(crate) fn load(reader: &dyn Reader) -> Result<Self, EngineError> {
         let mut eviction = Self::default();
         if let Some(stored) = reader.get(system_space::eviction_key().as_slice())? {
@@ -99,7 +100,7 @@ impl Eviction {
         }
     }
 
-    /// A key was created in the `physical` database.
+    /// Records that a key was created in the `physical` database.
     #[inline]
     pub(crate) fn note_new(&self, physical: u32, key: &[u8]) {
         if let Some(usage) = &self.usage {
@@ -107,7 +108,7 @@ impl Eviction {
         }
     }
 
-    /// A key was removed from the `physical` database.
+    /// Records that a key was removed from the `physical` database.
     #[inline]
     pub(crate) fn note_gone(&self, physical: u32, key: &[u8]) {
         if let Some(usage) = &self.usage {
@@ -119,7 +120,7 @@ impl Eviction {
 #[inline(never)]
 fn note(usage: &Usage, physical: u32, spec: &Spec, args: Args<'_>) {
     use Id::{Exists, Expiretime, Memory, Object, Pexpiretime, Pttl, Revisions, Ttl, Type};
-    // As in Redis, asking about a key does not count as using it.
+    // As in Redis, inspecting a key's metadata does not count as using it.
     let asks = matches!(
         spec.id,
         Exists | Type | Ttl | Pttl | Expiretime | Pexpiretime | Object | Memory | Revisions

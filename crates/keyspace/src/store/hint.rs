@@ -6,7 +6,7 @@ use quorate_engine::Reader;
 
 use crate::layout::space::KeyBuf;
 
-/// How many keys [`crate::Keyspace::expect`] looks at.
+/// The maximum number of keys for which [`crate::Keyspace::expect`] sends hints.
 pub const EXPECTED_MAX: usize = 16;
 
 /// True when a command that has reached its `nth` key should give a hint about the next ones. The
@@ -15,7 +15,7 @@ pub(crate) fn is_worth_it(nth: usize, args: Args<'_>) -> bool {
     nth.is_multiple_of(EXPECTED_MAX) && args.len() > EXPECTED_MAX + 1
 }
 
-/// Gives a hint about the next records, for as many as are useful.
+/// Sends a prefetch hint for the first `EXPECTED_MAX` of `records`.
 pub(crate) fn give(reader: &dyn Reader, records: impl Iterator<Item = KeyBuf>) {
     let mut hint = Hint::new(reader);
     records.take(EXPECTED_MAX).for_each(|record| *hint.next_key() = record);
@@ -30,12 +30,11 @@ pub(crate) struct Hint<'a> {
 }
 
 impl<'a> Hint<'a> {
-    /// No keys yet.
     pub(crate) fn new(reader: &'a dyn Reader) -> Self {
         Self { reader, records: [KeyBuf::EMPTY; EXPECTED_MAX], len: 0 }
     }
 
-    /// The place for one more key. If there is none left, the hint is given first.
+    /// Returns the buffer for one more key. If all buffers are in use, the hint is sent first.
     #[inline]
     #[expect(clippy::indexing_slicing, reason = "`give` makes space")]
     pub(crate) fn next_key(&mut self) -> &mut KeyBuf {
@@ -46,7 +45,7 @@ impl<'a> Hint<'a> {
         &mut self.records[self.len - 1]
     }
 
-    /// Gives the hint, and starts the next one.
+    /// Sends the hint to the engine, and starts the next hint.
     pub(crate) fn give(&mut self) {
         let keys = self.records.each_ref().map(KeyBuf::as_slice);
         self.reader.expect(keys.get(..std::mem::take(&mut self.len)).unwrap_or_default());

@@ -32,7 +32,7 @@ impl Store {
         }
     }
 
-    /// True when `old` can get `head` without being written anew.
+    /// True if the header of `old` can be replaced with `head` without rewriting the record.
     pub(crate) fn can_replace_head(&self, old: &Record<'_>, head: &Head) -> bool {
         let fits = old.head().has_space() || head.expire_ms.is_none();
         old.is_long_string() && fits && self.system.format >= PATCH_FORMAT
@@ -54,7 +54,7 @@ impl Store {
         self.patch(place, &before, head, patches)
     }
 
-    /// Moves the long string `old` to `to`, where `replaced` is now, and gives it `head`.
+    /// Moves the long string `old` to `to`, replacing `replaced`, and sets its header to `head`.
     /// [`Store::can_replace_head`] must allow that.
     pub(crate) fn move_long(
         &mut self,
@@ -72,7 +72,8 @@ impl Store {
         self.patch(to, &before, head, &[])
     }
 
-    /// Changes the record at `place`, whose head is `before`. Offsets count from the payload.
+    /// Changes the record at `place`, whose header is `before`. Offsets are relative to the
+    /// payload.
     fn patch(
         &mut self,
         place: &Place<'_>,

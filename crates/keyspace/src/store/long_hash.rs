@@ -19,8 +19,8 @@ const STRIPE_BYTES: usize = 64;
 const STRIPES_PER_BLOCK: usize = 16;
 const BLOCK_BYTES: usize = STRIPE_BYTES * STRIPES_PER_BLOCK;
 
-/// How many values have their sums remembered, and how many blocks all of them may have: 4 MiB of
-/// sums, for 64 MiB of values.
+/// The maximum number of values whose block sums are cached, and the maximum total number of their
+/// blocks: 4 MiB of sums, for 64 MiB of values.
 const VALUES_MAX: usize = 32;
 const BLOCKS_MAX: usize = 64 * 1024;
 
@@ -34,7 +34,7 @@ const PRIME64_4: u64 = 0x85EB_CA77_C2B2_AE63;
 const PRIME64_5: u64 = 0x27D4_EB2F_1656_67C5;
 const PRIME_MX1: u64 = 0x1656_6791_9E37_79F9;
 
-/// The words that read a stripe. Each uses its own part of it and that of its neighbour.
+/// The eight accumulators of XXH3. Each uses its own word of a stripe and its neighbour's word.
 type Words = [u64; 8];
 
 const START: Words =
@@ -96,7 +96,7 @@ fn word(bytes: &[u8; 8]) -> u64 {
     u64::from_le_bytes(*bytes)
 }
 
-/// Reads a stripe into `words`.
+/// Accumulates a stripe into `words`.
 fn take_in(words: &mut Words, stripe: &[u8; STRIPE_BYTES], keys: &Words) {
     let pairs = words.as_chunks_mut::<2>().0.iter_mut().zip(keys.as_chunks::<2>().0);
     let data = stripe.as_chunks::<8>().0.as_chunks::<2>().0;
@@ -108,7 +108,7 @@ fn take_in(words: &mut Words, stripe: &[u8; STRIPE_BYTES], keys: &Words) {
     }
 }
 
-/// Reads the stripes of a block, or of a part of one.
+/// Accumulates the stripes of a whole or partial block.
 fn take_in_stripes(words: &mut Words, stripes: &[[u8; STRIPE_BYTES]]) {
     for (stripe, keys) in stripes.iter().zip(&STRIPE_KEYS) {
         take_in(words, stripe, keys);
@@ -156,22 +156,22 @@ fn hash_of(sums: &[Words], bytes: &[u8]) -> u64 {
     hash ^ (hash >> 32)
 }
 
-/// What is remembered about a value.
+/// The cached block sums of one value.
 #[derive(Debug)]
 struct Known {
     key: Box<[u8]>,
-    /// The revision of its record, which identifies the content.
+    /// The revision of the value's record, which identifies the content.
     revision: u64,
-    /// The sums of its whole blocks.
+    /// The sums of the value's complete blocks.
     sums: Vec<Words>,
 }
 
 /// A change to a record.
 #[derive(Clone, Debug)]
 pub(crate) struct Changed {
-    /// The revision before.
+    /// The record's revision before the change.
     pub(crate) from: u64,
-    /// The revision after it.
+    /// The record's revision after the change.
     pub(crate) to: u64,
     /// The changed bytes, besides the first block.
     pub(crate) bytes: Range<usize>,
@@ -180,7 +180,7 @@ pub(crate) struct Changed {
 /// The sums of values that were changed recently.
 #[derive(Debug, Default)]
 pub(crate) struct LongHashes {
-    /// In the order of their last changes.
+    /// The cached values, in the order of their last changes.
     known: Vec<Known>,
 }
 
@@ -250,7 +250,7 @@ mod tests {
         for step in 1..2_000_u64 {
             let dice = usize::try_from(xxh3_64(&step.to_le_bytes()) >> 32).unwrap();
             let value = &mut values[dice % 2];
-            // Changes the end as often as any other place.
+            // Modify the end of the value as often as all other positions together.
             let at = if dice % 4 < 2 { value.len() } else { dice % value.len() };
             let new = noise(dice % 700 + 1, step);
             value.resize(value.len().max(at + new.len()), 0);

@@ -20,22 +20,22 @@ use crate::layout::space;
 /// A record counts once more for each multiple of this size.
 const RECORD_BYTES: usize = 2048;
 /// A command's share: the work that it may do without counting as excess, as a base plus an amount
-/// per argument. That takes about as long as receiving, logging and answering the command.
+/// per argument. That takes about as long as receiving, logging and replying to the command.
 const COMMAND_SHARE: u64 = 64;
 const ARGUMENT_SHARE: u64 = 16;
 /// Under a limit, the most that one command, and all commands together, may spend beyond their
 /// shares.
 const COMMAND_EXCESS_MAX: u64 = 4 * 1024;
 const ENTRY_EXCESS_MAX: u64 = 16 * 1024;
-/// A command whose cost is [`Cost::ByArguments`] is never ended. Its share is `BELIEVED_SHARE` per
-/// argument, plus one record per `BELIEVED_BYTES` of arguments; the rest counts as excess.
+/// A command whose cost is [`Cost::ByArguments`] is never aborted. Its share is `BELIEVED_SHARE`
+/// per argument, plus one record per `BELIEVED_BYTES` of arguments; the rest counts as excess.
 const BELIEVED_SHARE: u64 = 512;
 const BELIEVED_BYTES: usize = 8;
 
 /// Work, in records that were read or written. A large record counts as several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spent {
-    /// All of it.
+    /// The total work.
     pub records: u64,
     /// The part that is not in proportion to the size of the requests.
     pub excess: u64,
@@ -52,11 +52,11 @@ impl AddAssign for Spent {
 pub(crate) struct Meter {
     records: Cell<u64>,
     excess: Cell<u64>,
-    /// The value of `records` beyond which the present command is ended.
+    /// The value of `records` beyond which the current command is aborted.
     records_max: Cell<u64>,
-    /// The value of `excess` beyond which commands are ended; `None`: work has no limit.
+    /// The value of `excess` beyond which commands are aborted, or `None` if work is unlimited.
     excess_max: Cell<Option<u64>>,
-    /// The cost class of the present command.
+    /// The cost class of the current command.
     cost: Cell<Cost>,
     exceeded: Cell<Option<Deferral>>,
 }
@@ -94,7 +94,7 @@ impl Meter {
         Spent { records: self.records.get(), excess: self.excess.get() }
     }
 
-    /// Returns the work so far, and resets the count. No limit may be in force.
+    /// Returns the work so far, and resets the count. No limit may be in effect.
     pub(crate) fn take(&self) -> Spent {
         Spent { records: self.records.take(), excess: self.excess.take() }
     }
@@ -106,7 +106,7 @@ impl Meter {
         self.excess.update(|excess| excess + more.excess);
     }
 
-    /// From now on, ends commands that take too long for the loop.
+    /// Makes subsequent commands abort if they take too long for the event loop.
     pub(crate) fn limit_work(&self) {
         self.excess_max.set(Some(self.excess.get() + ENTRY_EXCESS_MAX));
     }
@@ -121,7 +121,7 @@ impl Meter {
         self.exceeded.get()
     }
 
-    /// Ends the present command.
+    /// Records that a limit was exceeded, and returns the error that aborts the current command.
     #[cold]
     pub(crate) fn exceed(&self, limit: Deferral) -> EngineError {
         let first = self.exceeded.get().unwrap_or(limit);
@@ -156,7 +156,7 @@ impl Meter {
         Ok(records)
     }
 
-    /// The second half of `run`: counts the excess, and fails if the command was ended.
+    /// The second half of `run`: counts the excess, and fails if the command was aborted.
     #[inline]
     pub(crate) fn end(&self, before: u64, args: Args<'_>) -> Result<(), EngineError> {
         let (cost, used) = (self.cost.replace(Cost::ByArguments), self.records.get() - before);
@@ -167,7 +167,7 @@ impl Meter {
         self.exceeded.get().map_or(Ok(()), |limit| Err(limit.into()))
     }
 
-    /// How many more records the present command may spend.
+    /// How many more records the current command may spend.
     pub(crate) fn records_left(&self) -> u64 {
         self.records_max.get().saturating_sub(self.records.get())
     }
@@ -192,7 +192,7 @@ impl Meter {
         Ok(())
     }
 
-    /// The extra work, in records, that the present command is charged for a value of `bytes` at
+    /// The extra work, in records, that the current command is charged for a value of `bytes` at
     /// `key`.
     #[inline]
     pub(crate) fn weight(&self, key: &[u8], bytes: usize) -> u64 {

@@ -20,9 +20,9 @@ use crate::store::shares;
 
 /// How long a request is remembered, measured by the timestamps of entries.
 pub const ONCE_WINDOW_MS: u64 = 15 * 60 * 1000;
-/// How many requests are remembered. Beyond this, the oldest one is removed early.
+/// The maximum number of stored requests. Beyond this, the oldest request is removed early.
 pub const ONCE_RECORDS_MAX: u64 = 1 << 20;
-/// How many bytes all records may have. Beyond this, the oldest one is removed early.
+/// The maximum total size of all records. Beyond this, the oldest request is removed early.
 pub const ONCE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The largest reply that is stored; any value fits. If a reply is larger, a repeated request does
 /// not get it, but learns that the write was done.
@@ -30,12 +30,12 @@ pub(crate) const REPLY_BYTES_MAX: usize = VALUE_BYTES_MAX + 64 * 1024;
 
 const _: () = assert!((REPLY_BYTES_MAX as u64) < ONCE_BYTES_MAX);
 
-/// The table's own figures.
+/// The counters of the idempotency table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OnceTable {
-    /// Requests remembered.
+    /// The number of stored requests.
     records: u64,
-    /// Bytes of their records, keys included.
+    /// The total size of the requests' records, including their keys.
     bytes: u64,
     /// The number of the next request.
     next: u64,
@@ -55,7 +55,8 @@ impl OnceTable {
     }
 }
 
-/// The entry of one request in the table's order: when it came, and where its record is.
+/// One request's entry in the table's arrival order: the request's timestamp, and the key of its
+/// record.
 struct Remembered {
     number: u64,
     timestamp_ms: u64,
@@ -109,7 +110,7 @@ pub(crate) fn before(
     reply.map(Some).ok_or_else(|| damaged("idempotency record"))
 }
 
-/// Stores the answer to a request.
+/// Stores the reply to a request.
 pub(crate) fn after(
     store: &mut Store,
     key: &KeyBuf,
@@ -126,7 +127,7 @@ pub(crate) fn after(
     value.extend_from_slice(&fingerprint.to_be_bytes());
     value.extend_from_slice(&number.to_be_bytes());
     let head_bytes = value.len();
-    // One reply must not drive out most other requests.
+    // One reply must not evict most other requests.
     let share = usize::try_from(shares::share_of_requests(store.system.memory_limit) / 16);
     if !reply_codec::encode(reply, &mut value, share.unwrap_or(usize::MAX).min(REPLY_BYTES_MAX)) {
         value.truncate(head_bytes);
@@ -192,7 +193,7 @@ fn length(bytes: &[u8]) -> u64 {
 }
 
 /// The oldest remembered request. Requests are numbered without gaps, and only the oldest is ever
-/// removed. So its place is known, and no search is needed.
+/// removed. Its key is therefore known, and no search is needed.
 fn oldest(store: &Store) -> Result<Option<Remembered>, EngineError> {
     let OnceTable { records, next, .. } = *store.system.once.get();
     if records == 0 {

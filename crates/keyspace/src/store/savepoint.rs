@@ -9,7 +9,7 @@ use super::digest::Digest;
 use super::long_hash::LongHashes;
 use super::system_records::SystemRecords;
 
-/// A store before an entry.
+/// The store's in-memory state before an entry.
 pub(super) struct Savepoint {
     digest: Digest,
     system: SystemRecords,
@@ -66,7 +66,7 @@ impl Store {
     /// Goes back to the savepoint.
     ///
     /// # Panics
-    /// Without one.
+    /// If no savepoint is set.
     pub(crate) fn roll_back(&mut self) {
         let saved = self.savepoint.take().expect("there is a savepoint");
         self.engine.meter.lift_limit();

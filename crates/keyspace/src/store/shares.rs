@@ -5,7 +5,7 @@
 //! their own limits, they could fill a store that has no keys. All members must discard the same
 //! records, so the leader writes the memory limit into the replicated state.
 
-/// The memory of the two records of a request or a script, besides their bytes.
+/// The memory overhead of the two records of a request or a script.
 pub(crate) const OVERHEAD_BYTES: u64 = 160;
 
 /// The memory for idempotency keys and their replies.

@@ -20,11 +20,11 @@ use crate::layout::{system_space, versioned_state};
 
 #[derive(Clone)]
 pub(crate) struct SystemRecords {
-    /// The cluster format in force.
+    /// The cluster format in effect.
     pub(super) format: u64,
     /// The memory limit from which [`super::shares`] computes the shares of the system's tables.
     pub(crate) memory_limit: u64,
-    /// The settings of eviction, and how keys are used.
+    /// The eviction settings and the key usage table.
     pub(crate) eviction: Eviction,
     /// The record of scheduled backups, as it is stored.
     pub(crate) backups: Bytes,
@@ -34,16 +34,16 @@ pub(crate) struct SystemRecords {
     pub(crate) versioned: versioned_state::State,
     /// The logical databases.
     pub(crate) databases: Cached<Databases>,
-    /// What housekeeping remembers.
+    /// The progress of housekeeping.
     pub(crate) housekeeping: Cached<Housekeeping>,
-    /// The idempotency table's own figures.
+    /// The counters of the idempotency table.
     pub(crate) once: Cached<OnceTable>,
-    /// All users, as their records say.
+    /// All users, decoded from their records.
     pub(crate) users: Arc<Users>,
-    /// In a shard: how far it has copied from the root.
+    /// In a shard: how far the shard has copied from the root group.
     pub(crate) copied: system_space::Copied,
-    /// Nothing that shards copy has changed after this revision. It is not stored, and may differ
-    /// between members.
+    /// No state that shards copy from the root group has changed after this revision. The value is
+    /// not stored, and may differ between members.
     pub(crate) shared_revision: u64,
     /// True while flushed databases or deleted collections wait for clearing.
     pub(crate) garbage: bool,
@@ -97,12 +97,11 @@ impl<T> Cached<T> {
         Self { value, changes: dirty.into() }
     }
 
-    /// Reads it.
     pub(crate) fn get(&self) -> &T {
         &self.value
     }
 
-    /// Changes it; it will be written when the entry ends.
+    /// Returns the value for modification, and marks it to be written when the entry ends.
     pub(crate) fn change(&mut self) -> &mut T {
         self.changes += 1;
         &mut self.value

@@ -25,16 +25,17 @@ const CELLS_MIN: usize = 1024;
 const CELLS_MAX: usize = 1 << 26;
 
 const STEP_MS: u64 = 16;
-/// Under LRU, other members hear of a key's reads at most once per 2 to this power steps.
+/// Under LRU, a key's reads are reported to other members at most once per 2 to the power of this
+/// many time steps.
 const NEWS_STEPS_SHIFT: u32 = 3;
-/// The most reads that wait to be sent to other members. Further ones are dropped, and sent if the
-/// key is read again.
+/// The maximum number of reads queued for other members. Further reads are dropped, and are
+/// reported if the key is read again.
 const NEWS_MAX: usize = 8192;
 /// The size of one reported read: the hash of the key, and its counter.
 const NEWS_BYTES: usize = 5;
 
-/// The counter does not begin at 0, or a new key would be the first to go. From here on it grows
-/// with the logarithm of the uses, as in Redis.
+/// The initial LFU counter of a key. It is above 0, or a new key would be evicted first. The
+/// counter then grows with the logarithm of the number of accesses, as in Redis.
 const COUNTER_NEW: u8 = 5;
 const MINUTE_STEPS: u64 = 60_000 / STEP_MS;
 
@@ -49,7 +50,7 @@ impl KeyHash {
     }
 }
 
-/// The times and counters by which eviction chooses.
+/// The table of access times and LFU counters from which eviction chooses its victims.
 #[derive(Debug)]
 pub struct Usage {
     cells: Box<[AtomicU64]>,
@@ -60,7 +61,7 @@ pub struct Usage {
     /// The time since the table was created.
     now_ms: AtomicU64,
     draws: AtomicU64,
-    /// The cells of recent reads, up to `news_len`.
+    /// The cells of recent reads that have yet to be reported to other members, up to `news_len`.
     news: Box<[AtomicU64]>,
     news_len: AtomicUsize,
 }
@@ -107,18 +108,18 @@ impl Usage {
         }
     }
 
-    /// True when it is a table for LFU.
+    /// True for an LFU table, false for an LRU table.
     pub(crate) fn counts(&self) -> bool {
         self.counts
     }
 
-    /// Takes the settings of LFU.
+    /// Applies the LFU settings.
     pub(crate) fn tune(&self, settings: &EvictionSettings) {
         self.log_factor.store(settings.lfu_log_factor, Relaxed);
         self.decay_minutes.store(settings.lfu_decay_minutes, Relaxed);
     }
 
-    /// Lets `time` pass.
+    /// Advances the table's clock by `time`.
     pub fn advance(&self, time: Duration) {
         self.now_ms.fetch_add(u64::try_from(time.as_millis()).unwrap_or_default(), Relaxed);
     }
@@ -171,7 +172,7 @@ impl Usage {
         Cell { hash, used: if self.counts { now & !0xff | u32::from(counter) } else { now } }
     }
 
-    /// The key is new.
+    /// Adds a newly created key to the table.
     pub(crate) fn begin(&self, KeyHash(hash): KeyHash) {
         self.put(self.used_now(hash, COUNTER_NEW));
     }
@@ -221,7 +222,7 @@ impl Usage {
         }
     }
 
-    /// The key is gone.
+    /// Removes a deleted key from the table.
     pub(crate) fn forget(&self, KeyHash(hash): KeyHash) {
         let own = self.bucket(hash).iter().filter(|cell| Cell::load(cell).hash == hash);
         own.for_each(|cell| cell.store(0, Relaxed));
@@ -258,7 +259,7 @@ impl Usage {
         cells.flat_map(encode).collect()
     }
 
-    /// Records reads that another member has just answered. They get this node's current time, so
+    /// Records reads that another member has just served. They get this node's current time, so
     /// clocks need not agree.
     pub fn hear(&self, news: &[u8]) {
         for &[a, b, c, d, counter] in news.as_chunks::<NEWS_BYTES>().0.iter().take(NEWS_MAX) {
@@ -268,14 +269,16 @@ impl Usage {
         }
     }
 
-    /// False when too many of `keys` would find their bucket full, or most cells would stay empty.
+    /// False if the table should be resized for `keys` keys, because too many buckets would be full
+    /// or most cells would stay empty.
     pub fn fits(&self, keys: u64) -> bool {
         let cells = self.cells.len();
         (cells == CELLS_MAX || keys <= cells as u64 * 5 / 8)
             && (cells == CELLS_MIN || keys >= cells as u64 / 8)
     }
 
-    /// A copy of the table with space for `keys`. This is slow, so do not call it on the loop.
+    /// A copy of the table with space for `keys`. This is slow, so do not call it on the event
+    /// loop.
     #[must_use]
     pub fn resized_for(&self, keys: u64) -> Self {
         let cells = usize::try_from(keys.saturating_mul(8) / 5).unwrap_or(CELLS_MAX);
@@ -288,7 +291,7 @@ impl Usage {
         grown
     }
 
-    /// Takes over the time and the settings of `old`, whose place this table takes.
+    /// Takes over the clock and the settings of `old`, which this table replaces.
     pub(crate) fn succeed(&self, old: &Self) {
         self.now_ms.store(old.now_ms.load(Relaxed), Relaxed);
         self.log_factor.store(old.log_factor.load(Relaxed), Relaxed);

@@ -18,7 +18,7 @@ use crate::store::usage::KeyHash;
 use crate::types::string;
 
 /// Below this memory limit an evicted key leaves no tombstone for [`crate::system::watch`], because
-/// the tombstones of one database can take megabytes, and would push the keys out.
+/// the tombstones of one database can take megabytes, and would displace the keys.
 const TOMBSTONES_FROM_BYTES: u64 = 64 << 20;
 
 /// EVICTION.SET name value [name value ...].
@@ -32,7 +32,7 @@ pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// EVICT revision key [key ...]: deletes the keys that were chosen in the state of `revision`. It
-/// spares those that were written since, and those that the present policy does not allow to evict.
+/// skips keys that were written since, and keys that the current policy does not allow to evict.
 pub(crate) fn evict(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let seen = number::parse_u64(args.at(1)).ok_or_else(Reply::not_an_integer)?;
     let (policy, mut evicted) = (on.store.system.eviction.settings.policy, 0);

@@ -37,7 +37,7 @@ use crate::system::counting::{self, KEY_BYTES};
 /// a disk engine reads only a few megabytes ahead.
 const VALUE_BYTES: usize = 2048;
 
-/// Begins to count the keys in each of `parts`, unless that is under way or not needed.
+/// Begins to count the keys in each of `parts`, unless that count is in progress or not needed.
 pub(crate) fn count_keys(store: &mut Store, parts: &[KeySet]) {
     let databases = store.system.databases.get();
     let started = databases.start_split_counts(parts);
@@ -102,7 +102,8 @@ pub(crate) fn keep_only(
     Ok(())
 }
 
-/// A shard would report the root's alarms and backups for ever, and never hear of their changes.
+/// Deletes the root group's alarms and backup history. A shard would otherwise report them forever,
+/// because it never receives their changes.
 fn drop_records_of_root(store: &mut Store) -> Result<(), EngineError> {
     if !std::mem::take(&mut store.system.alarms).is_empty() {
         store.delete(system_space::alarms_key().as_slice())?;
@@ -147,7 +148,7 @@ pub(crate) fn housekeep(
     }
     let Some(foreign) = store.system.databases.get().foreign.clone() else { return Ok(0) };
     let has_keys = |store: &Store, db| store.system.databases.get().foreign_tally(db).keys > 0;
-    // A database that is foreign as a whole goes as a flushed one does.
+    // A database that is entirely foreign is discarded like a flushed database.
     for db in 0..DATABASES {
         if has_keys(store, db) && key_set::coverage(&foreign.own, db) == Coverage::Empty {
             store.discard(db, revision)?;
@@ -165,8 +166,8 @@ pub(crate) fn housekeep(
     Ok(removed)
 }
 
-/// Goes through the keys in the order of their records. The slot index would name just the foreign
-/// ones, but each of them would then cost a random read of the disk.
+/// Removes foreign keys by scanning all keys in the order of their records. The slot index would
+/// list only the foreign keys, but each of them would then cost a random read of the disk.
 ///
 /// The cursor wraps around, so no key is missed if the cursor comes from another database.
 fn remove_keys(

@@ -58,14 +58,14 @@ pub fn is_code(record: &[u8]) -> bool {
     record.starts_with(key(CODE, b"").as_slice())
 }
 
-/// How much is stored.
+/// The number and total size of the stored libraries and functions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Libraries.
+    /// The number of libraries.
     pub libraries: u64,
-    /// Functions of all of them.
+    /// The number of functions in all libraries.
     pub functions: u64,
-    /// What they count towards [`LIBRARIES_BYTES_MAX`].
+    /// The total size that counts towards [`LIBRARIES_BYTES_MAX`].
     pub bytes: u64,
 }
 
@@ -84,16 +84,16 @@ fn put_counts(store: &mut Store, counts: Counts) -> Result<(), EngineError> {
     store.put_copy(system_space::functions_key().as_slice(), words.as_flattened())
 }
 
-/// What a call must know of its function.
+/// The metadata that FCALL needs in order to call a function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Function {
     /// The name as it was registered, in its original case.
     pub name: Bytes,
-    /// The names of its flags, with commas between them.
+    /// The function's flags, separated by commas.
     pub flags: Bytes,
-    /// The name of its library.
+    /// The name of the function's library.
     pub library: Bytes,
-    /// The SHA-1 of that library's code.
+    /// The SHA-1 of the library's code.
     pub sha: Bytes,
 }
 
@@ -157,7 +157,7 @@ fn listed(listing: &[u8]) -> impl Iterator<Item = Option<Listed<'_>>> {
     std::iter::from_fn(move || (!decoder.is_empty()).then(|| next(&mut decoder)))
 }
 
-/// The size of a library, and its listing.
+/// Splits a listing record into the library's size and the list of its functions.
 fn split_listing(record: &[u8]) -> Result<(u64, &[u8]), EngineError> {
     let mut decoder = Decoder::new(record);
     decoder.u64().map(|bytes| (bytes, decoder.rest())).ok_or_else(|| damaged("library"))
@@ -237,7 +237,7 @@ fn check(reader: &dyn Reader, policy: Policy, args: Args<'_>) -> Result<Vec<u64>
     Ok(sizes)
 }
 
-/// `policy [name sha1 code listing] ...`: stores all these libraries, or none.
+/// `FUNCTION.PUT policy [name sha1 code listing] ...`: stores all these libraries, or none.
 pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let is_whole = (args.len() - 2).is_multiple_of(LIBRARY_ARGS);
     let policy = Policy::from_word(args.at(1)).filter(|_| is_whole).ok_or_else(Reply::syntax)?;
@@ -287,7 +287,7 @@ fn remove(store: &mut Store, library: &[u8], counts: &mut Counts) -> Result<bool
     Ok(true)
 }
 
-/// `library`: removes it.
+/// `FUNCTION.DELETE library`: removes the library.
 pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (library, mut counts) = (args.at(1), counts(on.store.engine())?);
     if library.len() > FUNCTION_NAME_BYTES_MAX || !remove(on.store, library, &mut counts)? {
@@ -313,7 +313,8 @@ fn field(name: &'static str, value: Reply) -> (Reply, Reply) {
     (Reply::Bulk(name.into()), value)
 }
 
-/// `pattern [WITHCODE]`: the reply of FUNCTION LIST. The case of the names does not matter.
+/// `FUNCTION.LIST pattern [WITHCODE]`: builds the reply of FUNCTION LIST. Names are matched
+/// case-insensitively.
 pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let pattern = args.at(1).to_ascii_lowercase();
     let (pattern, mut libraries) = (Pattern::new(&pattern), Vec::new());
@@ -353,7 +354,7 @@ pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Array(libraries))
 }
 
-/// The code of each library.
+/// FUNCTION.DUMP: returns the code of each library.
 pub(crate) fn dump(on: &Reading<'_>) -> Outcome {
     let libraries = libraries(on.reader)?;
     on.budgeted.keep(libraries.iter().map(Bytes::len).sum())?;

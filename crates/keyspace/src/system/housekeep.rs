@@ -15,9 +15,9 @@ use crate::system::{foreign, staging};
 use crate::types::hash::expiry;
 use crate::versioned;
 
-/// The most idempotency records that one entry removes.
+/// The maximum number of idempotency records that one entry removes.
 const ONCE_EVICTED_MAX: usize = 1024;
-/// The most tombstones that one entry checks.
+/// The maximum number of tombstones that one entry checks.
 const TOMBSTONES_SWEPT_MAX: usize = 1024;
 /// A tombstone is kept for at least this long, so a watch of an absent key lasts as long. A
 /// transaction takes milliseconds; if a watch is older, it aborts and is tried again.
@@ -34,7 +34,7 @@ pub struct Housekept {
     pub cleared: usize,
     /// Idempotency records that were removed.
     pub forgotten: usize,
-    /// Another round would find more to remove at the same timestamp.
+    /// True if another round would find more to remove at the same timestamp.
     pub more: bool,
 }
 
@@ -137,7 +137,7 @@ fn clear_database(store: &mut Store, physical: u32, budget: usize) -> Result<usi
     Ok(found.len())
 }
 
-/// Moves the floor of the tombstones when it is time, and removes those below it.
+/// Raises the tombstone floor when that is due, and removes the tombstones below the floor.
 pub(crate) fn sweep(store: &mut Store, now_ms: u64, revision: u64) -> Result<(), EngineError> {
     let mut memory = *store.system.housekeeping.get();
     let rest = memory.sweep.is_none();

@@ -17,7 +17,7 @@ use crate::layout::codec::Decoder;
 use crate::layout::space::damaged;
 use crate::layout::system_space;
 
-/// The last step and its position; `None` without an import.
+/// Returns the import's last step and its resume position, or `None` if no import is in progress.
 fn load(reader: &dyn Reader) -> Result<Option<(u64, Bytes)>, EngineError> {
     let Some(stored) = reader.get(system_space::import_key().as_slice())? else { return Ok(None) };
     let mut decoder = Decoder::new(&stored);
@@ -25,12 +25,12 @@ fn load(reader: &dyn Reader) -> Result<Option<(u64, Bytes)>, EngineError> {
     Ok(Some((step, Bytes::copy_from_slice(decoder.rest()))))
 }
 
-/// The last step; 0 without an import.
+/// Returns the import's last step, or 0 if no import is in progress.
 pub(crate) fn last_step(reader: &dyn Reader) -> Result<u64, EngineError> {
     Ok(load(reader)?.map_or(0, |(step, _)| step))
 }
 
-/// IMPORT.STATUS: nil, or the last step, its position, and 1 if expiry is held back.
+/// IMPORT.STATUS: nil, or the last step, its position, and 1 if expiry is suspended.
 pub(crate) fn status(on: &Reading<'_>) -> Outcome {
     let Some((step, position)) = load(on.reader)? else { return Ok(Reply::Nil) };
     let holds = Reply::Int(on.databases.holds_expiry.into());
@@ -56,7 +56,7 @@ pub(crate) fn step(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     }
     let databases = on.store.system.databases.get();
     if holds && !databases.holds_expiry {
-        // Holding expiry back would revive keys that have expired but are not yet removed.
+        // Suspending expiry would revive keys that have expired but are not yet removed.
         if databases.rows().any(|(_, row)| row.keys > 0) {
             return Ok(Reply::err("expiry can be held back only while there are no keys"));
         }
@@ -67,7 +67,8 @@ pub(crate) fn step(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Ok)
 }
 
-/// IMPORT.END: forgets the import, and lets keys expire again. 1 if there was one.
+/// IMPORT.END: deletes the import's record, and resumes key expiry. Replies 1 if an import was in
+/// progress.
 pub(crate) fn end(on: &mut Applying<'_>) -> Outcome {
     if load(on.store.engine())?.is_none() {
         return Ok(Reply::Int(0));

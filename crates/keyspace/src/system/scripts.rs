@@ -36,7 +36,7 @@ pub const SEEN_BYTES_MAX: usize = 1024 * 1024;
 /// A flag in the origin byte: the script was used since it got its number.
 const USED: u8 = 0x80;
 
-/// The command that a script came with.
+/// The command through which a script was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Origin {
@@ -49,7 +49,7 @@ pub enum Origin {
 impl Origin {
     const ALL: [Self; 2] = [Self::Eval, Self::Load];
 
-    /// The word for it in the command that stores a script.
+    /// Returns the origin's keyword in SCRIPT.KEEP.
     #[must_use]
     pub fn word(self) -> &'static [u8] {
         match self {
@@ -62,7 +62,7 @@ impl Origin {
         Self::ALL.into_iter().find(|origin| origin.word() == word)
     }
 
-    /// The most scripts, and the most bytes of all of them.
+    /// Returns the maximum number of scripts with this origin, and their maximum total size.
     fn bounds(self) -> (u64, u64) {
         match self {
             Self::Eval => (500, 16 * 1024 * 1024),
@@ -71,7 +71,8 @@ impl Origin {
     }
 }
 
-/// The scripts of one origin. They are numbered without gaps, and only the oldest is ever removed.
+/// The eviction queue of the scripts of one origin. The scripts are numbered without gaps, and only
+/// the oldest is ever removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Shelf {
     records: u64,
@@ -80,7 +81,7 @@ struct Shelf {
 }
 
 impl Shelf {
-    /// True when it has no space for `more` scripts of so many `bytes`.
+    /// True if the queue has no space for `more` scripts with a total size of `bytes`.
     fn overflows(&self, origin: Origin, memory_limit: u64, (more, bytes): (u64, u64)) -> bool {
         let (records, bytes) = (self.records + more, self.bytes + bytes);
         let (records_max, bytes_max) = origin.bounds();
@@ -113,7 +114,7 @@ fn put_shelves(store: &mut Store, shelves: [Shelf; 2]) -> Result<(), EngineError
     store.put(system_space::scripts_key().as_slice(), bytes.into())
 }
 
-/// The place of a script, and its text.
+/// A stored script: its position in its origin's queue, and its source.
 struct Kept {
     origin: u8,
     is_used: bool,
@@ -170,7 +171,7 @@ fn logs_use(format: u64) -> bool {
     format >= quorate_api::command::spec(quorate_api::CommandId::ScriptUsed).format
 }
 
-/// `sha`: notes that a script is in use.
+/// `SCRIPT.USED sha`: records that a script is in use.
 pub(crate) fn used(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let sha = args.at(1).to_ascii_lowercase();
     if let Some(kept) = find(on.store.engine(), &sha)?.filter(|kept| !kept.is_used) {
@@ -226,8 +227,8 @@ pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
     put_shelves(store, shelves)
 }
 
-/// `sha body origin`: stores a script. If it is already stored, it stays as it is, unless it now
-/// comes with SCRIPT LOAD.
+/// `SCRIPT.KEEP sha body origin`: stores a script. A script that is already stored is left
+/// unchanged, unless the new origin is SCRIPT LOAD.
 pub(crate) fn keep(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (sha, body) = (args.at(1), args.at(2));
     let Some(origin) = Origin::from_word(args.at(3)).filter(|_| sha.len() == SHA_DIGITS) else {
@@ -240,7 +241,7 @@ pub(crate) fn keep(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     }
     let mut shelves = shelves(on.store.engine())?;
     let shelf = shelf_of(&mut shelves, origin);
-    // Make space first, or the new script would be the first to go if all others are in use. Older
+    // Make space first, or the new script would be evicted first if all others are in use. Older
     // formats append first, and their digest depends on that order.
     if logs_use(on.store.format()) {
         make_space(on.store, (shelf, origin), (1, body.len() as u64))?;
@@ -261,7 +262,8 @@ fn shelf_of(shelves: &mut [Shelf; 2], origin: Origin) -> &mut Shelf {
     }
 }
 
-/// Removes the oldest number of `shelf`. Returns the SHA1 and the script, if that was removed too.
+/// Removes the oldest entry of the queue `shelf`. Returns the SHA1 and the script, if the script
+/// was removed too.
 fn forget_oldest(
     store: &mut Store,
     shelf: &mut Shelf,
@@ -279,7 +281,8 @@ fn forget_oldest(
     shelf.records -= 1;
     shelf.bytes = shelf.bytes.saturating_sub(bytes);
     store.delete(order.as_slice())?;
-    // SCRIPT LOAD may have moved the script to its own shelf. Then the script must stay.
+    // SCRIPT LOAD may have moved the script to the queue of loaded scripts. Then the script must
+    // stay.
     let place = (origin as u8, number);
     let kept = kept(store.engine(), &key)?.filter(|kept| (kept.origin, kept.number) == place);
     if kept.is_some() {
@@ -304,7 +307,7 @@ pub(crate) fn flush(on: &mut Applying<'_>) -> Outcome {
     Ok(Reply::Ok)
 }
 
-/// `sha ...`: whether each of these scripts is stored.
+/// `SCRIPT.EXISTS sha ...`: returns whether each of these scripts is stored.
 pub(crate) fn exist(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let is_there = |sha| Ok(Reply::Int(i64::from(body(on.reader, sha)?.is_some())));
     Ok(Reply::Array(args.iter_from(1).map(is_there).collect::<Result<_, EngineError>>()?))

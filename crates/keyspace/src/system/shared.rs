@@ -36,11 +36,13 @@ use crate::store::eviction::Eviction;
 use crate::store::{Store, users};
 use crate::system::caches;
 
-/// A difference takes no more users once it has this many bytes. The rest comes with the next one.
+/// Once a difference has this many bytes, no more users are added. The remaining users follow in
+/// the next difference.
 const USERS_BYTES_MAX: usize = 1024 * 1024;
 
-/// The prefixes of the records. A shard needs no role, since roles are about versioned keys. It
-/// needs their revisions, from which the ACL versions of their holders are derived.
+/// The key prefixes of the records that shards copy. A shard needs no roles, because roles apply
+/// only to versioned keys. However, it needs the revisions of the roles, from which the ACL
+/// versions of role holders are derived.
 fn prefixes() -> [KeyBuf; 6] {
     [
         system_space::users_prefix(),
@@ -65,7 +67,7 @@ fn visit(reader: &dyn Reader, mut take: impl FnMut(&[u8], &[u8])) -> Result<(), 
     })
 }
 
-/// Notes that the command under way may change such a record.
+/// Records that the current command may change a record that shards copy.
 pub(crate) fn changing<'a, 'b>(on: &'a mut Applying<'b>) -> &'a mut Applying<'b> {
     on.store.system.shared_revision = on.revision;
     on
@@ -90,7 +92,7 @@ fn parse_list(list: &[u8]) -> Option<(u64, BTreeMap<&[u8], u64>)> {
     Some((copies, hashes))
 }
 
-/// SHARED.DIFF list, in the root.
+/// SHARED.DIFF list, in the root group.
 pub(crate) fn diff(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let (copies, mut theirs) = parse_list(args.at(1)).ok_or_else(Reply::syntax)?;
     let (mut changes, mut is_whole) = (Vec::new(), true);
@@ -98,7 +100,8 @@ pub(crate) fn diff(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         if theirs.remove(key) == Some(xxh3_64(value)) {
             return;
         }
-        // Each user is one record. Those of functions depend on each other, and must go together.
+        // Each user is one record. The records of functions depend on each other, and must be
+        // copied together.
         if changes.len() >= USERS_BYTES_MAX && user_name(key).is_some() {
             is_whole = false;
             return;
@@ -135,7 +138,8 @@ impl<'a> Difference<'a> {
     }
 }
 
-/// SHARED.COPY difference, in a shard. Returns the root's revision up to which it has every change.
+/// SHARED.COPY difference, in a shard. Returns the root group's revision up to which the shard has
+/// copied every change.
 pub(crate) fn copy(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let Difference { copies, revision, is_whole, changes } =
         Difference::parse(args.at(1)).ok_or_else(Reply::syntax)?;
@@ -160,7 +164,8 @@ pub(crate) fn copy(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             None => on.store.delete(key)?,
         }
         reload(on.store, key, value)?;
-        // Without a record, `default` may be the guest that etcd's authentication makes of it.
+        // Without a stored record, `default` may be the guest user that results from enabling etcd
+        // authentication.
         concerns_roles |= key == system_space::role_revisions_key().as_slice()
             || user_name(key) == Some(DEFAULT_USER);
     }
@@ -175,7 +180,7 @@ pub(crate) fn copy(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Int(whole.cast_signed()))
 }
 
-/// Updates what the store keeps decoded of the record `key`.
+/// Updates the store's decoded copy of the record `key`.
 fn reload(store: &mut Store, key: &[u8], value: Option<&[u8]>) -> Result<(), EngineError> {
     if let Some(name) = user_name(key) {
         let all = Arc::make_mut(&mut store.system.users);

@@ -30,10 +30,10 @@ use crate::layout::system_space;
 use crate::store::Store;
 use crate::types::stream;
 
-/// An object that gets no piece for this long is taken to have lost its writer. This must be longer
-/// than computing the largest result that may be staged.
+/// A staged object that receives no piece for this long is assumed to have lost its writer. This
+/// must be longer than the time to compute the largest result that may be staged.
 const SILENCE_MS_MAX: u64 = 2 * 60 * 1000;
-/// The most objects that one round of housekeeping gives up.
+/// The maximum number of staged objects that one round of housekeeping drops.
 const DROPPED_MAX: usize = 64;
 
 /// Arguments of STAGE.PUBLISH. STAGE.PUT has the first two, and STAGE.DROP the first.
@@ -87,14 +87,14 @@ pub(crate) fn database_of(args: Args<'_>) -> Result<u8, Stop> {
     databases::parse(args.at(DATABASE))
 }
 
-/// STAGE.BEGIN: the id of a new object.
+/// STAGE.BEGIN: returns the ID of a new object.
 pub(crate) fn begin(on: &mut Applying<'_>) -> Outcome {
     Progress { pieces: 0, timestamp_ms: on.now_ms }.save(on.store, on.revision)?;
     Ok(Reply::Int(on.revision.cast_signed()))
 }
 
-/// STAGE.PUT object number records: OK, also for a piece that has come before. Nil if the object
-/// was given up, or an earlier piece is missing.
+/// STAGE.PUT object number records: replies OK, also for a duplicate piece. Replies nil if the
+/// object was dropped, or an earlier piece is missing.
 pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (object, number) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
     match Progress::load(on.store, object)? {
@@ -112,8 +112,8 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// STAGE.PUBLISH object pieces command db replace record versions destination numkeys source
-/// [source ...]: OK. Nil if the command would have another result by now: then no key has changed.
-/// An empty `record` removes the destination.
+/// [source ...]: replies OK. If the original command would now have a different result, replies nil
+/// and changes no key. An empty `record` removes the destination.
 pub(crate) fn publish(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (object, pieces) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
     let place = on.store.place(database_of(args)?, args.at(DESTINATION));
@@ -184,7 +184,7 @@ pub(crate) fn versions(
     Ok(Some(versions))
 }
 
-/// Objects whose writers have been silent for too long at `now_ms`.
+/// Returns the staged objects that have received no piece for too long at `now_ms`.
 pub(crate) fn forsaken(store: &Store, now_ms: u64) -> Result<Vec<u64>, EngineError> {
     let (all, mut found) = (system_space::staged_prefix(), Vec::new());
     store.engine().visit(all.as_slice(), &all.end(), &mut |key, value| {
@@ -197,7 +197,8 @@ pub(crate) fn forsaken(store: &Store, now_ms: u64) -> Result<Vec<u64>, EngineErr
     found.into_iter().collect()
 }
 
-/// Leaves the elements of objects whose writers have gone silent to housekeeping.
+/// Drops the staged objects whose writers have stopped sending pieces. Housekeeping clears their
+/// elements.
 pub(crate) fn drop_forsaken(store: &mut Store, now_ms: u64) -> Result<(), EngineError> {
     forsaken(store, now_ms)?.into_iter().try_for_each(|object| give_up(store, object))
 }

@@ -10,7 +10,8 @@ use crate::layout::system_space;
 use crate::store::once;
 use crate::system::scripts;
 
-/// MEMORY.LIMIT bytes: stores the limit, and forgets what exceeds its shares.
+/// MEMORY.LIMIT bytes: stores the limit, and evicts the idempotency records and scripts that exceed
+/// their shares.
 pub(crate) fn limit(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let bytes = number::parse_u64(args.at(1)).ok_or_else(Reply::not_an_integer)?;
     on.store.put_copy(system_space::memory_limit_key().as_slice(), &bytes.to_be_bytes())?;

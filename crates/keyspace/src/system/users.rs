@@ -22,7 +22,7 @@ use crate::layout::space::damaged;
 use crate::layout::system_space;
 use crate::store::users::decode;
 
-/// `name changed keeps rules`: gives a user these rules, if its last change was at revision
+/// `ACL.PUT name changed keeps rules`: sets a user's rules, if its last change was at revision
 /// `changed` (0 for a new user). Otherwise the reply is nil. `keeps` is 1 if the new rules take no
 /// permission away.
 pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
@@ -54,7 +54,7 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Ok)
 }
 
-/// `name ...`: deletes users; the reply is how many there were.
+/// `ACL.DELETE name ...`: deletes users, and replies with the number that existed.
 pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let mut deleted = 0;
     for name in args.iter_from(1) {

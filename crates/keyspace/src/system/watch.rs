@@ -20,9 +20,9 @@ pub struct WatchRef<'a> {
     pub db: u8,
     /// The key.
     pub key: &'a [u8],
-    /// Its revision when it was watched; 0 when it did not exist.
+    /// The key's revision when it was watched, or 0 if the key did not exist.
     pub revision: u64,
-    /// The revision of the state in which that was read.
+    /// The revision of the state in which the key's revision was read.
     pub seen: u64,
 }
 

@@ -19,7 +19,7 @@ use crate::context::stop::{Outcome, Stop};
 /// text. Quorate's own limit on the length is checked when a string grows.
 const OFFSETS: u64 = 1 << 32;
 
-/// Carries out a write; `None` for a command that is not about bits.
+/// Executes a bitmap write. Returns `None` for any other command.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Setbit => bits::setbit(on, args),
@@ -29,7 +29,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     })
 }
 
-/// Carries out a read; `None` for a command that is not about bits.
+/// Executes a bitmap read. Returns `None` for any other command.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Getbit => bits::getbit(on, args),

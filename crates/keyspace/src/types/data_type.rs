@@ -13,24 +13,27 @@ use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 
-/// A result that only the engine can fail.
+/// A result whose only possible error is an engine failure.
 pub(crate) type Read<T> = Result<T, EngineError>;
-/// Tags of records under one object id, each with about how many records have it.
+/// The record tags under one object ID, each with the approximate number of records that have the
+/// tag.
 pub(crate) type Tags = Vec<(u8, u64)>;
 
 type FamilyRead = fn(&Reading<'_>, CommandId, Args<'_>) -> Option<Outcome>;
 
-/// One type. No field has a default, so a new type can't be forgotten by a generic command.
+/// The operations of one data type. No field has a default, so a new type can't be forgotten by a
+/// generic command.
 pub(crate) struct DataType {
     /// Runs the read commands of this type, including [`Kind::length_command`]. `None` if a value's
     /// length is simply the length of its payload.
     pub(crate) read: Option<FamilyRead>,
-    /// What OBJECT ENCODING answers.
+    /// Returns the reply of OBJECT ENCODING.
     pub(crate) encoding: fn(&Record<'_>) -> &'static str,
-    /// The records, other than its elements, that a large value with this object id has.
+    /// Returns the auxiliary records that a large value with this object ID has in addition to its
+    /// elements.
     pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> Read<Tags>,
-    /// Builds the reply of KV.CONTENT, from which DUMP is made. A new type should answer in the
-    /// same form as a stream.
+    /// Builds the reply of KV.CONTENT, from which DUMP is made. A new type should reply in the same
+    /// form as a stream.
     pub(crate) content: fn(&Reading<'_>, &Record<'_>) -> Outcome,
     pub(crate) rdb: rdb::Kind,
     /// The number of elements that the value has in an RDB file; `None` if its outline is known
@@ -41,7 +44,8 @@ pub(crate) struct DataType {
     /// After the last piece: the next part of a consumer group.
     pub(crate) next_group_part:
         fn(&mut Cursor, &dyn Reader, &Record<'_>) -> Read<Option<GroupPart>>,
-    /// True if a client may restore these elements. `restore` finds other faults before it writes.
+    /// True if a client may restore these elements. `restore` detects other errors before it
+    /// writes.
     pub(crate) are_valid: fn(Elements<'_>) -> bool,
     /// Writes the elements and the deadline of a value.
     pub(crate) restore: fn(&mut Applying<'_>, Target<'_>, Elements<'_>) -> Result<(), Stop>,

@@ -28,12 +28,12 @@ use crate::layout::space::{self, KeyBuf, damaged};
 /// The tag of records with elements by name, among all records of a collection.
 const BY_NAME: u8 = 0;
 
-/// A collection whose elements have records of their own.
+/// The metadata of a large collection, which stores each element in a separate record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Spread {
-    /// The object id of its records.
+    /// The object ID of the element records.
     pub(crate) object: u64,
-    /// How many elements it has.
+    /// The number of elements.
     pub(crate) count: u64,
     /// How many fences a sorted set has on level 0, see `sorted_set`.
     pub(crate) fences: u32,
@@ -42,7 +42,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// The payload of its key's record.
+    /// Encodes the payload of the key's record.
     pub(crate) fn encode(&self) -> KeyBuf {
         let mut payload = KeyBuf::EMPTY;
         payload.push([self.object, self.count].map(u64::to_be_bytes).as_flattened());
@@ -119,7 +119,7 @@ impl Spread {
     }
 }
 
-/// The hash that decides the place of an element.
+/// Returns the hash of an element's name, which determines the order of the element records.
 pub(crate) fn hash(name: &[u8]) -> u32 {
     (xxh3_64(name) >> 32) as u32
 }
@@ -134,14 +134,14 @@ pub(crate) struct Dictionary<'a> {
 
 /// How the elements are stored.
 pub(crate) enum Form<'a> {
-    /// In the record of their key.
+    /// The elements are packed into the key's record.
     Packed {
-        /// Their bytes.
+        /// The packed elements.
         bytes: &'a [u8],
         /// The number of elements.
         count: u64,
     },
-    /// Each in a record of its own.
+    /// Each element is stored in a separate record.
     Spread(Spread),
 }
 
@@ -157,12 +157,10 @@ impl<'a> Dictionary<'a> {
         Ok(Self { reader, form })
     }
 
-    /// Elements in this form.
     pub(crate) fn new(reader: &'a dyn Reader, form: Form<'a>) -> Self {
         Self { reader, form }
     }
 
-    /// How many elements there are.
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
             Form::Packed { count, .. } => *count,
@@ -196,8 +194,8 @@ impl<'a> Dictionary<'a> {
     }
 
     /// At least `count` elements from `cursor` on, and the next cursor; 0 after the last one.
-    /// Elements whose names have the same hash come together, so none is left out or returned
-    /// twice.
+    /// Elements whose names have the same hash are returned together, so none is left out or
+    /// returned twice.
     pub(crate) fn page(
         &self,
         cursor: u64,
@@ -206,7 +204,7 @@ impl<'a> Dictionary<'a> {
     ) -> Result<u64, EngineError> {
         let Form::Spread(spread) = &self.form else {
             // A packed collection is returned all at once. A cursor into it would become invalid if
-            // the elements moved to records of their own.
+            // the elements moved to separate records.
             self.visit(&mut |name, value| {
                 take(name, value);
                 ControlFlow::Continue(())
@@ -228,7 +226,6 @@ impl<'a> Dictionary<'a> {
         Ok(next)
     }
 
-    /// The reader of the records.
     pub(crate) fn reader(&self) -> &'a dyn Reader {
         self.reader
     }

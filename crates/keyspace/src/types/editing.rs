@@ -14,10 +14,10 @@ use crate::store::Place;
 use crate::store::event::Event;
 use crate::store::hint;
 
-/// Redis stores a collection in its compact form while no element is longer than this ...
+/// The maximum element length at which Redis stores a collection in its compact encoding.
 const COMPACT_BYTES_MAX: usize = 64;
 
-/// ... and while it has no more elements than this.
+/// The maximum number of elements at which Redis stores a collection in its compact encoding.
 fn compact_elements_max(head: &Head) -> u64 {
     match (head.kind, head.encoding) {
         // For a set of integers, the limit is higher.
@@ -37,7 +37,7 @@ pub(crate) struct Editing<'k> {
     has_lost_fields: bool,
 }
 
-/// How its elements are stored.
+/// How the collection's elements are stored.
 pub(super) enum Form {
     Packed { bytes: Vec<u8>, count: usize },
     Spread(Spread),
@@ -98,7 +98,8 @@ impl<'k> Editing<'k> {
         self.changed = true;
     }
 
-    /// The object id and the number of its elements, if they have records of their own.
+    /// Returns the object ID and the number of elements, if the elements are stored in separate
+    /// records.
     pub(crate) fn spread(&self) -> Option<Spread> {
         match &self.form {
             Form::Packed { .. } => None,
@@ -117,12 +118,11 @@ impl<'k> Editing<'k> {
         self.changed = true;
     }
 
-    /// Notes that a field was removed because its time had come.
+    /// Notes that a field was removed because it had expired.
     pub(crate) fn note_expired_field(&mut self) {
         self.has_lost_fields = true;
     }
 
-    /// How many elements there are.
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
             Form::Packed { count, .. } => *count as u64,
@@ -130,7 +130,7 @@ impl<'k> Editing<'k> {
         }
     }
 
-    /// Its elements for reading.
+    /// Returns a read-only view of the elements.
     pub(crate) fn dictionary<'a>(&'a self, on: &'a Applying<'_>) -> Dictionary<'a> {
         let form = match &self.form {
             Form::Packed { bytes, count } => {
@@ -185,7 +185,7 @@ impl<'k> Editing<'k> {
         }
     }
 
-    /// Sets the element called `name`; false when there was none with that name.
+    /// Sets the element called `name`. Returns false if the element is new.
     pub(crate) fn put(
         &mut self,
         on: &mut Applying<'_>,
@@ -227,7 +227,7 @@ impl<'k> Editing<'k> {
         Ok(was_there)
     }
 
-    /// Adds an element called `name`; false if there is one, which stays as it is.
+    /// Adds an element called `name`. Returns false and changes nothing if the element exists.
     pub(crate) fn add(
         &mut self,
         on: &mut Applying<'_>,
@@ -315,7 +315,7 @@ impl<'k> Editing<'k> {
         Ok(())
     }
 
-    /// Moves the elements to records of their own if writing `name` and `value` would overfill the
+    /// Moves the elements to separate records if writing `name` and `value` would overfill the
     /// key's record. The write adds `added` elements and replaces `freed` bytes.
     fn make_space(
         &mut self,
@@ -333,7 +333,7 @@ impl<'k> Editing<'k> {
         self.make_spread(on).map(drop)
     }
 
-    /// Moves the elements to records of their own, unless they already have some.
+    /// Moves the elements to separate records, unless they are already stored that way.
     pub(crate) fn make_spread(&mut self, on: &mut Applying<'_>) -> Result<Spread, EngineError> {
         let (bytes, count) = match &self.form {
             Form::Packed { bytes, count } => (bytes, *count as u64),
@@ -349,8 +349,8 @@ impl<'k> Editing<'k> {
         Ok(spread)
     }
 
-    /// Marks the collection as changed by an element of `bytes` bytes. If Redis would now give up
-    /// its compact form, the encoding changes too.
+    /// Marks the collection as changed by an element of `bytes` bytes. If Redis would now convert
+    /// it from its compact encoding, the encoding changes too.
     pub(super) fn note_size(&mut self, bytes: usize) {
         self.changed = true;
         if bytes > COMPACT_BYTES_MAX || self.len() > compact_elements_max(&self.head) {
@@ -358,8 +358,8 @@ impl<'k> Editing<'k> {
         }
     }
 
-    /// Writes the key's record, if anything has changed. A collection without elements does not
-    /// exist. The caller names the event.
+    /// Writes the key's record, if anything has changed, or deletes the key if the collection is
+    /// empty. The caller must emit the keyspace event.
     pub(crate) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
         self.close_with(on, &[])
     }

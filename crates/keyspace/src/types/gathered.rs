@@ -17,13 +17,14 @@ pub(crate) struct Gathered {
     members: Vec<Member>,
     bytes_max: usize,
     is_over: bool,
-    /// How many members are known to be different.
+    /// The number of members that are known to be distinct.
     different: usize,
 }
 
 #[derive(Clone, Copy)]
 struct Member {
-    /// Where its name begins. It is higher for each member that was added later.
+    /// The offset of the member's name in the shared buffer. Members that were added later have
+    /// higher offsets.
     start: usize,
     len: u32,
     hash: u32,
@@ -44,15 +45,15 @@ pub(crate) fn too_large() -> Reply {
 }
 
 impl Applying<'_> {
-    /// Space for the members of a result.
+    /// Creates an empty collector for the members of a result.
     pub(crate) fn gather(&self) -> Gathered {
         Gathered::within(self.store.gathered_bytes_max)
     }
 }
 
 impl Reading<'_> {
-    /// Space for the members of a result. It gets only part of the reply's budget, because the
-    /// reply that is built from them takes more memory than they do.
+    /// Creates an empty collector for the members of a result. It gets only part of the reply's
+    /// budget, because the reply needs more memory than the members from which it is built.
     pub(crate) fn gather(&self) -> Gathered {
         Gathered::within(self.budgeted.reply_bytes() / 3)
     }
@@ -84,7 +85,7 @@ impl Gathered {
         self.members.len()
     }
 
-    /// The names with their scores, in the present order.
+    /// The names with their scores, in the current order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], f64)> {
         self.members.iter().map(|member| (member.name(&self.names), member.score))
     }
@@ -125,7 +126,7 @@ impl Gathered {
         self.different = self.len();
     }
 
-    /// Sorts them like the records of a large collection.
+    /// Sorts the members in the order of a large collection's records.
     pub(crate) fn sort_by_hash(&mut self) {
         let rest = |member: &Member| (member.name(&self.names), member.start);
         self.members.sort_unstable_by(|one, other| {
@@ -133,7 +134,7 @@ impl Gathered {
         });
     }
 
-    /// Sorts them like a sorted set, in which -0 is 0.
+    /// Sorts the members in sorted set order, in which -0 equals 0.
     pub(crate) fn sort_by_score(&mut self) {
         self.members.iter_mut().for_each(|member| member.score = score::plain(member.score));
         let names = &self.names;

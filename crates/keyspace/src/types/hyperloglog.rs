@@ -26,7 +26,7 @@ use sketch::{Registers, Sketch};
 /// Merging the registers of one sketch takes about as long as reading this many records.
 const MERGE_RECORDS: u64 = 56;
 
-/// Carries out a write; `None` for a command that is not about sketches.
+/// Executes a HyperLogLog write. Returns `None` for any other command.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Pfadd => pfadd(on, args),
@@ -35,7 +35,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     })
 }
 
-/// Carries out a read; `None` for a command that is not about sketches.
+/// Executes a HyperLogLog read. Returns `None` for any other command.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     (id == Id::Pfcount).then(|| pfcount(on, args))
 }

@@ -23,7 +23,7 @@ use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
 
-/// Executes a write of this family; `None` for a command of another one.
+/// Executes a list write. Returns `None` for any other command.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx => change::push(on, id, args),
@@ -44,7 +44,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     })
 }
 
-/// Executes a read of this family; `None` for a command of another one.
+/// Executes a list read. Returns `None` for any other command.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Llen => read::llen(on, args),
@@ -60,7 +60,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
 pub(crate) enum End {
     /// The end with element 0.
     Left,
-    /// The other end.
+    /// The end with the last element.
     Right,
 }
 
@@ -76,7 +76,7 @@ impl End {
     }
 }
 
-/// Parses a number whose sign tells the end at which a search begins.
+/// Parses a number whose sign selects the end of the list at which a search begins.
 fn negatable(text: &[u8]) -> Result<i64, Stop> {
     let (number, least, most) = (number::parse_or_error(text)?, -i64::MAX, i64::MAX);
     if number < least {
@@ -86,7 +86,8 @@ fn negatable(text: &[u8]) -> Result<i64, Stop> {
     Ok(number)
 }
 
-/// Turns an index, which counts from the end if negative, into a place; `None` if out of range.
+/// Converts an index, which counts from the end if negative, into an offset from the start. Returns
+/// `None` if the index is out of range.
 fn place_of(index: i64, count: u64) -> Option<u64> {
     let place = match u64::try_from(index) {
         Ok(place) => place,
@@ -95,8 +96,8 @@ fn place_of(index: i64, count: u64) -> Option<u64> {
     (place < count).then_some(place)
 }
 
-/// The first place and the number of elements from `start` to `stop`, both included, as in LRANGE
-/// and LTRIM.
+/// Returns the first index and the number of elements from `start` to `stop`, both included, as in
+/// LRANGE and LTRIM.
 fn range_of(start: i64, stop: i64, count: u64) -> (u64, u64) {
     let clamp = |index: i64| match u64::try_from(index) {
         Ok(place) => Some(place),

@@ -14,13 +14,14 @@ use quorate_engine::EngineError;
 use crate::layout::copies::COPY_BYTES_MAX;
 use crate::layout::space::damaged;
 
-/// If a collection has more elements, they have records of their own.
+/// The maximum number of packed elements. A larger collection stores each element in a separate
+/// record.
 pub(crate) const ELEMENTS_MAX: usize = 128;
-/// If a collection has more bytes, its elements have records of their own. This is also the largest
-/// value that can be overwritten in place.
+/// The maximum size of the packed elements. A larger collection stores each element in a separate
+/// record. This is also the largest value that can be overwritten in place.
 pub(crate) const BYTES_MAX: usize = COPY_BYTES_MAX;
 
-/// From this length on, two bytes are needed. The second one has the higher bits.
+/// The smallest length that needs a two-byte prefix. The second byte holds the higher bits.
 const LONG: usize = 1 << 7;
 
 /// An element and its position.
@@ -33,7 +34,7 @@ pub(crate) struct Element<'a> {
 }
 
 impl Element<'_> {
-    /// The position of its bytes.
+    /// Returns the byte range of the element in the packed buffer.
     pub(crate) fn range(&self) -> Range<usize> {
         self.at..self.end
     }

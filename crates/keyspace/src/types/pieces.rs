@@ -12,7 +12,7 @@ use crate::layout::record::Record;
 
 /// Where the next piece begins.
 pub(crate) struct Cursor {
-    /// A place in a list, or the hash of an element's name.
+    /// An index in a list, or the hash of an element's name.
     pub(super) at: u64,
     pub(super) stream: stream::Cursor,
     pub(super) is_over: bool,
@@ -59,7 +59,8 @@ impl Cursor {
         (DataType::of(record.kind()).next_group_part)(self, reader, record)
     }
 
-    /// The next names and values. Those whose names have the same hash stay together.
+    /// Returns the next names and values. Elements whose names have the same hash are returned
+    /// together.
     pub(super) fn by_name(
         &mut self,
         reader: &dyn Reader,

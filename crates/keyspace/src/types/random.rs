@@ -22,20 +22,21 @@ use crate::context::stop::Stop;
 use crate::store::chance::Chance;
 use crate::store::hint::EXPECTED_MAX;
 
-/// How many elements a window has on average. Smaller windows need a larger share of empty places;
-/// larger ones make the engine skip more elements.
+/// The average number of elements in a sampling window. Smaller windows need a larger share of
+/// empty indexes; larger windows make the engine skip more elements.
 const WINDOW_ELEMENTS: u64 = 64;
-/// The number of places in a window: two standard deviations above the average.
+/// The number of possible indexes in a window: two standard deviations above the average number of
+/// elements.
 const WINDOW_PLACES: u64 = 80;
-/// Up to this many elements, one is chosen by going through all of them.
+/// Up to this many elements, an element is chosen by scanning all of them.
 const FEW: u64 = 256;
-/// After this many places without an element, somebody has probably chosen names with similar
-/// hashes. Then one is chosen by going through all elements.
+/// After this many attempts without finding an element, the names probably have similar hashes by
+/// design. An element is then chosen by scanning all elements.
 const TRIES_MAX: usize = 64;
 /// The cost of drawing one element, in elements that a scan passes in the same time.
 const DRAW_COST: u64 = 128;
-/// The most elements that a command may request when repeats are allowed. The limit is needed
-/// because the reply holds them all.
+/// The maximum number of elements that a command may request when repeats are allowed. The limit is
+/// needed because the reply holds them all.
 pub(crate) const REPEATED_MAX: u64 = 1 << 20;
 
 impl Reading<'_> {
@@ -55,7 +56,7 @@ impl Reading<'_> {
     }
 }
 
-/// One element; `None` when there are none.
+/// Picks one element at random. Returns `None` if the collection is empty.
 pub(crate) fn one(
     of: &Dictionary<'_>,
     chance: &mut Chance,
@@ -88,8 +89,8 @@ fn of_spread(
     spread.nth(of.reader(), [0, u32::MAX], chance.below(spread.count))
 }
 
-/// The places to try in a collection of `count` elements: a range of hashes, and how many of its
-/// elements come before the place.
+/// Returns the positions to try in a collection of `count` elements. Each position is a range of
+/// hashes and an index within that range.
 fn draws(count: u64, chance: &mut Chance) -> impl Iterator<Item = ([u32; 2], u64)> {
     let hashes = u64::from(u32::MAX) + 1;
     let width = (hashes * WINDOW_ELEMENTS / count.max(1)).max(1);
@@ -110,7 +111,7 @@ pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (Spread
     for (spread, mut chance) in upcoming {
         for ([first, _], before) in draws(spread.count, &mut chance) {
             places.push((spread.from(first), usize::try_from(before).unwrap_or_default()));
-            // Most windows have an element at a place this low, so later tries are unlikely.
+            // Most windows have an element at an index this low, so later tries are unlikely.
             if before < WINDOW_ELEMENTS {
                 break;
             }
@@ -120,7 +121,7 @@ pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (Spread
     reader.expect_nth(&places.collect::<Vec<_>>());
 }
 
-/// `count` different elements, or all if there are not more.
+/// Picks `count` distinct elements, or all elements if the collection has no more than that.
 pub(crate) fn different(
     of: &Dictionary<'_>,
     count: u64,
@@ -141,8 +142,8 @@ pub(crate) fn different(
         }
         return Ok(found);
     }
-    // Each element is taken with the right chance: the number still needed, divided by the number
-    // still to come.
+    // Select each element with the probability of the number still needed divided by the number
+    // remaining.
     let (mut wanted, mut left) = (count.min(all), all);
     of.visit(&mut |name, value| {
         if chance.below(left) < wanted {
@@ -155,7 +156,7 @@ pub(crate) fn different(
     Ok(found)
 }
 
-/// `count` elements, each chosen from all of them.
+/// Picks `count` elements independently, so repeats are possible.
 pub(crate) fn repeated(
     of: &Dictionary<'_>,
     count: u64,

@@ -12,11 +12,11 @@ use crate::store::Place;
 /// The type of a hash whose fields come with deadlines.
 const HASH_TIMES: &[u8] = b"hash-times";
 
-/// What becomes of the key's old value.
+/// What happens to the key's old value.
 #[derive(Clone, Copy)]
 pub(crate) enum Old {
     Replaced(Option<Brief>),
-    /// The elements are added to it.
+    /// The restored elements are added to the old value.
     Kept,
 }
 

@@ -12,7 +12,7 @@ use crate::types::dictionary::Dictionary;
 /// How many index entries a call reads by default (as Redis).
 const COUNT_DEFAULT: usize = 10;
 
-/// From this cluster format on, NOVALUES and NOSCORES are known within an entry, too.
+/// From this cluster format on, NOVALUES and NOSCORES are supported within an entry, too.
 const ONLY_NAMES_FORMAT: u64 = 3;
 
 /// The options of SCAN.

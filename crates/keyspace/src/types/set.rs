@@ -13,7 +13,7 @@ use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
 
-/// Executes a write of this family; `None` for a command of another one.
+/// Executes a set write. Returns `None` for any other command.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Sadd => change::sadd(on, args),
@@ -25,7 +25,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     })
 }
 
-/// Executes a read of this family; `None` for a command of another one.
+/// Executes a set read. Returns `None` for any other command.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Sismember => read::sismember(on, args),

@@ -34,7 +34,7 @@ use crate::layout::space::KeyBuf;
 use crate::types::dictionary::{Dictionary, Spread};
 use crate::types::returns::with_former_expiry;
 
-/// Carries out a write of this family; `None` for a command of another one.
+/// Executes a sorted set write. Returns `None` for any other command.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Zadd | Id::Zincrby => change::zadd(on, id, args),
@@ -54,7 +54,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     })
 }
 
-/// Carries out a read of this family; `None` for a command of another one.
+/// Executes a sorted set read. Returns `None` for any other command.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Zscore => read::zscore(on, args),
@@ -76,7 +76,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
     })
 }
 
-/// About how many members ZRANGESTORE copies of the set with this record.
+/// Estimates how many members ZRANGESTORE copies from the set with this record.
 pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, args: Args<'_>) -> u64 {
     let reach = || {
         if record.kind() != Kind::Zset {
@@ -89,8 +89,8 @@ pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, args: Args<'_>) ->
     reach().unwrap_or_default()
 }
 
-/// The keys of the two order records of a large set that a command will probably remove and add for
-/// its last member. `old` is the value of that member's record by name.
+/// The keys of the two score index records of a large set that a command will probably remove and
+/// add for its last member. `old` is the value of that member's record by name.
 pub(crate) fn places(
     set: &Spread,
     id: Id,

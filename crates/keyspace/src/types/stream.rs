@@ -50,11 +50,11 @@ use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
 
-/// From this cluster format on, streams know the options that came with Redis 7.4 and 8: KEEPREF,
-/// DELREF, ACKED, CLAIM, and the ID `+`.
+/// From this cluster format on, streams support the options that came with Redis 7.4 and 8:
+/// KEEPREF, DELREF, ACKED, CLAIM, and the ID `+`.
 const OPTIONS_FORMAT: u64 = 3;
 
-/// Executes a write of this family; `None` for a command of another one.
+/// Executes a stream write. Returns `None` for any other command.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Xadd => change::xadd(on, args),
@@ -74,7 +74,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     })
 }
 
-/// Executes a read of this family; `None` for a command of another one.
+/// Executes a stream read. Returns `None` for any other command.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Xlen => read::xlen(on, args),

@@ -13,7 +13,8 @@ use super::dictionary::{Dictionary, hash};
 
 /// Up to this many sets, plain lookups are as cheap as collecting hashes.
 const FEW_SETS: usize = 2;
-/// The most hashes that are kept. Members are looked up in the sets that don't fit.
+/// The maximum number of hashes that are kept. Sets whose hashes don't fit are searched for every
+/// member instead.
 const HASHES_MAX: u64 = 1 << 20;
 
 pub(crate) struct Subtracted<'a> {
@@ -24,7 +25,7 @@ pub(crate) struct Subtracted<'a> {
 }
 
 impl<'a> Subtracted<'a> {
-    /// Prepares `sets` for looking up `questions` members.
+    /// Prepares `sets` for about `questions` member lookups.
     pub(crate) fn new(sets: Vec<&'a Dictionary<'a>>, questions: u64) -> Result<Self, EngineError> {
         let (mut searched, mut hashes) = (Vec::new(), Vec::new());
         if sets.len() <= FEW_SETS {

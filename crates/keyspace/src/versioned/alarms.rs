@@ -21,7 +21,8 @@ pub(crate) fn members(record: &[u8]) -> Vec<u64> {
     record.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect()
 }
 
-/// ALARM.SET member raised. Answers whether it was raised before.
+/// ALARM.SET member raised: raises or clears a member's alarm, and replies whether the alarm was
+/// raised before.
 pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let member = number::parse_u64(args.at(1)).ok_or_else(Reply::not_an_integer)?;
     let mut all = members(&on.store.system.alarms);

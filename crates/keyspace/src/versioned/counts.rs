@@ -14,7 +14,7 @@ use crate::context::counts::Span;
 use crate::context::counts::{COUNT_MIN, Count};
 use crate::context::stop::Stop;
 
-/// Walking a key or a change costs about as much as counting this many keys in memory.
+/// Scanning a key or a change costs about as much as counting this many keys in memory.
 const WALK_COST: i64 = 16;
 
 impl View<'_> {
@@ -22,7 +22,8 @@ impl View<'_> {
     pub(super) fn count(&self, span: &Span, revision: i64) -> Result<i64, Stop> {
         let Some(counts) = self.counts else {
             // Within an entry, the current command's changes are not in the history yet. So the
-            // history can't correct the present count, and an old revision is walked instead.
+            // history can't correct the current count, and the keys of an old revision are scanned
+            // instead.
             return if revision == self.state.revision {
                 self.count_present(span)
             } else {
@@ -51,8 +52,8 @@ impl View<'_> {
                 return Ok(Some(page.keys - passed));
             }
         }
-        // A lane may read an older state than the one in which a count was taken, so use only
-        // counts at revisions that this state has.
+        // A worker thread may read an older state than the one in which a count was taken, so use
+        // only counts at revisions that this state has.
         let known =
             counts.other_revision(span, revision, [self.state.compacted, self.state.revision]);
         let is_near = |known: &Count| (known.revision - revision).abs() <= known.keys / WALK_COST;
@@ -82,7 +83,7 @@ impl View<'_> {
         Ok(self.reader.count(from.as_slice(), to.as_slice(), &mut || Ok(()))?.cast_signed())
     }
 
-    /// Counts no further than `most`.
+    /// Counts the keys of `span` at `revision` by scanning them, up to `most`.
     fn count_by_walking(&self, span: Span, revision: i64, most: i64) -> Result<i64, Stop> {
         let mut keys = 0;
         self.walk_span(span, revision, Order::Ascending, &mut |_, _| {

@@ -15,14 +15,14 @@ use crate::context::stop::{Outcome, Stop};
 use crate::layout::space::damaged;
 use crate::store::Store;
 
-/// VKV.CHANGES starts no further revision once it has looked at this many changes, or has kept
-/// `KEPT_BYTES_MAX` bytes. These limits fit the budget of a read on the loop.
+/// VKV.CHANGES starts no further revision once it has examined this many changes, or has kept
+/// `KEPT_BYTES_MAX` bytes. These limits fit the budget of a read on the event loop.
 const LOOKED_AT_MAX: usize = 512;
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
-/// The changes that one VKV.HISTORY looks at.
+/// The maximum number of changes that one VKV.HISTORY examines.
 const OLDEST_MAX: usize = 16 * 1024;
 
-/// VKV.CHANGES. It does not wait; the replica does that.
+/// Executes VKV.CHANGES without blocking. The replica implements the waiting.
 pub(super) fn changes(view: &View<'_>, request: &Changes) -> Outcome {
     let revision = view.state.revision;
     let start = if request.start_revision == 0 { revision + 1 } else { request.start_revision };
@@ -83,7 +83,7 @@ fn replaced(view: &View<'_>, key: &[u8], revision: i64) -> Result<Option<KeyValu
     (!record.is_empty()).then(|| layout::key_value(key, &record)).transpose()
 }
 
-/// VKV.COMPACT. It only sets a number; [`clean`] removes the records.
+/// VKV.COMPACT. It only updates the compacted revision; [`clean`] removes the records.
 pub(super) fn compact(writer: &mut Writer<'_>, Compact { revision }: Compact) -> Outcome {
     if revision <= writer.state.compacted {
         return Err(writer.look(|view| view.compacted()).into());
@@ -110,7 +110,7 @@ pub(super) fn forget(writer: &mut Writer<'_>, Compact { revision }: Compact) -> 
 /// current at `timestamp`, or a later one if needed to free `bytes`. Age alone is not enough: a
 /// revision made long ago may have been current until now, and clients still list or resume at it.
 ///
-/// One call looks at a limited number of changes, so it may have to be repeated.
+/// One call examines a limited number of changes, so it may have to be repeated.
 pub(super) fn oldest(view: &View<'_>, args: Args<'_>) -> Outcome {
     let numbers = number::parse_u64(args.at(1)).zip(number::parse_u64(args.at(2)));
     let (before_ms, bytes) = numbers.ok_or_else(Reply::not_an_integer)?;

@@ -17,12 +17,12 @@ use crate::context::stop::{Outcome, Stop};
 use crate::layout::space::{DEADLINES, KeyBuf, LEASE_KEYS, LEASES, PRESENT};
 use crate::store::first_keys;
 
-/// The most records held in memory at a time while an import is discarded.
+/// The maximum number of records held in memory at a time while an import is discarded.
 const DISCARDED_MAX: usize = 4096;
 /// The highest revision that can be imported. It leaves room for all revisions that can follow.
 const REVISION_MAX: i64 = 1 << 62;
 
-/// Executes a step.
+/// Executes one step of an import.
 pub(super) fn step(writer: &mut Writer<'_>, Import { revision, step }: Import) -> Outcome {
     let is_under_way = writer.state.is_importing && writer.state.import == revision;
     match step {

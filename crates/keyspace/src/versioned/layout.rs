@@ -36,7 +36,7 @@ fn key_of(space: u8, parts: &[&[u8]]) -> KeyBuf {
     key
 }
 
-/// The record of `key` as it is now.
+/// Returns the engine key of the current record of `key`.
 pub(super) fn present(key: &[u8]) -> KeyBuf {
     key_of(PRESENT, &[key])
 }
@@ -54,7 +54,8 @@ pub(super) fn past_of(key: &[u8]) -> KeyBuf {
     record
 }
 
-/// The record of what `revision` has replaced at `key`.
+/// Returns the engine key of the history record for the version of `key` that `revision` has
+/// replaced.
 pub(super) fn past(key: &[u8], revision: i64) -> KeyBuf {
     let mut record = past_of(key);
     record.push(&revision.to_be_bytes());
@@ -119,12 +120,12 @@ impl Span {
         *self.from <= *key && self.to.as_ref().is_none_or(|to| *key < **to)
     }
 
-    /// The bounds of its `07` records.
+    /// Returns the key bounds of the span's current (`07`) records.
     pub(super) fn present(&self) -> [KeyBuf; 2] {
         [present(&self.from), self.to.as_deref().map_or_else(|| KeyBuf::new(PAST), present)]
     }
 
-    /// The bounds of its `08` records.
+    /// Returns the key bounds of the span's history (`08`) records.
     pub(super) fn past(&self) -> [KeyBuf; 2] {
         [past_of(&self.from), self.to.as_deref().map_or_else(|| KeyBuf::new(CHANGES), past_of)]
     }
@@ -151,7 +152,7 @@ impl Head {
         Ok(Self { create_revision, mod_revision, version, lease })
     }
 
-    /// The `07` record with this head.
+    /// Encodes a current (`07`) record with this header and `value`.
     pub(super) fn record(&self, value: &[u8]) -> Bytes {
         let head = [self.create_revision, self.mod_revision, self.version, self.lease];
         [head.map(i64::to_be_bytes).as_flattened(), value].concat().into()
@@ -187,10 +188,10 @@ pub(super) enum Action {
 pub(super) struct Change<'a> {
     pub(super) action: Action,
     /// True for the last change of its revision. This lets readers fetch the newest changes one by
-    /// one, without a scan, and the disk engine answers such lookups from memory.
+    /// one, without a scan, and the disk engine serves such lookups from memory.
     pub(super) is_last: bool,
     pub(super) timestamp_ms: u64,
-    /// What it adds to the size of the history.
+    /// The bytes that the change adds to the size of the history.
     pub(super) bytes: u64,
     pub(super) key: &'a [u8],
     /// The record of a put whose key the same revision deletes again; otherwise empty.

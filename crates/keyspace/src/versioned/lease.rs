@@ -29,18 +29,20 @@ use crate::layout::space::{DEADLINES, KeyBuf, LEASES, damaged};
 use crate::layout::versioned_state::State;
 use crate::store::Store;
 
-/// The most leases that one step of the clock ends. The others end with the next steps.
+/// The maximum number of leases that expire in one step of the lease clock. The others expire in
+/// later steps.
 const ENDED_MAX: usize = 1024;
-/// A step starts on no further lease once it has deleted this many bytes.
+/// Once a step of the lease clock has deleted this many bytes, it expires no further lease.
 const ENDED_BYTES_MAX: usize = LEASE_END_BYTES_MAX / 4;
 /// The bytes that a deleted key counts for, besides its name and its record.
 const KEY_BYTES: usize = 512;
 /// The most work for matching the keys of a lease with the patterns of WITHIN.
 const MATCH_STEPS_MAX: usize = 1 << 23;
-/// The most keys of a lease whose permissions a renewal checks. A renewal must stay cheap however
-/// many keys there are.
+/// The maximum number of keys of a lease whose permissions a renewal checks. A renewal must stay
+/// cheap however many keys there are.
 const RENEWED_KEYS_CHECKED: usize = 128;
-/// The TTL of a lease that has ended, but has more keys than one step deletes. Nobody can renew it.
+/// The TTL that marks an expired lease with more keys than one step deletes. Such a lease cannot be
+/// renewed.
 const ENDING: i64 = 0;
 /// Ids that the cluster chooses stay below this, so that JavaScript and Lua hold them exactly.
 const CHOSEN_ID_END: u64 = 1 << 53;
@@ -243,13 +245,14 @@ fn end(
     delete(writer, keys)
 }
 
-/// The clock after VKV.TICK. A step names the time to go to, not a duration, so a step from a
-/// former leader does not count the same time again.
+/// Returns the lease clock after VKV.TICK. A step specifies a target time, not a duration, so a
+/// step from a former leader does not count the same time again.
 pub(super) fn clock_after(clock_ms: i64, args: Args<'_>) -> i64 {
     number::parse(args.at(1)).unwrap_or(0).clamp(clock_ms, clock_ms + LEASE_STEP_MS_MAX)
 }
 
-/// VKV.TICK `milliseconds`: advances the clock, and returns how many leases that has ended.
+/// VKV.TICK `milliseconds`: advances the clock, and returns the number of leases that have expired
+/// as a result.
 pub(super) fn tick(writer: &mut Writer<'_>, args: Args<'_>) -> Outcome {
     let clock_ms = clock_after(writer.state.clock_ms, args);
     writer.state.clock_ms = clock_ms;

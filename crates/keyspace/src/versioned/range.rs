@@ -9,12 +9,12 @@ use super::view::{Order, View, continue_if, size_of_key};
 use crate::context::counts::Span;
 use crate::context::stop::Stop;
 
-/// Answers `request`.
+/// Executes the range read `request`.
 pub(super) fn read(view: &View<'_>, request: &RangeRequest) -> Result<RangeResponse, Stop> {
     read_at(view, request, view.revision(request.revision)?)
 }
 
-/// Answers `request` at a `revision` that the caller has already checked.
+/// Executes `request` at a `revision` that the caller has already checked.
 pub(super) fn read_at(
     view: &View<'_>,
     request: &RangeRequest,

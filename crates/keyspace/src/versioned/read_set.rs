@@ -18,9 +18,10 @@ use crate::store::Store;
 
 /// The memory for a key of a range that is returned or deleted, besides its bytes.
 const KEY_BYTES: usize = 512;
-/// The most keys of a range that are measured here. A trial measures larger ranges.
+/// The maximum number of keys in a range that are measured here. A dry run measures larger ranges.
 const KEYS_MAX: usize = 64;
-/// The most ranges of a command that are measured here. A trial measures longer transactions.
+/// The maximum number of ranges in a command that are measured here. A dry run measures longer
+/// transactions.
 const RANGES_MAX: usize = TXN_OPS_TOTAL_MAX;
 
 /// Calls `need` with the records that the arguments name.
@@ -78,20 +79,22 @@ pub(crate) fn memory_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
     if footprint.has_history { u64::MAX } else { sum }
 }
 
-/// The most bytes that the command loads from a disk for the single keys that it names.
+/// The maximum number of bytes that the command loads from a disk for the single keys that it
+/// names.
 pub(crate) fn load_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
     let footprint = Footprint::of(id, args);
     let keys = footprint.ranges.iter().filter(|it| it.range.is_single());
     keys.map(|it| value_bytes(store, &it.range.key)).sum()
 }
 
-/// The most that the value of `key` takes.
+/// Returns an upper bound for the size of the value of `key`.
 fn value_bytes(store: &Store, key: &[u8]) -> u64 {
     let found = store.engine().resident().get(layout::present(key).as_slice());
     found.map_or(VALUE_BYTES_MAX, |found| found.as_ref().map_or(0, Found::len)) as u64
 }
 
-/// The size of a small range; `None` for a large one, and if only a disk can tell.
+/// Returns the size of a small range. Returns `None` for a large range, and if measuring the range
+/// would need the disk.
 fn bytes_in_memory(store: &Store, range: &KeyRange) -> Option<u64> {
     let [from, to] = Span::of(range).present();
     let (mut keys, mut bytes) = (0, 0);

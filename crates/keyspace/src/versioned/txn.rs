@@ -41,7 +41,7 @@ pub(super) fn parse_in_format(
     Ok(parse::txn(args)?)
 }
 
-/// The branch that a transaction takes, and those of the transactions in it.
+/// The branch that a transaction takes, and the branches of its nested transactions.
 struct Path<'a> {
     succeeded: bool,
     ops: &'a [Op],
@@ -87,7 +87,7 @@ impl<'a> Path<'a> {
         TxnResponse { revision, succeeded: self.succeeded, responses: responses.collect() }
     }
 
-    /// Refuses what can't be executed. Puts are checked before reads, as in etcd.
+    /// Rejects operations that can't be executed. Puts are checked before reads, as in etcd.
     fn check(&self, view: &View<'_>) -> Result<(), Stop> {
         let mut deleted = Ranges::default();
         self.each(&mut |op| match op {
@@ -205,7 +205,8 @@ fn reply(writer: &Writer<'_>, reply: Reply) -> Reply {
     ReplyCause::VersionedReplyTooLarge { revision: writer.state.revision }.reply()
 }
 
-/// `None` if the reply has become too large. The writes must go on all the same.
+/// Returns `None` if the reply has become too large. The transaction's writes must still be
+/// executed.
 fn unless_too_large<T>(writer: &Writer<'_>, result: Result<T, Stop>) -> Result<Option<T>, Stop> {
     match result {
         Err(Stop::Answer(_)) if writer.is_reply_too_large() => Ok(None),

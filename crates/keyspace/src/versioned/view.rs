@@ -15,7 +15,7 @@ use crate::context::stop::Stop;
 use crate::layout::space::KeyBuf;
 use crate::layout::versioned_state::State;
 
-/// How many keys the first and the largest window hold in a walk through an old revision.
+/// The number of keys in the first and in the largest batch (window) of a scan at an old revision.
 const WINDOW_MIN: usize = 16;
 const WINDOW_MAX: usize = 256;
 /// After this many records in the history of one key, a walk jumps over the rest.
@@ -30,12 +30,12 @@ pub(super) enum Order {
     Descending,
 }
 
-/// Whether a walk goes on.
+/// Whether a scan continues.
 pub(super) type Flow = Result<ControlFlow<()>, Stop>;
 /// Receives keys with their records.
 pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> Flow;
 
-/// Goes on while `condition` holds.
+/// Continues a scan while `condition` holds.
 pub(super) fn continue_if(condition: bool) -> ControlFlow<()> {
     if condition { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
 }
@@ -60,7 +60,8 @@ pub(super) fn visit(
     flow.map(|flow| flow.is_break())
 }
 
-/// Visits all records that begin with `prefix`, and shows the rest of their keys.
+/// Visits all records that begin with `prefix`, and passes each key to `visitor` without the
+/// prefix.
 pub(super) fn visit_prefix(
     reader: &dyn Reader,
     prefix: &KeyBuf,
@@ -79,18 +80,19 @@ type Window = BTreeMap<Vec<u8>, Bytes>;
 pub(super) struct View<'a> {
     pub(super) reader: &'a dyn Reader,
     pub(super) state: State,
-    /// `None` within an entry, whose state may never be committed.
+    /// The node's cache of range counts. `None` within an entry, whose state may never be
+    /// committed.
     pub(super) counts: Option<&'a Counts>,
     /// Counts bytes that are put into the reply, and ends a command that has too many.
     pub(super) keep: &'a dyn Fn(usize) -> Result<(), Stop>,
 }
 
 impl View<'_> {
-    /// The revision that a request means.
+    /// Resolves and validates the revision that a request specifies.
     pub(super) fn revision(&self, asked: i64) -> Result<i64, Refusal> {
         let State { revision, compacted, .. } = self.state;
         match asked {
-            // The present can be read even if its own changes are compacted.
+            // The current revision can be read even if its own changes are compacted.
             _ if asked <= 0 || asked == revision => Ok(revision),
             _ if asked > revision => Err(Refusal::FutureRevision),
             _ if asked < compacted => Err(self.compacted()),
@@ -124,7 +126,7 @@ impl View<'_> {
         Ok(replaced.or(present).filter(|record| !record.is_empty()))
     }
 
-    /// What the first change of `key` after `revision` has replaced.
+    /// Returns the record that the first change of `key` after `revision` has replaced.
     fn replaced_after(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, EngineError> {
         let from = layout::past(key, revision + 1);
         let found = self.reader.first(from.as_slice(), &layout::past_of(key).end())?;
@@ -146,8 +148,9 @@ impl View<'_> {
         found.map_or(Ok(()), |record| visitor(&range.key, &record).map(drop))
     }
 
-    /// As [`View::walk`]. An old revision is read in windows that end where either the present or
-    /// the history has given enough keys, so a page costs no more than the keys that it passes.
+    /// As [`View::walk`]. An old revision is read in windows that end where either the current
+    /// records or the history have yielded enough keys, so a page costs no more than the keys that
+    /// it passes.
     pub(super) fn walk_span(
         &self,
         mut span: Span,

@@ -13,14 +13,14 @@ pub const VERSIONED_KEYS: (u8, &[u8]) = (u8::MAX, b"");
 /// The progress of a waiting VKV.CHANGES.
 #[derive(Debug)]
 pub(crate) struct AwaitedChanges {
-    /// How long it waits.
+    /// The command's timeout.
     pub(crate) patience: Patience,
     request: Changes,
     revision: i64,
 }
 
 impl AwaitedChanges {
-    /// `None` for any other command, and for one that does not wait.
+    /// Returns `None` unless the command is a VKV.CHANGES with BLOCK.
     pub(crate) fn of(spec: &Spec, args: Args<'_>) -> Option<Self> {
         let mut request = (spec.family == Family::Versioned).then(|| parse::changes(args))?.ok()?;
         let block = request.block.take()?;
@@ -34,7 +34,7 @@ impl AwaitedChanges {
     }
 
     /// If `reply` has no events, moves the next read past it and returns true. Returns false for
-    /// any other reply, which is then the client's answer.
+    /// any other reply, which is then the client's reply.
     pub(crate) fn pass(&mut self, reply: &Reply) -> bool {
         let Reply::Map(fields) = reply else { return false };
         let is_empty =
@@ -47,12 +47,12 @@ impl AwaitedChanges {
         true
     }
 
-    /// True if the last read has not looked at all of the history.
+    /// True if the last read has not examined all of the history.
     pub(crate) fn is_behind(&self) -> bool {
         self.request.start_revision <= self.revision
     }
 
-    /// The answer when the wait times out. It tells the client at which revision to continue.
+    /// The reply when the wait times out. It tells the client at which revision to continue.
     pub(crate) fn nothing(&self) -> Reply {
         let (revision, next_revision) = (self.revision, self.request.start_revision);
         ChangesResponse { revision, next_revision, events: Vec::new() }.into_reply()

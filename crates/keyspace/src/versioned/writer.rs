@@ -27,7 +27,7 @@ const CHANGE_BYTES: usize = 96;
 struct Pending {
     action: Action,
     key: Bytes,
-    /// The length of the record that it has moved into the history.
+    /// The length of the record that the change has moved into the history.
     replaced_bytes: usize,
 }
 
@@ -45,17 +45,18 @@ impl Doomed {
     }
 }
 
-/// The context of one write command. Nothing can be taken back, so a command must check everything
+/// The context of one write command. Changes cannot be undone, so a command must check everything
 /// before it changes anything.
 pub(super) struct Writer<'a> {
     pub(super) store: &'a mut Store,
-    /// Its revision is already the one that the pending changes will have.
+    /// The counters of the versioned keys. Their revision is already the one that the pending
+    /// changes will have.
     pub(super) state: State,
     /// A random number, the same on every replica.
     pub(super) random: u64,
     timestamp_ms: u64,
     pending: Vec<Pending>,
-    /// Where the pending changes have deleted keys.
+    /// The key ranges in which the pending changes have deleted keys.
     deleted: Ranges,
     /// The records of the keys that the pending changes have put and then deleted.
     deleted_puts: BTreeMap<Bytes, Bytes>,
@@ -95,12 +96,12 @@ impl<'a> Writer<'a> {
         self.reply_bytes.get() > OUTPUT_BYTES_MAX
     }
 
-    /// The present record of `key`.
+    /// The current record of `key`.
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
         self.store.metered().get(layout::present(key).as_slice())
     }
 
-    /// Executes a put that was checked. Returns the key as it was, if that is asked for.
+    /// Executes a validated put. Returns the previous key-value pair if the request asks for it.
     pub(super) fn put(&mut self, put: &Put) -> Result<Option<KeyValue>, EngineError> {
         let old = self.get(&put.key)?.map(Found::into_bytes);
         let old_head = old.as_ref().map(|old| Head::of(&Found::Lent(old))).transpose()?;
@@ -136,7 +137,7 @@ impl<'a> Writer<'a> {
         let mut doomed = Vec::new();
         self.look(|view| {
             view.walk(range, view.state.revision, Order::Ascending, &mut |key, record| {
-                // A trial must end before the list of keys fills the memory.
+                // A dry run must end before the list of keys fills the memory.
                 self.store.metered().keep_reply(key.len())?;
                 doomed.push(Doomed::new(key, record)?);
                 Ok(ControlFlow::Continue(()))
@@ -170,7 +171,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Takes `key` from the lease `from`, and gives it to the lease `to`; 0 is none.
+    /// Moves `key` from the lease `from` to the lease `to`. An ID of 0 means no lease.
     pub(super) fn move_lease(&mut self, key: &[u8], from: i64, to: i64) -> Result<(), EngineError> {
         if from != to && from != 0 {
             self.store.delete(layout::lease_key(from, key).as_slice())?;

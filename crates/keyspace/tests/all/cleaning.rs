@@ -8,9 +8,9 @@ use quorate_engine::testing::Attended;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory};
 use quorate_keyspace::{Budget, Keyspace, Moment, ONCE_WINDOW_MS};
 
-/// So small that all data is written to the disk.
+/// Buffers so small that all data is written to the disk.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
-/// So large that data is written to the disk only on request.
+/// A write buffer so large that data is written to the disk only on request.
 const LARGE: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 * 1024 };
 const KEYS: u64 = 4_000;
 const EXPIRE_MAX: usize = 80;
@@ -57,7 +57,7 @@ fn fill(keyspace: &mut Keyspace, more: &[&str]) {
 }
 
 /// Cleans up everything as a leader does, which first checks whether there is anything to do.
-/// Returns how many deleted records were passed.
+/// Returns how many deleted records were skipped.
 fn clean(keyspace: &mut Keyspace, now_ms: u64) -> u64 {
     let before = keyspace.engine().stats().passed_records;
     loop {

@@ -8,7 +8,7 @@ use quorate_engine::testing::Attended;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, Prefetch};
 use quorate_keyspace::{Access, Keyspace, Moment, leaves_keys_known};
 
-/// Enough for the marks of a few hundred keys, and for hardly any record.
+/// A cache that fits the plain-record marks of a few hundred keys, but hardly any record.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
 const KEYS: u64 = 100;
 
@@ -189,7 +189,8 @@ fn parsed(words: &[&str]) -> (&'static Spec, OwnedArgs) {
     (spec, OwnedArgs::new(words))
 }
 
-/// What `words` will read, in the form in which a node reads it ahead.
+/// Returns the records that the command `words` will read, in the form in which a node prefetches
+/// them.
 fn needs(keyspace: &Keyspace, words: &[&str]) -> Vec<Prefetch> {
     let (spec, args) = parsed(words);
     let args = args.as_args();
@@ -201,7 +202,7 @@ fn needs(keyspace: &Keyspace, words: &[&str]) -> Vec<Prefetch> {
     needs
 }
 
-/// Some keys on the disk that are in no cache.
+/// Returns a keyspace whose keys are on disk and in no cache.
 fn cold(dir: &Path) -> Keyspace {
     let mut disk = DiskFactory::new(SMALL).fresh(dir).unwrap();
     disk.seal(b"").unwrap();
@@ -216,7 +217,7 @@ fn cold(dir: &Path) -> Keyspace {
         apply(&mut keyspace, &["SET", &format!("n{n}"), "1"]);
     }
     apply(&mut keyspace, &["SET", "only here", &value]);
-    // The record that a removal needs, too.
+    // Also create the tombstone record that a deletion reads.
     apply(&mut keyspace, &["SET", "gone", "v"]);
     apply(&mut keyspace, &["DEL", "gone"]);
     let background = keyspace.engine_mut().background_mut().unwrap();
@@ -238,7 +239,7 @@ fn a_write_that_looks_at_nothing_reads_nothing_of_a_plain_record() {
         let needs = needs(&keyspace, words);
         assert!(needs.iter().any(|need| need.only_replaced), "{words:?}: {needs:?}");
         let before = waited(&keyspace);
-        // A removal reads the record in which it notes deleted keys, but not the key's own record.
+        // A deletion reads the key's tombstone record, but not the key's own record.
         let of_records: Vec<_> = needs.iter().filter(|need| need.only_replaced).cloned().collect();
         assert!(keyspace.fetch(&of_records).is_none(), "{words:?}");
         while let Some(fetch) = keyspace.fetch(&needs) {

@@ -18,11 +18,12 @@ use self::data::Data;
 /// How many elements the collections have. Both sorted sets have fences.
 const FEW: u64 = 2_500;
 const MANY: u64 = 5 * FEW;
-/// So many records more may be due to chance ...
+/// The number of additional records that random variation may cost.
 const CHANCE_RECORDS: u64 = 400;
-/// ... and so many to the place of a rank among the fences of a sorted set.
+/// The number of additional records that a rank's position among the fences of a sorted set may
+/// cost.
 const RANK_RECORDS: u64 = 2 * 2048;
-/// What a record of these data has at most.
+/// The maximum size of a record in the test data.
 const RECORD_BYTES: u64 = 64;
 
 /// A line of `cases.txt`, with one choice made for each word.
@@ -98,9 +99,9 @@ fn every_command_on_data_has_a_case_for_each_of_its_options() {
         |spec: &&Spec| (spec.is_read() || spec.is_write()) && !spec.flags.has(Flags::TRIED);
     let needed = command::all().filter(is_on_data);
     let needed = needed.flat_map(|spec| words_of(spec).map(|word| (spec.name, word)));
-    // A SORT that stores is tried like a script, and becomes a KV.RESTORE.
+    // A SORT with STORE is dry-run like a script, and is logged as a KV.RESTORE.
     covered.insert(("SORT", "STORE"));
-    // The connection answers these itself.
+    // The front-end executes these commands itself.
     covered.extend([("MEMORY", "DOCTOR"), ("MEMORY", "STATS")]);
     let missing: Vec<_> = needed.filter(|pair| !covered.contains(pair)).collect();
     assert!(missing.is_empty(), "add these to crates/keyspace/tests/costs/cases.txt: {missing:?}");

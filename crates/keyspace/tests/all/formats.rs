@@ -44,7 +44,7 @@ const SAME: &[&str] = &[
     "LTRIM l/m #3 -2",
 ];
 
-/// Commands whose replies or effects depend on the format, and those that give them data.
+/// Commands whose replies or effects depend on the format, and commands that create data for them.
 const OTHERS: &[&str] = &[
     "LREM l -9223372036854775808 1",
     "BITCOUNT s/l/none -1/x -2 BIT/x",

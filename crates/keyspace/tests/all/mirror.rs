@@ -34,13 +34,14 @@ use self::arguments::call;
 
 const SEED: &str = "QUORATE_TEST_SEED";
 const LIVES: &str = "QUORATE_MIRROR_LIVES";
-/// Set for the process that is killed: the directory.
+/// The environment variable that passes the data directory to the child process that is killed.
 const CHILD: &str = "QUORATE_MIRROR_CHILD";
-/// Lives of a normal run.
+/// The default number of process runs, each of which ends with a kill.
 const LIVES_DEFAULT: u64 = 4;
-/// So small that everything is flushed, compacted, evicted and read back all the time.
+/// Buffers so small that everything is flushed, compacted, evicted and read back all the time.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 256 * 1024, flush_bytes: 96 * 1024 };
-/// This entry raises the cluster format, so that the newest one meets records of an older one.
+/// This entry raises the cluster format, so that the newest format encounters records of an older
+/// format.
 const UPGRADE_INDEX: u64 = 100;
 /// Commands that empty or scan everything are rare.
 const RARE: [&str; 4] = ["FLUSHDB", "FLUSHALL", "SWAPDB", "KEYS"];
@@ -75,14 +76,14 @@ impl Dice {
     fn key(&mut self) -> Vec<u8> {
         let n = self.below(400);
         match self.below(200) {
-            // Longer than the tree on disk takes.
+            // A key that is too long for the disk engine's tree.
             0 => vec![b'l'; 60_000 + usize::try_from(n * 13).unwrap()],
             1..30 => format!("{{tag{}}}:{n}", n % 7).into_bytes(),
             _ => format!("key:{n}").into_bytes(),
         }
     }
 
-    /// The key of a collection: mostly one of few, so that they grow.
+    /// Returns the key of a collection, usually one of a few keys, so that the collections grow.
     fn collection(&mut self, prefix: &str) -> Vec<u8> {
         if self.below(20) == 0 {
             self.key()
@@ -108,7 +109,7 @@ impl Dice {
         }
     }
 
-    /// One of few, so that many are equal; at times one that is infinite.
+    /// Returns one of a few scores, so that many are equal. Occasionally the score is infinite.
     fn score(&mut self) -> Vec<u8> {
         match self.below(40) {
             0 => self.word(&["inf", "-inf", "-0", "0x1p-3"]),
@@ -117,7 +118,7 @@ impl Dice {
         }
     }
 
-    /// Several sorted sets behind their number.
+    /// Returns `numkeys`, followed by the keys of several sorted sets.
     fn sorted_sets(&mut self) -> Vec<Vec<u8>> {
         let keys: Vec<_> = (0..=self.below(2)).map(|_| self.collection("z")).collect();
         [vec![keys.len().to_string().into_bytes()], keys].concat()
@@ -128,8 +129,8 @@ impl Dice {
     }
 }
 
-/// True for what a log may hold, or a state is read with; a script comes as the commands that it
-/// tried, and SORT as the list that it made.
+/// True for a read, and for a write that can appear in the log. A script is logged as the commands
+/// that it called, and SORT as the list that it produced.
 fn is_of_keys(spec: &Spec) -> bool {
     let is_tried =
         spec.flags.has(Flags::TRIED) || (spec.is_write() && spec.flags.has(Flags::SEEKS));
@@ -201,7 +202,8 @@ fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
     keyspace.finish().unwrap();
 }
 
-/// Reads as a node does: without the device where that is enough, else from a frozen state.
+/// Executes a random read as a node does: from memory if possible, and otherwise from a frozen
+/// state.
 fn read(keyspace: &mut Keyspace, dice: &mut Dice) {
     let now_ms = keyspace.timestamp_ms();
     let spec = any_command(false, dice);
@@ -218,7 +220,7 @@ fn read(keyspace: &mut Keyspace, dice: &mut Dice) {
     assert!(matches!(answer, Ok(Read::Reply(_))), "{}: {answer:?}", spec.name);
 }
 
-/// Has what some writes look at read ahead, as a node does.
+/// Prefetches the records of some random writes, as a node does.
 fn read_ahead(keyspace: &mut Keyspace, dice: &mut Dice) {
     let now_ms = keyspace.timestamp_ms();
     let mut needs = Vec::new();
@@ -239,7 +241,7 @@ fn read_ahead(keyspace: &mut Keyspace, dice: &mut Dice) {
     }
 }
 
-/// The state behind entry `applied` of `seed`, in memory.
+/// Replays the entries of `seed` up to `applied` into a memory engine.
 fn replayed(seed: u64, applied: u64) -> MemoryEngine {
     let mut engine = MemoryEngine::new();
     if applied == 0 {
@@ -256,7 +258,8 @@ fn replayed(seed: u64, applied: u64) -> MemoryEngine {
     engine
 }
 
-/// Opens what is in `dir`, compares it with what it should be, and mirrors it.
+/// Opens the disk engine in `dir`, compares it with the replayed state, and mirrors it with a
+/// memory engine.
 fn mirrored(dir: &Path, seed: u64) -> (Keyspace, u64) {
     let factory = DiskFactory::new(SMALL);
     let disk = factory.open(dir).unwrap().unwrap_or_else(|| {
@@ -269,7 +272,7 @@ fn mirrored(dir: &Path, seed: u64) -> (Keyspace, u64) {
     (Keyspace::open(Box::new(mirror)).unwrap(), applied)
 }
 
-/// One life: applies and reads until it is killed.
+/// One run of the child process, which applies entries and reads until it is killed.
 fn live(dir: &Path, seed: u64) {
     let (mut keyspace, applied) = mirrored(dir, seed);
     println!("opened at {applied}");
@@ -299,7 +302,8 @@ fn number_of(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }
 
-/// Lets a child live for a while and kills it; up to where its state was durable by what it said.
+/// Runs a child process for a while and kills it. Returns the last index that the child reported as
+/// durable.
 fn one_life(dir: &Path, seed: u64, durable: u64, dice: &mut Dice) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args([
@@ -312,7 +316,8 @@ fn one_life(dir: &Path, seed: u64, durable: u64, dice: &mut Dice) -> u64 {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    // So many reports, and then a little more: a flush, a compaction or neither is under way.
+    // Kill the child shortly after this many reports, so that a flush, a compaction or neither is
+    // in progress.
     let (reports, mut told, mut until) = (1 + dice.below(12), 0, durable);
     let mut lines = std::io::BufReader::new(child.stdout.take().unwrap()).lines();
     while told < reports {

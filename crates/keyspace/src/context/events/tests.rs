@@ -19,7 +19,7 @@ impl Play {
     }
 }
 
-/// All events are told.
+/// Returns a test keyspace with all event classes enabled.
 fn heard() -> Play {
     let mut play = Play::in_format(3);
     assert_eq!(play.say("KEY.EVENTS KEAnoc"), "OK");

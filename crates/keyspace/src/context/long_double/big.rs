@@ -16,7 +16,7 @@ impl From<u64> for Big {
     }
 }
 
-/// The lowest limb, and the rest.
+/// Splits `number` into its lowest limb and the remaining high bits.
 #[expect(clippy::cast_possible_truncation, reason = "the low limb is what is wanted")]
 fn split(number: u64) -> (u32, u64) {
     (number as u32, number >> 32)
@@ -29,23 +29,22 @@ impl Big {
         }
     }
 
-    /// True for 0.
     pub(super) fn is_zero(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// How many bits it has.
+    /// Returns the number of significant bits.
     pub(super) fn bits(&self) -> i64 {
         let top = self.0.last().map_or(0, |limb| i64::from(limb.leading_zeros()));
         i64::try_from(self.0.len()).unwrap_or(i64::MAX / 32) * 32 - top
     }
 
-    /// Its number of decimal digits, which may be wrong by one.
+    /// Estimates the number of decimal digits. The result may be off by one.
     pub(super) fn decimal_digits_about(&self) -> i64 {
         self.bits() * 30_103 / 100_000 + 1
     }
 
-    /// Multiplies it with `factor` and adds `summand`.
+    /// Sets `self` to `self * factor + summand`.
     pub(super) fn multiply_add(&mut self, factor: u32, summand: u32) {
         let mut carry = u64::from(summand);
         for limb in &mut self.0 {
@@ -123,7 +122,7 @@ impl Big {
         (quotient, !self.is_zero())
     }
 
-    /// Its decimal digits.
+    /// Formats the number in decimal.
     pub(super) fn to_decimal(&self) -> String {
         let mut rest = self.0.clone();
         let mut groups = Vec::new();

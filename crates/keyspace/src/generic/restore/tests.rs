@@ -12,7 +12,7 @@ const SYNTAX: &str = "(Err) syntax error";
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 const COUNT: u64 = 3000;
 
-/// A value of each type, in the pieces that a reader makes of it.
+/// Returns a value of each type, split into the pieces that the RDB reader produces.
 fn values() -> Vec<Vec<Piece>> {
     let names = || (0..COUNT).map(|n| n.to_string().into_bytes());
     let field = |(name, n): (Vec<u8>, u64)| {
@@ -21,7 +21,7 @@ fn values() -> Vec<Vec<Piece>> {
     };
     let id = |ms| Id { ms, seq: 1 };
     let entry = |ms| Entry { id: id(ms), fields: vec![b"f".into(), b"v".into()] };
-    // The first of them are pending although they were trimmed.
+    // The first entries are pending although they were trimmed from the stream.
     let pending = (1..COUNT).map(|ms| Pending { id: id(ms), delivered_ms: ms, count: 2 }).collect();
     let consumer = Consumer { name: b"c".into(), seen_ms: 5, active_ms: Some(5), pending };
     let group = |name: &str, consumers| {

@@ -52,7 +52,7 @@ impl Weight {
 struct Row {
     weight: Weight,
     element: Bytes,
-    /// How many elements came before it.
+    /// The element's position in the input.
     nth: u64,
 }
 
@@ -75,7 +75,7 @@ impl Row {
     }
 }
 
-/// Takes elements in any order, and keeps little more than the requested ones.
+/// Accepts elements in any order, and retains little more than the requested range.
 #[derive(Debug)]
 pub(super) struct Sorter {
     is_text: bool,
@@ -121,7 +121,7 @@ impl Sorter {
         }
     }
 
-    /// The requested elements.
+    /// Returns the requested elements in sorted order.
     pub(super) fn finish(mut self) -> Vec<Bytes> {
         self.shorten();
         let Self { is_text, is_descending, wanted, mut rows, .. } = self;

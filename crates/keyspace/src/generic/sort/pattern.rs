@@ -18,7 +18,7 @@ pub(super) enum Pattern<'a> {
     Element,
     /// A name in which the element replaces the first `*`, with an optional field after `->`.
     Key { before: &'a [u8], behind: &'a [u8], field: Option<&'a [u8]> },
-    /// Without a `*`, the pattern leads to nothing.
+    /// A pattern without a `*`, which matches no key.
     Nothing,
 }
 

@@ -87,7 +87,7 @@ fn a_key_whose_time_has_come_between_entries_is_none() {
     ]);
 }
 
-/// Carries SORT with STORE out, as the leader does: how many elements it has stored.
+/// Executes SORT with STORE as the leader does, and returns the number of stored elements.
 fn store(play: &mut Play, line: &str) -> usize {
     let args = OwnedArgs::new(words(line));
     let args = args.as_args();
@@ -147,7 +147,7 @@ fn no_more_is_held_than_a_reply_may_have() {
     for line in ["SORT_RO l GET k*", "SORT_RO l BY k* ALPHA", "SORT_RO l BY k* ALPHA LIMIT 9 290"] {
         assert_eq!(play.say(line), refused, "{line}");
     }
-    // What is not wanted is not held.
+    // Elements outside the requested range are not retained.
     assert_eq!(play.say("SORT_RO l BY k* ALPHA LIMIT 1 2"), "[\"1\" \"1\"]");
     let some = play.run("SORT_RO l GET k* LIMIT 0 200");
     assert!(matches!(some, Reply::Array(values) if values.len() == 200));
@@ -159,7 +159,7 @@ fn small_and_large_collections_are_sorted_as_a_model_says() {
         println!("seed {seed}");
         let (mut play, mut dice) = (Play::default(), Dice(seed));
         let count = if seed % 2 == 0 { 40 } else { 300 };
-        // Each number once, so that sets have as many.
+        // Each number occurs once, so that sets have as many elements as lists.
         let mut all: Vec<i64> = (0..count).collect();
         for at in 1..all.len() {
             all.swap(at, usize::try_from(dice.below(at as u64 + 1)).unwrap());

@@ -7,7 +7,7 @@ use super::*;
 use crate::layout::revision::Moment;
 use crate::testing::{Dice, Play, START_MS, audit, words};
 
-/// A line of a script.
+/// Returns a random command for a script.
 fn line(dice: &mut Dice) -> String {
     let (key, other) = (dice.below(6), dice.below(6));
     let value = dice.pick(&["1", "7", "text", "1.5", ""]);
@@ -36,7 +36,7 @@ fn line(dice: &mut Dice) -> String {
         23 => format!("HSETNX k{key} f{other} {value}"),
         24 => format!("HRANDFIELD k{key}"),
         25 | 26 => format!("SADD s{key} {value} m{other} n{key}"),
-        // Whom chance has picked in the trial, it must pick again.
+        // SPOP must pick the same random members when applied as it did in the dry run.
         27 => format!("SPOP s{key} {}", dice.below(3)),
         28 => format!("SMOVE s{key} s{other} {value}"),
         29 => format!("RPUSH l{key} {value} {other}"),
@@ -55,8 +55,8 @@ fn moment(play: &Play) -> Moment {
     Moment { index, timestamp_ms: play.now_ms, seed: index ^ 0x5eed }
 }
 
-/// Tries `lines` out as the next entry: those that belong into it with their replies, and the
-/// digest it would end with.
+/// Dry-runs `lines` as the next entry. Returns the commands that belong in the entry with their
+/// replies, and the resulting digest.
 fn trial(keyspace: &mut Keyspace, moment: Moment, lines: &[String]) -> (Vec<(String, Reply)>, u64) {
     keyspace.begin(moment);
     let mut changing = Vec::new();

@@ -59,7 +59,7 @@ impl Model {
         }
     }
 
-    /// The correct answer to `line`.
+    /// Applies `line` to the model, and returns the expected reply.
     fn run(&mut self, db: u8, line: &str) -> String {
         let words: Vec<&str> = line.split(' ').collect();
         let key = words.get(1).copied().unwrap_or_default();
@@ -348,7 +348,7 @@ fn one_run(seed: u64) {
     check_replicas(&play, &entries, half.as_ref().expect("half way"));
 }
 
-/// A copy of the play's state in another keyspace.
+/// Copies the state of `play` into another keyspace.
 fn copy_of(play: &Play) -> Play {
     let mut restore = crate::snapshot::Restore::new(engine());
     restore.feed(&play.snapshot()).unwrap();

@@ -162,7 +162,7 @@ fn a_scan_goes_on_between_members_of_this_version_and_of_that_with_finer_cursors
         if call % 3 == 0 {
             return page(&mut play, &line);
         }
-        // Replicated commands still behave as in that version.
+        // Replicated commands still behave as in Quorate 0.1.0.
         let Reply::Array(parts) = play.apply(&words(&line)) else { panic!("{line}: no list") };
         as_page(&parts)
     });

@@ -32,7 +32,7 @@ impl Cutter {
         Self { object, bytes_max, pieces, closed_bytes: 0, open: (Vec::new(), 0) }
     }
 
-    /// Adds a record; `key` is without the object id.
+    /// Adds a record; `key` excludes the object ID.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
         if self.open.1 == PIECE_RECORDS || self.open.0.len() >= PIECE_BYTES {
             self.close();

@@ -30,7 +30,7 @@ const SKIPS_MIN: u64 = 4096;
 /// The most consecutive keys taken from a slot. Neighbours are sampled together, so if a long run
 /// were drawn several times, even its warmest keys would be evicted.
 const RUN_KEYS_MAX: u64 = 16;
-/// Beyond this size of their names, fewer keys are drawn.
+/// If the names of the drawn keys exceed this size, fewer keys are drawn.
 const NAMES_BYTES_MAX: usize = 16 << 20;
 const HASHES: u64 = 1 << HASH_BITS;
 
@@ -115,7 +115,8 @@ impl<'a, 'r> Candidates<'a, 'r> {
         self.pass(&all, &all.end(), share, |index| of_expiry(on, index))
     }
 
-    /// Scans a range and draws this share of its records: a random one from each equal stretch.
+    /// Scans a range and draws this share of its records: a random one from each equally sized
+    /// interval.
     fn pass(
         &mut self,
         from: &KeyBuf,

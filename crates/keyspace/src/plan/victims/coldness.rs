@@ -27,7 +27,7 @@ impl Frozen {
         let policy = self.eviction().settings.policy;
         let mut eviction = self.eviction().clone();
         if policy == EvictionPolicy::VolatileTtl {
-            // That policy draws the keys that expire next, which are not representative.
+            // `volatile-ttl` draws the keys that expire next, which are not representative.
             eviction.settings.policy = EvictionPolicy::Volatile(EvictionOrder::Random);
         }
         self.look(0, |on| {

@@ -13,7 +13,7 @@ use crate::keyspace::Keyspace;
 use crate::layout::system_space::CLUSTER_FORMAT;
 use crate::testing::{Dice, Play, START_MS, words};
 
-/// The keys that may be evicted. They are judged in groups, by their deadlines or their names.
+/// The number of evictable keys. They are evaluated in groups, by their deadlines or their names.
 const KEYS: u64 = 1000;
 const GROUPS: u64 = 10;
 const MINUTE_MS: u64 = 60_000;

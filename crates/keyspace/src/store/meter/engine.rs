@@ -12,7 +12,7 @@ use quorate_engine::{
 
 use super::{Meter, Spent, records_in};
 
-/// The most memory that a record takes besides its bytes, in an engine or in a reply.
+/// The maximum memory overhead of a record in addition to its bytes, in an engine or in a reply.
 const OVERHEAD_BYTES: usize = 128;
 /// Skipping this many records takes as long as reading one.
 const PASSED_PER_RECORD: usize = 16;
@@ -23,23 +23,24 @@ pub(crate) struct Metered {
     memory: Option<Memory>,
 }
 
-/// The memory of a trial, whose engine holds only what the trial has written.
+/// The memory usage of a dry run, whose engine holds only what the dry run has written.
 struct Memory {
     bytes_max: u64,
-    /// What the engine had before the trial.
+    /// The engine's memory usage before the dry run.
     base: u64,
     /// An upper bound for what the engine holds. Asking the engine after each record would be too
     /// slow.
     written: Cell<u64>,
-    /// How much long strings have grown. It is counted here because the engine of a trial does not
-    /// allocate the gaps.
+    /// How much long strings have grown. It is counted here because the engine of a dry run does
+    /// not allocate the gaps.
     extended: u64,
     /// Bytes of values from the disk that were patched or renamed. Applying the entry will hold
     /// them whole in memory.
     loaded: u64,
-    /// The replies that are kept, and what the present command has read for its reply.
+    /// The size of the retained replies, plus the data that the current command has read for its
+    /// reply.
     replies: Cell<u64>,
-    /// The present command answers with what it reads.
+    /// True if the current command returns the data that it reads.
     returns_values: bool,
 }
 
@@ -48,7 +49,7 @@ impl Metered {
         Self { engine, meter: Meter::default(), memory: None }
     }
 
-    /// From now on a command is ended if the trial would hold more than `bytes_max`.
+    /// Makes subsequent commands abort if the dry run would hold more than `bytes_max`.
     pub(crate) fn limit_memory(&mut self, bytes_max: u64) {
         let memory = self.memory.get_or_insert_with(|| Memory {
             bytes_max,
@@ -62,7 +63,6 @@ impl Metered {
         memory.bytes_max = bytes_max;
     }
 
-    /// The limit of memory, if there is one.
     #[inline]
     pub(crate) fn memory_max(&self) -> Option<u64> {
         self.memory.as_ref().map(|memory| memory.bytes_max)
@@ -85,14 +85,14 @@ impl Metered {
         Ok(if is_known { added.saturating_sub(replaced) as u64 } else { u64::MAX })
     }
 
-    /// Begins a command of a trial. The result is for [`Metered::end_reply`].
+    /// Begins a command of a dry run. Pass the result to [`Metered::end_reply`].
     pub(crate) fn begin_reply(&mut self, returns_values: bool) -> u64 {
         let Some(memory) = &mut self.memory else { return 0 };
         memory.returns_values = returns_values;
         memory.replies.get()
     }
 
-    /// Ends a command of a trial, and stops counting what it read for its reply.
+    /// Ends a command of a dry run, and stops counting what it read for its reply.
     pub(crate) fn end_reply(&mut self, before: u64) {
         if let Some(memory) = &mut self.memory {
             memory.returns_values = false;
@@ -100,7 +100,7 @@ impl Metered {
         }
     }
 
-    /// Counts a reply that stays in memory, or what the present command gathers.
+    /// Counts a reply that stays in memory, or what the current command gathers.
     pub(crate) fn keep_reply(&self, bytes: usize) -> Result<(), EngineError> {
         self.memory.as_ref().map_or(Ok(()), |memory| self.hold(memory, &memory.replies, bytes))
     }
@@ -120,7 +120,7 @@ impl Metered {
         Err(self.meter.exceed(Deferral::OverMemory))
     }
 
-    /// Counts a write that the engine has taken.
+    /// Counts a write that the engine has accepted.
     #[inline]
     fn written(&self, bytes: usize) -> Result<(), EngineError> {
         self.memory.as_ref().map_or(Ok(()), |memory| self.hold(memory, &memory.written, bytes))
@@ -159,7 +159,7 @@ impl Metered {
             memory.loaded += value.len() as u64;
         }
         Ok(match found {
-            // The engine of a trial copies only the pages that are changed.
+            // The engine of a dry run copies only the pages that are changed.
             Some(found @ Found::Patched(_)) => (None, found.len()),
             Some(found) => (Some(found.as_ptr().addr()), found.len()),
             None => (Some(0), 0),

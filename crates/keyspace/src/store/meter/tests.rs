@@ -10,7 +10,7 @@ use crate::{Keyspace, Moment};
 
 const ELEMENTS: usize = 6000;
 
-/// A list, a set and a long string, on which events are told.
+/// Creates a list, a set and a long string, with keyspace events enabled.
 fn large() -> Play {
     let mut play = Play::in_format(3);
     let all = Vec::from_iter((0..ELEMENTS).map(|n| n.to_string())).join(" ");

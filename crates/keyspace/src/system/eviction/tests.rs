@@ -18,7 +18,7 @@ fn under(policy: &str) -> Play {
     play
 }
 
-/// As [`Play::say`], but a read is not applied as well: that would be another use.
+/// As [`Play::say`], but a read is not applied as well: that would count as another access.
 fn say(play: &mut Play, line: &str) -> String {
     let args = OwnedArgs::new(words(line));
     let spec = command::lookup(args.as_args().at(0)).filter(|spec| spec.is_read());
@@ -39,7 +39,7 @@ fn say_all(mut play: Play, lines: &[(&str, &str)]) {
     }
 }
 
-/// Does what a replica does with the table of uses while `time` passes.
+/// Maintains the usage table as a replica does while `time` passes.
 fn tend(play: &mut Play, time: Duration) {
     let Some(usage) = play.keyspace.usage().cloned() else { return };
     usage.advance(time);
@@ -59,7 +59,7 @@ fn the_table_of_uses_shrinks_with_the_keys_and_keeps_their_uses() {
     assert_eq!(small.coldness(hash), 0);
 }
 
-/// Runs `line` for `count` numbers in the place of `#`.
+/// Runs `line` `count` times, replacing `#` with successive numbers.
 fn each(play: &mut Play, line: &str, count: u32) {
     for n in 0..count {
         play.say(&line.replace('#', &n.to_string()));

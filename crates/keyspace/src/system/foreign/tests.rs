@@ -227,7 +227,7 @@ impl Model {
         }
         audit(&self.plays[0].keyspace);
 
-        // The engine in memory goes on from the other one's snapshot.
+        // The memory engine continues from the disk engine's snapshot.
         let stream = self.plays[1].snapshot();
         assert!(stream == self.plays[0].snapshot());
         assert_eq!(Census::of(&stream).unwrap().counts.keys, all.len() as u64);

@@ -15,7 +15,7 @@ fn housekeep(play: &mut Play, expire_max: usize, clear_max: usize) -> Housekept 
     kept
 }
 
-/// A state in which nothing can be read.
+/// A view in which every read fails with a damage error.
 struct Rotten;
 
 impl Reader for Rotten {
@@ -128,7 +128,8 @@ fn old_tombstones_are_swept_in_steps_once_two_windows_have_passed() {
     assert!((2_800..=3_000).contains(&all), "{all}");
     play.now_ms += TOMBSTONE_WINDOW_MS;
     assert!(play.keyspace.housekeeping_due(play.now_ms).unwrap());
-    // This round sets the checkpoint after them; the floor becomes the earlier one.
+    // This round sets the checkpoint after the tombstones, and the previous checkpoint becomes the
+    // floor.
     while housekeep(&mut play, 0, 0).more {}
     assert_eq!(tombstones(&play), all);
     play.run("SET young v");
@@ -136,7 +137,7 @@ fn old_tombstones_are_swept_in_steps_once_two_windows_have_passed() {
     play.now_ms += TOMBSTONE_WINDOW_MS;
     let kept = housekeep(&mut play, 0, 0);
     assert!(kept.more);
-    // The newest one may be among those that it has checked.
+    // The newest tombstone may be among those that the sweep has checked.
     let left = all + 1 - TOMBSTONES_SWEPT_MAX;
     assert!((left..=left + 1).contains(&tombstones(&play)));
     while housekeep(&mut play, 0, 0).more {}

@@ -119,7 +119,7 @@ fn a_difference_that_is_late_or_from_an_older_root_changes_nothing() {
     }
     put_user(&mut root, "ann", "off");
     let first = difference(&mut root, &mut shard);
-    // Made for the empty shard, this one does not delete the user.
+    // This difference is computed for the empty shard, so it does not delete the user.
     root.say("ACL.DELETE ann");
     let late = difference(&mut root, &mut shard);
     let whole = apply(&mut shard, first);

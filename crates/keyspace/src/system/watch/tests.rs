@@ -6,7 +6,7 @@ use crate::system::housekeep::Housekept;
 use crate::testing::Play;
 use quorate_api::Reply;
 
-/// Watches `key` now, in the play's database.
+/// Watches `key` now, in the currently selected database.
 fn watch(play: &mut Play, key: &'static str) -> WatchRef<'static> {
     let Reply::Array(parts) = play.run(&format!("REVISIONS {key}")) else { panic!("no list") };
     let [Reply::Int(revision), Reply::Int(seen)] = parts.as_slice() else { panic!("{parts:?}") };

@@ -16,7 +16,7 @@ use crate::layout::record::Record;
 use crate::store::event::Event;
 use crate::types::string::range::put_parts;
 
-/// From this cluster format on, BITCOUNT and BITPOS refuse a wrong range whatever the key holds.
+/// From this cluster format on, BITCOUNT and BITPOS refuse an invalid range whatever the key holds.
 const RANGE_FIRST_FORMAT: u64 = 3;
 
 /// The mask of the bit `offset` within its byte.
@@ -133,7 +133,7 @@ fn reply(number: usize) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// The start, the end and the unit of a range, if the arguments are right.
+/// The start, the end and the unit of a range, if the arguments are valid.
 type Bounds<End> = Result<(i64, End, Unit), Stop>;
 
 /// The command's string and its `bounds`; `None` if the key does not exist. The cluster format

@@ -9,7 +9,7 @@ use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::{Encoding, Record};
 use crate::store::event::Event;
 
-/// From this cluster format on, BITOP knows DIFF, DIFF1, ANDOR and ONE.
+/// From this cluster format on, BITOP supports DIFF, DIFF1, ANDOR and ONE.
 const MORE_OPERATIONS_FORMAT: u64 = 3;
 
 /// How the bits at the same position in each string are combined.

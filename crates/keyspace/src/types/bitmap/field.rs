@@ -20,7 +20,7 @@ use crate::types::string::range::put_parts;
 #[derive(Clone, Copy)]
 struct Field {
     is_signed: bool,
-    /// 64 at most.
+    /// The field's width, at most 64 bits.
     bits: u32,
     offset: u64,
 }
@@ -48,7 +48,7 @@ impl Field {
         Ok(Self { is_signed, bits, offset: in_range(offset)? })
     }
 
-    /// The bytes that it touches.
+    /// Returns the range of bytes that the field touches.
     fn bytes(&self) -> Range<usize> {
         byte_of(self.offset)..byte_of(self.offset + u64::from(self.bits) - 1) + 1
     }
@@ -82,7 +82,7 @@ impl Field {
         }
     }
 
-    /// The lowest and the highest number that it can hold.
+    /// Returns the lowest and the highest number that the field can hold.
     fn bounds(&self) -> (i128, i128) {
         if self.is_signed {
             (-(1 << (self.bits - 1)), (1 << (self.bits - 1)) - 1)
@@ -98,7 +98,7 @@ impl Field {
     }
 }
 
-/// What becomes of a number that does not fit.
+/// How BITFIELD handles a number that does not fit into its field.
 #[derive(Clone, Copy)]
 enum Overflow {
     Wrap,

@@ -71,7 +71,7 @@ pub(crate) fn records_beside(
             (seen + 1, key.strip_prefix(all.as_slice()).and_then(|it| Decoder::new(it).u32()));
         if seen < SAMPLES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
-    // The records are sorted by hash, so the last hash seen tells what share of them was sampled.
+    // The records are sorted by hash, so the last hash seen shows what share of them was sampled.
     let count = match last {
         Some(hash) if seen == SAMPLES => ((seen as u64) << u32::BITS) / (u64::from(hash) + 1),
         _ => seen as u64,
@@ -150,7 +150,8 @@ pub(crate) fn set(
     note_first(on, of, object)
 }
 
-/// Looks up the earliest expiry time of any field, and stores it in the head of the hash.
+/// Looks up the earliest expiry time of any field, and stores it in the header of the hash's
+/// record.
 fn note_first(on: &Applying<'_>, of: &mut Editing<'_>, object: u64) -> Result<(), EngineError> {
     let first = on.store.first_of(&space::sub(object, &[BY_TIME]))?;
     of.fields_expire_at(first.map(|(key, _)| time_of_entry(&key)).transpose()?);
@@ -225,7 +226,7 @@ fn remove_due_of(on: &mut Applying<'_>, key: &[u8], budget: usize) -> Result<usi
 /// read.
 pub(crate) struct Gone<'a> {
     on: &'a Reading<'a>,
-    /// The object id of their records; `None` while no field has expired.
+    /// The object ID of the hash's records, or `None` while no field has expired.
     object: Option<u64>,
 }
 

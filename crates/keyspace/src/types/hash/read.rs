@@ -29,8 +29,8 @@ fn length(bytes: usize) -> Reply {
     Reply::Int(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-/// Returns `reply` of the value of the field in argument 2, or `missing` if the key or the field
-/// does not exist.
+/// Calls `reply` with the value of the field in argument 2. Returns `missing` if the key or the
+/// field does not exist.
 fn of_field(
     on: &Reading<'_>,
     args: Args<'_>,

@@ -143,7 +143,7 @@ fn small_and_large_hashes_are_what_a_map_says() {
     }
 }
 
-/// A play with a hash of `count` fields, which have records of their own.
+/// Returns a test keyspace with a hash of `count` fields, which are stored in separate records.
 fn large(count: u32) -> Play {
     let mut play = Play::default();
     for number in 0..count {

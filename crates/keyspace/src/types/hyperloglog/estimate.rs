@@ -40,7 +40,7 @@ fn tau(share: f64) -> f64 {
     }
 }
 
-/// The estimate.
+/// Estimates the number of distinct elements from the registers.
 #[expect(clippy::cast_possible_truncation, reason = "it is at most a few times 2^64 / 2^14")]
 pub(super) fn estimate(registers: &Registers) -> i64 {
     let all = REGISTERS as f64;

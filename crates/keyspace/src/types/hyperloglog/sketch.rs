@@ -20,7 +20,7 @@ use crate::context::stop::Stop;
 
 /// How many registers there are.
 pub(super) const REGISTERS: usize = 1 << 14;
-/// Bits of a hash that don't choose the register.
+/// The number of hash bits that remain after selecting the register.
 pub(super) const HASH_BITS: u32 = 64 - REGISTERS.trailing_zeros();
 
 const MAGIC: &[u8] = b"HYLL";
@@ -30,8 +30,8 @@ const HEAD_BYTES: usize = 16;
 /// Bits of a dense register.
 const WIDTH: usize = 6;
 const DENSE_BYTES: usize = REGISTERS * WIDTH / 8;
-/// A sparse sketch that would be longer, head included, becomes a dense one (as Redis does by
-/// default).
+/// A sparse sketch that would be longer, including its header, becomes a dense one (as Redis does
+/// by default).
 const SPARSE_BYTES_MAX: usize = 3000;
 /// The highest number that a sparse register can hold.
 const SPARSE_MAX: u8 = 32;
@@ -44,7 +44,7 @@ fn head(encoding: u8) -> Vec<u8> {
     bytes
 }
 
-/// Where dense register `index` begins: its byte, and the bit in there.
+/// Returns the byte and the bit at which the dense register `index` begins.
 fn start(index: usize) -> (usize, usize) {
     (index * WIDTH / 8, index * WIDTH % 8)
 }
@@ -91,7 +91,7 @@ impl<'a> Sketch<'a> {
         [head(if self.is_dense { DENSE } else { SPARSE }).as_slice(), self.registers].concat()
     }
 
-    /// True for the form that has space for every register.
+    /// True for the dense encoding, which stores every register separately.
     pub(super) fn is_dense(&self) -> bool {
         self.is_dense
     }
@@ -222,7 +222,7 @@ impl Default for Registers {
 }
 
 impl Registers {
-    /// How many registers have each number.
+    /// Returns how many registers hold each value.
     pub(super) fn histogram(&self) -> [u32; 64] {
         let mut counts = [0; 64];
         for number in &self.0 {
@@ -239,7 +239,7 @@ impl Registers {
         }
     }
 
-    /// Takes in what another sketch has seen.
+    /// Merges another sketch by taking the maximum of each register.
     pub(super) fn merge(&mut self, other: &Sketch<'_>) -> Result<(), Stop> {
         if other.is_dense {
             for (index, register) in self.0.iter_mut().enumerate() {

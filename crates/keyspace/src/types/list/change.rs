@@ -109,7 +109,8 @@ pub(super) fn lset(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Ok)
 }
 
-/// The places of the `most` elements nearest to `end` that equal `wanted`, in ascending order.
+/// Returns the indexes of the `most` elements nearest to `end` that equal `wanted`, in ascending
+/// order.
 fn places(
     on: &Applying<'_>,
     list: &Editing<'_>,
@@ -130,7 +131,8 @@ fn places(
     Ok(places)
 }
 
-/// The runs of elements before, between and after `places`, in a list of `count` elements.
+/// The runs of elements before, between and after the indexes `places`, in a list of `count`
+/// elements.
 fn runs(places: &[u64], count: u64) -> impl Iterator<Item = Range<u64>> {
     let starts = [0].into_iter().chain(places.iter().map(|place| place + 1));
     starts.zip(places.iter().copied().chain([count])).map(|(start, end)| start..end)

@@ -17,7 +17,7 @@ use crate::store::event::Event;
 use crate::types::packed;
 use crate::types::returns::remove_emptied;
 
-/// The position of the first element of a large list, so that there is space on both sides.
+/// The initial position of the first element of a large list, so that there is space on both sides.
 const MIDDLE: u64 = 1 << 63;
 
 pub(crate) struct Editing<'k> {
@@ -63,7 +63,6 @@ impl<'k> Editing<'k> {
         self.changed = true;
     }
 
-    /// How many elements there are.
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
             Form::Packed { count, .. } => *count,
@@ -71,7 +70,7 @@ impl<'k> Editing<'k> {
         }
     }
 
-    /// The list for reading.
+    /// Returns a read-only view of the list.
     pub(super) fn view<'a>(&'a self, on: &'a Applying<'_>) -> View<'a> {
         let form = match &self.form {
             Form::Packed { bytes, count } => view::Form::Packed { bytes, count: *count },
@@ -220,7 +219,7 @@ impl<'k> Editing<'k> {
         Ok(elements)
     }
 
-    /// Moves the elements to records of their own, unless they already have some.
+    /// Moves the elements to separate records, unless they are already stored that way.
     fn make_spread(&mut self, on: &mut Applying<'_>) -> Result<&mut Spread, EngineError> {
         if let Form::Packed { bytes, count } = &self.form {
             // One command never creates two large collections, so its revision is a unique id for
@@ -237,8 +236,8 @@ impl<'k> Editing<'k> {
         }
     }
 
-    /// Writes the key's record, if anything has changed. A list without elements does not exist.
-    /// The caller names the event.
+    /// Writes the key's record, if anything has changed, or deletes the key if the list is empty.
+    /// The caller must emit the keyspace event.
     pub(crate) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
         self.close_with(on, &[])
     }

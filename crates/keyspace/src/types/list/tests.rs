@@ -114,7 +114,7 @@ fn positions_are_told_from_either_end() {
     ]);
 }
 
-/// Does the same with the list and its model, and compares the answers.
+/// Runs one random command on both the list and its model, and compares the replies.
 fn step(play: &mut Play, model: &mut VecDeque<String>, dice: &mut Dice, grows: bool) {
     let value =
         "v".repeat(1 + usize::try_from(dice.below(20)).unwrap()) + &dice.below(9).to_string();

@@ -13,7 +13,7 @@ use crate::types::packed;
 /// The tag of records with elements, among all records of a collection.
 const ELEMENTS: u8 = 0;
 
-/// A list whose elements have records of their own.
+/// The metadata of a large list, which stores each element in a separate record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Spread {
     pub(super) object: u64,
@@ -36,7 +36,8 @@ impl Spread {
         decoded.ok_or_else(|| damaged("large list"))
     }
 
-    /// The key of the element at `place`, which may be one place outside of the list.
+    /// Returns the engine key of the element at the index `place`, which may be one step outside
+    /// the list.
     pub(super) fn key(&self, place: i128) -> KeyBuf {
         let position = i128::from(self.first) + place;
         let mut key = space::sub(self.object, &[ELEMENTS]);
@@ -73,7 +74,6 @@ impl<'a> View<'a> {
         Self { reader, form }
     }
 
-    /// How many elements there are.
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
             Form::Packed { count, .. } => *count,
@@ -92,8 +92,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Searches up to `count` elements, starting at `end`, and calls `found` with the place of each
-    /// one that equals `wanted`.
+    /// Searches up to `count` elements, starting at `end`, and calls `found` with the index of each
+    /// element that equals `wanted`.
     pub(super) fn search(
         &self,
         (end, count): (End, u64),

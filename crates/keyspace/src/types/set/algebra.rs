@@ -42,7 +42,7 @@ impl Operation {
 /// Receives members.
 type Take<'a> = &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>;
 
-/// Adds the members of the result to `members`, in the order in which they are first met.
+/// Adds the members of the result to `members`, in the order in which they are first encountered.
 fn gather(
     reader: &dyn Reader,
     records: &[Option<Record<'_>>],

@@ -27,7 +27,7 @@ pub(crate) fn add(
     to.add(on, member, b"")
 }
 
-/// Adds different members to an empty set.
+/// Adds distinct members to an empty set.
 pub(super) fn fill(
     on: &mut Applying<'_>,
     set: &mut Editing<'_>,

@@ -36,11 +36,11 @@ struct Adding {
 
 /// What happened to a member.
 enum Added {
-    /// It was added.
+    /// The member was added.
     New,
-    /// Its score was changed.
+    /// The member's score was changed.
     Changed,
-    /// It already had this score.
+    /// The member already had this score.
     Same,
     /// An option has forbidden the change.
     Refused,
@@ -81,7 +81,7 @@ impl Adding {
         Err(Reply::err(wrong).into())
     }
 
-    /// Adds a member, or changes its score; returns its present score.
+    /// Adds a member, or changes its score; returns the resulting score.
     fn add(
         &self,
         on: &mut Applying<'_>,

@@ -17,7 +17,7 @@ use crate::types::dictionary::{Dictionary, Form};
 use crate::types::gathered::Gathered;
 use crate::types::subtracted::Subtracted;
 
-/// From this cluster format on, AGGREGATE knows COUNT.
+/// From this cluster format on, AGGREGATE supports COUNT.
 const COUNT_FORMAT: u64 = 3;
 
 /// Which members the result has.
@@ -46,7 +46,7 @@ impl Aggregate {
     fn of(self, one: f64, other: f64) -> f64 {
         match self {
             Self::Sum | Self::Count => number_or_0(one + other),
-            // Not `min` and `max`: with a weight of 0, an infinite score becomes NaN, which must
+            // Avoids `min` and `max`: with a weight of 0, an infinite score becomes NaN, which must
             // change nothing.
             Self::Min if other < one => other,
             Self::Max if other > one => other,
@@ -60,7 +60,7 @@ fn number_or_0(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
-/// What a command's name determines.
+/// The properties that follow from a command's name.
 struct Command {
     operation: Operation,
     stores: bool,
@@ -160,7 +160,7 @@ struct Source<'a> {
     only_counts: bool,
 }
 
-/// Receives members with their scores, until it fails or needs no more.
+/// A callback that receives members with their scores, until it fails or breaks.
 type Visitor<'a> = &'a mut dyn FnMut(&[u8], f64) -> Result<ControlFlow<()>, EngineError>;
 
 impl<'a> Source<'a> {
@@ -185,7 +185,6 @@ impl<'a> Source<'a> {
         self.all.get(member)?.map(|value| self.score_in(&value)).transpose()
     }
 
-    /// Visits its members.
     fn each(&self, take: Visitor<'_>) -> Result<(), EngineError> {
         let mut failed = None;
         self.all.visit(&mut |member, value| match self

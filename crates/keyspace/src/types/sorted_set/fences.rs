@@ -14,14 +14,16 @@ use crate::layout::space::damaged;
 use crate::types::dictionary::Spread;
 use crate::types::gathered::Gathered;
 
-/// How many members are in the first part of a stretch that is divided.
+/// The number of members in the first part when a stretch (the members from one fence to the next)
+/// is divided.
 const CUT_LEN: usize = 1024;
 const _: () = assert!(CUT_LEN as u64 == STRETCH_MAX / 2);
 
 /// From this cluster format on there are fences above level 0.
 const LEVELS_FORMAT: u64 = 3;
-/// The most fences on the top level, and the most that one stretch of a higher level may span. Unit
-/// tests use a lower limit, so that a few thousand members make several levels.
+/// The maximum number of fences on the top level, and the maximum number that one stretch of a
+/// higher level may span. Unit tests use a lower limit, so that a few thousand members make several
+/// levels.
 pub(crate) const FENCES_MAX: u32 = if cfg!(test) { 4 } else { 256 };
 
 /// Adds a member. `set` must already count it.
@@ -110,7 +112,7 @@ fn divide_above(
 /// Gathers neighbouring fences into stretches of the level above.
 #[derive(Default)]
 struct Stretches {
-    /// The place where each stretch begins, and its number of members.
+    /// The position in the score index at which each stretch begins, and its number of members.
     parts: Vec<(Vec<u8>, u64)>,
     fences: u32,
 }
@@ -142,8 +144,8 @@ impl Stretches {
     }
 }
 
-/// Adds the members of a set without an order yet, sorted by score. The fences of level 0 are the
-/// same as if the members had been added one by one.
+/// Adds the members of a set that has no score index yet, sorted by score. The fences of level 0
+/// are the same as if the members had been added one by one.
 ///
 /// This must not read anything that it has written. A [plan](crate::system::staging) can't do that,
 /// so the command would have to be applied as one long entry.
@@ -227,7 +229,7 @@ fn count_one_less(
     (set, known): (&mut Spread, &mut KnownFences),
     (fence, count): &Fence,
 ) -> Result<(), EngineError> {
-    // An empty stretch keeps its fence as long as the level above has a fence at the same place.
+    // An empty stretch keeps its fence as long as the level above has a fence at the same position.
     let (mut kept, mut gone) = (fence_key(set, 0, START), Vec::new());
     for level in (0..=set.top_level).rev() {
         let above;

@@ -16,7 +16,7 @@ use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
 use crate::types::dictionary::Dictionary;
 
-/// Carries out a write; `None` for a command that is not about places.
+/// Executes a geospatial write. Returns `None` for any other command.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Geoadd => geoadd(on, args),
@@ -25,7 +25,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     })
 }
 
-/// Carries out a read; `None` for a command that is not about places.
+/// Executes a geospatial read. Returns `None` for any other command.
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Geodist => geodist(on, args),
@@ -38,7 +38,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
     })
 }
 
-/// Where a member is.
+/// Returns the coordinates of a member.
 fn locate(set: &Dictionary<'_>, member: &[u8]) -> Result<Option<Point>, EngineError> {
     let score = set.get(member)?.map(|value| score::decode(&value)).transpose()?;
     Ok(score.map(Point::of_score))

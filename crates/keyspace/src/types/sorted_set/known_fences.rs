@@ -16,7 +16,7 @@ use crate::context::applying::Applying;
 use crate::layout::space::{KeyBuf, damaged};
 use crate::types::dictionary::Spread;
 
-/// Fewer searches are not worth a copy.
+/// With fewer searches than this, loading all fences into memory is not worthwhile.
 const SEARCHES_MIN: u64 = 16;
 /// A fence's key can be as long as a member. If the fences total more bytes than this, no copy is
 /// made.
@@ -39,7 +39,7 @@ enum Copied {
 }
 
 impl KnownFences {
-    /// The last fence of `level` that is not after `place`.
+    /// Returns the last fence of `level` at or before the index position `place`.
     pub(super) fn fence_of(
         &mut self,
         on: &Applying<'_>,

@@ -48,7 +48,7 @@ impl<'k> Members<'k> {
         self.all.len()
     }
 
-    /// The present members, for reading.
+    /// Returns a read-only view of the members.
     pub(super) fn view<'a>(&'a self, on: &'a Applying<'_>) -> Dictionary<'a> {
         self.all.dictionary(on)
     }
@@ -62,7 +62,7 @@ impl<'k> Members<'k> {
         self.view(on).get(member)?.map(|value| score::decode(&value)).transpose()
     }
 
-    /// Changes the score of `member`. `old` is its present score; `None` if the member is new.
+    /// Changes the score of `member`. `old` is its current score; `None` if the member is new.
     pub(super) fn put(
         &mut self,
         on: &mut Applying<'_>,
@@ -88,7 +88,7 @@ impl<'k> Members<'k> {
         Ok(())
     }
 
-    /// Adds `members`, which have different names, to an empty set.
+    /// Adds `members`, which have distinct names, to an empty set.
     pub(super) fn fill(
         &mut self,
         on: &mut Applying<'_>,
@@ -103,8 +103,8 @@ impl<'k> Members<'k> {
         fences::fill(on, (spread, &mut self.fences), members)
     }
 
-    /// Adds a member to the key's record; false if the members have records of their own or there
-    /// is not enough space.
+    /// Adds a member to the key's record; false if the members are stored in separate records or
+    /// there is not enough space.
     fn put_small(&mut self, member: &[u8], new: f64) -> bool {
         let Form::Packed { bytes, count } = &mut self.all.form else { return false };
         let (value, old) = (score::encode(new), packed::find(bytes, member));
@@ -129,7 +129,7 @@ impl<'k> Members<'k> {
         true
     }
 
-    /// Moves the members to records of their own.
+    /// Moves the members to separate records.
     fn spread(&mut self, on: &mut Applying<'_>) -> Result<(), EngineError> {
         let Form::Packed { bytes, .. } = &self.all.form else { return Ok(()) };
         let bytes = bytes.clone();
@@ -168,7 +168,7 @@ impl<'k> Members<'k> {
     ) -> Result<Vec<Member>, EngineError> {
         let members = slice.members(&self.view(on))?;
         if members.len() as u64 == self.len() {
-            // Housekeeping removes their records later, a few at a time.
+            // Housekeeping removes the members' records later, a few at a time.
             self.all.clear();
             return Ok(members);
         }

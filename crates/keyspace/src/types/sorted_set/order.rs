@@ -28,19 +28,20 @@ use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::types::dictionary::Spread;
 
-/// The tag of the records in the order of scores, among all records of a sorted set.
+/// The tag of the score index records, among all records of a sorted set.
 const MEMBERS: u8 = 1;
-/// The tag of the fences of level 0. Each further level has the next one.
+/// The tag of the fences of level 0. Each higher level uses the next tag.
 const FENCES: u8 = 2;
-/// How many bytes come before the place in a record's key.
+/// The number of bytes before the index position in a record's key.
 const HEAD_BYTES: usize = 10;
 
-/// A stretch with more members is divided into two.
+/// The maximum number of members in a stretch, the range between two fences. A larger stretch is
+/// divided in two.
 pub(super) const STRETCH_MAX: u64 = 2048;
 
-/// Before all members.
+/// The index position before all members.
 pub(super) const START: &[u8] = b"";
-/// After all members, because no score is as high as these bytes.
+/// The index position after all members, because no score is as high as these bytes.
 pub(super) const END: &[u8] = &[u8::MAX; 8];
 
 /// The direction in which members are visited.
@@ -52,7 +53,7 @@ pub(super) enum Direction {
     Down,
 }
 
-/// The place of a member.
+/// Returns a member's position in the score index.
 pub(super) fn place(score: f64, member: &[u8]) -> Vec<u8> {
     [&score::ordered(score).to_be_bytes(), member].concat()
 }
@@ -69,7 +70,7 @@ fn key(set: &Spread, tag: u8, place: &[u8]) -> KeyBuf {
     key
 }
 
-/// The key of a member's record in the order.
+/// Returns the key of a member's record in the score index.
 pub(super) fn member_key(set: &Spread, score: f64, member: &[u8]) -> KeyBuf {
     let mut key = key(set, MEMBERS, &score::ordered(score).to_be_bytes());
     key.push(member);
@@ -81,14 +82,14 @@ pub(super) fn fence_key(set: &Spread, level: u8, place: &[u8]) -> KeyBuf {
     key(set, FENCES + level, place)
 }
 
-/// The tags of the records of the order, each with how many of them this large set has. The fences
-/// of upper levels are too few to matter.
+/// Returns the record tags of the score index, each with the number of such records in this large
+/// set. The fences of upper levels are too few to matter.
 pub(crate) fn records_beside(record: &Record<'_>) -> Result<[(u8, u64); 2], EngineError> {
     let set = Spread::decode(record.payload())?;
     Ok([(MEMBERS, set.count), (FENCES, set.fences.into())])
 }
 
-/// The place in the key of a member or a fence.
+/// Returns the index position in the key of a member or a fence.
 pub(super) fn place_in(key: &KeyBuf) -> &[u8] {
     key.as_slice().get(HEAD_BYTES..).unwrap_or_default()
 }
@@ -96,23 +97,23 @@ pub(super) fn place_in(key: &KeyBuf) -> &[u8] {
 /// The key of a fence, and the number of members between it and the next one.
 pub(super) type Fence = (KeyBuf, u64);
 
-/// Receives places, each with its record's value; `Break` ends the visit.
+/// Receives index positions, each with its record's value; `Break` ends the visit.
 type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
 
-/// The order of one sorted set.
+/// A reader for the score index of one sorted set.
 #[derive(Clone, Copy)]
 pub(super) struct Order<'a> {
     pub(super) reader: &'a dyn Reader,
     pub(super) set: &'a Spread,
 }
 
-/// The part of the order between two fences.
+/// The part of the score index between two adjacent fences.
 struct Stretch {
     from: Vec<u8>,
     to: Vec<u8>,
-    /// How many members come before it.
+    /// The number of members before the stretch.
     rank: u64,
-    /// Members in it.
+    /// The number of members in the stretch.
     count: u64,
 }
 
@@ -136,7 +137,7 @@ impl Order<'_> {
         }
     }
 
-    /// Visits the places of the members between two places.
+    /// Visits the index positions of the members between two positions.
     pub(super) fn walk(
         &self,
         between: [&[u8]; 2],
@@ -146,7 +147,7 @@ impl Order<'_> {
         self.visit(MEMBERS, between, direction, &mut |place, _| visitor(place))
     }
 
-    /// How many members come before `place`.
+    /// Returns the number of members before the index position `place`.
     pub(super) fn rank(&self, place: &[u8]) -> Result<u64, EngineError> {
         self.count([START, place])
     }
@@ -156,7 +157,8 @@ impl Order<'_> {
         if self.set.fences == 0 { 0 } else { 1 + self.set.top_level }
     }
 
-    /// How many members are between two places. Nothing outside of them is read.
+    /// Returns the number of members between two index positions, without reading anything outside
+    /// that range.
     pub(super) fn count(&self, [from, to]: [&[u8]; 2]) -> Result<u64, EngineError> {
         if from == START && to >= END {
             return Ok(self.set.count);
@@ -164,8 +166,8 @@ impl Order<'_> {
         self.count_below(self.levels(), [from, to], to >= END)
     }
 
-    /// Counts the members between two places, using the fences of the levels below `above`.
-    /// `is_edge` is true if, on those levels, a stretch ends exactly at `to`.
+    /// Counts the members between two index positions, using the fences of the levels below
+    /// `above`. `is_edge` is true if, on those levels, a stretch ends exactly at `to`.
     fn count_below(
         &self,
         above: u8,
@@ -192,7 +194,7 @@ impl Order<'_> {
         Ok(self.count_below(level, [from, first], true)? + inside + rest)
     }
 
-    /// The place of the member with this rank, which must exist.
+    /// Returns the index position of the member with this rank, which must exist.
     pub(super) fn nth(&self, rank: u64) -> Result<Vec<u8>, EngineError> {
         let all =
             Stretch { from: START.to_vec(), to: END.to_vec(), rank: 0, count: self.set.count };
@@ -251,7 +253,7 @@ impl Order<'_> {
         found.ok_or_else(|| damaged("fences of a sorted set"))
     }
 
-    /// How many members are in the stretches between two places. Stops counting at `enough`.
+    /// Counts the members in the stretches between two index positions. Stops counting at `enough`.
     pub(super) fn fenced(&self, between: [&[u8]; 2], enough: u64) -> Result<u64, EngineError> {
         // The last stretch is not counted, because it may extend past the range.
         let (mut inside, mut last) = (0, 0);
@@ -262,7 +264,7 @@ impl Order<'_> {
         Ok(inside)
     }
 
-    /// Visits the fences of `level` between two places, each with its count.
+    /// Visits the fences of `level` between two index positions, each with its count.
     pub(super) fn fences(
         &self,
         level: u8,
@@ -281,7 +283,7 @@ impl Order<'_> {
         if is_damaged { Err(damaged("fence")) } else { Ok(()) }
     }
 
-    /// The last fence of `level` that is not after `place`.
+    /// Returns the last fence of `level` at or before the index position `place`.
     pub(super) fn fence_of(&self, level: u8, place: &[u8]) -> Result<Fence, EngineError> {
         let (first, mut behind) =
             (fence_key(self.set, level, START), fence_key(self.set, level, place));

@@ -27,16 +27,16 @@ pub(super) enum Bound<'a> {
     Lowest,
     /// `+`.
     Highest,
-    /// Before the name.
+    /// The bound lies just before this name.
     Before(&'a [u8]),
-    /// After the name.
+    /// The bound lies just after this name.
     Behind(&'a [u8]),
 }
 
 impl Bound<'_> {
-    /// Finds the place of the first member after this bound by binary search, for a set whose
-    /// scores differ. Redis promises nothing in that case, but still treats the names as sorted,
-    /// which they often are.
+    /// Finds the index position of the first member after this bound by binary search, for a set
+    /// whose scores differ. Redis promises nothing in that case, but still treats the names as
+    /// sorted, which they often are.
     fn search(self, set: &Dictionary<'_>) -> Result<Vec<u8>, EngineError> {
         let is_passed = |name: &[u8]| match self {
             Self::Lowest => false,
@@ -109,7 +109,8 @@ impl<'a> Wanted<'a> {
         }
     }
 
-    /// The places between which the members are; for ranks, all places.
+    /// Returns the two index positions that enclose the requested members. For a range of ranks,
+    /// the positions enclose the whole set.
     pub(super) fn between(&self, set: &Dictionary<'_>) -> Result<[Vec<u8>; 2], EngineError> {
         match self {
             Self::Ranks(..) => Ok([START.to_vec(), END.to_vec()]),
@@ -125,7 +126,7 @@ impl<'a> Wanted<'a> {
                     let [low, high] = bounds;
                     return Ok([low.search(set)?, high.search(set)?]);
                 }
-                // All scores are this one.
+                // All members have this score.
                 Ok(bounds.map(|bound| match bound {
                     Bound::Lowest => START.to_vec(),
                     Bound::Highest => END.to_vec(),
@@ -136,7 +137,7 @@ impl<'a> Wanted<'a> {
         }
     }
 
-    /// The members, in this direction.
+    /// Returns the requested members as a slice that is visited in `direction`.
     pub(super) fn slice(
         &self,
         set: &Dictionary<'_>,
@@ -164,14 +165,14 @@ pub(super) struct Request<'a> {
     pub(super) with_scores: bool,
 }
 
-/// What a command's name already determines.
+/// The range options that a command's name already implies.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Preset {
     /// The argument with the start of the range.
     pub(super) at: usize,
-    /// `None`: an option decides, or it is by rank.
+    /// How members are selected. With `None`, an option decides, and the default is by rank.
     pub(super) by: Option<By>,
-    /// `None`: an option decides, or it is ascending.
+    /// The direction. With `None`, an option decides, and the default is ascending.
     pub(super) direction: Option<Direction>,
     /// Whether scores may be requested.
     pub(super) may_have_scores: bool,

@@ -23,7 +23,7 @@ pub(super) fn disordered(number: u64) -> f64 {
     f64::from_bits(if number & SIGN == 0 { !number } else { number & !SIGN })
 }
 
-/// Turns -0 into 0. The two are equal, so they must get the same place in the order.
+/// Turns -0 into 0. The two are equal, so they must get the same position in the score index.
 pub(crate) fn plain(score: f64) -> f64 {
     if score == 0.0 { 0.0 } else { score }
 }
@@ -45,7 +45,7 @@ pub(crate) fn decode(value: &[u8]) -> Result<f64, EngineError> {
     Ok(f64::from_bits(u64::from_be_bytes(bytes)))
 }
 
-/// A number that was read.
+/// The result of parsing a floating-point number.
 struct Read {
     number: f64,
     /// The number overflowed to infinity or underflowed to 0.
@@ -89,7 +89,7 @@ pub(super) fn parse(text: &[u8]) -> Option<f64> {
     read(text).filter(|read| !read.is_out_of_range).map(|read| read.number)
 }
 
-/// As [`parse`], or the error that Redis gives.
+/// As [`parse`], but returns Redis' error reply for an invalid score.
 pub(super) fn parse_or_error(text: &[u8]) -> Result<f64, Stop> {
     parse(text).ok_or_else(|| Reply::err("value is not a valid float").into())
 }

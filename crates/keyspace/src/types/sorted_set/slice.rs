@@ -10,22 +10,23 @@ use crate::layout::space::damaged;
 use crate::types::dictionary::{Dictionary, Form};
 use crate::types::packed;
 
-/// Counting stops here: this is enough to know that a slice is long.
+/// The number of members at which counting stops, because that is enough to know that a slice is
+/// long.
 const MUCH: u64 = 32 * 1024;
 
 /// An owned copy of a member and its score.
 pub(super) type Member = (Vec<u8>, f64);
 
-/// Some members, and the end from which they are visited.
+/// A range of consecutive members, and the direction in which they are visited.
 #[derive(Debug)]
 pub(super) struct Slice {
-    /// The members between two places ...
+    /// The two index positions that enclose the members.
     pub(super) between: [Vec<u8>; 2],
-    /// ... in this direction ...
+    /// The direction in which the members are visited.
     pub(super) direction: Direction,
-    /// ... without the first ones ...
+    /// The number of members to skip at the start.
     pub(super) skip: u64,
-    /// ... and at most this many.
+    /// The maximum number of members to visit.
     pub(super) take: u64,
 }
 
@@ -121,8 +122,8 @@ impl Slice {
         if is_damaged { Err(damaged("order of a sorted set")) } else { Ok(()) }
     }
 
-    /// About how many members it has: exact only to the nearest fences, and not counted beyond
-    /// [`MUCH`].
+    /// Estimates the number of members in the slice. The result is exact only to the nearest
+    /// fences, and counting stops at [`MUCH`].
     pub(super) fn reach(&self, set: &Dictionary<'_>) -> Result<u64, EngineError> {
         let Form::Spread(spread) = &set.form else { return Ok(0) };
         let [from, to] = &self.between;
@@ -143,7 +144,7 @@ impl Slice {
     }
 }
 
-/// The members of a small sorted set between two places, with their scores.
+/// The members of a small sorted set between two index positions, with their scores.
 fn small<'a>(bytes: &'a [u8], [from, to]: [&[u8]; 2]) -> Result<Vec<(&'a [u8], f64)>, EngineError> {
     let mut inside = Vec::new();
     for element in packed::elements(bytes) {
@@ -162,7 +163,7 @@ fn is_before(member: &[u8], score: f64, place: &[u8]) -> bool {
     })
 }
 
-/// How many members are between two places.
+/// Returns the number of members between two index positions.
 pub(super) fn count(set: &Dictionary<'_>, [from, to]: [&[u8]; 2]) -> Result<u64, EngineError> {
     match &set.form {
         Form::Packed { bytes, .. } => Ok(small(bytes, [from, to])?.len() as u64),

@@ -289,7 +289,7 @@ fn a_sorted_set_is_taken_out_whole_and_put_in_again() {
 struct Model(BTreeMap<String, f64>);
 
 impl Model {
-    /// Its members in order.
+    /// Returns the members in sorted set order.
     fn sorted(&self) -> Vec<(&str, f64)> {
         let mut all: Vec<_> = self.0.iter().map(|(name, score)| (name.as_str(), *score)).collect();
         all.sort_by(|(one, first), (other, second)| {
@@ -305,7 +305,7 @@ impl Model {
         format!("{{{}}}", members.join(" "))
     }
 
-    /// Compares some random answers with it.
+    /// Compares the replies to some random queries with the model.
     fn check(&self, play: &mut Play, dice: &mut Dice) {
         let all = self.sorted();
         assert_eq!(play.say("ZCARD z"), all.len().to_string());
@@ -433,7 +433,7 @@ fn thousands_of_equal_scores_are_in_the_order_of_names() {
     live(3, 4_000, |_| 1.0);
 }
 
-/// A play with members whose scores are their numbers.
+/// Returns a test keyspace with `count` members whose scores are their numbers.
 fn large(count: u32) -> Play {
     let mut play = Play::default();
     for hundred in 0..count.div_ceil(100) {
@@ -551,7 +551,7 @@ fn ranks_stay_right_while_levels_of_fences_come_and_their_stretches_go() {
 #[test]
 fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
     let mut play = large(30_000);
-    // This member is the second of its stretch, so that little but fences is read.
+    // This member is the second of its stretch, so that almost only fences are read.
     let records_of_a_rank = |play: &mut Play| {
         let before = play.keyspace.spent().records;
         play.apply(&crate::testing::words("ZRANK z member:27649"));
@@ -569,7 +569,7 @@ fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
     assert_eq!(play.say("ZRANK z member:29000"), "29001");
 }
 
-/// Replicas must agree, however many members their commands have had.
+/// Replicas must write the same fences, regardless of how many members each command adds.
 #[test]
 fn many_members_of_one_command_leave_the_same_fences_and_are_not_searched_for_one_by_one() {
     let mut dice = Dice(11);
@@ -577,7 +577,8 @@ fn many_members_of_one_command_leave_the_same_fences_and_are_not_searched_for_on
     let pairs = Vec::from_iter(pairs);
     let [(together, little), (apart, much)] = [pairs.len(), 4].map(|at_a_time| {
         let mut play = Play::in_format(3);
-        // Both sets get records of their own at the same revision, which names them.
+        // Both sets move their members to separate records at the same revision, so they get the
+        // same object ID.
         play.run(&format!("ZADD z {}", pairs[..1_000].join(" ")));
         let before = play.keyspace.spent().records;
         for some in pairs.chunks(at_a_time) {

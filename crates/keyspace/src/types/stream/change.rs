@@ -10,20 +10,20 @@ use crate::context::number;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 use crate::store::event::Event;
 
-/// Tells subscribers of the event `name` of the stream at `key`.
+/// Emits the keyspace event `name` for the stream at `key`.
 #[inline]
 pub(super) fn notify(on: &mut Applying<'_>, key: &[u8], name: &'static str) {
     on.store.notify(on.db, key, Event::stream(name));
 }
 
-/// The ID that XADD must give.
+/// The ID that XADD must assign to the new entry.
 #[derive(Clone, Copy, Debug)]
 enum Wanted {
     /// `*`: generate an ID from the timestamp of the log entry.
     Next,
-    /// `ms-*`: the next one of this millisecond.
+    /// `ms-*`: the next sequence number in this millisecond.
     NextOf(u64),
-    /// This one.
+    /// An explicit ID.
     This(StreamId),
 }
 
@@ -39,7 +39,7 @@ impl Wanted {
         }
     }
 
-    /// The ID after `last`, if there is one. IDs always grow, whatever the leaders' clocks say.
+    /// The ID after `last`, if there is one. IDs always grow, regardless of the leaders' clocks.
     fn behind(self, last: StreamId, now_ms: u64) -> Option<StreamId> {
         let id = match self {
             Self::Next if now_ms > last.ms => StreamId { ms: now_ms, seq: 0 },

@@ -15,15 +15,15 @@ use crate::context::stop::{Outcome, Stop};
 
 /// How many pending entries XAUTOCLAIM checks for each one that it may claim.
 const ATTEMPTS: usize = 10;
-/// The highest number that may be requested.
+/// The highest COUNT that XAUTOCLAIM accepts.
 const COUNT_MAX: i64 = i64::MAX / 16;
 
 /// The options for claimed entries.
 #[derive(Debug)]
 struct Claim {
-    /// Entries that were delivered more recently are not claimed.
+    /// The minimum idle time. Entries that were delivered more recently are not claimed.
     idle_ms: u64,
-    /// The time at which they count as delivered.
+    /// The delivery time to record for the claimed entries.
     delivered_ms: u64,
     /// RETRYCOUNT: the delivery count to set, if given.
     count: Option<u64>,
@@ -34,12 +34,12 @@ struct Claim {
     returned: Returned,
 }
 
-/// What happened to an ID.
+/// The result of trying to claim one ID.
 enum Outcomes {
     Claimed(Reply),
     /// The entry was deleted, and is no longer pending.
     Deleted,
-    /// It was not claimed.
+    /// The entry was not claimed.
     Left,
 }
 
@@ -122,7 +122,7 @@ pub(super) fn xclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             } else {
                 let now = now_ms.cast_signed();
                 let time = if is("IDLE") { now.saturating_sub(number) } else { number };
-                // If the time is invalid or in the future, the present time is used.
+                // If the time is invalid or in the future, the current time is used.
                 let time = u64::try_from(time).ok().filter(|time| *time <= now_ms);
                 claim.delivered_ms = time.unwrap_or(now_ms);
             }
@@ -182,7 +182,8 @@ pub(super) fn xautoclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let all = |on: &Applying<'_>, sharing: &Sharing<'_>, first, count| {
         sharing.groups(on).pending_in(group, Range::from(first), count, |_| true)
     };
-    // Checks as many at a time as may still be claimed, so that few are checked for nothing.
+    // Check only as many entries at a time as may still be claimed, so that few are checked
+    // needlessly.
     let end = 'all: loop {
         let wanted = (count - claimed.len() - deleted.len()).min(attempts);
         let some = all(on, &sharing, next, wanted.max(1))?;

@@ -27,7 +27,7 @@ use crate::layout::copies::Copies;
 
 const UNKNOWN: u64 = u64::MAX;
 
-/// A word after the first one.
+/// A decoded word of a dumped stream, other than the first word.
 #[derive(Clone, Copy, Debug)]
 enum Word<'a> {
     Entry(StreamId, &'a [u8]),

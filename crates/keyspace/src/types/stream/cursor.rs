@@ -12,12 +12,14 @@ use super::id::{Range, StreamId};
 use super::view::{Figures, Order, View};
 use crate::layout::space::damaged;
 
-/// How far a stream is read. It holds the names of its groups, and of one group's consumers.
+/// The progress of reading a stream. It holds the names of the stream's groups, and of one group's
+/// consumers.
 #[derive(Default)]
 pub(crate) struct Cursor {
     next: Next,
     groups: std::vec::IntoIter<(Vec<u8>, Group)>,
-    /// The number of the current group. `consumers` holds its consumers that are not yet begun.
+    /// The number of the current group. `consumers` holds the group's consumers that have not been
+    /// read yet.
     group: u32,
     consumers: std::vec::IntoIter<Consumer>,
 }
@@ -44,7 +46,7 @@ fn id(StreamId { ms, seq }: StreamId) -> rdb::Id {
     rdb::Id { ms, seq }
 }
 
-/// Where to go on after `found`; `None` if there are no more.
+/// Returns the ID at which to continue after `found`, or `None` if there are no more entries.
 fn after<T>(found: &[(StreamId, T)]) -> Option<StreamId> {
     found.get(Fill::ELEMENTS_MAX - 1)?.0.next()
 }

@@ -18,7 +18,7 @@ use crate::context::applying::Applying;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 
-/// Stands for new entries, in place of an ID.
+/// The ID argument with which XREADGROUP requests new entries.
 const NEW: &[u8] = b">";
 
 /// The error NOGROUP.
@@ -102,9 +102,9 @@ fn meaningless(id: char) -> Reply {
     ))
 }
 
-/// Delivers entries that have been idle for as long as CLAIM asks, the longest first, and then new
-/// ones. Each comes with the time since its last delivery, and with the number of earlier
-/// deliveries.
+/// Delivers entries that have been idle for at least the time given by CLAIM, longest idle first,
+/// and then new entries. Each comes with the time since its last delivery, and with the number of
+/// earlier deliveries.
 fn claim_and_deliver(
     on: &mut Applying<'_>,
     stream: &Editing<'_>,
@@ -164,7 +164,8 @@ fn deliver(
         if request.no_ack {
             continue;
         }
-        // The entry may already be pending, because XGROUP SETID can go back.
+        // The entry may already be pending, because XGROUP SETID can move the group's last ID
+        // backwards.
         let old = sharing.pending(on, entry.id)?;
         let new = Pending { consumer, delivered_ms: on.now_ms, count: 1 };
         sharing.give(on, entry.id, old, new)?;

@@ -65,17 +65,17 @@ impl<'k> Editing<'k> {
         Self { place, old, head, figures, form, changed: false }
     }
 
-    /// Its key.
     pub(super) fn key(&self) -> &'k [u8] {
         self.place.key
     }
 
-    /// True when it existed before this command.
+    /// True if the stream existed before this command.
     pub(super) fn exists(&self) -> bool {
         self.old.is_some()
     }
 
-    /// The object id of its entries and groups, if they have records of their own.
+    /// Returns the object ID of the stream's entries and groups, if they are stored in separate
+    /// records.
     pub(super) fn object(&self) -> Option<u64> {
         match &self.form {
             Form::Packed(_) => None,
@@ -89,13 +89,13 @@ impl<'k> Editing<'k> {
         self.changed = true;
     }
 
-    /// Marks the stream as changed, and returns its figures for editing.
+    /// Marks the stream as changed, and returns its metadata for editing.
     pub(super) fn change(&mut self) -> &mut Figures {
         self.changed = true;
         &mut self.figures
     }
 
-    /// The stream for reading.
+    /// Returns a read-only view of the stream.
     pub(super) fn view<'a>(&'a self, on: &'a Applying<'_>) -> View<'a> {
         let form = match &self.form {
             Form::Packed(entries) => view::Form::Packed(entries),
@@ -133,7 +133,7 @@ impl<'k> Editing<'k> {
         Ok(())
     }
 
-    /// As [`Editing::remove`], and the stream remembers that it has a gap.
+    /// As [`Editing::remove`], but also updates the stream's highest deleted ID.
     pub(super) fn delete(
         &mut self,
         on: &mut Applying<'_>,
@@ -183,7 +183,7 @@ impl<'k> Editing<'k> {
             return Ok(());
         }
         if count >= self.figures.count && self.is_replaceable(on)? {
-            // All are removed at once, and housekeeping removes their records later.
+            // All entries are removed at once, and housekeeping removes their records later.
             self.form = Form::Packed(Vec::new());
             *self.change() = Figures { count: 0, first: StreamId::MIN, ..self.figures };
             return Ok(());
@@ -210,8 +210,8 @@ impl<'k> Editing<'k> {
         self.find_first(on, Range::behind(last))
     }
 
-    /// True when all of its records can be left to housekeeping: there are only entries, and they
-    /// existed before this command.
+    /// True when all of the stream's records can be left to housekeeping: there are only entries,
+    /// and they existed before this command.
     fn is_replaceable(&self, on: &Applying<'_>) -> Result<bool, EngineError> {
         let before = self.old.as_ref().and_then(Brief::object);
         match self.object() {
@@ -233,8 +233,8 @@ impl<'k> Editing<'k> {
         Ok(())
     }
 
-    /// Moves the entries to records of their own, unless they already have some; returns the object
-    /// id.
+    /// Moves the entries to separate records, unless they are already stored that way. Returns the
+    /// object ID.
     pub(super) fn make_spread(&mut self, on: &mut Applying<'_>) -> Result<u64, EngineError> {
         let entries = match &self.form {
             Form::Packed(entries) => entries,

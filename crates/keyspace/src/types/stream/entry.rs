@@ -14,19 +14,20 @@ use crate::layout::space::damaged;
 /// Replying with this many fields and values takes about as long as reading a record. Fewer are not
 /// counted: their memory is about what is counted for each record anyway.
 const ELEMENTS_PER_RECORD: usize = 8;
-/// A write adds no further stream entry to its reply once that has this many fields and values.
+/// A write adds no further stream entry to its reply once the reply has this many fields and
+/// values.
 const RETURNED_MAX: usize = 2 * 1024 * 1024;
 const RETURNED_MAX_FORMAT: u64 = 3;
 
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) id: StreamId,
-    /// As [`stream_fields`] encodes them.
+    /// The entry's fields and values, as encoded by [`stream_fields`].
     pub(super) fields: Bytes,
 }
 
 impl Entry {
-    /// The entry for clients, and how many fields and values it has.
+    /// Returns the entry's reply, and the number of its fields and values.
     fn reply(&self, copies: &Copies) -> Result<(Reply, usize), EngineError> {
         let fields = stream_fields::read(&self.fields, |at| Reply::Bulk(self.fields.slice(at)));
         let fields = fields.ok_or_else(|| damaged("entry of a stream"))?;
@@ -34,7 +35,7 @@ impl Entry {
         Ok((Reply::Array(vec![self.id.reply_in(copies), Reply::Array(fields)]), count))
     }
 
-    /// The entry in the reply of a read.
+    /// Builds the entry's reply for a read, and charges it to the read's budget.
     pub(super) fn read(&self, on: &Reading<'_>) -> Result<Reply, EngineError> {
         let (reply, count) = self.reply(on.copies)?;
         if count >= ELEMENTS_PER_RECORD {
@@ -45,7 +46,7 @@ impl Entry {
     }
 }
 
-/// Entries in the reply of a read.
+/// Builds the reply of a read from `entries`.
 pub(super) fn replies(on: &Reading<'_>, entries: &[Entry]) -> Result<Reply, EngineError> {
     let mut replies = Vec::with_capacity(entries.len());
     for entry in entries {
@@ -98,7 +99,7 @@ mod tests {
 
     #[test]
     fn an_entry_that_ends_within_a_field_is_damaged() {
-        // Within the two bytes of the value's length, and within the value.
+        // Truncate within the two bytes of the value's length, and within the value.
         for len in [6, 100] {
             let mut entry = entry(&[b"name", &[1; 200]]);
             entry.fields.truncate(len);

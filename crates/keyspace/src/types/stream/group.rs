@@ -29,9 +29,9 @@ const NAMES: u8 = 4;
 const PENDING: u8 = 5;
 const OF_CONSUMER: u8 = 6;
 
-/// How many bytes come before the part after the tag.
+/// The length of a record key up to and including the tag.
 const TAGGED: usize = 10;
-/// How many bytes come before the part after the tag and a number.
+/// The length of a record key up to and including the group or consumer number after the tag.
 const NUMBERED: usize = 14;
 /// Stands for an unknown number.
 const UNKNOWN: u64 = u64::MAX;
@@ -42,7 +42,7 @@ pub(super) struct Group {
     pub(super) number: u32,
     /// Entries after this one are new to the group.
     pub(super) last: StreamId,
-    /// How many entries it has read, if known.
+    /// The number of entries that the group has read, if known.
     pub(super) read: Option<u64>,
     pub(super) pending: u64,
     pub(super) consumers: u32,
@@ -73,9 +73,9 @@ impl Group {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Consumer {
     pub(super) number: u32,
-    /// When it last sent a request.
+    /// When the consumer last sent a request.
     pub(super) seen_ms: u64,
-    /// When it last received an entry.
+    /// When the consumer last received an entry.
     pub(super) active_ms: Option<u64>,
     pub(super) pending: u64,
     pub(super) name: Vec<u8>,
@@ -103,11 +103,11 @@ impl Consumer {
 /// An entry that was delivered and not yet acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pending {
-    /// The consumer.
+    /// The number of the consumer that owns the entry.
     pub(super) consumer: u32,
     /// The time of the last delivery.
     pub(super) delivered_ms: u64,
-    /// How often it was delivered.
+    /// The number of times that the entry was delivered.
     pub(super) count: u64,
 }
 
@@ -207,7 +207,7 @@ impl Groups<'_> {
         groups.into_iter().map(|(name, group)| Ok((name, group?))).collect()
     }
 
-    /// True when there are none.
+    /// True if the stream has no consumer groups.
     pub(super) fn are_none(&self) -> Result<bool, EngineError> {
         let all = space::sub(self.object, &[GROUPS]);
         Ok(self.reader.first(all.as_slice(), &all.end())?.is_none())
@@ -296,7 +296,8 @@ impl Groups<'_> {
         found.map(|(key, _)| id(&key).ok_or_else(malformed)).transpose()
     }
 
-    /// Visits the IDs after a tag and a number, until `visitor` ends it.
+    /// Visits the entry IDs in the record keys with this `tag` and `number`, until `visitor`
+    /// breaks.
     fn visit(
         &self,
         tag: u8,

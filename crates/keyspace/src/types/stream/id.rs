@@ -8,7 +8,7 @@ use crate::context::stop::Stop;
 use crate::layout::codec::Decoder;
 use crate::layout::copies::Copies;
 
-/// Redis reads no more bytes of an ID.
+/// The maximum length of an ID's text, as in Redis.
 const TEXT_BYTES_MAX: usize = 127;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,19 +17,19 @@ pub(crate) struct StreamId {
     pub(super) seq: u64,
 }
 
-/// What to use if the number after the time is missing.
+/// The sequence number to use if an ID specifies only a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missing {
-    /// The first number of that millisecond.
+    /// The first sequence number of the millisecond.
     First,
-    /// The last number of that millisecond.
+    /// The last sequence number of the millisecond.
     Last,
 }
 
 impl StreamId {
     /// The lowest ID. No entry has it.
     pub(super) const MIN: Self = Self { ms: 0, seq: 0 };
-    /// The highest one.
+    /// The highest ID.
     pub(super) const MAX: Self = Self { ms: u64::MAX, seq: u64::MAX };
 
     /// `ms`, `ms-seq`, `-` or `+`.
@@ -54,7 +54,7 @@ impl StreamId {
         parsed.ok_or_else(invalid)
     }
 
-    /// The next one.
+    /// Returns the next higher ID, if there is one.
     pub(super) fn next(self) -> Option<Self> {
         match self.seq.checked_add(1) {
             Some(seq) => Some(Self { seq, ..self }),
@@ -62,7 +62,7 @@ impl StreamId {
         }
     }
 
-    /// The one before it.
+    /// Returns the next lower ID, if there is one.
     pub(super) fn previous(self) -> Option<Self> {
         match self.seq.checked_sub(1) {
             Some(seq) => Some(Self { seq, ..self }),
@@ -70,7 +70,7 @@ impl StreamId {
         }
     }
 
-    /// Its bytes, which sort in the order of IDs.
+    /// Encodes the ID as bytes that sort in ID order.
     pub(super) fn to_bytes(self) -> [u8; 16] {
         ((u128::from(self.ms) << 64) | u128::from(self.seq)).to_be_bytes()
     }
@@ -86,7 +86,7 @@ impl StreamId {
         Reply::Bulk(copies.join(&[ms.as_bytes(), b"-", seq.as_bytes()]))
     }
 
-    /// The text for clients.
+    /// Formats the ID as an `ms-seq` reply.
     pub(super) fn reply(self) -> Reply {
         let [ms, seq] = [self.ms, self.seq].map(Decimal::unsigned);
         Reply::Bulk([ms.as_bytes(), b"-", seq.as_bytes()].concat().into())
@@ -111,11 +111,11 @@ impl Range {
 
     /// All IDs after `id`.
     pub(super) fn behind(id: StreamId) -> Self {
-        // There is none after the highest ID, so this returns an empty range.
+        // No ID follows the highest ID, so the range is empty in that case.
         id.next().map_or(Self { first: StreamId::MAX, last: StreamId::MIN }, Self::from)
     }
 
-    /// All from `first` on.
+    /// All IDs from `first` on.
     pub(super) fn from(first: StreamId) -> Self {
         Self { first, last: StreamId::MAX }
     }

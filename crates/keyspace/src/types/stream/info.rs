@@ -99,7 +99,7 @@ pub(super) fn xinfo(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     }
 }
 
-/// How many entries and pending ones to return with FULL; `None` without it.
+/// Returns how many entries and pending entries FULL should list, or `None` without FULL.
 fn full_count(args: Args<'_>) -> Result<Option<usize>, Stop> {
     let is = |at: usize, word: &str| args.at(at).eq_ignore_ascii_case(word.as_bytes());
     match args.len() {
@@ -137,7 +137,7 @@ fn consumers(on: &Reading<'_>, stream: &View<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Array(consumers.collect()))
 }
 
-/// The fields that every answer about a stream has.
+/// The fields that every XINFO STREAM reply contains.
 fn figures(stream: &View<'_>) -> [(&'static str, Reply); 7] {
     let figures = &stream.figures;
     let nodes = figures.count.div_ceil(NODE);

@@ -14,7 +14,7 @@ pub(super) enum Counting {
     /// A group's counter misses entries that are removed before it reads them, so its lag never
     /// comes back to 0. Entries of older formats must be applied in this way.
     Redis7,
-    /// The counter skips such entries, or becomes unknown.
+    /// The counter skips entries that are removed before the group reads them, or becomes unknown.
     Redis8,
 }
 
@@ -79,7 +79,7 @@ impl Group {
         self.last = id;
     }
 
-    /// How many entries it has not read yet, if that is known.
+    /// Returns the number of entries that the group has not read yet, if that is known.
     pub(super) fn lag(&self, figures: &Figures, counting: Counting) -> Option<i64> {
         let are_all_new = figures.count == 0 || self.last.max(figures.deleted) < figures.first;
         let read = match self.read {

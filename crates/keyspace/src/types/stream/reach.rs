@@ -14,7 +14,7 @@ use super::view::{Order, View};
 /// How many entries XAUTOCLAIM checks for each one that it may return.
 const ATTEMPTS: u64 = 10;
 
-/// The most entries that a write reads, if its arguments limit that.
+/// Returns the maximum number of entries that a write reads, if its arguments limit that number.
 pub(crate) fn entries_asked(id: Id, args: Args<'_>) -> Option<u64> {
     match id {
         Id::Xadd | Id::Xtrim => Trim::of(args).ok().map(|trim| trim.reach()),
@@ -31,7 +31,7 @@ pub(crate) fn entries_asked(id: Id, args: Args<'_>) -> Option<u64> {
 
 /// How many entries XAUTOCLAIM checks. Its arguments may end with `COUNT count` and `JUSTID`.
 fn claimed(args: Args<'_>) -> u64 {
-    // If there are several, the command takes the last.
+    // If there are several COUNT options, the command uses the last one.
     let pairs = args.iter_from(6).zip(args.iter_from(7));
     let count = pairs.filter(|(word, _)| word.eq_ignore_ascii_case(b"COUNT")).last().map(|it| it.1);
     let count =

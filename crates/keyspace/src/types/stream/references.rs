@@ -16,7 +16,7 @@ use crate::context::stop::{Outcome, Stop};
 
 /// The reply for an ID without an entry, or one that was not pending.
 const NOT_FOUND: i64 = -1;
-/// The reply for an ID whose entry is gone now.
+/// The reply for an ID whose entry was deleted.
 const DELETED: i64 = 1;
 /// The reply for an ID whose entry stays, because a group needs it.
 const NEEDED: i64 = 2;
@@ -24,12 +24,12 @@ const NEEDED: i64 = 2;
 /// What happens when a command removes an entry that a group has not read or not acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum References {
-    /// KEEPREF: it is removed, and stays pending.
+    /// KEEPREF: the entry is removed, and stays pending.
     #[default]
     Keep,
-    /// DELREF: it is removed, and is pending no more.
+    /// DELREF: the entry is removed, and stops being pending.
     Delete,
-    /// ACKED: it stays.
+    /// ACKED: the entry is kept.
     Respect,
 }
 

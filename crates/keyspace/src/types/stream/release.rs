@@ -15,17 +15,17 @@ use crate::context::applying::Applying;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 
-/// The consumer of entries that were given back.
+/// The name of the consumer that owns released entries.
 pub(super) const NOBODY: &[u8] = b"";
 
 const DELIVERIES_MAX: u64 = i64::MAX.unsigned_abs();
 
-/// What becomes of the number of deliveries.
+/// How XNACK changes an entry's delivery count.
 #[derive(Clone, Copy)]
 enum Deliveries {
     /// SILENT: the last delivery does not count.
     OneLess,
-    /// FAIL.
+    /// FAIL: the delivery count is unchanged.
     Same,
     /// Set the count: to the argument of RETRYCOUNT, or to the maximum for FATAL.
     These(u64),

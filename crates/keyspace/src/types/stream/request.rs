@@ -13,11 +13,12 @@ pub(super) struct Request<'a> {
     args: Args<'a>,
     /// The group and the consumer.
     pub(super) group: Option<(&'a [u8], &'a [u8])>,
-    /// The most entries from each stream.
+    /// The maximum number of entries to return from each stream.
     pub(super) count: usize,
     /// Delivered entries count as acknowledged.
     pub(super) no_ack: bool,
-    /// Pending entries that have been idle for so long are delivered before new ones.
+    /// Pending entries that have been idle for this many milliseconds are delivered before new
+    /// ones.
     pub(super) claim_ms: Option<u64>,
     /// How long to wait if there are no entries.
     pub(super) patience: Option<Patience>,

@@ -26,7 +26,8 @@ pub(super) struct Sharing<'a> {
     key: Option<&'a [u8]>,
     name: &'a [u8],
     pub(super) group: Group,
-    /// The consumer that was read first. Most commands read no other one, and need no map.
+    /// The consumer that was read first. Most commands read no other consumer, and so avoid the map
+    /// `others`.
     first: Option<Consumer>,
     /// The other consumers that were read, by number.
     others: BTreeMap<u32, Consumer>,
@@ -102,7 +103,7 @@ impl<'a> Sharing<'a> {
         Ok(number)
     }
 
-    /// As [`Sharing::see`], without the event of a new consumer.
+    /// As [`Sharing::see`], but emits no keyspace event for a new consumer.
     pub(super) fn see_quietly(&mut self, on: &mut Applying<'_>, name: &[u8]) -> Result<u32, Stop> {
         let key = self.key.take();
         let number = self.see(on, name);
@@ -187,8 +188,8 @@ impl<'a> Sharing<'a> {
         self.take_from(on, id, pending.consumer)
     }
 
-    /// Removes `ids` from the pending entries, and closes the group; says of each whether it was
-    /// pending.
+    /// Removes `ids` from the pending entries, and closes the group; returns for each ID whether it
+    /// was pending.
     pub(super) fn acknowledge(
         mut self,
         on: &mut Applying<'_>,
@@ -238,7 +239,8 @@ impl<'a> Sharing<'a> {
         if let Some(key) = self.key {
             on.store.changes.key(on.db, key, KeyChange::Groups);
         }
-        // In the order of their numbers, because the digest depends on the order of writes.
+        // Write the consumers in the order of their numbers, because the digest depends on the
+        // order of writes.
         let split = self.first.as_ref().map_or(0, |first| first.number);
         let [lower, higher] = [self.others.range(..split), self.others.range(split..)]
             .map(|some| some.map(|(_, consumer)| consumer));
@@ -251,7 +253,8 @@ impl<'a> Sharing<'a> {
     }
 }
 
-/// The object id for the groups of `stream`, which gets one if necessary.
+/// Returns the object ID under which the groups of `stream` are stored, and assigns one if
+/// necessary.
 pub(super) fn place(on: &mut Applying<'_>, stream: &mut Editing<'_>) -> Result<u64, EngineError> {
     if let Some(object) = stream.object() {
         return Ok(object);

@@ -234,7 +234,7 @@ fn the_last_id_is_set_where_it_fits() {
 
 type Model = BTreeMap<u64, String>;
 
-/// Does the same with the stream and its model, and compares the answers.
+/// Runs one random command on both the stream and its model, and compares the replies.
 fn step(play: &mut Play, model: &mut Model, last: &mut u64, dice: &mut Dice, grows: bool) {
     let value = "v".repeat(usize::try_from(dice.below(30)).unwrap());
     let nth = usize::try_from(dice.below(model.len() as u64 + 1)).unwrap();

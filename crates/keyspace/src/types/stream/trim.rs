@@ -17,15 +17,15 @@ use crate::context::stop::Stop;
 
 /// With `~`, entries are removed in groups of this size, which is that of a node in Redis' tree.
 const WHOLE: u64 = 100;
-/// The most entries that `~` removes without a LIMIT.
+/// The maximum number of entries that `~` removes without a LIMIT.
 const LIMIT: u64 = 100 * WHOLE;
 
 /// Which entries to remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bound {
-    /// All except this many.
+    /// MAXLEN: remove all entries except this many.
     Length(u64),
-    /// Those before this one.
+    /// MINID: remove the entries before this ID.
     Id(StreamId),
 }
 
@@ -40,12 +40,12 @@ pub(super) struct Trim {
 }
 
 impl Trim {
-    /// No options yet, in a cluster of this format.
+    /// Creates empty trim options for a cluster in this format.
     pub(super) fn in_format(format: u64) -> Self {
         Self { knows_references: format >= OPTIONS_FORMAT, ..Self::default() }
     }
 
-    /// Parses this part of XADD's or XTRIM's arguments, wherever it is among the options.
+    /// Parses the trim options of XADD or XTRIM, wherever they are among the command's options.
     pub(super) fn of(args: Args<'_>) -> Result<Self, Stop> {
         let (mut trim, mut at) = (Self::in_format(OPTIONS_FORMAT), 2);
         // In XADD, NOMKSTREAM may come before the ID, and fields come after it.
@@ -64,13 +64,13 @@ impl Trim {
         matches!(self.bound, None | Some(Bound::Length(1..)))
     }
 
-    /// The most entries that it may look at.
+    /// Returns the maximum number of entries that trimming may examine.
     pub(super) fn reach(&self) -> u64 {
         let passes_some = self.bound.is_some() && self.references == Some(References::Respect);
         if passes_some { u64::MAX } else { self.most() }
     }
 
-    /// The most entries that it may remove.
+    /// Returns the maximum number of entries that trimming may remove.
     fn most(&self) -> u64 {
         match self.limit {
             _ if self.bound.is_none() => 0,
@@ -80,7 +80,8 @@ impl Trim {
         }
     }
 
-    /// Parses the option at `at`, if it is one of these; returns the next argument.
+    /// Parses the option at argument `at`, if it is a trim option. Returns the index of the next
+    /// argument.
     pub(super) fn take_option(&mut self, args: Args<'_>, at: usize) -> Result<Option<usize>, Stop> {
         let is = |word: &str| args.at(at).eq_ignore_ascii_case(word.as_bytes());
         let (is_length, is_id, is_limit) = (is("MAXLEN"), is("MINID"), is("LIMIT"));

@@ -18,13 +18,13 @@ use crate::types::packed;
 const ENTRIES: u8 = 0;
 /// How many bytes come before the ID in an entry's key.
 const ID_AT: usize = 10;
-/// How many bytes of figures come before the entries of a small stream.
+/// The size of the metadata before the entries of a small stream.
 pub(super) const FIGURES_BYTES: usize = 40;
 
-/// What is known about a stream without reading its entries.
+/// The metadata of a stream, which is available without reading its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Figures {
-    /// How many entries it has.
+    /// The number of entries.
     pub(super) count: u64,
     /// The ID of the first entry; the lowest ID if there is none.
     pub(super) first: StreamId,
@@ -39,9 +39,9 @@ pub(super) struct Figures {
 /// How the entries are stored.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Form<'a> {
-    /// In the record of the key.
+    /// The entries are packed into the key's record.
     Packed(&'a [u8]),
-    /// Each in a record of its own, with this object id.
+    /// Each entry is stored in a separate record, under this object ID.
     Spread(u64),
 }
 
@@ -98,7 +98,7 @@ impl<'a> View<'a> {
         Ok(Self { reader, figures, form })
     }
 
-    /// Its groups, if it can have any.
+    /// Returns the stream's consumer groups, or `None` for a packed stream, which has none.
     pub(super) fn groups(&self) -> Option<Groups<'a>> {
         match self.form {
             Form::Packed(_) => None,

@@ -25,7 +25,7 @@ pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
     Some(BlockedOn { patience: request.patience?, kind, most })
 }
 
-/// The earliest time at which a pending entry of `group` was delivered, of those that still exist.
+/// Returns the earliest delivery time among the pending entries of `group` that still exist.
 pub(crate) fn first_delivery_ms(
     on: &Reading<'_>,
     key: &[u8],

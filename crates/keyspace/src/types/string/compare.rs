@@ -8,7 +8,7 @@ use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 
-/// From this cluster format on, SET knows other comparisons than IFEQ.
+/// From this cluster format on, SET supports comparisons other than IFEQ.
 const COMPARISONS_FORMAT: u64 = 3;
 
 /// IFEQ, IFNE, IFDEQ or IFDNE, with its argument.
@@ -34,7 +34,7 @@ impl<'a> Comparison<'a> {
         Some(Self { with, of_digest, wants_equal })
     }
 
-    /// False if members of a cluster in this format may not know it.
+    /// False if members of a cluster in this format may not support this comparison.
     pub(crate) fn is_known_in(&self, format: u64) -> bool {
         format >= COMPARISONS_FORMAT || (self.wants_equal && !self.of_digest)
     }

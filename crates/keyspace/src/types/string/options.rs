@@ -10,7 +10,7 @@ use crate::context::stop::Stop;
 /// The condition for setting a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Condition<'a> {
-    /// Always.
+    /// No condition.
     #[default]
     None,
     /// NX.

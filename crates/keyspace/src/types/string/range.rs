@@ -12,7 +12,7 @@ use crate::layout::record::{Encoding, Record};
 use crate::store::Place;
 use crate::store::event::Event;
 
-/// The reply that tells a string's new length.
+/// Returns the reply with a string's new length.
 fn length(bytes: usize) -> Reply {
     Reply::Int(i64::try_from(bytes).unwrap_or(i64::MAX))
 }

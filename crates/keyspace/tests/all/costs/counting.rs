@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_engine::engine::Visitor;
 use quorate_engine::{Engine, EngineError, EngineStats, Found, MemoryEngine, Reader, View};
 
-/// What something has cost.
+/// The records and bytes that commands have accessed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cost {
     /// Records that were looked up, visited, put or deleted.
@@ -20,7 +20,7 @@ pub(crate) struct Cost {
 pub(crate) struct Counting {
     engine: MemoryEngine,
     pub(crate) cost: Arc<Mutex<Cost>>,
-    /// The address of the last value that was looked up. To put that one again copies nothing.
+    /// The address of the last value that was looked up. Writing that value again copies nothing.
     lent: Cell<usize>,
 }
 

@@ -29,7 +29,7 @@ fn call(line: &str) -> (&'static Spec, OwnedArgs) {
     (spec.asked_for(args.as_args()), args)
 }
 
-/// Executes `lines` as one entry, and calls `after` when each has ended.
+/// Executes `lines` as one entry, and calls `after` after each command.
 fn run(keyspace: &mut Keyspace, lines: &[String], mut after: impl FnMut(&Keyspace)) {
     begin(keyspace);
     for line in lines {
@@ -102,13 +102,14 @@ impl Data {
         std::mem::take(&mut self.cost.lock().unwrap())
     }
 
-    /// What `commands` cost in a trial, and then directly.
+    /// Returns the cost of `commands` in a dry run, and then in direct execution.
     pub(crate) fn costs(&mut self, setup: &str, commands: &str) -> [Cost; 2] {
         let (setup, lines) = (self.lines(&format!("DEL new own; {setup}")), self.lines(commands));
         run(&mut self.keyspace, &setup, |_| ());
         self.assert_has_data(lines.first().unwrap());
         self.take_cost();
-        // What a trial copies and passes is above the engine that counts.
+        // A dry run copies and skips records in a layer above the counting engine, so count those
+        // separately.
         let mut above = Cost::default();
         self.keyspace.dry_run_here(|trial| {
             run(trial, &lines, |trial| {

@@ -59,7 +59,7 @@ fn search_arguments(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     line.split(|byte| *byte == b' ').map(Vec::from).collect()
 }
 
-/// Arguments for `spec` behind its name, mostly right ones.
+/// Returns random arguments for `spec`, without the command name. Most of them are valid.
 fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
     let word = |text: &str| text.as_bytes().to_vec();
     let soon = |dice: &mut Dice| (now_ms + dice.below(20_000)).to_string().into_bytes();
@@ -147,7 +147,7 @@ fn comparison(dice: &mut Dice) -> Vec<Vec<u8>> {
     vec![dice.word(&["IFEQ", "IFNE", "IFDEQ", "IFDNE"]), b"0123456789abcdef".to_vec()]
 }
 
-/// The same for commands on bits.
+/// As `arguments`, for a bitmap command.
 fn of_bits(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let word = |text: &str| text.as_bytes().to_vec();
     match name {
@@ -167,7 +167,7 @@ fn of_bits(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     }
 }
 
-/// The same for commands on collections.
+/// As `arguments`, for a command on collections.
 fn of_collection(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let word = |text: &str| text.as_bytes().to_vec();
     match name {
@@ -236,7 +236,7 @@ fn of_collection(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     }
 }
 
-/// The same for commands on lists.
+/// As `arguments`, for a list command.
 fn of_list(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let word = |text: &str| text.as_bytes().to_vec();
     match name {
@@ -265,7 +265,7 @@ fn of_list(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     }
 }
 
-/// The same for commands on places.
+/// As `arguments`, for a geospatial command.
 fn of_places(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let words =
         |text: &str| text.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
@@ -294,7 +294,7 @@ fn of_places(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     [key, behind].concat()
 }
 
-/// The same for commands on streams, whose IDs are timestamps of entries.
+/// As `arguments`, for a stream command. Stream IDs are the timestamps of log entries.
 fn of_stream(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let key = |dice: &mut Dice| vec![dice.collection("x")];
     let words =
@@ -352,7 +352,7 @@ fn of_groups(key: Vec<Vec<u8>>, dice: &mut Dice) -> Vec<Vec<u8>> {
     args
 }
 
-/// What stands behind the name of a group.
+/// Returns the arguments that follow the name of a consumer group.
 fn of_group(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let words =
         |text: &str| text.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
@@ -384,7 +384,7 @@ fn in_pieces(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     args
 }
 
-/// One for KV.RESTORE.
+/// Returns KV.RESTORE arguments for a sorted set.
 fn a_sorted_set(dice: &mut Dice) -> Vec<Vec<u8>> {
     let mut args = ["0", "REPLACE", "", "zset"].map(|word| word.as_bytes().to_vec()).to_vec();
     args.insert(0, dice.collection("z"));

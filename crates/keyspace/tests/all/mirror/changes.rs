@@ -31,7 +31,7 @@ fn read(keyspace: &Keyspace, db: u8, words: &[&[u8]]) -> Reply {
     }
 }
 
-/// All that a client can read of a key.
+/// Returns everything that a client can read of a key: its content and its expiry.
 fn content(keyspace: &Keyspace, (db, key): &DbKey) -> [Reply; 2] {
     [&b"KV.CONTENT"[..], b"PEXPIRETIME"].map(|name| read(keyspace, *db, &[name, key]))
 }

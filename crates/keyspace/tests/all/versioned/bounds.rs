@@ -38,7 +38,7 @@ fn page(first: i64, revision: i64) -> RangeRequest {
     RangeRequest { limit: PAGE, revision, ..RangeRequest::new(range) }
 }
 
-/// The response, if the budget of the loop is enough for it.
+/// Returns the response, if the read fits into the budget of one event loop iteration.
 fn within_a_turn(node: &Node, request: &RangeRequest) -> Option<RangeResponse> {
     let call = request.call();
     let frozen = node.keyspace.freeze();
@@ -47,7 +47,8 @@ fn within_a_turn(node: &Node, request: &RangeRequest) -> Option<RangeResponse> {
     Some(RangeRequest::parse(reply).unwrap())
 }
 
-/// After the first page, each takes at most 4,096 records, also while keys come and go.
+/// After the first page, each page reads at most 4,096 records, even while keys are created and
+/// deleted.
 fn later_pages_do_not_walk_the_range(mut node: Node, count: i64) {
     let first = node.run(&page(0, 0)).unwrap();
     assert_eq!((first.count, first.more), (count, true));

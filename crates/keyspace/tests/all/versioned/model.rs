@@ -19,7 +19,7 @@ pub(crate) struct Model {
     pub(crate) compacted: i64,
     /// The TTL and the deadline of each lease.
     pub(crate) leases: BTreeMap<i64, (i64, i64)>,
-    /// The request under way has begun a revision.
+    /// True if the current request has begun a revision.
     is_open: bool,
 }
 

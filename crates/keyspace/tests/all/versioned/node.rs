@@ -10,7 +10,7 @@ use quorate_keyspace::snapshot::{Restore, export};
 use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, Keyspace, Moment, Read};
 use tempfile::TempDir;
 
-/// So small that most records are only on the disk.
+/// Buffers so small that most records are only on the disk.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
 
 pub(crate) struct Node {
@@ -74,7 +74,7 @@ impl Node {
         reply
     }
 
-    /// Brings into memory what a write will read; true if that has taken a dry run.
+    /// Prefetches the records that a write will read. Returns true if that required a dry run.
     pub(crate) fn read_ahead(&mut self, call: &OwnedCall) -> bool {
         let (spec, args) = (call.spec, call.args.as_args());
         let mut needs = Vec::new();

@@ -19,11 +19,11 @@ struct World {
     model: Model,
     nodes: [Node; 2],
     clock_ms: i64,
-    /// Writes that had a dry run, and those of them that have waited for the disk all the same.
+    /// The number of writes that had a dry run, and how many of them still waited for the disk.
     dry_runs: [u64; 2],
 }
 
-/// Requests.
+/// Methods that generate random requests.
 impl World {
     fn below(&mut self, bound: i64) -> i64 {
         self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// Mostly none; otherwise around those that are in the history.
+    /// Usually returns 0, and otherwise a revision in or near the retained history.
     fn revision(&mut self, once_in: i64) -> i64 {
         let oldest = (self.model.compacted - 2).max(0);
         let chosen = oldest + self.below(self.model.revision() + 3 - oldest);
@@ -126,7 +126,7 @@ impl World {
     }
 }
 
-/// Steps.
+/// Methods that execute the steps of the test.
 impl World {
     /// The response of both nodes. A write that names its records may not wait for the disk.
     fn run<R: Request>(&mut self, request: &R) -> Result<R::Response, Refusal> {

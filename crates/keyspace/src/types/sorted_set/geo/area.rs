@@ -3,7 +3,7 @@
 
 use super::point::{Cell, Point, STEPS, degrees_of, meters_between};
 
-/// A size, in metres.
+/// The shape of a search area, with its size in metres.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Shape {
     Circle { radius: f64 },
@@ -37,7 +37,8 @@ fn steps(mut meters: f64, latitude: f64) -> u32 {
 }
 
 impl Area {
-    /// How far `point` is from the middle; `None` where it lies outside.
+    /// Returns the distance from `point` to the area's center, or `None` if the point is outside
+    /// the area.
     pub(super) fn distance(&self, point: &Point) -> Option<f64> {
         let is_inside = match self.shape {
             Shape::Circle { radius } => {
@@ -67,7 +68,7 @@ impl Area {
         [[longitude - across, longitude + across], [latitude - up, latitude + up]]
     }
 
-    /// The cells that cover it, in the order in which Redis visits them.
+    /// Returns the cells that cover the area, in the order in which Redis visits them.
     pub(super) fn cells(&self) -> Vec<Cell> {
         const AROUND: [(i64, i64); 9] =
             [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];

@@ -14,11 +14,11 @@ use crate::context::stop::Stop;
 /// The number of bits that each coordinate has in a score.
 pub(super) const STEPS: u32 = 26;
 const LONGITUDE_MAX: f64 = 180.0;
-/// Where the square map of the world ends.
+/// The highest latitude that a score can encode, which is the edge of the square world map.
 const LATITUDE_MAX: f64 = 85.051_128_78;
 const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
 
-/// A place on the earth, in degrees.
+/// A geographic location, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Point {
     pub(super) longitude: f64,
@@ -99,15 +99,15 @@ impl Cell {
         Self { bits: interleave(longitude, moved(gather(self.bits), north)), ..*self }
     }
 
-    /// The range of the scores of all places in the cell. The second bound is exclusive.
+    /// The range of the scores of all locations in the cell. The second bound is exclusive.
     pub(super) fn scores(&self) -> [f64; 2] {
         let shift = 2 * (STEPS - self.steps);
         [self.bits, self.bits + 1].map(|bits| exact(bits << shift))
     }
 }
 
-/// Every score of a place is a whole number below 2^54, whose lowest bits are clear where it has
-/// more than 53.
+/// Converts a score to a double without loss. Every location's score is an integer below 2^54, and
+/// its lowest bits are clear if it has more than 53 bits.
 #[expect(clippy::cast_precision_loss, reason = "see above")]
 fn exact(score: u64) -> f64 {
     score as f64
@@ -124,12 +124,12 @@ impl Point {
         Ok(Self { longitude, latitude })
     }
 
-    /// The score of a member that is here.
+    /// Returns the sorted set score that encodes this location.
     pub(super) fn score(&self) -> u64 {
         Cell::of(self, STEPS).bits
     }
 
-    /// The middle of the cell that a score means.
+    /// Returns the center of the cell that `score` encodes.
     #[expect(clippy::cast_possible_truncation, reason = "a score of something else is no place")]
     #[expect(clippy::cast_sign_loss, reason = "likewise")]
     pub(super) fn of_score(score: f64) -> Self {
@@ -154,7 +154,7 @@ impl Point {
         (1..=10).map(letter).chain(['0']).collect()
     }
 
-    /// How far `other` is, along a great circle.
+    /// Returns the great-circle distance to `other`, in metres.
     pub(super) fn meters_to(&self, other: &Self) -> f64 {
         let half_sine =
             |one: f64, other: f64| libm::sin((other.to_radians() - one.to_radians()) / 2.0);
@@ -170,7 +170,7 @@ impl Point {
     }
 }
 
-/// How far two latitudes are from each other.
+/// Returns the distance between two latitudes, in metres.
 pub(super) fn meters_between(one: f64, other: f64) -> f64 {
     EARTH_RADIUS_METERS * (other.to_radians() - one.to_radians()).abs()
 }

@@ -35,7 +35,7 @@ pub(super) enum Order {
     FarthestFirst,
 }
 
-/// What a search asks for.
+/// The parsed arguments of a geospatial search.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "as many words as GEOSEARCH knows")]
 pub(super) struct Request<'a> {
@@ -46,7 +46,7 @@ pub(super) struct Request<'a> {
     /// The length in metres of the unit in which distances are returned.
     pub(super) unit: f64,
     pub(super) order: Order,
-    /// The most members to return (COUNT).
+    /// The maximum number of members to return (COUNT).
     pub(super) count: Option<usize>,
     /// ANY: stop at the first `count` matches instead of finding the nearest ones.
     pub(super) is_any: bool,
@@ -90,7 +90,7 @@ fn rectangle(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Shape, f64), S
     Ok((Shape::Rectangle { width: width * unit, height: height * unit }, unit))
 }
 
-/// What the options say, in any order.
+/// The options of a geospatial search, which may come in any order.
 #[derive(Default)]
 struct Options<'a> {
     middle: Option<Middle>,
@@ -104,7 +104,7 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    /// Reads the option at `at`, and says where the next one is.
+    /// Parses the option at argument `at`, and returns the index of the next option.
     fn read(
         &mut self,
         id: Id,

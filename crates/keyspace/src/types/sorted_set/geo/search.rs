@@ -26,7 +26,7 @@ struct FoundMember {
     meters: f64,
 }
 
-/// The members of `set` that `request` asks for, in its order.
+/// Returns the members of `set` that match `request`, in the requested order.
 fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>, Stop> {
     let area = Area { middle: request.middle, shape: request.shape };
     let most = request.count.filter(|_| request.is_any).unwrap_or(usize::MAX);
