@@ -368,7 +368,7 @@ mod tests {
     use crate::OwnedCall;
 
     #[test]
-    fn a_write_names_its_first_keys_and_no_value() {
+    fn the_record_of_a_write_lists_its_first_keys_and_no_value() {
         let pairs = (0..20).flat_map(|n| [format!("k{n}"), "secret".to_owned()]);
         let call = OwnedCall::new(["MSET".to_owned()].into_iter().chain(pairs)).unwrap();
         let record = Record::of_write(call.spec, 0, call.args.as_args());

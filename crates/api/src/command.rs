@@ -202,7 +202,7 @@ mod tests {
     use crate::args::OwnedArgs;
 
     #[test]
-    fn keys_are_found_where_an_argument_says_how_many_they_are() {
+    fn keys_are_found_after_a_numkeys_argument() {
         let store =
             Spec::new(CommandId::Copy, "COPY", -4, Family::Generic).keys(1, 1, 1).counted_keys(2);
         let positions = |words: &[&str]| -> Vec<_> {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_msetex_are_counted_and_each_has_a_value_behind_it() {
+    fn the_keys_of_msetex_are_counted_and_each_is_followed_by_a_value() {
         for (line, expected) in [
             ("MSETEX 2 a 1 b 2 EX 9", &[2, 4][..]),
             ("MSETEX 1 a 1 b 2", &[2]),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn sort_has_a_second_key_behind_store_and_is_a_read_without_it() {
+    fn sort_has_a_second_key_after_store_and_is_a_read_without_store() {
         let sort = spec(CommandId::Sort);
         let cases: [(&[&str], &[usize]); 7] = [
             (&["l"], &[1]),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_for_places_has_a_second_key_where_it_stores_what_it_finds() {
+    fn a_geo_search_that_stores_its_result_has_a_second_key() {
         for (line, expected) in [
             ("GEORADIUS g 1 2 3 m ASC", &[1][..]),
             ("GEORADIUS g 1 2 3 m COUNT 3 STOREDIST to", &[1, 9]),
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_command_does_with_its_keys_is_said_of_all_at_once_or_of_each() {
+    fn key_access_flags_are_declared_once_for_all_keys_or_for_each_key() {
         for spec in FAMILIES.into_iter().flatten() {
             let fewest = usize::try_from(spec.arity.abs()).unwrap();
             let args = OwnedArgs::new(vec!["1"; fewest.max(1 + spec.uses.len())]);

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_as_go_systemd_and_people_write_them() {
+    fn durations_are_parsed_in_go_systemd_and_plain_english_notation() {
         for (text, expected) in [
             ("500ms", 500),
             ("10s", 10_000),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused_with_the_forms_that_work() {
+    fn an_invalid_duration_is_rejected_with_the_accepted_forms() {
         let wrong =
             ["", "s", "-1", "+1s", "1,5s", ".5s", "1.s", "1h30", "1m30m", "1s1h", "1y", "é"];
         for text in wrong.into_iter().chain(["1é", "1:30", "1 5s", "PT5M", "1e3s", "1h,30m"]) {
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_reads_back() {
+    fn a_formatted_value_parses_to_the_same_value() {
         for number in [0, 1, 999, 1000, 61_001, 5_400_000, 14 * 86_400_000] {
             assert_eq!(ms(&show(Duration::from_millis(number)), None), Ok(number.into()));
         }

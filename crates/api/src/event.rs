@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_kinds_share_a_word() {
+    fn each_event_kind_has_a_unique_name() {
         let words: std::collections::BTreeSet<_> =
             EventKind::ALL.iter().map(|it| it.as_str()).collect();
         assert_eq!(words.len(), EventKind::ALL.len());

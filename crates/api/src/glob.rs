@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_backtracks_much_is_compiled_and_has_the_same_answers() {
+    fn a_pattern_with_heavy_backtracking_is_compiled_and_matches_the_same_texts() {
         let long_class = format!("*[{}b]", "z".repeat(2000));
         let runs = [62, 63, 64, 127, 200].map(|count| format!("*{}b*[^a]?", "a".repeat(count)));
         for bytes in runs.iter().chain([&long_class]).map(String::as_bytes) {

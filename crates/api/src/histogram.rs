@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_length_is_in_a_bucket_and_at_most_a_sixteenth_too_long() {
+    fn every_duration_has_a_bucket_that_overestimates_by_at_most_a_sixteenth() {
         let mut before = 0;
         for ns in (0..100_000).chain((17..HIGHEST_BIT_MAX).map(|bit| (1 << bit) + 12_345)) {
             let bucket = bucket(ns);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_percentile_is_what_so_many_do_not_exceed() {
+    fn a_percentile_is_an_upper_bound_for_its_share_of_the_samples() {
         let latencies = Histogram::default();
         assert_eq!(latencies.percentile(500), Duration::ZERO);
         latencies.add(Duration::from_nanos(10), 99);

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn events_without_a_channel_are_told_to_nobody() {
+    fn events_without_a_channel_are_not_published() {
         let is_silent = |letters: &[u8]| KeyEvents::parse(letters).unwrap().is_silent();
         assert!(is_silent(b"") && is_silent(b"A") && is_silent(b"KE"));
         assert!(!is_silent(b"Ex") && !is_silent(b"KA"));

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_reads_back_and_each_setting_can_be_taken_back() {
+    fn formatted_settings_parse_again_and_each_setting_can_be_cleared() {
         let all = "voters 5, replace-after 1m30s, forget-after 1d, lead-in a, vote-in a,b";
         assert_eq!(of(all).unwrap().to_string(), all);
         let least = of(&format!("{all}, forget-after never, lead-in , vote-in "));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason() {
+    fn an_invalid_policy_is_rejected_with_the_reason() {
         for (settings, reason) in [
             ("voters 1", "3, 5 or 7"),
             ("voters 4", "3, 5 or 7"),

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_the_same_after_it_was_spelled() {
+    fn an_error_survives_formatting_and_parsing() {
         for text in ["ERR syntax error", "WRONGTYPE it is a list", "MINE is new", "Alone", "ERR"] {
             assert_eq!(ReplyError::from_spelled(text.to_owned()).spelled(), text);
         }

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn an_even_map_gives_each_slot_to_one_shard_and_all_shards_nearly_as_many() {
+    fn an_even_map_assigns_each_slot_to_one_shard_in_nearly_equal_shares() {
         for count in 1..=u16::try_from(SHARDS_MAX).unwrap() {
             let map = ShardMap::even(count);
             let sizes = Vec::from_iter(map.iter().map(|(_, slots)| slots.count()));
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_map_with_a_gap_or_an_overlap_is_none() {
+    fn a_map_with_a_gap_or_an_overlap_is_rejected() {
         let map = |first, second| {
             ShardMap::new(vec![slots(&[(0, first)])?, slots(&[(second, SLOTS - 1)])?])
         };

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn invalid_sizes_are_rejected() {
         for text in [
             "", "mb", "-1", "+1", "1.5", "1.5b", "1.gb", ".5gb", "1,5gb", "1.5.5gb", "1 5gb",
             "1xb", "1ib", "50%",
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_reads_back() {
+    fn a_formatted_value_parses_to_the_same_value() {
         for bytes in [0, 1, 1023, 1024, 3 << 20, 5 << 30, (5 << 30) + 1, u64::MAX] {
             assert_eq!(parse(&show(bytes)), Ok(bytes));
         }

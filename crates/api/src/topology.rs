@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_an_address_is_named_to_no_client() {
+    fn a_member_without_an_address_is_not_reported_to_clients() {
         let topology = Topology::of(&status(3, ["a:1", "", "c:1"]));
         let addrs: Vec<_> = topology.own_group().unwrap().members().map(|it| &it.addr).collect();
         assert_eq!(addrs, ["c:1", "a:1"]);

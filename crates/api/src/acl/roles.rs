@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_role_has_the_documented_bytes_and_none_is_read_from_a_part_of_them() {
+    fn a_role_has_the_documented_encoding_and_a_truncated_one_is_rejected() {
         let role = Role::new(vec![
             Permission { range: KeyRange::key("k"), reads: false, writes: true },
             Permission { range: KeyRange::prefix("a"), reads: true, writes: true },

@@ -47,7 +47,7 @@ fn rules_for_module_remain_valid_and_do_not_demote_an_administrator() {
 }
 
 #[test]
-fn a_user_is_written_as_redis_writes_it() {
+fn a_user_is_formatted_as_in_redis() {
     let cases = [
         ("reset", "off sanitize-payload resetchannels -@all"),
         ("on nopass ~* &* +@all", "on nopass sanitize-payload ~* &* +@all"),
@@ -87,7 +87,7 @@ impl User {
 }
 
 #[test]
-fn a_user_comes_back_from_its_record_whatever_its_patterns_hold() {
+fn a_user_survives_encoding_whatever_its_patterns_contain() {
     let rules = [
         "reset",
         "on >secret ~* &* +@all -@dangerous +config|get",
@@ -106,7 +106,7 @@ fn a_user_comes_back_from_its_record_whatever_its_patterns_hold() {
 }
 
 #[test]
-fn a_rule_that_is_wrong_is_refused_in_the_words_of_redis() {
+fn an_invalid_rule_is_rejected_with_the_redis_error_message() {
     let cases = [
         ("hello", Wrong::Syntax),
         ("+nosuch", Wrong::Unknown),
@@ -152,7 +152,7 @@ fn no_rule_with_a_space_is_stored_as_several() {
 }
 
 #[test]
-fn a_backup_needs_all_rights_or_sync_by_name_and_all_keys() {
+fn a_backup_needs_all_permissions_or_sync_by_name_and_all_keys() {
     for (rules, may) in [
         ("+@all ~* &*", true),
         ("+sync %R~*", true),
@@ -173,7 +173,7 @@ fn a_backup_needs_all_rights_or_sync_by_name_and_all_keys() {
 }
 
 #[test]
-fn passwords_can_be_several_and_are_kept_as_digests() {
+fn a_user_can_have_several_passwords_which_are_stored_as_hashes() {
     const OF_SECRET: &str = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
     let mut one = user("on >secret >other");
     assert_eq!(digest(b"secret"), OF_SECRET);
@@ -219,7 +219,7 @@ fn commands_are_allowed_by_name_category_and_subcommand() {
 }
 
 #[test]
-fn keys_are_allowed_for_what_is_done_with_them() {
+fn key_permissions_depend_on_the_kind_of_access() {
     expect(
         "+@all ~app:* %R~shared:* %W~log:*",
         &[
@@ -262,7 +262,7 @@ fn sync_and_monitor_are_only_for_those_who_may_read_all_keys() {
 }
 
 #[test]
-fn sort_reads_keys_that_it_finds_only_for_those_who_may_read_all() {
+fn sort_with_key_patterns_requires_read_access_to_all_keys() {
     let by = Denied::AllKeys("BY");
     expect(
         "+@all ~l",
@@ -276,7 +276,7 @@ fn sort_reads_keys_that_it_finds_only_for_those_who_may_read_all() {
 }
 
 #[test]
-fn channels_are_allowed_by_name_and_patterns_of_them_as_they_stand() {
+fn channels_are_matched_by_name_and_channel_patterns_literally() {
     expect(
         "+@all &news:*",
         &[
@@ -305,7 +305,7 @@ fn one_of_several_selectors_must_allow_all_of_a_command() {
 }
 
 #[test]
-fn a_denial_is_told_as_redis_tells_it() {
+fn a_denial_has_the_same_message_as_in_redis() {
     let told = |line: &str, denied: Denied| {
         let (spec, args) = spec(line);
         let dry = String::from_utf8(denied.text(b"joe", spec, args.as_args())).unwrap();
@@ -325,7 +325,7 @@ fn a_denial_is_told_as_redis_tells_it() {
 }
 
 #[test]
-fn a_change_that_takes_nothing_away_is_known_as_one() {
+fn a_change_that_removes_no_permission_is_detected() {
     let grows = |before: &str, after: &str| user(after).covers(&user(before));
     assert!(grows("+get ~a", "+get ~a"));
     assert!(grows("+get ~a &x", "+@read ~a ~b &x &y"));
@@ -446,7 +446,7 @@ fn may(users: &Users, name: &str, line: &str) -> bool {
 }
 
 #[test]
-fn a_watch_outlasts_changes_of_other_roles_but_not_the_loss_of_a_right_that_came_later() {
+fn a_watch_survives_changes_to_other_roles_but_not_losing_a_permission_gained_later() {
     let mut users = with_roles(&[("ann", "role:f")], |_| ());
     let (mut rights, first) = (WatchRights::of(&users, AclVersion(10)), users.roles().clone());
     let set = |users: &mut Users, name: &[u8], role: Option<Role>, narrowed| {
@@ -465,7 +465,7 @@ fn a_watch_outlasts_changes_of_other_roles_but_not_the_loss_of_a_right_that_came
 }
 
 #[test]
-fn a_renewal_does_not_take_many_ranges_into_the_log() {
+fn a_lease_renewal_does_not_write_many_ranges_to_the_log() {
     let one = |at| {
         let range = crate::versioned::KeyRange::prefix(format!("/service/{at}/"));
         Permission { range, reads: true, writes: true }
@@ -497,7 +497,7 @@ fn roles_give_their_ranges_of_versioned_keys_and_nothing_else() {
 }
 
 #[test]
-fn a_role_that_loses_a_right_ends_the_acl_version_of_every_holder_and_of_nobody_else() {
+fn narrowing_a_role_invalidates_the_acl_versions_of_role_holders_only() {
     let rules = [("ann", "role:f"), ("bob", "role:f"), ("eve", "+@all")];
     let [first, second] = [20, 21].map(|at| with_roles(&rules, |roles| roles.narrowed = at));
     let upheld = first.iter().map(|known| second.uphold(known.acl_version));
@@ -506,7 +506,7 @@ fn a_role_that_loses_a_right_ends_the_acl_version_of_every_holder_and_of_nobody_
 }
 
 #[test]
-fn with_authentication_enabled_default_needs_a_password_for_any_way_to_the_versioned_keys() {
+fn with_authentication_enabled_default_needs_a_password_to_access_versioned_keys() {
     let ways = ["VKV.RANGE k", "ACL SETUSER a", "CONFIG SET a b", "SYNC", "MONITOR", "SLOWLOG GET"];
     let enabled = |rules| Arc::new(with_roles(rules, |roles| roles.enabled = 20));
     for users in [enabled(&[]), enabled(&[("default", "on nopass ~* &* +@all +sync")])] {

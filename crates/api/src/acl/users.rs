@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn a_acl_version_holds_until_its_user_has_another_one_or_is_gone() {
+    fn an_acl_version_is_valid_until_it_is_replaced_or_its_user_is_deleted() {
         let mut users = Users::default();
         assert!(users.uphold(AclVersion::IMPLIED) && users.uphold(AclVersion::TRUSTED));
         assert!(!users.uphold(AclVersion(100)));
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn who_listens_hears_of_changes_and_of_nothing_else() {
+    fn listeners_are_called_only_when_the_users_change() {
         let (roster, heard) = (Roster::default(), Rc::new(Cell::new(0)));
         let count = Rc::clone(&heard);
         roster.listen(move || count.set(count.get() + 1));

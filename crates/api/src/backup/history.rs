@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn the_numbers_of_the_most_shards_follow_fit_and_are_given_to_each() {
+    fn the_indexes_of_the_maximum_number_of_shards_fit_and_map_to_each_shard() {
         let shards = vec![ShardHistory { last: 9, from: 7, checked: 8 }; crate::limits::SHARDS_MAX];
         let mut history = History { shards, ..full(&"x".repeat(TEXT_BYTES_MAX)) };
         let (record, start) = (history.encode(), full(&"x".repeat(TEXT_BYTES_MAX)).encode().len());
@@ -413,14 +413,14 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut_between_letters_so_that_the_record_fits() {
+    fn long_texts_are_truncated_at_character_boundaries_so_that_the_record_fits() {
         let record = full(&format!("x{}", "€".repeat(5000))).encode();
         assert!(record.len() <= HISTORY_BYTES_MAX - TEXT_BYTES_MAX);
         assert!(History::of("c", &record).failure.unwrap().reason.ends_with('€'));
     }
 
     #[test]
-    fn a_place_that_is_too_long_for_the_record_still_equals_the_recorded_one() {
+    fn a_location_that_is_too_long_for_the_record_still_equals_the_recorded_one() {
         let place = Schedule { destination: "x".repeat(5000), ..Schedule::default() }.place();
         assert_eq!(History::of("c", &full(&place).encode()).last.unwrap().place, place);
     }
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_ages_by_timestamps_and_also_while_they_stand_still() {
+    fn a_backup_ages_by_log_timestamps_and_also_while_the_log_is_idle() {
         let (age, mut history) = (Age::default(), full("x"));
         assert_eq!(age.in_ms(&History::default(), 999_999, 70), 70);
         assert_eq!(age.in_ms(&history, 103, 5000), 100);

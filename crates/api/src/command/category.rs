@@ -117,7 +117,7 @@ mod tests {
     use crate::command::lookup;
 
     #[test]
-    fn categories_are_those_of_redis() {
+    fn acl_categories_match_redis() {
         let cases = [
             ("GET", "read string fast"),
             ("SET", "write string slow"),

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_command_that_exists_is_said_to_be_missing() {
+    fn no_implemented_command_is_listed_as_missing() {
         for name in MISSING.iter().flat_map(|(_, names)| *names) {
             assert!(crate::command::lookup(name.as_bytes()).is_none(), "{name}");
             assert!(why(name.to_ascii_lowercase().as_bytes()).is_some(), "{name}");

@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rows_are_those_of_the_command_table() {
+    fn the_subcommand_rows_match_the_command_table() {
         for spec in crate::command::all().filter(|spec| spec.id != Id::Debug) {
             let rows: Vec<&str> = of(spec.id).map(|row| row.name).collect();
             assert_eq!(rows, spec.subcommands, "{}", spec.name);

@@ -94,7 +94,7 @@ mod tests {
     use crate::{OwnedArgs, command};
 
     #[test]
-    fn no_command_that_passes_unseen_is_ever_refused() {
+    fn a_command_that_may_refuse_rules_out_is_never_refused() {
         for words in
             [["a", "b", "c", "d", "e"], ["0", "1", "BY", "*", "b"], ["a", "BY", "*", "b", "c"]]
         {
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_few_short_and_harmless() {
+    fn request_names_are_limited_in_number_and_length_and_are_printable() {
         let mut found = CrossSlot::default();
         (0..20).for_each(|n| found.note(&format!("{}\r\n{}", n / 2, "x".repeat(99)), 2, 20 - n));
         assert_eq!((found.count, found.last_ms, found.names.len()), (40, 20, NAMES_MAX));

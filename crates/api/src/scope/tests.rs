@@ -16,7 +16,7 @@ const OF_CONNECTIONS: &str = "ACL AUTH CLIENT CLUSTER COMMAND CONFIG DEBUG DISCA
     WAITAOF WATCH";
 
 #[test]
-fn somebody_has_decided_how_each_command_works_with_shards() {
+fn each_command_has_a_fitting_routing_or_is_listed_as_a_connection_command() {
     for spec in (0..=u16::MAX).filter_map(command::by_id) {
         let name = spec.name;
         if !spec.is_read() && !spec.is_write() {
@@ -110,7 +110,7 @@ fn a_command_needs_the_slot_of_its_keys_in_database_0_only() {
 }
 
 #[test]
-fn nothing_passes_between_database_0_and_another() {
+fn no_command_moves_data_between_database_0_and_another() {
     let refused = [
         (0, "MOVE a 1"),
         (2, "MOVE a 0"),

@@ -95,7 +95,7 @@ mod tests {
     use crate::placement::LayoutStatus;
 
     #[test]
-    fn a_move_waits_for_a_silent_machine_or_a_leader_and_those_that_have_not_begun_are_counted() {
+    fn a_move_waits_for_an_unreachable_node_or_a_leader_and_queued_moves_are_counted() {
         let member = |node, silent_ms| {
             let (id, alive) = (format!("n{node}"), silent_ms == 0);
             MemberStatus { node, id, alive, silent_ms, ..MemberStatus::default() }

@@ -23,7 +23,7 @@ fn an_invalidation_waits_for_earlier_reads_and_not_for_later_ones() {
 }
 
 #[test]
-fn everything_is_invalidated_at_once_and_again_after_a_read_that_was_under_way() {
+fn everything_is_invalidated_at_once_and_again_after_a_read_that_was_in_progress() {
     let queue = Invalidations::new(Rc::default(), &Pool::default());
     queue.push(Invalidation::All);
     assert_eq!(taken(&queue), [Invalidation::All]);
@@ -36,7 +36,7 @@ fn everything_is_invalidated_at_once_and_again_after_a_read_that_was_under_way()
 }
 
 #[test]
-fn too_many_invalidations_become_one_of_everything() {
+fn too_many_invalidations_collapse_into_one_for_the_whole_cache() {
     let (total, long) = (Rc::new(Cell::new(0)), key(&vec![0; 60_000]));
     let fill = |count| {
         let queue = Invalidations::new(Rc::clone(&total), &Pool::default());

@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_those_of_etcds_clients() {
+    fn lock_keys_match_those_of_etcd_clients() {
         assert_eq!(key(b"jobs", 0x694d_7e1f_0a2b), "jobs/694d7e1f0a2b");
         assert_eq!(key(b"jobs", -255), "jobs/-ff");
         assert!(contenders(b"jobs").contains(&key(b"jobs", i64::MIN)));

@@ -17,7 +17,7 @@ fn txn(line: &str) -> Result<Txn, Refusal> {
 }
 
 #[test]
-fn a_transaction_is_spelled_as_it_was_parsed_whatever_its_keys_are_called() {
+fn a_transaction_survives_parsing_and_encoding_whatever_its_keys_are_called() {
     let line = "VKV.TXN IF THEN MOD = 5 IF a TO b VALUE != END THEN PUT ELSE IF LEASE -7 PREVKV \
                 THEN TXN IF x LEASE > 0 ELSE DEL TO TO TP PREVKV END ELSE RANGE a TO c LIMIT 2 \
                 REV 3 SORTBY CREATE DESC KEYSONLY COUNTONLY MINMOD 1 MAXMOD 2 MINCREATE 3 \
@@ -28,7 +28,7 @@ fn a_transaction_is_spelled_as_it_was_parsed_whatever_its_keys_are_called() {
 }
 
 #[test]
-fn changes_and_imports_are_parsed_as_they_were_spelled() {
+fn changes_and_imports_survive_encoding_and_parsing() {
     let block = Some(Duration::from_millis(5));
     let changes =
         Changes { range: KeyRange::prefix("a"), start_revision: 4, limit: 2, prev_kv: true, block };
@@ -56,7 +56,7 @@ fn only_a_transaction_with_a_put_needs_free_space_and_one_without_writes_is_a_re
 }
 
 #[test]
-fn a_key_may_be_written_only_once_on_any_way_through_a_transaction() {
+fn a_key_may_be_written_only_once_on_any_path_through_a_transaction() {
     for (line, is_refused) in [
         ("THEN PUT a 1 THEN PUT a 2", true),
         ("THEN PUT a 1 ELSE PUT a 2", false),
@@ -116,7 +116,7 @@ fn a_prefix_ends_after_its_last_key() {
 }
 
 #[test]
-fn responses_and_refusals_are_the_same_after_a_reply() {
+fn responses_and_refusals_survive_encoding_as_a_reply() {
     let kv = KeyValue { key: "k".into(), value: Bytes::new(), version: 2, ..KeyValue::default() };
     let responses = vec![
         OpResponse::Range(RangeResponse { revision: 3, count: 9, more: true, kvs: vec![kv] }),
