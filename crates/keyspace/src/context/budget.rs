@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_gives_up_where_it_has_looked_at_too_much_and_small_ones_never_do() {
+    fn a_read_stops_when_it_exceeds_its_budget_and_a_small_read_never_does() {
         let mut play = Play::default();
         let names: Vec<String> = (0..300).map(|n| format!("k{n}")).collect();
         for name in &names {

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_and_the_past_are_only_for_expire() {
+    fn only_expire_accepts_zero_and_negative_times() {
         for text in ["0", "-1", "-9223372036854775808"] {
             let time = time(text, Unit::Milliseconds, Origin::Timestamp);
             assert!(time.positive(NOW, "SET").is_err(), "{text}");

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_integer_is_its_only_decimal_form() {
+    fn integers_are_parsed_and_formatted_in_canonical_decimal_form() {
         let numbers = [0, 1, -1, 9, 10, -10, 1_234_567_890, i64::MAX, i64::MIN];
         for number in numbers {
             let text = number.to_string();

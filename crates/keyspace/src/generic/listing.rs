@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_is_passed_by_a_seek_and_a_search_ends_when_it_has_done_its_work() {
+    fn a_common_prefix_is_skipped_by_a_seek_and_a_search_stops_at_its_work_limit() {
         let mut play = Play::in_format(3);
         // The last record of the first search is the key `kb:`, which looks like a prefix.
         let pairs: String = (1..RECORDS_MAX).map(|number| format!(" ka:{number} v")).collect();

@@ -128,7 +128,7 @@ mod tests {
     use crate::testing::{Play, records, words};
 
     #[test]
-    fn a_large_value_takes_as_much_as_it_has() {
+    fn the_usage_of_a_large_value_matches_its_size() {
         let mut play = Play::default();
         let mut usage = |line: &str, key: &str| {
             play.say(line);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_records_beside_the_elements_count() {
+    fn usage_includes_the_auxiliary_records_of_a_collection() {
         for lines in collections() {
             let mut play = Play::in_format(3);
             lines.iter().for_each(|line| drop(play.say(line)));

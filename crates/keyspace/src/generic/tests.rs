@@ -220,7 +220,7 @@ fn keys_lists_what_matches_in_order() {
 }
 
 #[test]
-fn databases_are_apart_until_they_are_swapped() {
+fn databases_are_independent_until_they_are_swapped() {
     play(&[
         ("SET k 0", "OK"),
         ("SELECT 1", "OK"),
@@ -267,7 +267,7 @@ fn flushdb_empties_one_database_and_flushall_all() {
 }
 
 #[test]
-fn object_answers_as_redis_would() {
+fn object_replies_as_redis_would() {
     let lfu = "(Err) An LFU maxmemory policy is not selected, access frequency not tracked. Please \
                note that when switching between policies at runtime LRU and LFU data will take some \
                time to adjust.";

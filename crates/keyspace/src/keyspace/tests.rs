@@ -52,14 +52,14 @@ fn space(byte: u8) -> [u8; 1] {
 
 #[test]
 #[should_panic(expected = "entries are applied in order and once")]
-fn an_entry_out_of_order_is_a_defect() {
+fn an_entry_out_of_order_panics() {
     let mut keyspace = Keyspace::open(engine()).unwrap();
     keyspace.begin(Moment { index: 2, ..Moment::default() });
 }
 
 #[test]
 #[should_panic(expected = "only between begin and finish")]
-fn a_command_outside_of_an_entry_is_a_defect() {
+fn a_command_outside_of_an_entry_panics() {
     let mut keyspace = Keyspace::open(engine()).unwrap();
     let (spec, args) = args("SET k v");
     drop(keyspace.apply(0, spec, args.as_args()));
@@ -67,7 +67,7 @@ fn a_command_outside_of_an_entry_is_a_defect() {
 
 #[test]
 #[should_panic(expected = "reads come between entries")]
-fn a_read_within_an_entry_is_a_defect() {
+fn a_read_within_an_entry_panics() {
     let mut keyspace = Keyspace::open(engine()).unwrap();
     keyspace.begin(Moment { index: 1, ..Moment::default() });
     let (spec, args) = args("GET k");
@@ -86,7 +86,7 @@ fn a_timestamp_never_goes_backwards() {
 }
 
 #[test]
-fn a_read_that_crosses_an_expiry_asks_for_its_timestamp() {
+fn a_read_that_crosses_an_expiry_requests_a_newer_timestamp() {
     let mut play = Play::default();
     play.run("SET a v PX 100");
     play.run("SET b v PX 200");
@@ -127,7 +127,7 @@ fn a_read_that_crosses_an_expiry_asks_for_its_timestamp() {
 }
 
 #[test]
-fn a_clock_behind_the_timestamp_shows_nothing_again() {
+fn a_clock_behind_the_timestamp_does_not_revive_expired_keys() {
     let mut play = Play::default();
     play.run("SET a v PX 100");
     play.now_ms += 100;
@@ -177,7 +177,7 @@ fn a_transaction_whose_watch_fails_does_nothing() {
 }
 
 #[test]
-fn a_command_that_is_refused_unseen_gets_an_error_reply() {
+fn a_command_that_is_rejected_before_it_runs_gets_an_error_reply() {
     let mut play = Play::default();
     let (spec, args) = args("GET");
     let reply = play.entry(|keyspace| keyspace.apply(0, spec, args.as_args()).unwrap());
@@ -217,7 +217,7 @@ fn databases_with_keys_are_listed() {
 }
 
 #[test]
-fn an_engine_with_foreign_or_incomplete_records_is_damage() {
+fn an_engine_with_foreign_or_incomplete_records_is_reported_as_damaged() {
     let damaged = |engine: Box<dyn Engine>| match Keyspace::open(engine) {
         Err(EngineError::Damage(text)) => text,
         other => panic!("opened: {other:?}"),
@@ -241,7 +241,7 @@ fn an_engine_with_foreign_or_incomplete_records_is_damage() {
 }
 
 #[test]
-fn kv_put_obeys_its_condition_and_tells_the_revision() {
+fn kv_put_obeys_its_condition_and_returns_the_revision() {
     let mut play = Play::default();
     let at = |index: u64| index << 20;
     for (line, expected) in [
@@ -317,7 +317,7 @@ fn the_idempotency_table_survives_a_snapshot_and_forgets_after_its_window() {
 }
 
 #[test]
-fn stopping_an_export_stops_it() {
+fn an_export_ends_when_its_sink_breaks() {
     let mut play = Play::default();
     play.run("SET k v");
     let exported = crate::snapshot::export(&*play.keyspace.view(), &mut |_| ControlFlow::Break(()));
@@ -325,7 +325,7 @@ fn stopping_an_export_stops_it() {
 }
 
 #[test]
-fn a_look_within_an_entry_sees_what_is_applied_so_far_and_leaves_no_trace() {
+fn a_read_within_an_entry_sees_the_commands_so_far_and_changes_nothing() {
     let play = |looks: bool| {
         let (mut keyspace, mut seen) = (Keyspace::open(engine()).unwrap(), Vec::new());
         keyspace.begin(Moment { index: 1, timestamp_ms: START_MS, seed: 1 });

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_there_is_none_and_takes_nothing() {
+    fn reading_past_the_end_returns_none_and_consumes_nothing() {
         let mut decoder = Decoder::new(b"\x01\x02\x03");
         assert_eq!(decoder.u32(), None);
         assert_eq!(decoder.u16(), Some(0x0102));
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_comes_back() {
+    fn a_slice_survives_encoding() {
         let mut bytes = Vec::new();
         put_slice(&mut bytes, b"abc");
         assert_eq!(bytes, b"\0\0\0\x03abc");

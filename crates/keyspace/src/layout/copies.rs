@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_stay_what_they_were_while_others_come_and_go() {
+    fn copies_stay_intact_while_other_copies_are_made_and_dropped() {
         let copies = Copies::default();
         let value = |n: usize| vec![u8::try_from(n % 251).unwrap(); n % COPY_BYTES_MAX];
         let mut kept = Vec::new();

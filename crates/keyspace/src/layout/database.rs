@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn swapping_exchanges_contents_but_not_the_marks() {
+    fn swapping_exchanges_contents_and_marks_both_databases_as_changed() {
         let mut databases = Databases::default();
         databases.row_mut(0).keys = 5;
         databases.swap(0, 1, 77);
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_physical_id_is_not_given_out_while_anything_of_it_is_left() {
+    fn a_physical_id_is_not_reused_while_it_still_has_records() {
         let mut databases = Databases { next_physical: u32::MAX, ..Databases::default() };
         let taken = |physical| Ok::<_, ()>(physical == 16);
         assert_eq!(databases.replace(3, 1, taken), Ok(3));

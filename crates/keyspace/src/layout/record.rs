@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_comes_back_and_its_value_shares_the_bytes() {
+    fn a_record_survives_encoding_and_its_value_shares_the_bytes() {
         for expire_ms in [None, Some(u64::MAX)] {
             let bytes = Record::new(head(expire_ms, Encoding::Auto), b"value").into_bytes();
             let record = Record::decode(Found::Lent(&bytes)).unwrap();
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_records_are_damage() {
+    fn malformed_records_are_reported_as_damaged() {
         let malformed: [&[u8]; 8] = [
             b"",
             b"\x01",
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_expires_at_its_very_millisecond() {
+    fn a_key_expires_exactly_at_its_deadline() {
         let record = Record::new(head(Some(100), Encoding::Auto), b"");
         assert!(!record.expired_at(99));
         assert!(record.expired_at(100));

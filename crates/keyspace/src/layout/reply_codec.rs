@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_reply_has_its_documented_bytes_and_comes_back() {
+    fn every_kind_of_reply_has_its_documented_bytes_and_decodes_again() {
         for (reply, bytes) in every_kind() {
             assert_eq!(encoded(&reply), bytes, "{reply:?}");
             assert_eq!(decode(bytes), Some(reply));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_or_prolonged_bytes_are_refused() {
+    fn truncated_input_and_trailing_bytes_are_refused() {
         for (_, bytes) in every_kind() {
             for len in 0..bytes.len() {
                 assert_eq!(decode(&bytes[..len]), None, "{bytes:?} cut to {len}");

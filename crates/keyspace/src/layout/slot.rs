@@ -29,7 +29,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_leaves_space_for_the_cursor_behind_it() {
+    fn a_position_leaves_space_for_the_cursor_after_it() {
         assert!(position(b"x") < u64::from(SLOTS) << HASH_BITS);
         assert!((u64::from(SLOTS) << HASH_BITS) < i64::MAX.cast_unsigned());
     }

@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_prefix_is_behind_all_its_keys_and_before_the_next() {
+    fn the_end_of_a_prefix_sorts_after_all_its_keys_and_before_the_next() {
         assert_eq!(meta(7, b"").end(), b"\x02\0\0\0\x08");
         assert_eq!(meta(u32::MAX, b"").end(), b"\x03");
         assert_eq!(meta(0xff, b"").end(), b"\x02\0\0\x01");

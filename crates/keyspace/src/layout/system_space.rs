@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_come_back_from_their_keys() {
+    fn ids_are_decoded_from_their_keys() {
         assert_eq!(garbage_of_key(garbage_key(7).as_slice()).unwrap(), 7);
         assert_eq!(parts_of_orphan_key(orphan_key(7).as_slice()).unwrap(), (7, &b""[..]));
         assert_eq!(parts_of_orphan_key(orphan_key(7).push(b"ab").as_slice()).unwrap().1, b"ab");

@@ -233,7 +233,7 @@ mod tests {
     use crate::testing::Play;
 
     #[test]
-    fn seconds_have_fractions_and_none_of_them_is_for_ever() {
+    fn a_timeout_may_have_a_fraction_and_zero_waits_forever() {
         let of = |text: &str| Patience::of_seconds(text.as_bytes()).ok();
         assert_eq!(of("0"), Some(Patience::Forever));
         assert_eq!(of("0.0"), Some(Patience::Forever));
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_group_that_is_far_behind_many_are_served_at_a_time() {
+    fn many_consumers_of_a_lagging_group_are_served_at_a_time() {
         let mut play = Play::default();
         play.run("XGROUP CREATE s g $ MKSTREAM");
         let supply = |play: &Play, most| {

@@ -207,7 +207,7 @@ mod tests {
     use crate::testing::Play;
 
     #[test]
-    fn the_keys_of_a_very_long_command_are_not_looked_at() {
+    fn the_keys_of_a_very_long_command_are_not_looked_up() {
         let play = Play::default();
         for (keys, expected) in [(KEYS_MAX - 1, 0), (KEYS_MAX, UNKNOWN)] {
             let args = OwnedArgs::new([vec!["SUNIONSTORE", "d"], vec!["s"; keys]].concat());
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_follows_the_arguments_where_they_tell_and_the_keys_otherwise() {
+    fn a_bound_is_derived_from_the_arguments_if_possible_and_otherwise_from_the_keys() {
         let mut play = Play::default();
         let all: Vec<_> = (0..1000).map(|n| n.to_string()).collect();
         play.run(&format!("RPUSH l {}", all.join(" ")));

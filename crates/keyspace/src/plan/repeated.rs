@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_that_has_its_place_among_those_that_wait_is_not_refused_for_want_of_one() {
+    fn a_repeated_read_omits_block_so_that_the_limit_on_waiters_cannot_refuse_it() {
         let spec = command::spec(CommandId::Xread);
         for (words, left) in [
             ("XREAD BLOCK 5 STREAMS s 0", "XREAD STREAMS s 0"),

@@ -40,7 +40,7 @@ fn imported(file: &[u8]) -> (Play, Vec<(u64, Vec<u8>)>) {
 }
 
 #[test]
-fn a_file_has_the_state_of_its_beginning_with_values_of_every_type_and_size() {
+fn a_file_has_the_state_at_the_start_of_the_export_for_every_type_and_size() {
     let mut play = Play::in_format(3);
     let many = |word: fn(u32) -> String| (1..=2500).map(word).collect::<Vec<_>>().join(" ");
     for (size, one, two) in [

@@ -106,7 +106,7 @@ fn an_export_piece_by_piece_is_the_same_stream() {
 }
 
 #[test]
-fn large_values_pass_whole() {
+fn large_values_are_exported_in_one_piece_and_restored() {
     let mut play = Play::default();
     play.run("SETRANGE large 1000000 x");
     play.run("SET small v");
@@ -196,7 +196,7 @@ fn a_restore_replaces_what_the_engine_held() {
 }
 
 #[test]
-fn a_sieve_parts_the_replicas_own_records_from_the_keys() {
+fn a_sieve_separates_the_system_records_from_the_keys() {
     let play = some_state();
     let stream = play.snapshot();
     for piece_bytes in [1, 7, 1000, usize::MAX] {

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn order_keys_values_and_kind_all_count() {
+    fn the_digest_depends_on_order_keys_values_and_operations() {
         let reference = digest_of(&[(b"a", Some(b"1")), (b"b", Some(b"2"))]);
         let others: [&[Step]; 5] = [
             &[(b"b", Some(b"2")), (b"a", Some(b"1"))],

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_much_is_remembered() {
+    fn the_cache_of_block_sums_is_bounded() {
         let mut hashes = LongHashes::default();
         let value = noise(100_000, 3);
         for key in 0..100_u8 {

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn expiry_is_not_held_back_for_keys_that_were_there() {
+    fn expiry_cannot_be_suspended_if_keys_already_exist() {
         let mut play = Play::in_format(3);
         play.say("SET lock mine PX 1");
         play.say("wait 10");

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_that_has_lost_members_is_never_whole_again() {
+    fn a_result_that_has_dropped_members_always_fails() {
         let mut members = Gathered::within(10 * size_of::<Member>());
         (0..20).for_each(|_| members.push(b"same", 0.0));
         members.unite(|first, _| first);

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn elements_have_their_documented_bytes_and_come_back() {
+    fn elements_have_their_documented_bytes_and_decode_again() {
         let mut bytes = Vec::new();
         put(&mut bytes, b"ab", b"");
         put(&mut bytes, b"", &[7; 300]);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_element_takes_the_place_of_others_and_moves_no_more_than_it_must() {
+    fn an_element_replaces_others_and_moves_no_more_bytes_than_necessary() {
         let names = |bytes: &[u8]| -> Vec<_> {
             elements(bytes).map(|it| [it.name, b"=", it.value].concat()).collect()
         };
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_within_an_element_is_damage() {
+    fn a_truncated_element_is_reported_as_damage() {
         let mut bytes = Vec::new();
         put(&mut bytes, b"ab", &[7; 200]);
         for end in 1..bytes.len() {

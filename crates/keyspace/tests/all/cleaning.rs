@@ -80,7 +80,7 @@ fn clean(keyspace: &mut Keyspace, now_ms: u64) -> u64 {
 }
 
 #[test]
-fn expired_keys_are_passed_a_few_times_each() {
+fn each_expired_key_is_scanned_only_a_few_times() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = open(dir.path(), SMALL);
     fill(&mut keyspace, &["PX", "1000"]);
@@ -90,7 +90,7 @@ fn expired_keys_are_passed_a_few_times_each() {
 }
 
 #[test]
-fn keys_of_a_flushed_database_are_passed_a_few_times_each_after_a_restart_too() {
+fn each_flushed_key_is_scanned_only_a_few_times_even_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = open(dir.path(), SMALL);
     fill(&mut keyspace, &[]);
@@ -108,7 +108,7 @@ fn keys_of_a_flushed_database_are_passed_a_few_times_each_after_a_restart_too() 
 }
 
 #[test]
-fn forgotten_requests_are_passed_by_nobody() {
+fn cleanup_scans_hardly_any_deleted_idempotency_records() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = open(dir.path(), SMALL);
     for first in (0..KEYS).step_by(100) {

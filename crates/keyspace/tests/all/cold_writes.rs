@@ -231,7 +231,7 @@ fn cold(dir: &Path) -> Keyspace {
 }
 
 #[test]
-fn a_write_that_looks_at_nothing_reads_nothing_of_a_plain_record() {
+fn a_blind_write_does_not_read_a_plain_record() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = cold(dir.path());
     let waited = |keyspace: &Keyspace| keyspace.engine().stats().waited_reads;
@@ -251,7 +251,7 @@ fn a_write_that_looks_at_nothing_reads_nothing_of_a_plain_record() {
 }
 
 #[test]
-fn a_write_that_looks_at_the_record_has_it_read_ahead() {
+fn a_write_that_reads_its_record_has_it_prefetched() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = cold(dir.path());
     for words in LOOKING {
@@ -269,7 +269,7 @@ fn a_write_that_looks_at_the_record_has_it_read_ahead() {
 }
 
 #[test]
-fn a_read_behind_a_write_in_the_same_entry_finds_its_key_in_memory() {
+fn a_read_after_a_write_in_the_same_entry_finds_its_key_in_memory() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyspace = cold(dir.path());
     let mut looks = 0;
@@ -314,7 +314,7 @@ fn a_key_that_is_only_read_can_be_read_ahead() {
 }
 
 #[test]
-fn every_command_that_writes_keys_is_among_these() {
+fn every_command_that_writes_keys_is_covered() {
     // The log contains the commands that a script has executed, not the script, and the resulting
     // list instead of SORT.
     let tried = command::Flags::TRIED | command::Flags::SEEKS;

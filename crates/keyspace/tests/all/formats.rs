@@ -113,7 +113,7 @@ fn in_format(format: u8) -> Keyspace {
 }
 
 #[test]
-fn in_format_2_named_requests_come_to_the_digest_of_version_0_2_0() {
+fn in_format_2_idempotent_requests_produce_the_digest_of_version_0_2_0() {
     let (mut keyspace, mut dice, mut sequence) = (in_format(2), Dice(1), 0);
     for _ in 0..600 {
         begin(&mut keyspace);
@@ -128,7 +128,7 @@ fn in_format_2_named_requests_come_to_the_digest_of_version_0_2_0() {
 }
 
 #[test]
-fn both_formats_give_the_same_replies_directly_and_in_a_trial() {
+fn both_formats_give_the_same_replies_directly_and_in_a_dry_run() {
     let (mut keyspaces, mut dice) = ([in_format(2), in_format(3)], Dice(2));
     for nth in 0..400 {
         let entry = dice.entry(SAME);

@@ -76,7 +76,7 @@ fn a_log_that_grows_is_copied_a_few_times_only() {
 }
 
 #[test]
-fn a_byte_within_a_long_string_is_changed_in_its_place() {
+fn a_byte_within_a_long_string_is_changed_in_place() {
     for format in [2, 3] {
         on_both_engines(format, |keyspace, expected| {
             let at = expected.iter().position(|byte| *byte == b'a').unwrap();
@@ -87,7 +87,7 @@ fn a_byte_within_a_long_string_is_changed_in_its_place() {
 }
 
 #[test]
-fn a_long_string_stays_in_its_place_when_its_expiry_or_its_name_changes() {
+fn a_long_string_is_not_copied_when_its_expiry_or_its_name_changes() {
     on_both_engines(3, |keyspace, _| {
         assert_eq!(apply(keyspace, &["PERSIST", "log"]), Reply::Int(1));
         assert_eq!(apply(keyspace, &["RENAME", "log", "other"]), Reply::Ok);

@@ -27,7 +27,7 @@ fn heard() -> Play {
 }
 
 #[test]
-fn a_write_first_tells_what_it_has_found_expired() {
+fn a_write_first_emits_events_for_the_expired_data_that_it_finds() {
     for (setup, line, expected) in [
         (&["SET k v PX 5"][..], "RPUSH k a", "expired k, new k, rpush k"),
         (&["HSET h a 1 b 2", "HPEXPIRE h 5 FIELDS 1 a"], "HSET h a 2", "hexpired h, hset h"),
@@ -53,7 +53,7 @@ fn classes_that_older_members_refuse_wait_for_their_format() {
 }
 
 #[test]
-fn what_a_long_entry_does_is_told_when_its_state_comes_back() {
+fn the_events_of_a_long_entry_are_published_when_its_keyspace_returns() {
     let mut play = heard();
     play.say("SET k v");
     assert_eq!(play.events(), "new k, set k");

@@ -47,14 +47,14 @@ fn sums_are_those_of_redis() {
 }
 
 #[test]
-fn sums_that_are_infinite_are_none() {
+fn an_infinite_sum_is_rejected() {
     assert_eq!(sum("inf", "1"), None);
     assert_eq!(sum("-Infinity", "inf"), None);
     assert_eq!(sum("1.18e4932", "1.18e4932"), None);
 }
 
 #[test]
-fn what_strtold_would_not_take_whole_is_no_number() {
+fn text_that_strtold_would_not_parse_completely_is_rejected() {
     let others = [
         "",
         " 1",

@@ -80,7 +80,7 @@ fn a_value_is_the_same_whether_it_comes_whole_packed_or_in_pieces() {
 }
 
 #[test]
-fn a_piece_that_is_refused_changes_nothing_and_one_that_is_late_removes_the_key() {
+fn a_rejected_piece_changes_nothing_and_a_piece_after_the_expiry_removes_the_key() {
     play_on(
         Play::in_format(3),
         &[

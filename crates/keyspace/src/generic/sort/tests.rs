@@ -60,7 +60,7 @@ fn keys_that_are_named_after_elements_decide_the_order_and_are_returned() {
 }
 
 #[test]
-fn without_an_order_elements_stay_as_they_lie() {
+fn unsorted_elements_keep_the_order_of_the_collection() {
     play(&[
         ("RPUSH l b c a", "3"),
         ("SORT_RO l BY nosort", "[\"b\" \"c\" \"a\"]"),
@@ -76,7 +76,7 @@ fn without_an_order_elements_stay_as_they_lie() {
 }
 
 #[test]
-fn a_key_whose_time_has_come_between_entries_is_none() {
+fn a_key_that_expires_between_entries_counts_as_missing() {
     play(&[
         ("RPUSH l 1 2", "2"),
         ("SET w1 9 PX 50", "OK"),
@@ -105,7 +105,7 @@ fn store(play: &mut Play, line: &str) -> usize {
 }
 
 #[test]
-fn what_is_stored_is_a_list_in_the_place_of_whatever_was_there() {
+fn store_replaces_the_destination_with_a_list() {
     let mut play = Play::default();
     for line in ["RPUSH l 3 1 2", "SET v1 one", "SET to x EX 100"] {
         play.run(line);
@@ -123,7 +123,7 @@ fn what_is_stored_is_a_list_in_the_place_of_whatever_was_there() {
 }
 
 #[test]
-fn more_elements_than_a_command_has_arguments_are_stored_by_several() {
+fn a_result_above_the_argument_limit_is_stored_by_several_commands() {
     let elements = vec![Reply::bulk(b"x"); 2 * ARGS_MAX];
     let writes = stored(b"to", elements);
     assert!(writes.iter().all(|(_, words)| words.len() <= ARGS_MAX));
@@ -134,7 +134,7 @@ fn more_elements_than_a_command_has_arguments_are_stored_by_several() {
 }
 
 #[test]
-fn no_more_is_held_than_a_reply_may_have() {
+fn sort_holds_no_more_memory_than_the_reply_limit() {
     const VALUES: usize = 300;
     let mut play = Play::default();
     let value = "v".repeat(OUTPUT_BYTES_MAX / (VALUES - 20));

@@ -74,7 +74,7 @@ fn trial(keyspace: &mut Keyspace, moment: Moment, lines: &[String]) -> (Vec<(Str
 }
 
 #[test]
-fn what_a_trial_has_changed_makes_the_same_state_when_it_is_applied() {
+fn applying_the_writes_of_a_dry_run_produces_the_same_state() {
     for seed in 0..30 {
         let (mut dice, mut play) = (Dice(seed), Play::default());
         for _ in 0..40 {
@@ -102,7 +102,7 @@ fn what_a_trial_has_changed_makes_the_same_state_when_it_is_applied() {
 }
 
 #[test]
-fn a_script_that_draws_twice_draws_anew() {
+fn each_random_command_in_a_script_uses_a_new_seed() {
     let mut play = Play::default();
     (0..64).for_each(|n| drop(play.say(&format!("SET k{n} v"))));
     let spec = command::lookup(b"RANDOMKEY").unwrap();

@@ -51,7 +51,7 @@ fn a_cursor_beyond_every_key_ends_the_scan() {
 }
 
 #[test]
-fn cursors_of_one_node_go_on_after_a_snapshot_on_another() {
+fn a_cursor_remains_valid_on_a_node_restored_from_a_snapshot() {
     let mut play = Play::default();
     for number in 0..100 {
         play.run(&format!("SET key:{number} v"));
@@ -72,7 +72,7 @@ fn cursors_of_one_node_go_on_after_a_snapshot_on_another() {
 }
 
 #[test]
-fn keys_that_stay_are_returned_once_whatever_comes_and_goes() {
+fn keys_that_exist_throughout_a_scan_are_returned_once() {
     for seed in 0..20 {
         println!("seed {seed}");
         let mut dice = Dice(seed);
@@ -141,7 +141,7 @@ fn with_keys(tag: &str, count: usize) -> (Play, Vec<String>) {
 }
 
 #[test]
-fn a_client_that_makes_doubles_of_cursors_gets_every_key_once() {
+fn a_client_that_stores_cursors_as_doubles_gets_every_key_once() {
     for tag in ["", "{tag}"] {
         let (mut play, keys) = with_keys(tag, 1000);
         for count in [1, 10] {
@@ -155,7 +155,7 @@ fn a_client_that_makes_doubles_of_cursors_gets_every_key_once() {
 }
 
 #[test]
-fn a_scan_goes_on_between_members_of_this_version_and_of_that_with_finer_cursors() {
+fn a_scan_can_alternate_with_members_of_an_older_version_with_finer_cursors() {
     let (mut play, keys) = with_keys("", 300);
     let mut found = scan_all(|cursor, call| {
         let line = format!("SCAN {cursor} COUNT 1");
@@ -173,7 +173,7 @@ fn a_scan_goes_on_between_members_of_this_version_and_of_that_with_finer_cursors
 }
 
 #[test]
-fn keys_between_two_cursors_are_never_torn_apart() {
+fn keys_between_two_cursors_are_returned_in_one_page() {
     // No two short keys have positions so close to each other, so the records are made by hand.
     let mut play = Play::default();
     play.entry(|keyspace| {
@@ -194,7 +194,7 @@ fn keys_between_two_cursors_are_never_torn_apart() {
 }
 
 #[test]
-fn cursors_are_below_two_to_the_53_once_all_members_know_them_and_older_ones_go_on() {
+fn cursors_are_below_two_to_the_53_after_the_upgrade_and_older_ones_stay_valid() {
     for tag in ["", "{tag}"] {
         let (mut play, keys) = with_keys(tag, 300);
         let found = scan_all(|cursor, call| {

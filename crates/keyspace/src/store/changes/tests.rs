@@ -20,7 +20,7 @@ fn run(play: &mut Play, lines: &[&str]) -> String {
 }
 
 #[test]
-fn only_what_somebody_listens_to_is_recorded() {
+fn only_changes_with_a_listener_are_recorded() {
     let mut play = Play::default();
     assert_eq!(run(&mut play, &["SET k v", "FLUSHDB"]), "");
     play.keyspace.listen(0, b"k");
@@ -45,7 +45,7 @@ fn a_change_has_the_revision_of_its_command() {
 }
 
 #[test]
-fn what_has_no_space_becomes_a_gap_at_the_end() {
+fn changes_that_do_not_fit_become_a_gap_at_the_end() {
     let mut play = Play::default();
     play.run("KEY.EVENTS E$");
     play.keyspace.listen_to_all(true);
@@ -58,7 +58,7 @@ fn what_has_no_space_becomes_a_gap_at_the_end() {
 }
 
 #[test]
-fn an_entry_on_a_lane_leaves_a_gap_only_if_the_first_listener_came_meanwhile() {
+fn an_entry_on_a_worker_thread_leaves_a_gap_only_if_the_first_listener_came_meanwhile() {
     for (listens_before, expected) in [(true, "Written 0 k"), (false, "Gap { events: 0 }")] {
         let mut play = Play::default();
         if listens_before {
@@ -76,7 +76,7 @@ fn an_entry_on_a_lane_leaves_a_gap_only_if_the_first_listener_came_meanwhile() {
 }
 
 #[test]
-fn listeners_hear_of_a_snapshot_after_what_came_before_it() {
+fn listeners_are_notified_of_a_snapshot_after_the_earlier_changes() {
     let (mut old, mut new) = (Play::default(), Play::default());
     old.keyspace.listen_to_all(true);
     old.run("SET k v");

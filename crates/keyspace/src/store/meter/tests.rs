@@ -65,7 +65,7 @@ fn an_entry_that_is_rolled_back_and_applied_again_has_the_effect_of_one_that_was
 }
 
 #[test]
-fn commands_that_are_short_one_by_one_are_ended_when_they_add_up() {
+fn short_commands_are_aborted_when_their_total_work_exceeds_the_limit() {
     let mut play = large();
     for (line, times, is_ended) in [
         ("LRANGE l 0 2999", 4, false),
@@ -82,7 +82,7 @@ fn commands_that_are_short_one_by_one_are_ended_when_they_add_up() {
 }
 
 #[test]
-fn the_net_growth_of_a_trial_leaves_out_what_it_has_replaced_or_removed() {
+fn the_net_growth_of_a_dry_run_excludes_replaced_and_removed_data() {
     let mut play = large();
     for (lines, range) in [
         (&["SETRANGE new 4999 x"][..], 5000..5300),
@@ -99,7 +99,7 @@ fn the_net_growth_of_a_trial_leaves_out_what_it_has_replaced_or_removed() {
 }
 
 #[test]
-fn a_trial_ends_a_command_for_which_it_has_no_memory() {
+fn a_dry_run_aborts_a_command_that_exceeds_its_memory_limit() {
     let mut play = large();
     let lines =
         ["COPY l m", "SUNIONSTORE t s", "SETRANGE long 1200000 x", "LPOP l 5000", "SMEMBERS s"];

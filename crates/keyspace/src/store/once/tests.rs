@@ -73,7 +73,7 @@ fn a_name_beyond_its_limit_is_refused_before_anything_is_done() {
 
 #[test]
 #[should_panic(expected = "is not executed again")]
-fn remembering_a_request_twice_is_a_defect() {
+fn storing_a_request_twice_panics() {
     let mut play = Play::default();
     for _ in 0..2 {
         play.entry(|keyspace| keyspace.once_after(b"me", 1, 1, &Reply::Ok).unwrap());

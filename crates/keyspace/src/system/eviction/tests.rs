@@ -50,7 +50,7 @@ fn tend(play: &mut Play, time: Duration) {
 }
 
 #[test]
-fn the_table_of_uses_shrinks_with_the_keys_and_keeps_their_uses() {
+fn the_usage_table_shrinks_with_the_keys_and_keeps_their_accesses() {
     let (large, hash) = (Usage::new(false).resized_for(100_000), KeyHash::of(0, b"hot"));
     large.begin(hash);
     assert!(large.fits(100_000) && large.fits(50_000) && !large.fits(10_000));
@@ -132,7 +132,7 @@ fn a_volatile_policy_finds_the_few_keys_with_a_time_to_live_and_no_others() {
 }
 
 #[test]
-fn each_database_gives_its_share_and_a_large_collection_counts_with_its_elements() {
+fn each_database_is_evicted_in_proportion_and_a_collection_counts_with_its_elements() {
     let mut play = under("allkeys-random");
     each(&mut play, "SET k# v", 1500);
     play.say("SELECT 1");
@@ -146,7 +146,7 @@ fn each_database_gives_its_share_and_a_large_collection_counts_with_its_elements
 }
 
 #[test]
-fn a_key_stays_that_was_written_after_it_was_chosen_or_that_the_policy_no_longer_allows() {
+fn evict_skips_a_key_that_was_written_since_or_that_the_policy_now_excludes() {
     let mut play = under("allkeys-random");
     play.say("KEY.EVENTS Eeg");
     play.say("MSET a 1 b 1 c 1");
@@ -168,7 +168,7 @@ fn a_key_stays_that_was_written_after_it_was_chosen_or_that_the_policy_no_longer
 }
 
 #[test]
-fn a_key_that_came_and_was_evicted_aborts_the_transaction_that_watched_its_absence() {
+fn a_key_that_was_created_and_evicted_aborts_a_transaction_that_watched_its_absence() {
     for limit in [1 << 20, TOMBSTONES_FROM_BYTES] {
         let mut play = under("allkeys-random");
         play.say(&format!("MEMORY.LIMIT {limit}"));
@@ -183,7 +183,7 @@ fn a_key_that_came_and_was_evicted_aborts_the_transaction_that_watched_its_absen
 }
 
 #[test]
-fn object_tells_what_this_node_knows_but_never_within_an_entry() {
+fn object_reports_local_key_usage_but_never_within_an_entry() {
     let mut play = under("allkeys-lru");
     say(&mut play, "SET k v");
     tend(&mut play, Duration::from_secs(3));
@@ -207,7 +207,7 @@ fn object_tells_what_this_node_knows_but_never_within_an_entry() {
 }
 
 #[test]
-fn another_member_hears_of_reads_but_not_of_writes() {
+fn reads_are_reported_to_other_members_but_writes_are_not() {
     let [mut one, mut other] = ["allkeys-lru"; 2].map(under);
     for play in [&mut one, &mut other] {
         each(play, "SET k# v", 2);
@@ -237,7 +237,7 @@ fn the_counter_grows_and_falls_as_its_settings_say() {
 }
 
 #[test]
-fn uses_belong_to_one_key_of_one_database_and_end_with_it() {
+fn usage_is_tracked_per_key_and_database_and_is_deleted_with_the_key() {
     let script = [
         ("SET k v", "OK"),
         ("MGET k k k", "[\"v\" \"v\" \"v\"]"),
@@ -255,7 +255,7 @@ fn uses_belong_to_one_key_of_one_database_and_end_with_it() {
 }
 
 #[test]
-fn a_restored_key_has_the_uses_that_came_with_it() {
+fn a_restored_key_gets_the_given_idle_time_or_frequency() {
     let script = [
         ("KV.USED k 1000 - SET k v NX", "OK"),
         ("OBJECT IDLETIME k", "1000"),

@@ -295,7 +295,7 @@ fn compare_with_model(seed: u64) {
 }
 
 #[test]
-fn random_splits_show_what_a_model_shows_and_leave_no_foreign_record() {
+fn random_splits_match_a_model_and_leave_no_foreign_record() {
     let given = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
     let first: u64 = given.unwrap_or(1);
     let seeds = if std::env::var("QUORATE_TEST_ALL").is_ok() { 120 } else { 12 };

@@ -39,7 +39,7 @@ impl View for Rotten {
 }
 
 #[test]
-fn damage_that_a_rehearsal_meets_is_told_to_who_would_hold_what_it_has_read() {
+fn damage_found_by_a_dry_run_is_reported_when_its_records_are_pinned() {
     let mut play = Play::default();
     let fetched = play.keyspace.dry_run_on(Box::new(Rotten), None).housekeep(
         1,
@@ -108,7 +108,7 @@ fn expired_keys_of_a_flushed_database_leave_the_index_first() {
 }
 
 #[test]
-fn nothing_to_do_is_nothing_done() {
+fn housekeeping_without_work_changes_nothing() {
     play(&[("SET k v", "OK"), ("DBSIZE", "1")]);
     let mut play = Play::default();
     play.run("SET k v");
@@ -157,7 +157,7 @@ fn the_record_has_its_documented_bytes() {
 }
 
 #[test]
-fn an_expiry_index_that_names_no_key_is_damage() {
+fn an_expiry_index_entry_without_a_key_is_reported_as_damage() {
     let mut play = Play::default();
     let damage = play.entry(|keyspace| {
         let index = space::expiry(5, 0, b"ghost");

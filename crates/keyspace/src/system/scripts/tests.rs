@@ -39,7 +39,7 @@ fn a_script_is_found_by_its_sha1_in_either_case_until_all_are_flushed() {
 }
 
 #[test]
-fn the_oldest_script_of_eval_leaves_first_and_one_that_was_loaded_stays() {
+fn the_oldest_eval_script_is_evicted_first_and_a_loaded_script_stays() {
     let mut play = Play::default();
     keep(&mut play, 0, "loaded", Origin::Load);
     keep(&mut play, 1, "promised later", Origin::Eval);

@@ -62,7 +62,7 @@ fn elements(play: &Play) -> usize {
 }
 
 #[test]
-fn a_staged_command_leaves_what_the_command_itself_leaves() {
+fn a_staged_command_has_the_same_effect_as_the_original_command() {
     let (mut staged, mut direct) = (filled(2500), filled(2500));
     for line in [
         "ZUNIONSTORE to 3 z s none WEIGHTS 2 3 4",
@@ -183,7 +183,7 @@ fn there_is_no_plan_for_errors_for_streams_with_groups_or_after_cancelling() {
 }
 
 #[test]
-fn steps_that_come_twice_early_or_late_do_no_harm() {
+fn duplicate_early_and_late_steps_do_no_harm() {
     let mut play = filled(1500);
     let Plan { pieces, publish, .. } = plan_for(&mut play, "COPY s to REPLACE").unwrap();
     let steps = [&pieces[1], &pieces[0], &pieces[0], &publish, &pieces[1], &publish];
@@ -233,7 +233,7 @@ fn only_elements_that_a_command_reads_count_for_staging() {
 }
 
 #[test]
-fn subscribers_hear_the_event_of_the_command_itself() {
+fn a_staged_command_emits_the_event_of_the_original_command() {
     let mut play = filled(200);
     play.run("KEY.EVENTS KEA");
     for (line, name) in [

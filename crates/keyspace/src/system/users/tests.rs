@@ -17,7 +17,7 @@ fn known(play: &Play, name: &str) -> Arc<Known> {
 }
 
 #[test]
-fn a_user_is_changed_only_by_who_has_seen_its_last_change() {
+fn changing_a_user_requires_the_revision_of_its_last_change() {
     let mut play = Play::default();
     assert_eq!(put(&mut play, "ann", 5, "0", "on +get"), Reply::Nil);
     assert_eq!(put(&mut play, "ann", 0, "1", "on +get"), Reply::Ok);
@@ -102,7 +102,7 @@ fn before_format_4_a_lease_confined_to_ranges_is_refused_as_older_members_refuse
 }
 
 #[test]
-fn what_a_trial_does_to_users_is_gone_with_it() {
+fn changes_to_users_in_a_dry_run_are_discarded() {
     let mut play = Play::default();
     assert_eq!(put(&mut play, "ann", 0, "0", "on"), Reply::Ok);
     let before = Arc::clone(play.keyspace.users());

@@ -28,7 +28,7 @@ fn survives(before: &[&str], then: &[&str]) -> bool {
 }
 
 #[test]
-fn what_does_not_touch_the_key_aborts_nothing() {
+fn commands_that_do_not_change_the_key_abort_nothing() {
     let then = ["SET other v", "DEL other", "GET k", "EXPIRE absent 10", "PERSIST k", "GETEX k"];
     assert!(survives(&[], &then));
     assert!(survives(&["SET k v"], &then));
@@ -37,7 +37,7 @@ fn what_does_not_touch_the_key_aborts_nothing() {
 }
 
 #[test]
-fn every_kind_of_change_of_a_key_that_is_there_aborts() {
+fn every_kind_of_change_to_an_existing_key_aborts() {
     for change in [
         "SET k v",
         "APPEND k x",
@@ -59,7 +59,7 @@ fn every_kind_of_change_of_a_key_that_is_there_aborts() {
 }
 
 #[test]
-fn an_absent_key_that_was_created_and_has_gone_again_aborts() {
+fn an_absent_key_that_was_created_and_deleted_again_aborts() {
     for (create, remove) in [
         ("SET k v", "DEL k"),
         ("SET k v", "EXPIRE k 0"),

@@ -6,7 +6,7 @@ use quorate_api::limits::VALUE_BYTES_MAX;
 use crate::testing::{Play, play};
 
 #[test]
-fn bits_of_a_long_string_are_changed_in_their_place() {
+fn bits_of_a_long_string_are_changed_in_place() {
     play(&[
         ("SETBIT k 800000 1", "0"),
         ("SETBIT k 400001 1", "0"),
@@ -28,7 +28,7 @@ fn bits_of_a_long_string_are_changed_in_their_place() {
 }
 
 #[test]
-fn a_string_of_bits_is_no_longer_than_a_value_may_be() {
+fn a_bitmap_cannot_exceed_the_value_size_limit() {
     let last = VALUE_BYTES_MAX * 8 - 1;
     let too_long = "(Err) string exceeds maximum allowed size (proto-max-bulk-len)";
     let mut play = Play::default();
@@ -41,7 +41,7 @@ fn a_string_of_bits_is_no_longer_than_a_value_may_be() {
 }
 
 #[test]
-fn what_changes_no_bit_writes_nothing() {
+fn a_command_that_changes_no_bit_writes_nothing() {
     let mut play = Play::default();
     play.say("SETBIT k 9 1");
     let mut revision = |line: &str| {

@@ -8,7 +8,7 @@ use quorate_api::Reply;
 use crate::testing::{Dice, Play, audit, play, show};
 
 #[test]
-fn a_hash_is_made_changed_and_gone_with_its_last_field() {
+fn a_hash_is_created_changed_and_deleted_with_its_last_field() {
     play(&[
         ("HSET h a 1 b 2", "2"),
         ("HSET h b 3 c 4", "1"),
@@ -42,7 +42,7 @@ fn a_hash_is_made_changed_and_gone_with_its_last_field() {
 }
 
 #[test]
-fn fields_count_as_strings_do() {
+fn fields_are_incremented_like_strings() {
     play(&[
         ("HINCRBY h n 5", "5"),
         ("HINCRBY h n -7", "-2"),
@@ -116,7 +116,7 @@ fn all(play: &mut Play, key: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
 }
 
 #[test]
-fn small_and_large_hashes_are_what_a_map_says() {
+fn small_and_large_hashes_match_a_model() {
     for seed in 0..6 {
         println!("seed {seed}");
         let (mut play, mut dice) = (Play::default(), Dice(seed));
@@ -153,7 +153,7 @@ fn large(count: u32) -> Play {
 }
 
 #[test]
-fn a_large_hash_is_walked_completely_while_others_change_it() {
+fn a_large_hash_is_scanned_completely_despite_concurrent_changes() {
     let mut play = large(1_000);
     let (mut cursor, mut met) = ("0".to_owned(), BTreeMap::new());
     for call in 0.. {
@@ -201,7 +201,7 @@ fn random_fields_of_a_large_hash_are_equally_likely_and_different_where_asked() 
 }
 
 #[test]
-fn what_is_left_of_a_large_hash_is_cleared() {
+fn the_records_of_a_deleted_large_hash_are_cleared() {
     let mut play = large(300);
     assert_eq!(play.say("OBJECT ENCODING h"), "\"listpack\"");
     play.run(
@@ -217,7 +217,7 @@ fn what_is_left_of_a_large_hash_is_cleared() {
 }
 
 #[test]
-fn a_whole_hash_is_given_out_and_made_again() {
+fn a_whole_hash_is_dumped_and_restored() {
     play(&[
         ("KV.CONTENT h", "nil"),
         ("HSET h a 1 b 2", "2"),
@@ -238,7 +238,7 @@ fn a_whole_hash_is_given_out_and_made_again() {
 }
 
 #[test]
-fn a_field_ceases_to_exist_at_its_time() {
+fn a_field_expires_at_its_deadline() {
     play(&[
         ("HEXPIRE h 10 FIELDS 1 a", "[-2]"),
         ("HSET h a 1 b 2 c 3 n 5", "4"),
@@ -271,7 +271,7 @@ fn a_field_ceases_to_exist_at_its_time() {
 }
 
 #[test]
-fn times_of_fields_have_conditions_and_end_with_a_new_value() {
+fn field_expiry_obeys_conditions_and_is_cleared_by_a_new_value() {
     play(&[
         ("HSET h a 1", "1"),
         ("HEXPIRE h 10 XX FIELDS 1 a", "[0]"),
@@ -296,7 +296,7 @@ fn times_of_fields_have_conditions_and_end_with_a_new_value() {
 }
 
 #[test]
-fn housekeeping_removes_fields_whose_time_has_come_and_the_key_with_the_last() {
+fn housekeeping_removes_expired_fields_and_the_key_with_the_last_field() {
     let mut play = Play::default();
     for number in 0..300 {
         play.run(&format!("HSET h f{number} v"));

@@ -22,7 +22,7 @@ fn different_elements_are_counted_and_equal_ones_are_not() {
 }
 
 #[test]
-fn a_sketch_of_few_is_short_and_has_redis_own_bytes() {
+fn a_sketch_of_few_elements_is_sparse_and_has_the_same_bytes_as_in_redis() {
     play(&[
         ("PFADD p foo", "1"),
         ("GET p", r#""HYLL\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x80\\\xb3\x90cJ""#),
@@ -30,7 +30,7 @@ fn a_sketch_of_few_is_short_and_has_redis_own_bytes() {
 }
 
 #[test]
-fn what_is_no_sketch_is_refused() {
+fn a_value_that_is_not_a_sketch_is_refused() {
     let wrong = "(WrongType) Key is not a valid HyperLogLog string value.";
     play(&[
         ("SET s something_that_is_long_enough", "OK"),
@@ -48,7 +48,7 @@ fn what_is_no_sketch_is_refused() {
 }
 
 #[test]
-fn a_sketch_grows_out_of_its_short_form_and_errs_by_little() {
+fn a_growing_sketch_becomes_dense_and_has_a_small_error() {
     let mut play = Play::default();
     let mut seen = 0;
     for (until, estimate, is_dense) in
@@ -65,7 +65,7 @@ fn a_sketch_grows_out_of_its_short_form_and_errs_by_little() {
 }
 
 #[test]
-fn a_sketch_that_is_named_often_is_gone_through_once() {
+fn a_sketch_that_is_named_repeatedly_is_merged_once() {
     let mut play = Play::default();
     play.say("PFADD p a b c");
     let often = " p".repeat(200_000);

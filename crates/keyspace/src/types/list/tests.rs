@@ -8,7 +8,7 @@ use crate::testing::{Dice, Play, audit, play};
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 
 #[test]
-fn elements_come_and_go_at_both_ends() {
+fn elements_are_pushed_and_popped_at_both_ends() {
     play(&[
         ("RPUSH l a b c", "3"),
         ("LPUSH l x y", "5"),
@@ -91,7 +91,7 @@ fn elements_move_between_lists() {
 }
 
 #[test]
-fn positions_are_told_from_either_end() {
+fn lpos_searches_from_either_end() {
     play(&[
         ("RPUSH l a b c a b a", "6"),
         ("LPOS l a", "0"),
@@ -154,7 +154,7 @@ fn step(play: &mut Play, model: &mut VecDeque<String>, dice: &mut Dice, grows: b
 }
 
 #[test]
-fn small_and_large_lists_are_what_a_model_says() {
+fn small_and_large_lists_match_a_model() {
     for seed in 0..4 {
         println!("seed {seed}");
         let (mut play, mut dice) = (Play::default(), Dice(seed));

@@ -9,7 +9,7 @@ use crate::testing::{Dice, Play, audit, play, show};
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 
 #[test]
-fn a_set_has_each_member_once_and_goes_with_the_last() {
+fn a_set_has_each_member_once_and_is_deleted_with_the_last_member() {
     play(&[
         ("SADD s a b a", "2"),
         ("SADD s b c", "1"),
@@ -42,7 +42,7 @@ fn a_set_has_each_member_once_and_goes_with_the_last() {
 }
 
 #[test]
-fn adding_what_is_there_leaves_a_watched_set_as_it_was() {
+fn adding_an_existing_member_leaves_a_watched_set_unchanged() {
     let mut play = Play::default();
     play.run("SADD s a");
     let before = play.say("REVISIONS s");
@@ -99,7 +99,7 @@ fn object_encoding_answers_as_redis_does() {
 }
 
 #[test]
-fn small_and_large_sets_are_what_a_model_says() {
+fn small_and_large_sets_match_a_model() {
     for seed in 0..4 {
         println!("seed {seed}");
         let (mut play, mut dice) = (Play::default(), Dice(seed));
@@ -169,7 +169,7 @@ fn pops_take_the_same_members_with_and_without_hints() {
 }
 
 #[test]
-fn members_of_a_large_set_are_drawn_as_evenly_as_by_dice() {
+fn members_of_a_large_set_are_drawn_uniformly() {
     const MEMBERS: usize = 600;
     const EACH: u32 = 100;
     let (mut play, mut counts) = (with_members(MEMBERS), BTreeMap::<String, u32>::new());

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_are_read_with_less_care() {
+    fn range_bounds_are_parsed_leniently() {
         let cases: [(&[u8], Option<f64>); 8] = [
             (b"", Some(0.0)),
             (b" \t1", Some(1.0)),

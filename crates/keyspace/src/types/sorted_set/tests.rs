@@ -100,7 +100,7 @@ fn scores_are_any_doubles_but_minus_zero_is_zero() {
 }
 
 #[test]
-fn ranges_are_by_place_by_score_or_by_name() {
+fn ranges_select_by_rank_by_score_or_by_name() {
     play(&[
         ("ZADD z 1 a 2 b 3 c 4 d 5 e", "5"),
         ("ZRANGE z 1 2", "[\"b\" \"c\"]"),
@@ -183,7 +183,7 @@ fn ranges_are_removed_and_ends_are_popped() {
 }
 
 #[test]
-fn a_range_is_stored_in_the_place_of_whatever_was_there() {
+fn a_stored_range_replaces_the_destination() {
     play(&[
         ("ZADD z 1 a 2 b 3 c", "3"),
         ("SET to string", "OK"),
@@ -204,7 +204,7 @@ fn a_range_is_stored_in_the_place_of_whatever_was_there() {
 }
 
 #[test]
-fn several_are_united_intersected_and_subtracted() {
+fn sorted_sets_are_united_intersected_and_subtracted() {
     play(&[
         ("ZADD a 1 x 2 y 3 z", "3"),
         ("ZADD b 10 y 20 z 30 w", "3"),
@@ -267,7 +267,7 @@ fn scan_and_random_members_of_a_small_sorted_set() {
 }
 
 #[test]
-fn a_sorted_set_is_taken_out_whole_and_put_in_again() {
+fn a_sorted_set_is_dumped_and_restored() {
     play(&[
         ("ZADD z 2 b 1 a", "2"),
         ("KV.CONTENT z", "{\"a\" 1 \"b\" 2}"),
@@ -412,7 +412,7 @@ fn live(seed: u64, members: u64, score: fn(&mut Dice) -> f64) {
 }
 
 #[test]
-fn small_and_large_sorted_sets_are_what_a_list_says() {
+fn small_and_large_sorted_sets_match_a_model() {
     fn any(dice: &mut Dice) -> f64 {
         match dice.below(20) {
             0 => f64::INFINITY,
@@ -469,7 +469,7 @@ fn a_large_sorted_set_is_copied_renamed_combined_and_cleared() {
 }
 
 #[test]
-fn a_large_sorted_set_is_walked_completely() {
+fn a_large_sorted_set_is_scanned_completely() {
     let mut play = large(1_000);
     let (mut cursor, mut met) = ("0".to_owned(), BTreeMap::new());
     loop {
@@ -494,7 +494,7 @@ fn top_level(play: &Play) -> u8 {
 }
 
 #[test]
-fn ranks_stay_right_while_levels_of_fences_come_and_their_stretches_go() {
+fn ranks_stay_correct_while_fence_levels_are_added_and_stretches_are_removed() {
     let (mut play, mut dice) = (Play::in_format(3), Dice(7));
     // Members are named after their scores, so that the model is a set of numbers.
     let (mut model, mut highest) = (BTreeMap::<u64, u64>::new(), 0);

@@ -9,7 +9,7 @@ const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong 
 const INVALID: &str = "(Err) Invalid stream ID specified as stream command argument";
 
 #[test]
-fn entries_are_added_behind_all_others_and_read_in_ranges() {
+fn entries_are_appended_and_read_in_ranges() {
     play(&[
         ("XADD s 1-1 a 1", "\"1-1\""),
         (
@@ -81,7 +81,7 @@ fn ids_grow_whatever_the_clocks_say() {
 }
 
 #[test]
-fn entries_go_by_id_from_the_beginning_or_all_at_once() {
+fn entries_are_removed_by_id_from_the_beginning_or_all_at_once() {
     play(&[
         ("XADD s 1 a 1", "\"1-0\""),
         ("XADD s 2 a 1", "\"2-0\""),
@@ -164,7 +164,7 @@ fn an_approximate_bound_removes_whole_hundreds() {
 }
 
 #[test]
-fn several_streams_are_read_behind_ids() {
+fn several_streams_are_read_after_the_given_ids() {
     play(&[
         ("XADD a 1 f 1", "\"1-0\""),
         ("XADD a 2 f 2", "\"2-0\""),
@@ -200,7 +200,7 @@ fn several_streams_are_read_behind_ids() {
 }
 
 #[test]
-fn the_last_id_is_set_where_it_fits() {
+fn xsetid_sets_the_last_id_only_to_a_valid_value() {
     play(&[
         ("XSETID s 1", "(Err) no such key"),
         ("XADD s 5 a 1", "\"5-0\""),
@@ -283,7 +283,7 @@ fn shown((id, value): (&u64, &String)) -> String {
 }
 
 #[test]
-fn small_and_large_streams_are_what_a_model_says() {
+fn small_and_large_streams_match_a_model() {
     for seed in 0..4 {
         println!("seed {seed}");
         let (mut play, mut dice) = (Play::default(), Dice(seed));
@@ -355,7 +355,7 @@ fn a_group_shares_entries_among_its_consumers_until_they_are_acknowledged() {
 }
 
 #[test]
-fn what_is_wrong_with_a_group_is_said_in_the_words_of_redis() {
+fn consumer_group_errors_have_the_same_messages_as_in_redis() {
     let unknown = "(Err) unknown subcommand or wrong number of arguments for";
     play(&[
         ("XADD s 1 f 1", "\"1-0\""),
@@ -426,7 +426,7 @@ fn pending_entries_are_claimed() {
 }
 
 #[test]
-fn xinfo_tells_how_far_groups_are_behind() {
+fn xinfo_reports_the_lag_of_groups() {
     let group = |read: &str, lag: &str| {
         format!(
             "[{{\"name\" \"g\" \"consumers\" 1 \"pending\" 0 \"last-delivered-id\" \"2-0\" \"entries-read\" {read} \"lag\" {lag}}}]"
@@ -497,7 +497,7 @@ fn streams_move_are_copied_and_cleared_with_their_groups() {
 }
 
 #[test]
-fn a_stream_comes_back_from_its_content() {
+fn a_stream_is_restored_from_its_dumped_content() {
     let mut play = Play::default();
     for id in 1..=5 {
         play.say(&format!("XADD s {id} f v"));
@@ -562,7 +562,7 @@ fn a_group_has_never_read_more_than_was_added() {
 }
 
 #[test]
-fn an_entry_that_was_given_back_has_no_idle_time_and_its_deliveries_stop_at_the_highest_number() {
+fn a_released_entry_has_no_idle_time_and_its_delivery_count_saturates() {
     play_on(
         Play::in_format(3),
         &[

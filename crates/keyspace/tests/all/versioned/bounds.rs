@@ -77,14 +77,14 @@ fn a_page_of_a_list_in_memory_does_not_walk_the_range() {
 }
 
 #[test]
-fn a_list_on_disk_walks_the_range_once_and_not_on_the_loop() {
+fn a_list_on_disk_walks_the_range_once_and_not_on_the_event_loop() {
     let node = with_keys(Node::on_disk(), 10_000);
     assert_eq!(within_a_turn(&node, &page(0, 0)), None);
     later_pages_do_not_walk_the_range(node, 10_000);
 }
 
 #[test]
-fn an_old_page_passes_neither_a_long_history_of_one_key_nor_all_deleted_keys() {
+fn an_old_page_scans_neither_a_long_history_of_one_key_nor_all_deleted_keys() {
     let mut node = with_keys(Node::in_memory(), 10_000);
     let revision = node.run(&page(0, 0)).unwrap().revision;
     (0..5000).for_each(|_| drop(node.run(&Put::new(name(3), "v"))));
@@ -94,7 +94,7 @@ fn an_old_page_passes_neither_a_long_history_of_one_key_nor_all_deleted_keys() {
 }
 
 #[test]
-fn a_large_deletion_is_taken_back_from_the_loop_and_cleaned_up_in_rounds() {
+fn a_large_deletion_is_rolled_back_on_the_event_loop_and_cleaned_up_in_rounds() {
     let mut node = with_keys(Node::in_memory(), 10_000);
     node.say("VKV.PUT /other w");
     let (before, digest) = (node.keyspace.versioned(), node.keyspace.digest());

@@ -165,7 +165,7 @@ fn a_step_of_the_clock_deletes_a_bounded_amount_and_an_ended_lease_is_never_rene
 }
 
 #[test]
-fn a_recovery_starts_every_lease_again() {
+fn a_recovery_renews_every_lease() {
     for mut node in [Node::in_memory(), Node::on_disk()] {
         lease_with(&mut node, 1, 1, 0);
         (1..=4).for_each(|step| drop(node.tick(500 * step)));
@@ -177,7 +177,7 @@ fn a_recovery_starts_every_lease_again() {
 }
 
 #[test]
-fn the_patterns_of_a_revocation_may_cost_only_so_much() {
+fn matching_the_patterns_of_a_revocation_has_a_work_limit() {
     let mut node = Node::in_memory();
     lease_with(&mut node, 1, 2000, 0);
     let costly = format!("VKV.LEASE REVOKE 1 WITHIN {}1/*", "*x ".repeat(10_000));

@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_point_comes_back_from_its_score_within_a_step() {
+    fn a_point_is_recovered_from_its_score_within_one_step() {
         for (longitude, latitude) in [(0.0, 0.0), (13.361_389, 38.115_556), (-179.9, -85.0)] {
             let point = Point { longitude, latitude };
             let back = Point::of_score(exact(point.score()));
