@@ -24,7 +24,7 @@ pub(crate) fn empty(status: StatusCode) -> Response {
     response
 }
 
-/// 200 without a body, as hraftd and huffleraft answer writes.
+/// Returns 200 without a body, which is how hraftd and huffleraft respond to writes.
 pub(crate) fn done() -> Response {
     empty(StatusCode::OK)
 }
@@ -39,9 +39,9 @@ pub(crate) fn content(content_type: &'static str, body: impl Into<Body>) -> Resp
 
 /// 200 with the bytes of a value, for a request with `headers`.
 ///
-/// Over plain HTTP a browser does not say which site opens an address. It would download the
-/// bytes, whatever their other headers are, and a page sees whether its frame became a download.
-/// So such a browser gets them as text.
+/// Over plain HTTP, a browser does not report which site opened a URL. It would download binary
+/// content regardless of other headers, and a page can detect whether its frame became a download.
+/// Such a browser therefore receives the value as text.
 pub(crate) fn value(headers: &HeaderMap, bytes: Bytes) -> Response {
     value_as(BINARY, headers, bytes)
 }
@@ -59,19 +59,20 @@ pub(crate) fn text(body: impl Into<Body>) -> Response {
     content("text/plain; charset=utf-8", body)
 }
 
-/// 200 with JSON that is never large. It counts in the memory for answers that are not sent yet.
-/// Keys and values need [`json_of`].
+/// Returns 200 with a small JSON body, which is charged to the buffer pool until it is sent. Use
+/// [`json_of`] for keys and values.
 ///
 /// # Errors
-/// There is no memory left for it.
+/// The buffer pool has no memory for the response.
 pub(crate) fn json(client: &Client, value: &impl Serialize) -> Result<Response, Problem> {
     json_charged(client.account().charge(0), WhenFull::Refuse, value)
 }
 
-/// The same for what `shape` makes of a reply of any size. Other clients don't wait for that.
+/// Returns 200 with the JSON that `shape` builds from a reply of any size. A large reply is encoded
+/// on a worker thread, so that it does not block other clients.
 ///
 /// # Errors
-/// Those of `shape`; the answer is too large, or there is no memory left for it.
+/// `shape` failed, the response is too large, or the buffer pool has no memory for it.
 pub(crate) async fn json_of<T: Serialize>(
     client: &Client,
     reply: Reply,

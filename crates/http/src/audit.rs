@@ -5,7 +5,7 @@ use quorate_api::growth::Order;
 use quorate_api::prefix::Prefix;
 use quorate_api::{AdminReply, AdminRequest, Caution, Error, Place, size};
 
-/// The record of a request; `None` for one that changes nothing and shows no data.
+/// Returns the audit record for a request, or `None` if it changes nothing and reveals no data.
 pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
     let change = |action, member: Option<&String>| Record::new(Subject::Members, action).on(member);
     let forced = |record: Record, caution| match caution {
@@ -69,7 +69,7 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
     })
 }
 
-/// The outcome of a request with this answer.
+/// Converts the result of an administrative request to its audit outcome.
 pub(crate) fn outcome(answer: &Result<AdminReply, Error>) -> Outcome {
     match answer {
         Ok(AdminReply::Refused(_)) => Outcome::Failed,

@@ -17,15 +17,15 @@ use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::{answer, query};
 
-/// Its path.
+/// The path of the backup endpoint.
 pub(crate) const PATH: &str = "/v1/backup";
 
-/// Its routes.
+/// Returns the route of the backup endpoint.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route(PATH, get(back_up))
 }
 
-/// The log index whose state the file holds.
+/// The header with the log index at which the backup was taken.
 const INDEX: HeaderName = HeaderName::from_static("quorate-index");
 
 async fn back_up(Through(client): Through, uri: Uri) -> Result<Response, Problem> {

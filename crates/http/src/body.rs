@@ -13,13 +13,14 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use crate::client::Client;
 use crate::error::{Problem, ProblemKind};
 
-/// Held by the one body for the Redis front-end that waits for memory or exceeds the pool.
+/// A lock that lets only one body for the Redis front-end at a time wait for memory or overdraw the
+/// buffer pool.
 pub(crate) type PipeTurn = Arc<Mutex<()>>;
 
 /// A request body, which is charged to its connection until it is dropped.
 #[derive(Debug)]
 pub(crate) struct HeldBody {
-    /// Its bytes.
+    /// The contents of the body.
     pub(crate) bytes: Bytes,
     charge: Charge,
     pipe_turn: Option<OwnedMutexGuard<()>>,
@@ -41,7 +42,7 @@ impl HeldBody {
         let pool = self.charge.account().pool();
         match pipe_turn.filter(|_| self.pipe_turn.is_none()) {
             None => self.charge.grow(bytes).await,
-            // A body that clearly fits must not wait for a slow holder of the turn.
+            // A body that clearly fits must not wait for a slow client that holds the lock.
             Some(_) if bytes <= UNREAD_BYTES_FREE || pool.used() + bytes <= pool.limit() / 2 => {
                 self.charge.set(bytes);
             }

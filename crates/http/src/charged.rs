@@ -65,7 +65,8 @@ pub(crate) fn too_large() -> Problem {
     Problem::new(ProblemKind::TooLarge, detail)
 }
 
-/// Counts what is written, keeps the first bytes, and fails at a limit.
+/// A writer that counts all bytes, keeps the first `kept_max`, and fails at the response size
+/// limit.
 pub(crate) struct Counter {
     kept: Vec<u8>,
     kept_max: usize,

@@ -40,20 +40,20 @@ use crate::server::relay::Relays;
 use crate::{audit, idempotency};
 use quorate_api::{Figures, Histogram};
 
-/// Larger requests and answers are decoded and encoded on a lane.
+/// Requests and responses above this size are decoded and encoded on a worker thread.
 pub(crate) const LARGE_BYTES: usize = 256 * 1024;
 
-/// What handlers share.
+/// The handlers' access to the node, and the state that they share.
 #[derive(Clone)]
 pub(crate) struct Client {
     handle: Handle,
     pipes: Option<mpsc::Sender<Pipe>>,
     pub(crate) outlets: Arc<Outlets>,
-    /// Our version.
+    /// Quorate's version.
     pub(crate) version: Arc<str>,
-    /// Figures of this front-end.
+    /// The metrics of this front-end.
     pub(crate) stats: Arc<Stats>,
-    /// The samples of the last minutes.
+    /// The recent metric samples, for `/v1/history`.
     pub(crate) history: watch::Sender<Samples>,
     pub(crate) clock: Option<Arc<dyn Clock>>,
     pub(crate) env: Option<Env>,
@@ -63,26 +63,26 @@ pub(crate) struct Client {
     pub(crate) audit: Audit,
     pub(crate) tap: Tap,
     pub(crate) txn_limits: TxnLimits,
-    /// Where requests for settings go, if the node's program takes them.
+    /// The channel for settings requests, if the program that runs the node handles them.
     pub(crate) settings: Arc<OnceLock<mpsc::Sender<crate::settings::Question>>>,
-    /// The node's default for reads.
+    /// The node's default read consistency.
     consistency: Consistency,
     logins: Arc<Logins>,
     peer: Arc<Peer>,
     caller: Caller,
-    /// The users as they are now: a caller may have lost rights since its request began.
+    /// The current users. A caller may have lost permissions since its request began.
     users: Option<watch::Receiver<Arc<Users>>>,
 }
 
-/// The ways to other parts of the process, once they are served.
+/// Channels to other parts of the process. Each is set when its receiver starts.
 #[derive(Debug, Default)]
 pub(crate) struct Outlets {
     pub(crate) relays: OnceLock<Relays>,
-    /// For ACL LOG.
+    /// Receives the denied requests, for ACL LOG.
     pub(crate) denials: OnceLock<mpsc::Sender<Record>>,
 }
 
-/// The client for the caller of one request. Every handler takes it.
+/// An extractor for the client that acts as the request's user. Every handler uses it.
 #[derive(Clone, Debug)]
 pub(crate) struct Through(pub(crate) Arc<Client>);
 
@@ -100,19 +100,19 @@ impl fmt::Debug for Client {
     }
 }
 
-/// Figures of this front-end, for the metrics.
+/// The metrics of the HTTP front-end.
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     /// Open connections.
     pub(crate) connections: AtomicU64,
-    /// Answers by class of status code, 1xx to 5xx.
+    /// The number of responses in each status class, 1xx to 5xx.
     answers: [AtomicU64; 5],
     durations: Mutex<Histogram>,
     key_durations: Mutex<Histogram>,
 }
 
 impl Stats {
-    /// Counts an answer.
+    /// Counts a response.
     pub(crate) fn count(&self, status: StatusCode) {
         let class = usize::from(status.as_u16() / 100).saturating_sub(1);
         if let Some(counter) = self.answers.get(class) {
@@ -120,17 +120,17 @@ impl Stats {
         }
     }
 
-    /// The times of the answers.
+    /// Returns the histogram of request latencies.
     pub(crate) fn durations(&self) -> MutexGuard<'_, Histogram> {
         self.durations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The times of the reads and writes of keys.
+    /// Returns the histogram of the time that commands on keys waited for the node.
     pub(crate) fn key_durations(&self) -> MutexGuard<'_, Histogram> {
         self.key_durations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Answers so far, by class.
+    /// Returns the number of responses in each status class.
     pub(crate) fn answers(&self) -> [(&'static str, u64); 5] {
         let [a, b, c, d, e] = &self.answers;
         [("1xx", a), ("2xx", b), ("3xx", c), ("4xx", d), ("5xx", e)]
@@ -139,7 +139,7 @@ impl Stats {
 }
 
 impl Client {
-    /// A connection to `handle`.
+    /// Creates the shared client for the node behind `handle`.
     pub(crate) fn new(handle: Handle, options: &Options) -> Self {
         Self {
             handle,
@@ -165,7 +165,8 @@ impl Client {
         }
     }
 
-    /// The same client for a request of `caller`, whose rights are checked if `is_limited`.
+    /// Returns a copy of `shared` for a request of `caller`. Permissions are checked if
+    /// `is_limited`.
     pub(crate) fn opened_for(
         shared: &Arc<Self>,
         peer: &Arc<Peer>,
@@ -184,7 +185,7 @@ impl Client {
         self.peer.actor(Some(self.caller.name()))
     }
 
-    /// Checks that the caller is allowed something. Returns the rights that it has now.
+    /// Runs the permission `check` on the caller's current user, and returns the ACL version.
     fn check(&self, check: impl FnOnce(&Known) -> Verdict) -> Result<AclVersion, Problem> {
         let users = self.users.as_ref().map_or_else(Arc::default, |it| Arc::clone(&it.borrow()));
         match self.caller.now(&users) {
@@ -200,8 +201,8 @@ impl Client {
         }
     }
 
-    /// As [`Self::check`]. For a request that needs the cluster anyway, it checks again after a
-    /// read barrier: a node that is behind may know a password that was removed.
+    /// Like [`Self::check`]. If the request needs the cluster anyway, checks again after a read
+    /// barrier, because a lagging node may still accept a removed password.
     async fn confirm(
         &self,
         needs_cluster: bool,
@@ -234,7 +235,7 @@ impl Client {
         if let Some(denials) = self.outlets.denials.get()
             && record.subject == Subject::Denial
         {
-            // ACL LOG keeps only the latest denials, so it can do without some of a flood.
+            // ACL LOG keeps only the latest denials, so it is acceptable to drop some in a flood.
             drop(denials.try_send(record.clone()));
         }
         self.audit.note(Outcome::Failed, || record);
@@ -265,12 +266,13 @@ impl Client {
         self.call(OwnedCall { db, consistency, ..command(parts)? }).await
     }
 
-    /// Checks the right to run a command.
+    /// Checks the permission to run a command.
     pub(crate) fn may_run(&self, id: CommandId, arguments: &[&[u8]]) -> Result<(), Problem> {
         self.check(|known| rights::check_as(known, id, arguments)).map(drop)
     }
 
-    /// As [`Self::may_run`], for what is left out of an answer instead of being refused.
+    /// Like [`Self::may_run`], but returns false instead of failing, for data that is omitted from
+    /// a response.
     pub(crate) fn is_allowed(
         &self,
         check: impl FnOnce(&Known) -> Verdict,
@@ -293,12 +295,13 @@ impl Client {
         Ok(readable)
     }
 
-    /// Checks the right to see the type, revision, expiry and size of a key of the type `kind`.
+    /// Checks the permission to see the type, revision, expiry and size of a key of type `kind`.
     pub(crate) fn may_describe(&self, kind: &str, key: &[u8]) -> Result<(), Problem> {
         self.check(|known| rights::check_details(known, kind, key)).map(drop)
     }
 
-    /// Opens a Redis connection that is logged in as the caller, and checks its rights itself.
+    /// Opens an in-process Redis connection as the caller. That connection checks permissions
+    /// itself.
     pub(crate) fn connect(&self, peer: Arc<Peer>) -> Result<DuplexStream, Problem> {
         self.check(|_| Ok(()))?;
         let stopped = || Error::Stopped { reason: "this node has been shut down".into() };
@@ -321,7 +324,7 @@ impl Client {
         self.write_call(command(parts)?, idempotency).await
     }
 
-    /// The same for a [`command`].
+    /// Executes a write that was built with [`command`].
     pub(crate) async fn write_call(
         &self,
         call: OwnedCall,
@@ -341,7 +344,8 @@ impl Client {
         Ok(R::parse(self.versioned_reply(request.call(), consistency, idempotency).await?)?)
     }
 
-    /// The same for a request whose reply may take long to parse. The reply is no error.
+    /// Executes a call on versioned keys, and returns its reply unparsed, because parsing may be
+    /// slow. An error reply is returned as a problem.
     pub(crate) async fn versioned_reply(
         &self,
         call: OwnedCall,
@@ -368,13 +372,13 @@ impl Client {
         self.check(|_| Ok(())).is_ok()
     }
 
-    /// Checks the right to execute `request`.
+    /// Checks the permission to execute `request`.
     pub(crate) fn may_execute(&self, request: &impl Request) -> Result<(), Problem> {
         let args = request.args();
         self.check(|known| rights::check(known, request.command(), args.as_args())).map(drop)
     }
 
-    /// Creates a watcher of versioned keys. The node ends it when the caller's rights change.
+    /// Creates a watcher of versioned keys. The node ends it when the caller's permissions change.
     pub(crate) async fn watch(&self, request: WatchRequest) -> Result<Watcher, Problem> {
         let args = Changes { range: request.range.clone(), ..Changes::default() }.args();
         let check = |known: &Known| rights::check(known, CommandId::VkvChanges, args.as_args());
@@ -389,7 +393,7 @@ impl Client {
         }
     }
 
-    /// The node's answer to a call, or the problem for which the call was not sent.
+    /// Authorizes and executes a call. The outer error means that the call was not sent.
     pub(crate) async fn execute(&self, call: OwnedCall) -> Result<Answer, Problem> {
         let check = |known: &Known| {
             rights::check_db(known, call.db)?;
@@ -420,7 +424,7 @@ impl Client {
         Ok(answer)
     }
 
-    /// A backup.
+    /// Authorizes, audits and starts a backup.
     pub(crate) async fn back_up(&self, consistency: Consistency) -> Result<Backup, Problem> {
         self.confirm(!self.is_stale(consistency), rights::check_backup).await?;
         let record =
@@ -430,7 +434,7 @@ impl Client {
         Ok(backup?)
     }
 
-    /// The node's own status, for whoever looks after it.
+    /// Returns the node's status without a permission check, for health checks.
     pub(crate) async fn health(&self) -> Result<Status, Error> {
         self.handle.status().await
     }
@@ -452,24 +456,24 @@ impl Client {
         Ok(self.handle.call(call).await?)
     }
 
-    /// The node's figures, for the node itself.
+    /// Returns the node's metrics without a permission check, for internal use.
     pub(crate) async fn own_figures(&self) -> Result<Figures, Error> {
         self.handle.figures().await
     }
 
-    /// The node's own status.
+    /// Returns the node's status, if the caller may see it.
     pub(crate) async fn status(&self) -> Result<Status, Problem> {
         self.check(rights::check_look)?;
         Ok(self.health().await?)
     }
 
-    /// The node's figures.
+    /// Returns the node's metrics, if the caller may see them.
     pub(crate) async fn figures(&self) -> Result<Figures, Problem> {
         self.check(rights::check_look)?;
         Ok(self.own_figures().await?)
     }
 
-    /// Checks the right to send `request`, for an answer that begins before it is sent.
+    /// Checks the permission to send `request`, for a response that starts before it is sent.
     pub(crate) fn may_ask(&self, request: &AdminRequest) -> Result<(), Problem> {
         self.check(|known| rights::check_request(known, request)).map(drop)
     }
@@ -479,12 +483,12 @@ impl Client {
         Ok(self.administer(request).await??)
     }
 
-    /// Begins this client's line in the audit log.
+    /// Starts an audit log record that is attributed to this client.
     pub(crate) fn begin_record(&self, record: Record) -> Result<OpenRecord, Problem> {
         Ok(self.audit.begin(|| record.by(self.actor()))?)
     }
 
-    /// The node's answer to a request, or the problem for which the request was not sent.
+    /// Authorizes, audits and sends a request. The outer error means that it was not sent.
     async fn administer(
         &self,
         request: AdminRequest,
@@ -504,7 +508,7 @@ impl Client {
         self.demand(request).await.map(drop)
     }
 
-    /// The same for a request that returns something.
+    /// Sends an administrative request, and returns its reply. A refusal becomes a problem.
     pub(crate) async fn demand(&self, request: AdminRequest) -> Result<AdminReply, Problem> {
         let in_doubt = |error| match error {
             Error::Unknown { reason } => Problem::new(
@@ -534,8 +538,8 @@ impl Client {
         charged::attach(self.account().charge(bytes.len()), bytes)
     }
 
-    /// Does `work` on so many `bytes`: on a lane if they are many, because other clients must not
-    /// wait for it.
+    /// Runs `work` on an input of `bytes` bytes. Large inputs use a worker thread, so that they do
+    /// not block other clients.
     pub(crate) async fn work<T: Send + 'static>(
         &self,
         bytes: usize,
@@ -548,12 +552,13 @@ impl Client {
     }
 }
 
-/// A command of this front-end's own choice.
+/// Builds a call of a command that this front-end has chosen, so that a failure is an internal
+/// error.
 pub(crate) fn command(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> Result<OwnedCall, Problem> {
     OwnedCall::new(parts).ok_or_else(Problem::unexpected_reply)
 }
 
-/// The user of a request was deleted, or has other rights than it had at the beginning.
+/// Returns the problem for a user that was deleted or changed while its request was in progress.
 fn changed() -> Problem {
     let detail = "Nothing was changed: the user's permissions changed while the request was in \
                   progress. Send the request again.";

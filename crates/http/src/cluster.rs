@@ -19,7 +19,7 @@ use crate::error::Problem;
 use crate::status::{ClusterView, View};
 use crate::{answer, body, json, member, path, query};
 
-/// Its routes.
+/// Returns the routes under `/v1/cluster` and `/v1/node`.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/v1/node", get(node))

@@ -27,15 +27,15 @@ use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 use crate::{answer, body, idempotency, json, query};
 
-/// Its path.
+/// The path of the commands endpoint.
 pub(crate) const PATH: &str = "/v1/commands";
 
-/// Its route.
+/// Returns the route of the commands endpoint.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route(PATH, post(run))
 }
 
-/// For each command that was sent, when the connection ends before its reply.
+/// The error for each command that was sent, if the connection closes before its reply.
 const UNANSWERED: &str = "UNKNOWN the command may or may not take effect: the node did not reply, \
                           because it has no leader or is stopping, the user's permissions \
                           changed, or CLIENT KILL closed the connection";
@@ -59,7 +59,7 @@ async fn run(Through(client): Through, request: Request) -> Result<Response, Pro
     let (asked, _held) = client.work(length, decode).await?;
     let is_transaction = asked.transaction || !asked.watch.0.is_empty();
     if is_transaction {
-        // Without these, the commands would run outside of the transaction, or never.
+        // If MULTI or EXEC were denied, the commands would run outside the transaction, or never.
         client.may_run(CommandId::Multi, &[])?;
         client.may_run(CommandId::Exec, &[])?;
     }
@@ -93,7 +93,7 @@ fn when_full(command: &[impl AsRef<[u8]>]) -> WhenFull {
     if spec.is_some_and(Spec::is_write) { WhenFull::Send } else { WhenFull::Refuse }
 }
 
-/// Runs a command that must succeed before any of the caller's is sent.
+/// Runs a setup command that must succeed before any of the caller's commands is sent.
 async fn prepare(link: &mut Link, command: &[&[u8]]) -> Result<(), Problem> {
     link.send(command);
     let why = match link.error().await {
@@ -146,7 +146,7 @@ fn changed(why: &str) -> Problem {
     Problem::new(ProblemKind::PreconditionFailed, detail)
 }
 
-/// Passes `count` replies on.
+/// Translates the next `count` replies to JSON, and writes them to `output`.
 async fn replies(link: &mut Link, count: usize, output: &mut Output<'_>) -> Result<(), Problem> {
     for _ in 0..count {
         output.begin_reply();
@@ -159,8 +159,8 @@ async fn replies(link: &mut Link, count: usize, output: &mut Output<'_>) -> Resu
     Ok(())
 }
 
-/// Ends the transaction of the `count` commands that were sent. If it fails as a whole, each
-/// command gets that error, unless it has one of its own.
+/// Sends EXEC for the `count` queued commands. If the whole transaction fails, each command without
+/// its own error gets the transaction's error.
 async fn execute(link: &mut Link, count: usize, output: &mut Output<'_>) -> Result<(), Problem> {
     let broken = |why| match why {
         Broken::Malformed => Problem::unexpected_reply(),

@@ -4,16 +4,16 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use crate::error::{Problem, ProblemKind};
 
-/// The condition under which a write takes effect, in the words of `KV.PUT` and `KV.DELETE`.
+/// The precondition of a write, in the form that `KV.PUT` and `KV.DELETE` accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Condition {
-    /// Always.
+    /// The write is unconditional.
     None,
     /// Only when the key does not exist.
     Absent,
     /// Only when the key exists.
     Exists,
-    /// Only at this revision. It is above 0, because 0 would mean an absent key to the node.
+    /// The key must be at this revision. It is above 0, because 0 means an absent key to the node.
     Revision(u64),
     /// Never, because the requested tag can't belong to any revision.
     Never,
@@ -23,7 +23,7 @@ impl Condition {
     /// The condition in the headers of a `PUT`.
     ///
     /// # Errors
-    /// Both headers, several tags, or `If-None-Match` with a tag.
+    /// The request has both headers, several tags, or `If-None-Match` with a tag.
     pub(crate) fn of_put(headers: &HeaderMap) -> Result<Self, Problem> {
         match (value(headers, &header::IF_MATCH)?, value(headers, &header::IF_NONE_MATCH)?) {
             (None, None) => Ok(Self::None),
@@ -43,7 +43,7 @@ impl Condition {
     /// The condition in the headers of a `DELETE`.
     ///
     /// # Errors
-    /// Several tags, or `If-None-Match`.
+    /// The request has several tags, or `If-None-Match`.
     pub(crate) fn of_delete(headers: &HeaderMap) -> Result<Self, Problem> {
         if headers.contains_key(header::IF_NONE_MATCH) {
             return Err(Problem::bad(
@@ -67,7 +67,7 @@ impl Condition {
         Ok(revision(tag).map_or(Self::Never, Self::Revision))
     }
 
-    /// The argument of `KV.PUT` and `KV.DELETE`.
+    /// Returns the condition argument of `KV.PUT` and `KV.DELETE`, or `None` if it can never hold.
     pub(crate) fn argument(&self) -> Option<String> {
         match self {
             Self::None => Some(String::new()),

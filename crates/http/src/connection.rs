@@ -29,7 +29,7 @@ use departure::Departure;
 use progress::{Progress, WatchedBody, WatchedStream};
 pub(crate) use watchdog::TimeLimits;
 
-/// After its answer, a client may go on sending unwanted bytes for this long.
+/// How long the server reads and discards a client's remaining bytes after the response.
 const LINGER_TIME: Duration = Duration::from_secs(5);
 
 /// Serves HTTP/1.1 on `stream` until the client closes it, a time limit is exceeded, or the server
@@ -41,18 +41,18 @@ pub async fn serve(server: Arc<Server>, stream: Box<dyn Stream>) {
     serve_as(Service::All, server, Peer::of(&stream), stream).await;
 }
 
-/// As [`serve`], for a client that is not the other end of `stream`.
+/// Like [`serve`], for a request that another member forwards on behalf of the client `peer`.
 pub(crate) async fn serve_for(server: Arc<Server>, peer: Peer, stream: Box<dyn Stream>) {
     serve_as(Service::All, server, peer, stream).await;
 }
 
-/// Answers one request on `stream` and closes it: `/livez` and `/readyz` as usual, others with 503
-/// and the reason.
+/// Serves one request on `stream`, and closes it. `/livez` and `/readyz` work as usual, and other
+/// paths get 503 with the reason.
 pub async fn turn_away(server: Arc<Server>, stream: Box<dyn Stream>, why: Refusal) {
     serve_as(Service::Refusal(why), server, Peer::of(&stream), stream).await;
 }
 
-/// Answers one health check or request for `/metrics` on `stream`, for anybody, and closes it.
+/// Serves one health check or `/metrics` request on `stream` without authentication, and closes it.
 pub async fn serve_probe(server: Arc<Server>, stream: Box<dyn Stream>, is_loading: bool) {
     serve_as(Service::Probe { is_loading }, server, Peer::of(&stream), stream).await;
 }
@@ -67,7 +67,7 @@ enum Service {
 /// Why a connection is not served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The node has as many connections as it can take.
+    /// The node has reached its connection limit.
     Full,
     /// The node is still loading its data after a start.
     Loading,
@@ -126,8 +126,8 @@ async fn serve_as(offer: Service, server: Arc<Server>, mut peer: Peer, stream: B
             return Poll::Ready(());
         }
         if progress.lingers() {
-            // Without a clock there can be no time limit. So the connection is closed at once, and
-            // the answer may be lost.
+            // Lingering needs a clock for its timeout. Without one, close immediately, even though
+            // the response may be lost.
             let Some(limits) = &server.time else { return Poll::Ready(()) };
             let end = linger.get_or_insert_with(|| limits.clock.sleep(LINGER_TIME));
             return end.as_mut().poll(cx);
@@ -144,16 +144,16 @@ fn protocol() -> http1::Builder {
     let mut protocol = http1::Builder::new();
     protocol
         .max_buf_size(limits::HTTP_HEADER_BYTES_MAX)
-        // It would use the system's clock, which the simulator does not have.
+        // hyper's `Date` header would use the system clock, which the simulator does not have.
         .auto_date_header(false)
-        // The watchdog does this, with the clock of the environment.
+        // The watchdog enforces this timeout, with the environment's clock.
         .header_read_timeout(None)
-        // A client that has finished sending still waits for its answers.
+        // A client that has closed its sending side still expects its responses.
         .half_close(true);
     protocol
 }
 
-/// Resolves when the signal comes; never without one.
+/// Resolves when the shutdown signal is set. Never resolves if there is no signal.
 async fn shut_down(signal: Option<watch::Receiver<bool>>) {
     if let Some(mut signal) = signal
         && signal.wait_for(|down| *down).await.is_ok()
@@ -163,7 +163,7 @@ async fn shut_down(signal: Option<watch::Receiver<bool>>) {
     pending::<()>().await;
 }
 
-/// Counts an open connection.
+/// A guard that counts a connection as open until it is dropped.
 struct Open(Arc<Stats>);
 
 impl Open {

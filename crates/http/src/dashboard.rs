@@ -12,9 +12,9 @@ use axum::routing::get;
 
 use crate::answer;
 
-/// Lets a page load nothing from elsewhere, run no inline script, and appear in no other site's
-/// frame. With trusted types, a browser refuses to parse a string as HTML, so a key stays text even
-/// after a mistake of ours.
+/// The content security policy. It forbids external resources, inline scripts and framing by other
+/// sites. Trusted types stop the browser from parsing a string as HTML, so a key stays text even if
+/// the dashboard has a bug.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'";
@@ -25,7 +25,7 @@ macro_rules! files {
     };
 }
 
-/// Paths and contents.
+/// The URL path and the contents of each dashboard file.
 const FILES: &[(&str, &str)] = files![
     "api.js",
     "app.js",
@@ -112,15 +112,15 @@ const FILES: &[(&str, &str)] = files![
     "view.js",
 ];
 
-/// The page itself, if the request for `/` is a browser's.
+/// Returns the dashboard's HTML page if the request for `/` comes from a browser.
 pub(crate) fn page_for(headers: &HeaderMap) -> Option<Response> {
     is_navigation(headers).then(|| file("index.html", include_str!("../web/index.html")))
 }
 
 /// True if a browser asks for something to show in a window or a frame.
 ///
-/// `text/html` alone does not show that: Java's HTTP client accepts it by default, and programs
-/// must go on getting JSON. Only browsers also name XHTML.
+/// Accepting `text/html` is not enough: Java's HTTP client accepts it by default, and programs must
+/// still receive JSON. Only browsers also accept XHTML.
 pub(crate) fn is_navigation(headers: &HeaderMap) -> bool {
     let accepted = headers.get(header::ACCEPT).and_then(|it| it.to_str().ok()).unwrap_or_default();
     accepted.contains("text/html") && accepted.contains("application/xhtml+xml")
@@ -133,7 +133,7 @@ pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
     })
 }
 
-/// A file of a page, with the type that the end of `path` implies.
+/// Returns a response with `content`, and the content type that the extension of `path` implies.
 pub(crate) fn file(path: &str, content: &'static str) -> Response {
     let content_type = match path.rsplit_once('.').map(|(_, extension)| extension) {
         Some("html") => "text/html; charset=utf-8",

@@ -14,8 +14,8 @@ use crate::client::Client;
 use crate::error::{Problem, ProblemKind};
 use crate::v1::FoundValue;
 
-/// Answers with the value of a key as text, in the `shape` of a dialect. It is empty when the key
-/// does not exist, as in the predecessors.
+/// Responds with a key's value as text, in the `shape` of a compatibility API. As in the
+/// predecessors, the value is empty if the key does not exist.
 ///
 /// # Errors
 /// The value is binary, or as [`Client::read`].

@@ -23,12 +23,12 @@ use crate::{answer, commands, query};
 
 pub(crate) const PATH: &str = "/v1/doctor";
 
-/// Its route.
+/// Returns the route of the doctor endpoint.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route(PATH, get(doctor))
 }
 
-/// How long the message with a member's clock may have taken.
+/// The assumed maximum latency of the message that reports a member's clock.
 const MESSAGE_MS: u64 = 100;
 /// The delay that a member with a full disk reports.
 const FULL: Duration = Duration::from_secs(3600);
@@ -56,11 +56,11 @@ async fn doctor(Through(client): Through, request: Request) -> Result<Response, 
     answer::json(&client, &json!({ "findings": findings }))
 }
 
-/// Whom the leader reaches, if it is another node and tells that soon.
+/// Returns the leader's view of the cluster, if the leader is another node and replies in time.
 async fn of_leader(client: &Client, own: &Report) -> Option<Report> {
     own.leading().filter(|leader| leader.alive && leader.node != own.node)?;
-    // A handler can't have a timer, which must stay on its thread. Two samples take a second or
-    // two.
+    // A handler must be `Send`, so it can't hold a timer. Two history samples, which take one to
+    // two seconds, serve as the timeout.
     let mut samples = client.history.subscribe();
     let mut late = pin!(async {
         samples.changed().await?;

@@ -6,16 +6,16 @@ use quorate_api::duration::{self, LONGEST, MILLISECOND, SECOND};
 
 use crate::error::Problem;
 
-/// The time in `text`, the value of the parameter `name`.
+/// Parses the duration `text`, which is the value of the parameter `name`.
 ///
 /// # Errors
-/// The text is not a time from `least` on.
+/// The text is not a duration, or is out of range, such as below `least`.
 pub(crate) fn from(least: Duration, name: &str, text: &str) -> Result<Duration, Problem> {
     duration::parse(text, Some(SECOND), least..=LONGEST)
         .map_err(|advice| Problem::bad(format!("{name}={text} is invalid: {advice}.")))
 }
 
-/// The milliseconds in `text`, above zero.
+/// Parses `text` as a positive duration, and returns it in milliseconds.
 ///
 /// # Errors
 /// As [`from`].

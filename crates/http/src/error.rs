@@ -47,7 +47,7 @@ pub(crate) enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// Status code, name in the documentation, title.
+    /// Returns the status code, the section name in the documentation, and the title.
     fn row(self) -> (StatusCode, &'static str, &'static str) {
         use StatusCode as S;
         match self {
@@ -115,7 +115,7 @@ impl ProblemKind {
     }
 }
 
-/// A failure on its way to the client.
+/// An error that is sent to the client as an RFC 9457 problem response.
 #[derive(Debug)]
 pub(crate) struct Problem(Box<Content>);
 
@@ -134,11 +134,11 @@ struct Content {
 /// One condition of readiness.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Check {
-    /// Its name.
+    /// The name of the check.
     pub(crate) name: &'static str,
-    /// Whether it holds.
+    /// True if the check passed.
     pub(crate) ok: bool,
-    /// What was found.
+    /// A description of the result.
     pub(crate) detail: String,
 }
 
@@ -148,7 +148,7 @@ impl Problem {
         &self.0.detail
     }
 
-    /// Says what was wrong and what to do.
+    /// Creates a problem. `detail` explains what was wrong and how to fix it.
     pub(crate) fn new(kind: ProblemKind, detail: impl Into<Cow<'static, str>>) -> Self {
         let detail = detail.into();
         let (hint, revision, checks, header) = (None, None, Vec::new(), None);
@@ -160,32 +160,32 @@ impl Problem {
         Self::new(ProblemKind::BadRequest, detail)
     }
 
-    /// The node's answer has a form that its contract does not allow.
+    /// Creates the problem for a node reply that violates the API's contract.
     pub(crate) fn unexpected_reply() -> Self {
         let detail = "The node produced an unexpected internal reply; a write may have taken \
                       effect. Please report this bug.";
         Self::new(ProblemKind::Internal, detail)
     }
 
-    /// With a header.
+    /// Adds a header to the response.
     pub(crate) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.header = Some((name, value));
         self
     }
 
-    /// With the key's present revision.
+    /// Adds the key's current revision to the response.
     pub(crate) fn with_revision(mut self, revision: u64) -> Self {
         self.0.revision = Some(revision);
         self
     }
 
-    /// With the conditions of readiness.
+    /// Adds the results of the readiness checks to the response.
     pub(crate) fn with_checks(mut self, checks: Vec<Check>) -> Self {
         self.0.checks = checks;
         self
     }
 
-    /// Its kind.
+    /// Returns the kind of the problem.
     pub(crate) fn kind(&self) -> ProblemKind {
         self.0.kind
     }
@@ -261,7 +261,7 @@ impl From<Failure> for Problem {
     }
 }
 
-/// For the problem for which a call was not sent: the node has failed, or a right is missing.
+/// Converts the problem that prevented a call from being sent: a node failure or a denial.
 impl From<Problem> for Failure {
     fn from(problem: Problem) -> Self {
         let Content { cause, detail, .. } = *problem.0;
@@ -320,7 +320,7 @@ impl From<ReplyError> for Problem {
     }
 }
 
-/// The members of a problem, in the order of RFC 9457.
+/// The JSON members of a problem, in the order of RFC 9457.
 #[derive(Serialize)]
 struct Members<'a> {
     #[serde(rename = "type")]

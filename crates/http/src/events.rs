@@ -22,16 +22,16 @@ use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::query;
 
-/// Its routes.
+/// Returns the route of the event stream.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/events", get(events))
 }
 
-/// The header that browsers and other readers send when they connect again.
+/// The header that browsers and other clients send when they reconnect.
 pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// A comment, which only shows that the connection still works.
+/// A server-sent comment that serves as a keepalive.
 pub(crate) const COMMENT: &[u8] = b": still here\n\n";
-/// Tells a reader how long to wait before it connects again.
+/// Tells a client how long to wait before it reconnects.
 pub(crate) const RETRY: &[u8] = b"retry: 1000\n\n";
 
 async fn events(Through(client): Through, request: Request) -> Result<Response, Problem> {
@@ -40,7 +40,7 @@ async fn events(Through(client): Through, request: Request) -> Result<Response, 
         Some(text) => Some(place(&text)?),
         None => last_event_id(&head.headers)?,
     };
-    // The position is fixed before the answer begins, so that no event is missed.
+    // Determine the position before the response starts, so that no event is missed.
     let (place, events) = match after {
         Some(place) => {
             client.may_ask(&AdminRequest::Events { after })?;
@@ -67,7 +67,7 @@ fn last_event_id(headers: &HeaderMap) -> Result<Option<EventPlace>, Problem> {
     place(value.to_str().unwrap_or_default()).map(Some)
 }
 
-/// A position, as in `id:` lines.
+/// Formats an event position for an `id:` line.
 fn id(place: EventPlace) -> String {
     format!("{:x}-{}", place.run, place.number)
 }
@@ -100,7 +100,7 @@ fn put(out: &mut Vec<u8>, run: u64, event: &Event) -> Result<(), serde_json::Err
         text: &event.text,
         shards: event.shards.iter().map(|shard| shard.0).collect(),
     };
-    // JSON has no line breaks: neither in its strings nor, in this form, between them.
+    // Compact JSON contains no line breaks, so it fits in one `data:` line.
     let data = serde_json::to_string(&data)?;
     let id = id(EventPlace { run, number: event.number });
     out.extend_from_slice(
@@ -111,12 +111,12 @@ fn put(out: &mut Vec<u8>, run: u64, event: &Event) -> Result<(), serde_json::Err
 
 type Asking = Pin<Box<dyn Future<Output = Result<AdminReply, Problem>> + Send>>;
 
-/// An answer that continues until the reader disconnects or the node stops.
+/// A response body that continues until the client disconnects or the node stops.
 struct Stream {
     client: Arc<Client>,
     place: EventPlace,
     asking: Option<Asking>,
-    /// Sent at once, so that the head of the answer is sent, too.
+    /// The first chunk. It is sent immediately, so that the response's headers are sent too.
     opening: Option<Bytes>,
 }
 
@@ -126,7 +126,7 @@ impl Stream {
         Box::pin(async move { client.ask(AdminRequest::Events { after: Some(place) }).await })
     }
 
-    /// The bytes for some events.
+    /// Advances the position, and encodes `events`, or a keepalive if there are none.
     fn tell(&mut self, place: EventPlace, events: &[Event]) -> Result<Bytes, serde_json::Error> {
         self.place = place;
         if events.is_empty() {
@@ -163,8 +163,7 @@ impl HttpBody for Stream {
             Ok(AdminReply::Events { place, events }) => {
                 Some(self.tell(place, &events).map(Frame::data))
             }
-            // The node is stopping or does not answer. The reader will connect again, here or to
-            // another node.
+            // The node is stopping or unresponsive. The client will reconnect to any node.
             Ok(_) | Err(_) => None,
         })
     }

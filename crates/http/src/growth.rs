@@ -20,7 +20,7 @@ use crate::prefix::{self, JsonPrefix};
 use crate::query::Parameters;
 use crate::{answer, json, query};
 
-/// Its routes.
+/// Returns the routes for shard operations.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/v1/cluster/shards/changes", get(changes))
@@ -47,7 +47,7 @@ fn is_dry_run(uri: &Uri) -> Result<bool, Problem> {
     Parameters::of(uri, &["dry_run"])?.is_on("dry_run")
 }
 
-/// Executes `order`, and responds without a body.
+/// Submits the shard operation `order`, and responds without a body.
 pub(crate) async fn give(client: &Client, order: Order) -> Result<Response, Problem> {
     client.change(AdminRequest::Shards(order)).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))

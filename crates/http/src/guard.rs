@@ -17,10 +17,10 @@ use crate::peer::Peer;
 
 pub(crate) use login::CHALLENGE;
 
-/// Other sites may link to these, which are the same whatever the node holds.
+/// The paths that other sites may link to. Their content does not depend on the node's data.
 const LINKED_PATHS: [&str; 3] = ["/", "/docs/HTTP.md", "/openapi.json"];
 
-/// All guards.
+/// The checks that a request must pass before it is routed.
 #[derive(Debug)]
 pub(crate) struct Guard {
     hosts: host::Hosts,
@@ -36,13 +36,13 @@ impl Guard {
         }
     }
 
-    /// True if a request with this result of [`Guard::check`] has proved no user, on a node that
-    /// asks for one.
+    /// True if the node requires authentication, and a request with this result of [`Guard::check`]
+    /// is not authenticated.
     pub(crate) fn is_stranger(&self, head: &Parts, checked: &Result<Caller, Problem>) -> bool {
         (checked.is_err() || LIVENESS_PATHS.contains(&head.uri.path())) && self.login.is_needed()
     }
 
-    /// Recognizes a readiness check of a client that names no user, on a node that asks for one.
+    /// Recognizes a readiness check without credentials, on a node that requires authentication.
     pub(crate) fn probe(&self, head: &Parts, peer: &Peer) -> Option<Probe> {
         (READINESS_PATHS.contains(&head.uri.path()) && self.login.is_missing(&head.headers, peer))
             .then_some(Probe)
@@ -94,8 +94,8 @@ impl Guard {
         peer: &Peer,
         probe: Option<Probe>,
     ) -> Result<Caller, Problem> {
-        // Health checks are answered for any name: proxies use names of their own, and a page could
-        // learn nothing and change nothing with them.
+        // Health checks accept any host name: proxies use their own names, and a web page can
+        // neither learn nor change anything through them.
         let authority = if crate::health::is_asked(head.uri.path()) {
             authority::of(head).unwrap_or_default()
         } else {
@@ -115,9 +115,9 @@ impl Guard {
     }
 }
 
-/// A browser adds the login of the dashboard to any page's request. Such a page can't read an
-/// answer, but it sees how long that takes and whether it becomes a download. It could also keep
-/// the node busy with making backups.
+/// Rejects cross-site requests, because a browser attaches the dashboard's credentials to requests
+/// from any page. Such a page can't read the response, but can measure its timing and detect a
+/// download. It could also keep the node busy with backups.
 fn check_page(head: &Parts, authority: Option<&authority::Authority>) -> Result<(), Problem> {
     let path = head.uri.path();
     if !head.method.is_safe() || path == crate::backup::PATH {

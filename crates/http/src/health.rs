@@ -21,16 +21,17 @@ use crate::answer;
 use crate::client::{Client, Through};
 use crate::error::{Check, Problem, ProblemKind};
 
-/// A machine that is silent for so long is not just being dialled by a node that has restarted.
+/// A member that is unreachable for this long is considered down. A restarted node needs less time
+/// to connect to its peers.
 const GONE_AFTER_MS: u64 = 5000;
 
 /// Answered without a password: an orchestrator must be able to see that the process is alive. The
 /// second path is for probes that were written for etcd.
 pub(crate) const LIVENESS_PATHS: [&str; 2] = ["/livez", "/livez/serializable_read"];
-/// Answered without a password, too, for load balancers; but then only with yes or no.
+/// The readiness paths. Load balancers can call them without a password, but then get no details.
 pub(crate) const READINESS_PATHS: [&str; 2] = ["/readyz", "/readyz/linearizable_read"];
 
-/// Its routes.
+/// Returns the routes of the health checks.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     let mut router = Router::new();
     for (liveness, readiness) in LIVENESS_PATHS.into_iter().zip(READINESS_PATHS) {
@@ -39,7 +40,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
     router
 }
 
-/// Whether `path` is one of them.
+/// True if `path` is a liveness or readiness path.
 pub(crate) fn is_asked(path: &str) -> bool {
     LIVENESS_PATHS.contains(&path) || READINESS_PATHS.contains(&path)
 }
@@ -48,8 +49,8 @@ pub(crate) fn is_asked(path: &str) -> bool {
 /// and a linearizable read waits for the rest anyway.
 const APPLY_LAG_MAX: u64 = 10_000;
 
-/// Needs no quorum. Fails only when a restart is the only way out; an overloaded node counts as
-/// alive.
+/// Serves the liveness check, which needs no quorum. It fails only if the node must be restarted,
+/// so an overloaded node counts as alive.
 async fn livez(Through(client): Through) -> Result<Response, Problem> {
     match client.health().await {
         Ok(Status { role: Role::Stopped, stopped, .. }) => Err(gone(stopped).into()),
@@ -62,7 +63,7 @@ fn gone(why: Option<String>) -> Error {
     Error::Stopped { reason: why.unwrap_or_else(|| "this node has stopped".to_owned()).into() }
 }
 
-/// Marks a request of a client that has not logged in. It learns whether the node is ready, but no
+/// Marks an unauthenticated health check. Its response reveals whether the node is ready, but no
 /// names, addresses or reasons.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probe;
@@ -106,8 +107,8 @@ async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
     Ok(answer::text(lines.chain(["ok\n".to_owned()]).collect::<String>()))
 }
 
-/// Whether this node can answer a read that sees every write acknowledged so far. After a restart,
-/// a node does not know by itself how many writes it has missed.
+/// Checks that this node can serve a linearizable read. After a restart, a node can't tell from its
+/// own state how many writes it has missed.
 async fn current(client: &Client, status: &Status) -> Check {
     let (lost, led): (Vec<_>, Vec<_>) = status.shards.iter().partition(|it| is_lost(status, it));
     let namespaces = status.layout.as_ref().map_or(&SLOTS_ONLY, |it| &**it.map.namespaces());
@@ -137,8 +138,8 @@ async fn current(client: &Client, status: &Status) -> Check {
     Check { name: "current", ok: true, detail: format!("reads see every write{limit}") }
 }
 
-/// True if `shard` has no leader, and this node can't help that. It fails through every node. If
-/// that made all of them unready, no client would reach the other shards.
+/// True if `shard` has no leader for a reason outside this node. Such a shard fails through every
+/// node, and if that made all nodes unready, no client would reach the other shards.
 fn is_lost(root: &Status, shard: &ShardStatus) -> bool {
     let is_gone = |name: &String| {
         root.members.iter().any(|it| it.id == *name && it.silent_ms >= GONE_AFTER_MS)
@@ -175,8 +176,9 @@ fn key_in(shard: &ShardStatus, db: u8, namespaces: &Namespaces) -> Option<Vec<u8
     None
 }
 
-/// Whether this node is ready in all shards that count on its vote. It names the first in which it
-/// is not. A member that is being fetched or leaves does not matter: others answer for its shard.
+/// Checks that this node is ready in every shard that needs its vote, and names the first shard
+/// that fails. A replica that is being copied or removed is ignored, because other nodes serve its
+/// shard.
 fn shards(status: &Status) -> Option<Check> {
     let mut all = status.shards.iter().filter(|it| it.member.is_none() || !is_lost(status, it));
     let failure = all.find_map(|shard| {
@@ -196,8 +198,8 @@ fn shards(status: &Status) -> Option<Check> {
     (count > 0 && !status.loading).then_some(Check { name: "shards", ok, detail })
 }
 
-/// True if `shard` has fewer votes than it should until this node votes there. The next step of a
-/// rolling restart could then cost it its majority.
+/// True if `shard` is short of voters unless this node votes in it. The next step of a rolling
+/// restart could then cost the shard its majority.
 fn counts_on(root: &Status, shard: &ShardStatus) -> bool {
     let mut voters = shard.known.members.iter().filter(|it| it.voter);
     let is_missing = match root.layout.as_ref().and_then(|layout| layout.voters_of(shard.shard)) {
@@ -207,7 +209,7 @@ fn counts_on(root: &Status, shard: &ShardStatus) -> bool {
     is_missing || voters.any(|it| it.id == root.id)
 }
 
-/// True if this node votes in the root, or is about to.
+/// True if this node is a voter of the root group, or is about to become one.
 fn needs_votes(root: &Status) -> bool {
     let has_space = root.members.iter().filter(|it| it.voter).count() < VOTERS_MAX;
     let is_replaced = root.members.iter().any(|it| it.wish == Wish::Replaces(root.node));
@@ -216,7 +218,7 @@ fn needs_votes(root: &Status) -> bool {
         && own.is_none_or(|own| own.voter || (own.wish == Wish::Vote && !own.is_spare && has_space))
 }
 
-/// No node can accept writes.
+/// Returns the failed `writable` check, for a node without a leader or a majority.
 fn no_writes() -> Check {
     let detail = "writes are not accepted: they need a leader and a majority".to_owned();
     Check { name: "writable", ok: false, detail }

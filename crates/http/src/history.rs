@@ -20,19 +20,19 @@ use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::query::Parameters;
 
-/// Its route.
+/// Returns the route of the history endpoint.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/history", get(history))
 }
 
 const INTERVAL_MS: u64 = 1000;
 
-/// Takes a sample in each interval, for ever.
+/// Records one sample per interval. Never returns, unless there is no clock.
 pub(crate) async fn keep(client: Arc<Client>) {
     let Some(clock) = &client.clock else { return };
     let mut last = None;
     loop {
-        // A node that is too busy to answer gets a longer interval.
+        // If the node is too busy to reply, the next sample covers a longer interval.
         if let Ok(now) = client.own_figures().await {
             let at = clock.now();
             if let Some((then, before)) = &last {

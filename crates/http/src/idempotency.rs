@@ -14,7 +14,7 @@ const NAME: &str = "idempotency-key";
 /// The write's key, if the client has sent one.
 ///
 /// # Errors
-/// Empty, too long, or given twice.
+/// The key is empty, too long, or specified twice.
 pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Idempotency>, Problem> {
     let mut values = headers.get_all(NAME).iter();
     let Some(value) = values.next() else { return Ok(None) };
@@ -33,8 +33,9 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Idempotency>, Problem> {
     Ok(Some(Idempotency { client: Bytes::copy_from_slice(value.as_bytes()), sequence: 0 }))
 }
 
-/// Gives each user keys of its own, so that nobody gets another's answer or blocks another's write.
-/// Those of `default` stay as they are, because nodes of version 0.1.0 must recognise them.
+/// Scopes an idempotency key to its user, so that no user can receive another's response or block
+/// another's write. The keys of `default` are unchanged, because nodes of version 0.1.0 must
+/// recognise them.
 pub(crate) fn of_user(key: Idempotency, user: &[u8]) -> Idempotency {
     if user == DEFAULT_USER {
         return key;

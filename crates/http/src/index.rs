@@ -21,7 +21,7 @@ pub(crate) const REFERENCE: &str = include_str!("../HTTP.md");
 pub(crate) const OPENAPI: &str = include_str!("openapi.json");
 const VERSION_MARK: &str = "@VERSION@";
 
-/// Its routes.
+/// Returns the routes of the index and the documentation.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/", get(index))
@@ -71,7 +71,7 @@ fn reference() -> Ready<Response> {
     ready(answer::content("text/markdown; charset=utf-8", REFERENCE))
 }
 
-/// There is nothing at this path.
+/// Returns the problem for an unknown path.
 #[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
 pub(crate) fn no_such_path(uri: Uri) -> Ready<Problem> {
     let detail =

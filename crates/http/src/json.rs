@@ -13,7 +13,7 @@ use crate::body::{self, HeldBody};
 use crate::client::{Client, LARGE_BYTES};
 use crate::error::{Problem, ProblemKind};
 
-/// The largest body of a request about members; it has only names and addresses.
+/// The size limit of an administrative request's body, which holds only names and addresses.
 pub(crate) const ADMIN_BYTES_MAX: usize = 64 * 1024;
 
 /// Reads the JSON in `body`. `expected` shows the caller what it should look like.
@@ -30,11 +30,11 @@ pub(crate) async fn read<T: DeserializeOwned>(
     parse(&body::read(client, body, bytes_max).await?, expected)
 }
 
-/// Reads a body that may have keys and values, and gives it to `decode`. Other clients don't wait
-/// for that. The body counts in the memory for requests until the caller drops it.
+/// Reads a body that may contain keys and values, and passes it to `decode`, on a worker thread if
+/// it is large. The body stays charged to the buffer pool until the caller drops it.
 ///
 /// # Errors
-/// As [`body::read`], and those of `decode`.
+/// As [`body::read`], or `decode` failed.
 pub(crate) async fn read_large<T: Send + 'static>(
     client: &Client,
     body: Body,
@@ -50,8 +50,8 @@ pub(crate) async fn read_large<T: Send + 'static>(
 /// The JSON is not what is expected.
 pub(crate) fn parse<T: DeserializeOwned>(held: &HeldBody, expected: &str) -> Result<T, Problem> {
     let bytes = &held.bytes[..];
-    // JSON begins with two ASCII characters. A zero byte among the first two means that a character
-    // has two bytes.
+    // Detect UTF-16. JSON begins with ASCII, so a zero among the first two bytes means that each
+    // character has two bytes.
     if matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..]) {
         let detail = format!("The body is UTF-16. Send it as UTF-8: {expected}.");
         return Err(Problem::bad(detail));
@@ -102,7 +102,7 @@ impl<'de> Visitor<'de> for PairsVisitor {
 /// Checks a key and a value that came in a body.
 ///
 /// # Errors
-/// One of them is over its limit.
+/// The key or the value exceeds its size limit.
 pub(crate) fn check_pair(key: &str, value: &str) -> Result<(), Problem> {
     if key.len() > limits::KEY_BYTES_MAX {
         let detail = format!(
@@ -118,7 +118,7 @@ pub(crate) fn check_pair(key: &str, value: &str) -> Result<(), Problem> {
 /// Checks a value that came in a body.
 ///
 /// # Errors
-/// It is over its limit.
+/// The value exceeds its size limit.
 pub(crate) fn check_value(value: &str) -> Result<(), Problem> {
     if value.len() > limits::VALUE_BYTES_MAX {
         let detail = format!(

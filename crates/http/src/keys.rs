@@ -19,7 +19,7 @@ use crate::error::{Problem, ProblemKind};
 use crate::query::Parameters;
 use crate::{answer, rights};
 
-/// Its routes.
+/// Returns the routes of `/v1/keys` and `/v1/key`.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/keys", get(list)).route("/v1/key", get(one))
 }
@@ -59,7 +59,7 @@ struct Page {
     next: Option<Binary>,
 }
 
-/// All but the name is missing for a user who may not run the commands that show the rest.
+/// A listed key. Only the name is set if the user may not run the commands that show the details.
 #[derive(Serialize)]
 struct Key {
     key: Binary,
@@ -152,7 +152,7 @@ impl Page {
         self.keys.len() + self.prefixes.len()
     }
 
-    /// The reply of `KV.LIST`.
+    /// Parses the reply of `KV.LIST`.
     fn of(reply: Reply) -> Option<Self> {
         let [Reply::Array(keys), Reply::Array(prefixes), next] = fields(reply)? else {
             return None;

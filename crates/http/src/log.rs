@@ -17,7 +17,7 @@ use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::query::Parameters;
 
-/// Its route.
+/// Returns the route of the log endpoint.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/log", get(log))
 }

@@ -12,7 +12,7 @@ pub(crate) fn join(id: Option<String>, addr: String) -> Result<AdminRequest, Pro
     join_as(id, addr, Place::AsItWishes)
 }
 
-/// A request to add the member at `addr` in another role than it asks for.
+/// Builds a request to add the member at `addr` in the role that `place` specifies.
 ///
 /// # Errors
 /// `addr` is not an address.

@@ -18,12 +18,12 @@ use crate::error::Problem;
 use crate::health::Probe;
 use crate::{answer, rights};
 
-/// Its route.
+/// Returns the route of the metrics endpoint.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/metrics", get(metrics))
 }
 
-/// The time of the reads and writes of keys.
+/// The name of the latency metric for reads and writes of keys.
 pub(crate) const KEY_DURATION: &str = "http_key_duration_seconds";
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -36,7 +36,7 @@ async fn metrics(Through(client): Through, extensions: Extensions) -> Result<Res
     Ok(answer::content(CONTENT_TYPE, page(&figures, shows_users)))
 }
 
-/// Adds the figures that this front-end has.
+/// Adds this front-end's metrics to `figures`.
 pub(crate) fn describe(client: &Client, figures: &mut Figures) {
     front_end(figures, &client.stats);
     certificates(figures, &client.certificates());

@@ -19,34 +19,36 @@ use crate::body::{self, HeldBody};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 
-/// Another front-end.
+/// Another front-end that serves some paths of the HTTP port.
 #[derive(Clone, Debug)]
 pub struct Mount {
-    /// True for its paths.
+    /// Returns true for the paths that the front-end serves.
     pub takes: fn(&str) -> bool,
-    /// True for those whose answer may take any time. It ends when its client hangs up.
+    /// Returns true for the paths whose response may take arbitrarily long. Such a response ends
+    /// when the client disconnects.
     pub is_open_ended: fn(&str) -> bool,
-    /// Gets the requests for them.
+    /// The channel that delivers requests to the front-end.
     pub requests: mpsc::Sender<Mounted>,
 }
 
-/// The answer of a [`Mount`]: its body, or the first chunk of it and where the others come from.
+/// The response of a [`Mount`]. The body is the first chunk and, for a stream, a channel with the
+/// other chunks.
 pub type MountedAnswer = axum::http::Response<(Bytes, Option<mpsc::Receiver<Bytes>>)>;
 
 /// A request for a [`Mount`].
 #[derive(Debug)]
 pub struct Mounted {
-    /// Its method, path and headers.
+    /// The request's method, path and headers.
     pub head: Parts,
-    /// Its client.
+    /// The client that sent the request.
     pub peer: Arc<Peer>,
-    /// Its body.
+    /// The request's body.
     pub body: UnreadBody,
-    /// Takes the answer. It is closed when the client has gone.
+    /// The channel for the response. It is closed when the client disconnects.
     pub respond: oneshot::Sender<MountedAnswer>,
 }
 
-/// A body that is still with the client.
+/// A request body that has not been read from the connection yet.
 #[derive(Debug)]
 pub struct UnreadBody {
     peer: Arc<Peer>,
@@ -56,9 +58,9 @@ pub struct UnreadBody {
 /// Why a body was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyError {
-    /// It has more bytes than it may.
+    /// The body exceeds the size limit.
     TooLarge,
-    /// It ended too early.
+    /// The body is incomplete.
     Broken,
 }
 
@@ -87,7 +89,7 @@ impl AsRef<[u8]> for HeldBody {
 }
 
 impl Mount {
-    /// Has the other front-end answer a request.
+    /// Forwards a request to the other front-end, and returns its response.
     pub(crate) async fn answer(
         &self,
         peer: &Arc<Peer>,
@@ -97,7 +99,7 @@ impl Mount {
         let (respond, answer) = oneshot::channel();
         let body = UnreadBody { peer: Arc::clone(peer), body };
         let request = Mounted { head, peer: Arc::clone(peer), body, respond };
-        // Each connection has one request at a time, so their number limits those that wait here.
+        // Each connection has one request at a time, so the connection limit bounds the waiters.
         let stopped = |_| Error::Stopped { reason: "this node has been shut down".into() };
         self.requests.send(request).await.map_err(stopped)?;
         let lost = |_| Error::unknown("the node was shut down before it answered");

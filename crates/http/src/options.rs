@@ -28,14 +28,15 @@ pub struct Options {
     /// The password of the user `default`, until ACL SETUSER changes that user. Every path except
     /// the health checks needs one.
     pub password: Option<String>,
-    /// With that password the `default` user has all rights, whatever its record says.
+    /// If true, logging in as `default` with `password` grants all permissions, regardless of the
+    /// user's stored rules.
     pub is_unlocked: bool,
-    /// The users with records; `None`: there are never any.
+    /// The stored ACL users, or `None` if the node never has any.
     pub users: Option<watch::Receiver<Arc<Users>>>,
     /// Names (with or without a port) that clients use for this node, besides IP addresses and
     /// `localhost`; `*` allows every name.
     pub hosts: Vec<String>,
-    /// The consistency that the node gives to reads by default.
+    /// The node's default read consistency.
     pub consistency: Consistency,
     /// The node's limits for transactions on versioned keys, which bound the memory for decoding.
     pub txn_limits: TxnLimits,
@@ -47,22 +48,22 @@ pub struct Options {
     pub certificates: Option<Certificates>,
     /// Becomes true when connections must end after their current request.
     pub shutdown: Option<watch::Receiver<bool>>,
-    /// Gets the Redis connections over which `/v1/commands` runs its commands, and must serve them.
+    /// Receives the in-process Redis connections of `/v1/commands`. The receiver must serve them.
     pub pipes: Option<mpsc::Sender<Pipe>>,
-    /// Answers the paths of another front-end.
+    /// Another front-end to which some paths are delegated.
     pub mount: Option<Mount>,
-    /// Without a clock there are no time limits.
+    /// The clock for timeouts. Without a clock, there are no timeouts.
     pub clock: Option<Arc<dyn Clock>>,
-    /// Runs the tasks of watches and locks, on the thread of their connection. Without it they are
-    /// refused.
+    /// Runs the tasks of watches and locks on their connection's thread. If `None`, watches and
+    /// locks are rejected.
     pub env: Option<Env>,
     /// A request's head must arrive within this time. It is checked at intervals of this length, so
     /// the real limit can be up to twice as long.
     pub head_time_max: Duration,
-    /// A connection is closed when nothing has moved for this long during a request, unless the
-    /// client is waiting for the node. (Up to `head_time_max` more may pass until this is noticed.)
+    /// A connection is closed if no bytes are transferred for this long during a request, unless
+    /// the client is waiting for the node. Detection can take up to `head_time_max` longer.
     pub stuck_time_max: Duration,
-    /// The same between two requests.
+    /// A connection is closed if it is idle for this long between two requests.
     pub unused_time_max: Duration,
     /// The node's memory for requests and responses.
     pub buffers: Pool,
@@ -77,7 +78,7 @@ const UNUSED_TIME_MAX: Duration = Duration::from_secs(620);
 const HEAD_TIME_MAX: Duration = Duration::from_secs(10);
 
 impl Options {
-    /// Without a password, names, a clock or a shutdown signal.
+    /// Returns options without a password, host names, a clock or a shutdown signal.
     pub fn new(version: impl Into<String>) -> Self {
         Self {
             version: version.into(),

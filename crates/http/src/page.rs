@@ -36,12 +36,12 @@ use crate::{answer, dashboard};
 /// A connection without a request is closed after this time, or up to twice that.
 const UNUSED_TIME: Duration = Duration::from_secs(10);
 
-/// Why the owner of a page does not carry out a request.
+/// The reason why the program behind a page rejects a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Denial {
-    /// It has no such path.
+    /// The path does not exist.
     NoSuchPath,
-    /// It is not possible at the moment, for this reason.
+    /// The request is currently not possible, for the given reason.
     Refused(String),
 }
 
@@ -56,7 +56,7 @@ impl From<Denial> for Problem {
     }
 }
 
-/// Serves a page to browsers that name this machine by an address or as `localhost`.
+/// Serves a page to browsers that address this host by IP address or as `localhost`.
 #[derive(Debug)]
 pub struct Page {
     guard: Guard,
@@ -96,7 +96,7 @@ impl Page {
         let mut connection = pin!(protocol.serve_connection(TokioIo::new(stream), service));
         let mut timer = clock.sleep(UNUSED_TIME);
         poll_fn(|cx| {
-            // A connection that breaks concerns only its client.
+            // Ignore connection errors, which affect only this client.
             if connection.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(());
             }

@@ -8,7 +8,7 @@ use crate::error::{Problem, ProblemKind};
 /// The key that is the whole rest of the path after `prefix`, including slashes.
 ///
 /// # Errors
-/// Empty, too long, or wrongly encoded.
+/// The key is empty, too long, or incorrectly encoded.
 pub(crate) fn rest(uri: &Uri, prefix: &str) -> Result<Vec<u8>, Problem> {
     key(uri.path().strip_prefix(prefix).unwrap_or_default())
 }
@@ -47,7 +47,7 @@ pub(crate) fn third_segment(uri: &Uri) -> Result<Vec<u8>, Problem> {
     one(uri.path().splitn(4, '/').nth(3).unwrap_or_default())
 }
 
-/// A key that must be shown in JSON.
+/// Converts a key to a string, for use in JSON.
 ///
 /// # Errors
 /// It is not UTF-8.

@@ -13,22 +13,22 @@ use quorate_api::buffers::Account;
 use quorate_env::Stream;
 use serde::{Deserialize, Serialize};
 
-/// What is known about the client of a connection. It travels with a request that is passed on to
-/// another member.
+/// Information about the client of a connection. It is sent along with a request that is forwarded
+/// to another member.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Peer {
-    /// Its `host:port`.
+    /// The client's address, as `host:port`.
     pub addr: String,
-    /// The address that it has connected to.
+    /// The address to which the client has connected.
     pub(crate) local_addr: String,
-    /// The user names in its certificate.
+    /// The user names in the client's certificate.
     pub certified_names: Vec<String>,
-    /// True if it uses TLS.
+    /// True if the connection uses TLS.
     pub is_encrypted: bool,
     /// The connection's account in the node's buffer pool.
     #[serde(skip)]
     pub account: Account,
-    /// How many `OpenEnded` exist.
+    /// The number of live `OpenEnded` guards.
     #[serde(skip)]
     open_ended: AtomicUsize,
 }
@@ -45,7 +45,7 @@ impl Peer {
         }
     }
 
-    /// Marks the current answer as one that may take any time.
+    /// Marks the current response as one that may take arbitrarily long.
     pub(crate) fn open_ended(self: &Arc<Self>) -> OpenEnded {
         self.open_ended.fetch_add(1, Ordering::Relaxed);
         OpenEnded(Arc::clone(self))
@@ -61,9 +61,9 @@ impl Peer {
     }
 }
 
-/// Marks an answer that may take any time, such as a watch or the wait for a lock. While it exists,
-/// silence does not close the connection. A client that closes its sending side does, and so does a
-/// shutdown; the handler and the body are dropped then.
+/// A guard for a response that may take arbitrarily long, such as a watch or a lock request. While
+/// it exists, inactivity does not close the connection. The connection is closed if the client
+/// closes its sending side or the server shuts down, which drops the handler and the body.
 #[derive(Debug)]
 pub(crate) struct OpenEnded(Arc<Peer>);
 

@@ -14,7 +14,7 @@ use crate::peer::Peer;
 /// How many bytes a writer may be ahead of the reader.
 const WINDOW_BYTES: usize = 64 * 1024;
 
-/// The end of the Redis front-end. It has the addresses of the HTTP connection.
+/// The Redis front-end's end of the pipe. It reports the addresses of the HTTP connection.
 #[derive(Debug)]
 pub struct Pipe {
     bytes: DuplexStream,
@@ -23,13 +23,13 @@ pub struct Pipe {
 }
 
 impl Pipe {
-    /// Both ends.
+    /// Creates a pipe, and returns the handler's end and the Redis front-end's end.
     pub(crate) fn open(peer: Arc<Peer>, caller: Caller) -> (DuplexStream, Self) {
         let (near, bytes) = duplex(WINDOW_BYTES);
         (near, Self { bytes, peer, caller })
     }
 
-    /// For whom its commands are executed.
+    /// Returns the user as which the pipe's commands are executed.
     pub fn caller(&self) -> &Caller {
         &self.caller
     }

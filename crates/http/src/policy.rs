@@ -15,7 +15,7 @@ use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::{answer, json, query};
 
-/// Its route.
+/// Returns the route of the member policy.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/cluster/policy", get(show).put(set).delete(remove))
 }

@@ -109,7 +109,7 @@ pub(crate) fn caution(uri: &Uri) -> Result<Caution, Problem> {
 /// Checks that there are no parameters.
 ///
 /// # Errors
-/// There are some.
+/// The query string contains a parameter.
 pub(crate) fn none(uri: &Uri) -> Result<(), Problem> {
     parse(uri).map(|NoParameters {}| ())
 }
@@ -118,10 +118,10 @@ pub(crate) fn none(uri: &Uri) -> Result<(), Problem> {
 pub(crate) struct Parameters(Vec<(&'static str, Vec<u8>)>);
 
 impl Parameters {
-    /// Those of `uri`. As in forms, `+` is a space.
+    /// Parses the query string of `uri`. As in HTML forms, `+` means a space.
     ///
     /// # Errors
-    /// One is not among the `known`, comes twice, or is wrongly encoded.
+    /// A parameter is not among the `known`, is repeated, or is incorrectly encoded.
     pub(crate) fn of(uri: &Uri, known: &[&'static str]) -> Result<Self, Problem> {
         let mut parameters = Self(Vec::new());
         for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
@@ -152,10 +152,10 @@ impl Parameters {
         self.0.iter().find(|(it, _)| *it == name).map(|(_, value)| value.as_slice())
     }
 
-    /// The same for a number.
+    /// Returns the value of `name` as a number, if it was specified.
     ///
     /// # Errors
-    /// It is none, or not within `range`.
+    /// The value is not a number within `range`.
     pub(crate) fn number<T: FromStr + PartialOrd + Display>(
         &self,
         name: &str,
@@ -168,7 +168,7 @@ impl Parameters {
         })
     }
 
-    /// Whether a switch is on.
+    /// Returns the value of the boolean parameter `name`, which defaults to false.
     ///
     /// # Errors
     /// It is neither `true` nor `false`.
@@ -180,7 +180,7 @@ impl Parameters {
         }
     }
 
-    /// What `consistency` and `max_staleness` ask for.
+    /// Returns the consistency that the parameters `consistency` and `max_staleness` request.
     ///
     /// # Errors
     /// An unknown value.

@@ -12,20 +12,21 @@ use quorate_api::{AdminRequest, Args, CommandId, Kind, OwnedArgs, command};
 use crate::audit;
 use crate::error::{Problem, ProblemKind};
 
-/// A missing right.
+/// A failed permission check.
 pub(crate) struct Denial {
-    /// For the client.
+    /// The error for the client.
     pub(crate) problem: Problem,
-    /// For the audit log.
+    /// The record for the audit log.
     pub(crate) record: Record,
 }
 
 /// The result of a check.
 pub(crate) type Verdict = Result<(), Box<Denial>>;
 
-/// Checks that `known` may execute `args`. This front-end's own commands stand for those of Redis.
+/// Checks that `known` may execute `args`. This front-end's internal commands are checked as the
+/// equivalent Redis commands.
 pub(crate) fn check(known: &Known, id: CommandId, args: Args<'_>) -> Verdict {
-    // The value is left out: it is not looked at, and may be large.
+    // Omit the value, which the check does not need, and which may be large.
     match id {
         CommandId::KvGet => check_as(known, CommandId::Get, &[args.at(1)]),
         CommandId::KvPut => check_as(known, CommandId::Set, &[args.at(1), b""]),
@@ -62,8 +63,8 @@ pub(crate) fn check_db(known: &Known, db: u8) -> Verdict {
     if db == 0 { Ok(()) } else { check_as(known, CommandId::Select, &[db.to_string().as_bytes()]) }
 }
 
-/// Checks a look at the type, revision, expiry and size of a key of the type `kind`. That needs the
-/// right to read the key, and the commands that tell the same.
+/// Checks the permission to see the type, revision, expiry and size of a key of type `kind`. The
+/// user must be allowed to read the key, and to run the commands that reveal the same data.
 pub(crate) fn check_details(known: &Known, kind: &str, key: &[u8]) -> Verdict {
     use CommandId as Id;
     if known.user.is_unrestricted() {
@@ -78,7 +79,7 @@ pub(crate) fn check_details(known: &Known, kind: &str, key: &[u8]) -> Verdict {
     commands.into_iter().try_for_each(|id| check_as(known, id, &[key]))
 }
 
-/// Checks a look at the member: `/v1/node`, `/v1/cluster`, `/metrics`.
+/// Checks the permission to see the node's status: `/v1/node`, `/v1/cluster` and `/metrics`.
 pub(crate) fn check_look(known: &Known) -> Verdict {
     check_as(known, CommandId::Info, &[])
 }
@@ -96,13 +97,13 @@ pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Verdict {
         AdminRequest::ReadLog { .. }
         | AdminRequest::ListLog { .. }
         | AdminRequest::ListShardLog { .. } => check_all(known),
-        // A user who may change the members may see what becomes of them.
+        // A user who may change the membership may also see the results.
         AdminRequest::Events { .. } | AdminRequest::Shards(Order::Show) => {
             check_members(known).or_else(|_| check_look(known))
         }
         _ => {
             check_members(known).map_err(|mut denial| {
-                // The audit log names the request, not the command that it stands for.
+                // The audit log names the request, not its equivalent Redis command.
                 if let Some(Record { action, targets, .. }) = audit::record(request) {
                     (denial.record.action, denial.record.targets) = (action, targets);
                 }
@@ -116,14 +117,15 @@ fn check_members(known: &Known) -> Verdict {
     check_as(known, CommandId::Config, &[b"SET", b"members", b""])
 }
 
-/// Checks a look at the log, which has the commands of all users.
+/// Checks the permission to read the Raft log, which contains the commands of all users.
 fn check_all(known: &Known) -> Verdict {
     let detail = "The Raft log contains the data of all users, so reading it requires all \
                   permissions (~* &* +@all).";
     demand(known.user.is_unrestricted(), "read-log", "all rights", detail)
 }
 
-/// Checks a watch of the traffic. MONITOR also shows keys only to users who may read all keys.
+/// Checks the permission to watch traffic. As with MONITOR, seeing keys requires access to all
+/// keys.
 pub(crate) fn check_traffic(known: &Known) -> Verdict {
     check_as(known, CommandId::Monitor, &[])?;
     let detail = "A plan names the keys of all users, so it requires the ACL rules +monitor %R~*.";

@@ -33,7 +33,7 @@ use crate::{
     metrics, plan, settings, v1, versioned,
 };
 
-/// Denials that wait to be noted.
+/// The capacity of the queue of denials for ACL LOG.
 const DENIALS_MAX: usize = 128;
 
 /// Answers HTTP requests for one node; shared by all of its connections.
@@ -73,17 +73,18 @@ impl Server {
         }
     }
 
-    /// Adds its figures. `/metrics` shows them if the node has them in its list.
+    /// Adds this front-end's metrics. `/metrics` shows them if the node calls this for its metrics.
     pub fn describe(&self, figures: &mut Figures) {
         metrics::describe(&self.client, figures);
     }
 
-    /// Keeps the samples of `/v1/history`. It never ends, unless there is no clock.
+    /// Records the samples for `/v1/history`. The future never ends, unless there is no clock.
     pub fn keep_history(&self) -> impl Future<Output = ()> + use<> {
         history::keep(Arc::clone(&self.client))
     }
 
-    /// The requests that are denied from now on, for ACL LOG. Only the first caller gets any.
+    /// Returns a receiver of future denied requests, for ACL LOG. Only the first call's receiver
+    /// works.
     pub fn denials(&self) -> mpsc::Receiver<Record> {
         let (sender, denials) = mpsc::channel(DENIALS_MAX);
         self.client.outlets.denials.get_or_init(|| sender);
@@ -131,8 +132,8 @@ impl Server {
         response
     }
 
-    /// Answers a request on the port for health checks and metrics. Supervisors and Prometheus call
-    /// it by names of their own, and nothing here is secret, so no guard applies.
+    /// Serves a request on the port for health checks and metrics. No guard applies, because
+    /// supervisors and Prometheus use their own host names, and nothing here is secret.
     pub(crate) async fn answer_probe(
         &self,
         peer: &Arc<Peer>,
@@ -156,12 +157,12 @@ impl Server {
             )),
         };
         let mut response = self.dressed(answer.unwrap_or_else(IntoResponse::into_response));
-        // Otherwise anybody could keep all connections of the node for ever.
+        // Otherwise unauthenticated clients could hold all of the node's connections.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         response
     }
 
-    /// Adds the headers that every answer has.
+    /// Adds the headers that every response has, and counts the response.
     fn dressed(&self, mut response: Response) -> Response {
         let not_modified = response.status() == StatusCode::NOT_MODIFIED;
         let headers = response.headers_mut();
@@ -191,7 +192,7 @@ impl Server {
     async fn guarded(&self, peer: &Arc<Peer>, request: Request<Body>) -> Response {
         let (mut head, body) = request.into_parts();
         if let Some(mount) = self.mount.as_ref().filter(|mount| (mount.takes)(head.uri.path())) {
-            // In an allocation of its own, so that other requests need no memory for it.
+            // Box the future, so that it does not enlarge the future of other requests.
             return Box::pin(self.mounted(mount, peer, (head, body))).await;
         }
         let probe = self.guard.probe(&head, peer);
@@ -204,7 +205,7 @@ impl Server {
         let is_stranger = probe.is_some() || self.guard.is_stranger(&head, &checked);
         let mut response = match checked {
             Ok(caller) => {
-                // Health checks need no rights.
+                // Health checks need no permissions.
                 let is_limited = !health::is_asked(head.uri.path());
                 head.extensions.insert(Client::opened_for(&self.client, peer, caller, is_limited));
                 let path = head.uri.path();
@@ -227,14 +228,14 @@ impl Server {
             Err(problem) => problem.into_response(),
         };
         if is_stranger {
-            // Otherwise anybody could keep all connections of the node for ever.
+            // Otherwise unauthenticated clients could hold all of the node's connections.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response
     }
 }
 
-/// Adds the headers for browsers. A page keeps its own content security policy.
+/// Adds the browser security headers. A page keeps its own content security policy.
 pub(crate) fn protect(headers: &mut HeaderMap) {
     static HEADERS: LazyLock<[(HeaderName, HeaderValue); browsers::HEADERS.len()]> =
         LazyLock::new(|| {

@@ -22,39 +22,39 @@ use crate::{Server, answer, json, path, query};
 /// One setting of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setting {
-    /// The name of its flag, or else its name in CONFIG.
+    /// The name of the setting's flag, or else its name in CONFIG.
     pub name: String,
-    /// The value in force; empty if it is not set.
+    /// The effective value, or an empty string if the setting is not set.
     pub value: String,
-    /// Where that comes from: a flag, a variable, a file or a command.
+    /// The origin of the value: a flag, an environment variable, a file or a command.
     pub source: String,
-    /// The value that a restart would bring, if it is another one.
+    /// The value that would apply after a restart, if it differs.
     pub after_restart: Option<String>,
-    /// What it takes to change it.
+    /// How the setting can be changed.
     pub change: Change,
-    /// Members are expected to differ in it, as in their names and addresses.
+    /// True if the value is expected to differ between members, as names and addresses do.
     pub per_node: bool,
     /// What the setting does. Empty in replies from releases up to 0.4.0.
     #[serde(default)]
     pub description: String,
 }
 
-/// What it takes to change a setting.
+/// How a setting can be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Change {
-    /// A request to each node.
+    /// With a request to each node.
     Node,
-    /// CONFIG SET at any node: all members share it through the log.
+    /// With CONFIG SET on any node. The value is replicated to all members through the log.
     Cluster,
-    /// The node's file, and SIGHUP.
+    /// By editing the node's configuration file, and sending SIGHUP.
     Sighup,
-    /// A restart.
+    /// Only by restarting the node.
     #[serde(other)]
     Restart,
 }
 
-/// The body of an answer.
+/// The response body of the settings endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// All settings, or the one that was changed.
@@ -69,29 +69,29 @@ pub struct Settings {
 /// A request to change a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changing {
-    /// The setting.
+    /// The name of the setting.
     pub name: String,
-    /// `None`: it gets the value of the node's flags, variables and file again.
+    /// The new value, or `None` to revert to the node's flags, environment and configuration file.
     pub value: Option<String>,
-    /// Nothing is changed; the request only asks whether it would be refused.
+    /// If true, only validates the change, without making it.
     pub is_check: bool,
-    /// It is made even if it stops writes or evicts keys.
+    /// If true, makes the change even if it stops writes or evicts keys.
     pub is_forced: bool,
     /// The version of a cluster-wide change. Without one, the change applies only to this node.
     pub version: Option<u64>,
 }
 
-/// A change, or `None` for a look at all settings; and where the answer or the refusal goes.
+/// A change, or `None` to list all settings, and the channel for the result.
 pub type Question = (Option<Changing>, oneshot::Sender<Result<Settings, String>>);
 
 impl Server {
-    /// Sends the requests for settings to `keeper` from now on. Only the first call counts.
+    /// Routes future settings requests to `keeper`. Only the first call has an effect.
     pub fn send_settings_to(&self, keeper: mpsc::Sender<Question>) {
         self.client.settings.get_or_init(|| keeper);
     }
 }
 
-/// Its routes.
+/// Returns the routes of the settings endpoints.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/v1/settings", get(all))

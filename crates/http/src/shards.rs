@@ -13,7 +13,7 @@ use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::query::Parameters;
 
-/// Its route.
+/// Returns the route of the shard list.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/cluster/shards", get(list))
 }

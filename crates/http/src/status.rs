@@ -35,9 +35,9 @@ pub(crate) struct View<'a> {
     clock_ahead_ms: i64,
     commit: u64,
     applied: u64,
-    /// Hexadecimal, because many readers of JSON can't represent numbers above 2^53. Missing if the
-    /// other figures come from another node, which does not send this one; the same holds for
-    /// `format_highest` and `uptime_ms`.
+    /// The state digest, in hexadecimal because many JSON parsers can't represent numbers above
+    /// 2^53. Like `format_highest` and `uptime_ms`, it is missing if the status comes from another
+    /// node.
     digest: Option<String>,
     stamp_ms: u64,
     uptime_ms: Option<u64>,
@@ -177,8 +177,8 @@ impl<'a> From<&'a BackupStatus> for Backup<'a> {
     }
 }
 
-/// The leader's view of the cluster. It has only those figures of the leader that every member
-/// gets, so that each node gives the same answer.
+/// The leader's view of the cluster. It contains only the fields that the leader sends to every
+/// member, so that all nodes return the same response.
 #[derive(Debug, Serialize)]
 pub(crate) struct ClusterView<'a> {
     id: &'a str,
@@ -196,7 +196,7 @@ pub(crate) struct ClusterView<'a> {
     members: Vec<Member>,
     policy: Option<PolicyView>,
     log: LogEnds,
-    /// They have other leaders, so this is the view of the node that was asked.
+    /// The shards as the responding node sees them, because each shard has its own leader.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) shards: Vec<Shard>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -268,8 +268,7 @@ struct Counters {
 
 impl<'a> From<&'a Status> for View<'a> {
     fn from(status: &'a Status) -> Self {
-        // Every node knows its own highest format. Zero means that another node has sent these
-        // figures.
+        // Every node knows its own highest format, so 0 means that another node sent this status.
         let told = status.format_highest > 0;
         Self {
             id: &status.id,

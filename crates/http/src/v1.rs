@@ -18,14 +18,14 @@ use crate::condition::{self, Condition, Freshness};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, body, idempotency, path, query};
 
-/// Its routes.
+/// Returns the routes of `/v1/kv`.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/kv/{*key}", get(read).put(put).delete(delete))
 }
 
 const PREFIX: &str = "/v1/kv/";
 
-/// When the key expires, Unix milliseconds.
+/// The header with the key's expiry time, in Unix milliseconds.
 const EXPIRES_AT: HeaderName = HeaderName::from_static("quorate-expires-at-ms");
 
 async fn read(Through(client): Through, request: Request) -> Result<Response, Problem> {
@@ -56,7 +56,7 @@ async fn read(Through(client): Through, request: Request) -> Result<Response, Pr
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, condition::etag(revision));
-    // Clients may keep the value, but must ask each time whether it is still valid.
+    // Clients may cache the value, but must revalidate it before each use.
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     if let Some(expires_at_ms) = expires_at_ms {
         headers.insert(EXPIRES_AT, HeaderValue::from(expires_at_ms));
@@ -108,8 +108,8 @@ pub(crate) fn absent() -> Problem {
     )
 }
 
-/// A value is stored as it is sent. So an encoded body is refused, because a reader would have to
-/// decode it.
+/// Rejects partial, multipart and encoded bodies. A value is stored exactly as it is sent, so a
+/// reader would have to decode it.
 pub(crate) fn check_representation(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(header::CONTENT_RANGE) {
         return Err(Problem::bad(

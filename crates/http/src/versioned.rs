@@ -24,10 +24,10 @@ use crate::error::Problem;
 use crate::peer::{OpenEnded, Peer};
 use crate::{answer, idempotency};
 
-/// The beginning of all its paths.
+/// The path prefix of all endpoints for versioned keys.
 pub(crate) const PREFIX: &str = "/v1/versioned/";
 
-/// Its routes.
+/// Returns the routes for versioned keys.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/v1/versioned/keys", get(keys::list))
@@ -53,12 +53,13 @@ async fn write<R: Request>(
     client.versioned(request, Consistency::Linearizable, idempotency::of(&head.headers)?).await
 }
 
-/// The short answer to a write. It is not refused for lack of memory, because the write is done.
+/// Builds the small response to a write. It is never rejected for insufficient memory, because the
+/// write has taken effect.
 fn written(value: &Value) -> Response {
     answer::content("application/json", value.to_string())
 }
 
-/// What an answer needs that may take any time.
+/// Returns the environment and the guard that an open-ended response, such as a watch, needs.
 fn open_ended(client: &Client, head: &Parts) -> Result<(Env, OpenEnded), Problem> {
     let missing = || Error::not_applied("this server does not support watches or locks");
     let peer = head.extensions.get::<Arc<Peer>>().ok_or_else(Problem::unexpected_reply)?;

@@ -9,10 +9,10 @@ use bytes::{Buf, Bytes, BytesMut};
 use quorate_env::tasks::yield_now;
 use tokio::io::{AsyncReadExt, AsyncWrite, DuplexStream};
 
-/// Bytes that are read before other tasks get their turn.
+/// The number of bytes to read before yielding to other tasks.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Why there is no reply.
+/// The reason why a reply could not be read.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Broken {
     Closed,
@@ -40,7 +40,7 @@ impl Link {
         }
     }
 
-    /// The first byte of the next line, and its rest.
+    /// Reads the next RESP line, and returns its type byte and the rest.
     pub(super) async fn line(&mut self) -> Result<(u8, Bytes), Broken> {
         let mut searched = 0;
         loop {
@@ -56,7 +56,7 @@ impl Link {
         }
     }
 
-    /// Reads a reply that is a status or an error, and returns the latter.
+    /// Reads a status or error reply, and returns the message if it is an error.
     pub(super) async fn error(&mut self) -> Result<Option<String>, Broken> {
         match self.line().await? {
             (b'+', _) => Ok(None),

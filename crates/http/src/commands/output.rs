@@ -16,7 +16,7 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 
 use crate::charged::{self, WhenFull};
 
-/// The size of a piece. Less than that is never refused.
+/// The size of a response chunk. A reply smaller than this is never rejected.
 const PIECE_BYTES: usize = 64 * 1024;
 
 const NO_MEMORY: &str = "UNKNOWN the command was run, but this node has insufficient memory for \
@@ -32,7 +32,7 @@ pub(super) struct Output<'a> {
     pieces: VecDeque<Bytes>,
     /// The piece that is being written.
     last: Vec<u8>,
-    /// Where the current reply begins: in which piece, and where in it.
+    /// The start of the current reply: the index of its chunk, and the offset in that chunk.
     reply_at: Option<(usize, usize)>,
     /// There is no memory for the current reply.
     is_refused: bool,
@@ -67,7 +67,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Takes back what was written of the current reply, and ends it with `error`.
+    /// Discards what was written of the current reply, and writes `error` instead.
     pub(super) fn replace_reply(&mut self, error: &str) {
         self.take_back();
         self.is_refused = false;
@@ -83,7 +83,7 @@ impl<'a> Output<'a> {
         self.last.truncate(at);
     }
 
-    /// Memory for `bytes` that will be a part of the current reply. Without it, that is refused.
+    /// Reserves memory for `bytes` of the current reply. If none is available, rejects the reply.
     pub(super) fn reserve(&mut self, bytes: usize) -> Option<Charge> {
         let is_large = bytes > PIECE_BYTES;
         self.is_refused |= is_large && !self.fits(bytes);

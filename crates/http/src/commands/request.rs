@@ -18,8 +18,8 @@ pub(super) const EXPECTED: &str = concat!(
     r#""watch":[{"key":"k","revision":"4096"}]}, where only commands is required"#,
 );
 
-/// The most elements of a list in the body, with those of the lists in it. They are counted while
-/// they are read: a body of the allowed size could have so many that they take gigabytes.
+/// The maximum number of elements in a list, including nested lists. They are counted during
+/// parsing, because a body of the allowed size could have enough elements to use gigabytes.
 const ELEMENTS_MAX: usize = 128 * 1024;
 
 #[derive(Deserialize)]
@@ -38,7 +38,7 @@ pub(super) struct Commands {
 #[serde(deny_unknown_fields)]
 pub(super) struct Watch {
     pub(super) key: Binary,
-    /// 0: the key must not exist.
+    /// The expected revision, or 0 if the key must not exist.
     #[serde(deserialize_with = "revision")]
     pub(super) revision: i64,
 }
@@ -77,7 +77,7 @@ impl Commands {
     }
 }
 
-/// Why a command with this first argument needs a connection of its client's own.
+/// Returns why a command with this first argument is not supported over HTTP, if it is not.
 fn refusal(id: Id, first: &[u8]) -> Option<&'static str> {
     let is = |name: &str| first.eq_ignore_ascii_case(name.as_bytes());
     Some(match id {

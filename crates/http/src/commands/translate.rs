@@ -7,14 +7,14 @@ use quorate_env::tasks::yield_now;
 use super::link::{Broken, Link};
 use super::output::Output;
 
-/// JavaScript's numbers are exact up to this.
+/// The largest integer that a JavaScript number represents exactly.
 const EXACT_MAX: u64 = (1 << 53) - 1;
 /// A long string is encoded in pieces of this size. Base64 needs a multiple of three.
 const PIECE_BYTES: usize = 3 * 8 * 1024;
 /// The `txt:` before a verbatim string.
 const FORMAT_BYTES: usize = 4;
 
-/// An array or a map whose end has not come yet. A map counts its keys and its values.
+/// An array or map that is still being translated. For a map, both keys and values are counted.
 struct Open {
     is_map: bool,
     done: usize,
@@ -64,8 +64,8 @@ pub(super) async fn reply(link: &mut Link, output: &mut Output<'_>) -> Result<()
     }
 }
 
-/// Passes on a string of `length` bytes without its first `skipped` ones. It is kept whole, because
-/// only its last byte tells whether it is UTF-8.
+/// Translates a string of `length` bytes, omitting the first `skipped`. The string is buffered
+/// whole, because whether it is UTF-8 is known only after its last byte.
 async fn string(
     link: &mut Link,
     length: usize,

@@ -17,8 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::departure::Departure;
 use crate::peer::Peer;
 
-/// Figures about a connection. They are shared with handlers, which are `Send`. Nothing relies on
-/// the order in which the fields change.
+/// The activity counters of a connection. They are atomic because they are shared with handlers,
+/// which are `Send`. Nothing relies on the order in which the fields change.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     moved: AtomicU64,
@@ -29,11 +29,11 @@ pub(super) struct Progress {
     refused_body: AtomicBool,
     lingers: AtomicBool,
     unread: AtomicBool,
-    /// See [`OpenEnded`](crate::peer::OpenEnded).
+    /// The client, which tracks [`OpenEnded`](crate::peer::OpenEnded) responses.
     peer: Arc<Peer>,
 }
 
-/// The figures at one moment.
+/// A snapshot of a connection's activity counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sight {
     /// Bytes read and written.
@@ -42,7 +42,7 @@ pub(super) struct Sight {
     pub(super) requests: u64,
     /// A part of a request's head has arrived.
     pub(super) in_head: bool,
-    /// The node has everything it needs, and the client can only wait.
+    /// True if the node is processing a request, and is not waiting for the client.
     pub(super) owes_answer: bool,
     /// All requests are answered, and the client has received the answers.
     pub(super) between_requests: bool,
@@ -57,7 +57,7 @@ impl Progress {
         let is_open_ended = self.peer.is_open_ended();
         let answering = is_open_ended || self.answering.load(Ordering::Relaxed);
         let in_head = !is_open_ended && self.in_head.load(Ordering::Relaxed);
-        // An open-ended answer may be silent for ever, but its client must read what comes.
+        // An open-ended response may stay idle indefinitely, but the client must read what is sent.
         let waits_for_client = self.wants_body.load(Ordering::Relaxed)
             || is_open_ended && self.unread.load(Ordering::Relaxed);
         Sight {
@@ -80,7 +80,7 @@ impl Progress {
         self.answering.store(false, Ordering::Relaxed);
     }
 
-    /// We have closed our side, and wait for the client's last bytes.
+    /// True if the server has closed its side, and is draining the client's remaining bytes.
     pub(super) fn lingers(&self) -> bool {
         self.lingers.load(Ordering::Relaxed)
     }
@@ -120,7 +120,7 @@ impl Progress {
 pub(super) struct WatchedStream {
     stream: Box<dyn Stream>,
     progress: Arc<Progress>,
-    /// We have closed our side.
+    /// True once the server has shut down its sending side.
     shut: bool,
     discarded: usize,
     /// A byte that was read to see whether the client is still there.
@@ -137,8 +137,8 @@ impl WatchedStream {
         Self { stream, progress, shut: false, discarded: 0, ahead: None, departure }
     }
 
-    /// Fails if the client has hung up. hyper does not read while it answers, because we allow a
-    /// client to close its sending side.
+    /// Fails if the client has closed its sending side. hyper does not read while it responds,
+    /// because half-closed connections are allowed.
     fn check_client(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let mut byte = [0];
         let mut buffer = ReadBuf::new(&mut byte);
@@ -186,8 +186,8 @@ impl AsyncRead for WatchedStream {
         let read = match self.ahead.take_if(|_| buffer.remaining() > 0) {
             Some(byte) => {
                 buffer.put_slice(&[byte]);
-                // Otherwise the next check would take the next byte, and a whole body would arrive
-                // one byte at a time.
+                // Read more now. Otherwise the next check would take the next byte, and a whole
+                // body would arrive one byte at a time.
                 if buffer.remaining() > 0 {
                     let _more = Pin::new(&mut self.stream).poll_read(cx, buffer)?;
                 }
@@ -250,7 +250,7 @@ impl AsyncWrite for WatchedStream {
     }
 }
 
-/// A body that notes when it waits for the client.
+/// A request body that records when it is waiting for the client.
 pub(super) struct WatchedBody {
     body: Incoming,
     progress: Arc<Progress>,

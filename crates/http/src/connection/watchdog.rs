@@ -22,7 +22,7 @@ pub(crate) struct TimeLimits {
     pub(crate) unused: Duration,
 }
 
-/// Resolves when the connection must be closed; never without limits.
+/// Resolves when the connection has timed out. Never resolves if there are no `limits`.
 pub(super) async fn overdue(limits: Option<TimeLimits>, progress: Arc<Progress>) {
     let Some(TimeLimits { clock, head, stuck, unused }) = limits else { return pending().await };
     let most = |sight: Sight| if sight.between_requests { unused } else { stuck };

@@ -18,7 +18,7 @@ use crate::client::{Client, Through, command};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, member, path, query};
 
-/// Its routes.
+/// Returns the routes of hraftd's API.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/key", post(set))
@@ -43,7 +43,7 @@ async fn set(Through(client): Through, request: Request) -> Result<Response, Pro
     Ok(answer::done())
 }
 
-/// `None` for a body without pairs.
+/// Builds an MSET from the pairs in the body, or returns `None` if there are no pairs.
 fn mset(held: &HeldBody) -> Result<Option<OwnedCall>, Problem> {
     let json::Pairs(pairs) = json::parse(held, PAIRS)?;
     for (key, value) in &pairs {

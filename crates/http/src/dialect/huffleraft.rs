@@ -17,8 +17,8 @@ use crate::client::{Client, Through, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
-/// Its routes. Where they overlap with those of the other interfaces, the others win, because the
-/// router prefers fixed paths.
+/// Returns the routes of huffleraft's API. Overlapping routes of the other APIs take precedence,
+/// because the router prefers fixed paths.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/{name}/key", post(set))

@@ -17,7 +17,7 @@ use crate::client::{Client, Through, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
-/// Its routes.
+/// Returns the routes of raft-kv-example's API.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/keys/{*key}", get(read).post(set))

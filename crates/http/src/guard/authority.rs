@@ -43,7 +43,7 @@ pub fn is_valid_host(text: &str) -> bool {
 /// The host and port that a request is meant for; `None` when it gives none, which HTTP/1.0 allows.
 ///
 /// # Errors
-/// It is missing although it is required, given twice, or malformed.
+/// The `Host` header is missing although required, repeated, or malformed.
 pub(super) fn of(head: &Parts) -> Result<Option<Authority>, Problem> {
     let wrong = || {
         Problem::bad(

@@ -15,7 +15,7 @@ use crate::options::Certificates;
 pub(super) struct Hosts {
     names: BTreeSet<String>,
     any: bool,
-    /// They are asked each time, because a renewed certificate may have other names.
+    /// Returns the certificates. Called for each check, because a renewal may change their names.
     certificates: Option<Certificates>,
 }
 
@@ -42,7 +42,7 @@ impl Hosts {
     /// configured names, and those in the node's certificates.
     ///
     /// # Errors
-    /// Any other name.
+    /// The request uses any other host name.
     pub(super) fn check(&self, authority: Option<&Authority>) -> Result<(), Problem> {
         let Some(Authority { host, .. }) = authority else { return Ok(()) };
         let address = host.parse::<Ipv4Addr>().is_ok() || host.parse::<Ipv6Addr>().is_ok();

@@ -13,10 +13,10 @@ use crate::error::{Problem, ProblemKind};
 use crate::options::Options;
 use crate::peer::Peer;
 
-/// What a client is to send, in the words of RFC 7617.
+/// The HTTP Basic authentication challenge (RFC 7617).
 pub(crate) const CHALLENGE: &str = "Basic realm=\"quorate\", charset=\"UTF-8\"";
 
-/// Lets users in.
+/// Authenticates requests.
 #[derive(Debug)]
 pub(super) struct Login {
     logins: Logins,
@@ -43,22 +43,22 @@ impl Login {
         self.users.as_ref().map(|users| Arc::clone(&users.borrow())).unwrap_or_default()
     }
 
-    /// True unless anybody may be `default`.
+    /// True if requests need credentials, because the user `default` is not open to everyone.
     pub(super) fn is_needed(&self) -> bool {
         self.logins.anybody(&self.users()).is_none()
     }
 
-    /// True if a login is needed, and the request does not even try one.
+    /// True if credentials are required, and the request has none.
     pub(super) fn is_missing(&self, headers: &HeaderMap, peer: &Peer) -> bool {
         !headers.contains_key(header::AUTHORIZATION)
             && self.users().certified(&peer.certified_names).is_err()
             && self.is_needed()
     }
 
-    /// Finds out for whom a request is.
+    /// Authenticates a request, and returns its caller.
     ///
     /// # Errors
-    /// It proves nobody.
+    /// The credentials are missing or invalid.
     pub(super) fn check(&self, headers: &HeaderMap, peer: &Peer) -> Result<Caller, Problem> {
         let given = headers.get(header::AUTHORIZATION).map_or(Given::Nothing, given);
         let users = self.users();
@@ -90,14 +90,14 @@ impl Login {
             (Given::Nothing, Err(why)) if !names.is_empty() => {
                 (Record::of_certificate(names, why), None)
             }
-            // Many clients send their password only after they were asked for it.
+            // Many clients send credentials only after a challenge, so this is not audited.
             (Given::Nothing, _) => return,
         };
         self.audit.note(Outcome::Failed, || record.by(peer.actor(user)));
     }
 }
 
-/// What is in `Authorization`; something else is nothing.
+/// Parses an `Authorization` header. An unsupported or malformed value counts as absent.
 fn given(value: &HeaderValue) -> Given {
     let parts = value.to_str().ok().and_then(|text| text.split_once(' '));
     let Some((scheme, rest)) = parts else { return Given::Nothing };

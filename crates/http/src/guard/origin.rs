@@ -24,7 +24,8 @@ pub(super) fn check(headers: &HeaderMap, authority: Option<&Authority>) -> Resul
     Ok(())
 }
 
-/// The same for reads, which have an `Origin` only if the browser hides their answer anyway.
+/// Checks only `Sec-Fetch-Site`, for reads. A read has an `Origin` only if the browser hides its
+/// response from the page anyway.
 ///
 /// # Errors
 /// The browser says that the request comes from a page of another site.

@@ -10,14 +10,14 @@ use serde::{Serialize, Serializer};
 
 use crate::metrics::KEY_DURATION;
 
-/// A quarter of an hour.
+/// The number of samples kept, which covers 15 minutes.
 const SAMPLES_MAX: usize = 15 * 60;
 const _: () = assert!(
     SAMPLES_MAX * (size_of::<Sample>() + limits::MEMBERS_MAX * size_of::<Member>()) < 1_000_000
 );
 
-/// Families of Redis commands that the latency leaves out. Otherwise it would show how long clients
-/// choose to wait, or how long the INFO of the monitoring takes.
+/// The Redis command families that are excluded from the latency. Otherwise the latency would
+/// reflect how long clients choose to block, or how long monitoring's INFO takes.
 const UNTIMED_FAMILIES: [&str; 3] = ["blocking", "connection", "server"];
 
 /// The latest samples, the oldest first.
@@ -31,7 +31,8 @@ pub(crate) struct Sample {
     leader: Option<Name>,
     reads: u64,
     writes: u64,
-    /// With shards. Their sum over the machines counts each write once.
+    /// In a sharded cluster, the writes to the groups that this node leads. The sum over all nodes
+    /// counts each write once.
     #[serde(skip_serializing_if = "Option::is_none")]
     led_writes: Option<u64>,
     errors: u64,
@@ -49,7 +50,7 @@ pub(crate) struct Sample {
     disk_free_bytes: Option<u64>,
     connections: u64,
     keys: u64,
-    /// The others.
+    /// The other members.
     members: Box<[Member]>,
 }
 
@@ -70,7 +71,7 @@ impl Serialize for Name {
     }
 }
 
-/// The figures at both ends of a second, which may have been longer.
+/// The metrics at the start and the end of a sampling interval, which may exceed one second.
 pub(crate) struct Second<'a> {
     pub(crate) before: &'a Figures,
     pub(crate) now: &'a Figures,
@@ -78,16 +79,16 @@ pub(crate) struct Second<'a> {
 }
 
 impl Second<'_> {
-    /// By how much a counter has grown per second. One event is never rounded to none.
+    /// Returns the increase of a counter per second. A nonzero increase is never rounded to 0.
     fn rate(&self, count: impl Fn(&Figures) -> Option<u64>) -> u64 {
         let [before, now] = [self.before, self.now].map(|it| count(it).unwrap_or_default());
-        // CONFIG RESETSTAT begins again at zero.
+        // CONFIG RESETSTAT resets the counter to zero.
         let grown = now.checked_sub(before).unwrap_or(now);
         let ms = u64::try_from(self.length.as_millis()).unwrap_or(u64::MAX).max(1);
         (grown.saturating_mul(1000).saturating_add(ms / 2) / ms).max(grown.min(1))
     }
 
-    /// What the histograms of these figures have counted, as far as their labels are `wanted`.
+    /// Returns the samples that the histograms `names` gained in the interval, for `wanted` labels.
     fn durations(&self, names: &[&str], wanted: impl Fn(&str) -> bool) -> Histogram {
         let [before, now] = [self.before, self.now].map(|figures| {
             let sum = Histogram::default();
@@ -112,7 +113,7 @@ fn errors(figures: &Figures) -> Option<u64> {
 }
 
 impl Samples {
-    /// Those after `at_ms`.
+    /// Returns the samples that are newer than `at_ms`.
     pub(crate) fn after(&self, at_ms: u64) -> Vec<&Sample> {
         self.0.iter().filter(|sample| sample.at_ms > at_ms).collect()
     }
@@ -197,7 +198,8 @@ mod tests {
 
     use super::*;
 
-    /// Of a node that has served `reads`, and commands that took these milliseconds.
+    /// Returns the metrics of a node that has served `reads`, and `commands` of the given
+    /// milliseconds.
     fn figures(reads: u64, commands: &[(&str, u64)]) -> Figures {
         let mut figures = Figures::default();
         figures.counter("reads_total", "", reads);
@@ -210,7 +212,7 @@ mod tests {
         figures
     }
 
-    /// The reads and the 99th percentile in milliseconds, of two seconds.
+    /// Returns the read rate and the p99 latency in milliseconds of a two-second interval.
     fn sample(before: &Figures, now: &Figures) -> (Value, Option<u64>) {
         let mut samples = Samples::default();
         samples.add(1, &Second { before, now, length: Duration::from_secs(2) });

@@ -34,10 +34,10 @@ use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 use crate::{body, connection, path};
 
-/// The beginning of its paths.
+/// The path prefix of forwarded requests.
 pub(super) const PREFIX: &str = "/v1/nodes/";
 
-/// Its routes: those whose answers differ from member to member, and end soon.
+/// Returns the routes that can be forwarded: short requests whose responses differ between members.
 pub(super) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/v1/nodes/{member}/cluster/shards", get(answer))
@@ -48,21 +48,21 @@ pub(super) fn routes() -> Router<Arc<Client>> {
         .route("/v1/nodes/{member}/settings/{name}/reset", post(answer))
 }
 
-/// From the end of the handshake to the end of the answer.
+/// The timeout of a forwarded request, from the end of the handshake to the end of the response.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Each needs a connection that no limit on clients counts.
+/// The limit on concurrent forwarded requests, whose connections no client limit covers.
 const REQUESTS_MAX: usize = 32;
 const BODY_BYTES_MAX: usize = 1024 * 1024;
-/// Room for the CLIENT LIST of a node with all its clients.
+/// The size limit of a response. It fits the CLIENT LIST of a node at its connection limit.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const READ_BYTES: usize = 16 * 1024;
-/// The headers of a request that are passed on.
+/// The request headers that are forwarded.
 const HEADERS: [&str; 3] = ["authorization", "content-type", "idempotency-key"];
 
-/// The name of a member, and who waits for a connection to it or for the reason why there is none.
+/// A request for a connection: the member's name, and the channel for the connection or the error.
 type Dial = (String, oneshot::Sender<Result<Box<dyn Stream>, String>>);
 
-/// The way to the other members.
+/// Requests connections to other members, and limits the number of forwarded requests.
 #[derive(Debug)]
 pub(crate) struct Relays {
     dials: mpsc::Sender<Dial>,
@@ -70,8 +70,8 @@ pub(crate) struct Relays {
 }
 
 impl Server {
-    /// The connections to other members that requests need from now on. Only the first caller gets
-    /// any.
+    /// Returns a receiver of the requests for connections to other members. Only the first call's
+    /// receiver works.
     pub fn dials(&self) -> mpsc::Receiver<Dial> {
         let (dials, wanted) = mpsc::channel(REQUESTS_MAX);
         let places = Semaphore::new(REQUESTS_MAX);
@@ -79,9 +79,9 @@ impl Server {
         wanted
     }
 
-    /// Answers the request that a member passes on over `stream`, unless this node has no HTTP
-    /// clients. The member must have proved that it is one, because it names the certificate of the
-    /// client.
+    /// Serves the request that a member forwards over `stream`, unless this node does not serve
+    /// HTTP. The member must be authenticated, because it vouches for the client's certificate
+    /// names.
     pub async fn serve_relayed(self: Arc<Self>, mut stream: Box<dyn Stream>) {
         if self.client.outlets.relays.get().is_none() {
             return;
@@ -122,7 +122,8 @@ async fn answer(Through(client): Through, request: Request) -> Result<Response, 
     pass_on(&client, &name, &encoded(&head, &body.bytes)?).await
 }
 
-/// The client, and its request in HTTP/1.0, whose answer ends with the connection.
+/// Encodes the client's information, followed by its request in HTTP/1.0, so that the response ends
+/// when the connection closes.
 pub(crate) fn encoded(head: &Parts, body: &[u8]) -> Result<Vec<u8>, Problem> {
     let peer = head.extensions.get::<Arc<Peer>>().and_then(|it| serde_json::to_vec(&**it).ok());
     let peer = peer.ok_or_else(Problem::unexpected_reply)?;
@@ -168,7 +169,7 @@ pub(crate) async fn pass_on(
         Problem::new(ProblemKind::Unknown, detail)
     })?;
     if response.status() == StatusCode::UNAUTHORIZED {
-        // A browser would ask for another password, although this node has taken the present one.
+        // A 401 would make a browser prompt for a password that this node has already accepted.
         return Err(unreached(
             "that member rejected the credentials; check that the nodes have the same password",
         ));
@@ -176,8 +177,8 @@ pub(crate) async fn pass_on(
     Ok(response)
 }
 
-/// Closes the result after `PATIENCE`. The timer has a task of its own, because it is bound to its
-/// thread, and a handler must not be.
+/// Returns a receiver that is closed after `PATIENCE`. The timer runs in its own task, because it
+/// is bound to its thread, whereas a handler must be `Send`.
 fn deadline(env: &Env) -> oneshot::Receiver<()> {
     let (mut running, ended) = oneshot::channel();
     let mut timer = env.clock.sleep(PATIENCE);
@@ -223,7 +224,7 @@ async fn exchange(
     }
 }
 
-/// The status, the type and the body of an answer, if it is complete.
+/// Parses the status, content type and body of a member's response. Fails if it is incomplete.
 fn decoded(bytes: &Bytes) -> Result<Response, String> {
     let parse = || {
         let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;

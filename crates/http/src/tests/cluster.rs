@@ -11,8 +11,7 @@ fn the_cluster_is_shown_as_the_leader_sees_it() {
     let view = world.get("GET /v1/cluster").json();
     assert_eq!(view["leader"]["id"], "node1");
     assert_eq!(view["members"][2]["voter"], false);
-    // Some figures are known only to the leader itself. They are missing here, because zeros would
-    // be wrong.
+    // Fields that only the leader knows are omitted, because zeros would be wrong.
     for own in ["digest", "engine", "databases", "counters", "snapshot", "uptime_ms"] {
         assert!(view.get(own).is_none(), "{own}: {view}");
     }
@@ -22,8 +21,8 @@ fn the_cluster_is_shown_as_the_leader_sees_it() {
 #[test]
 fn what_the_leader_did_not_tell_is_not_made_up() {
     let mut world = World::new();
-    // The status on a follower: it has what the leader says about the cluster, but not the leader's
-    // own figures.
+    // A follower's status has the leader's view of the cluster, but not the leader's own
+    // statistics.
     let status = &mut world.node.status;
     (status.format_highest, status.digest, status.uptime_ms) = (0, 0, 0);
     let view = world.get("GET /v1/cluster").json();

@@ -10,10 +10,10 @@ use super::node::Node;
 use super::world::{Answer, World};
 use crate::Options;
 
-/// The memory for answers.
+/// The memory that is available for responses.
 const LIMIT_BYTES: usize = 300_000;
 
-/// The answer to `body`, if its connection gets `replies` and is closed.
+/// Returns the response to `body`, if the Redis connection sends `replies` and then closes.
 fn answer(body: &Value, replies: &str) -> Answer {
     let (pipes, mut opened) = mpsc::channel(1);
     let buffers = Pool::with_limit(1000);

@@ -71,7 +71,7 @@ fn more_pairs_than_one_command_takes_are_bad() {
     assert!(problem["detail"].as_str().unwrap().contains("more than 524287 pairs"), "{problem}");
 }
 
-/// A clock that only the test moves, in seconds.
+/// A manual clock that the test advances in seconds.
 #[derive(Clone, Default)]
 pub(super) struct Hands(Arc<AtomicU64>);
 

@@ -13,7 +13,7 @@ use quorate_api::{
 /// A value, its revision, its time to live in milliseconds.
 type Entry = (Vec<u8>, i64, i64);
 
-/// The node.
+/// A fake node.
 pub(super) struct Node {
     pub(super) data: BTreeMap<Vec<u8>, Entry>,
     pub(super) revision: i64,
@@ -33,7 +33,7 @@ pub(super) struct Node {
     pub(super) consistencies: Vec<Consistency>,
     pub(super) idempotencies: Vec<Option<Idempotency>>,
     pub(super) administered: Vec<AdminRequest>,
-    /// Fails every request after the first events.
+    /// If true, every request fails once the first events have been delivered.
     pub(super) fails_when_told: bool,
     /// The events for the next reader.
     pub(super) events: Vec<Event>,

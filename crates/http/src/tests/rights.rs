@@ -12,7 +12,7 @@ use super::node::Node;
 use super::world::World;
 use crate::Options;
 
-/// A node with one user, `ann` with the password `pw`; a nobody without a password is refused.
+/// Returns a node with the user `ann`, whose password is `pw`. Anonymous requests are rejected.
 fn world(rules: &str) -> World {
     world_of(&[("ann", &format!("on >pw {rules}")), ("default", "off")])
 }
@@ -37,7 +37,7 @@ fn users(rules: &[(&'static str, &str)]) -> Arc<Users> {
     Arc::new(users)
 }
 
-/// A node with these users, whose file has the password `file`.
+/// Returns a node with these users, whose configured password is `file`.
 fn world_of(rules: &[(&'static str, &str)]) -> World {
     world_with(watch::channel(users(rules)).1)
 }
@@ -52,10 +52,10 @@ fn world_with(users: watch::Receiver<Arc<Users>>) -> World {
 /// ann:pw
 const ANN: &str = "Authorization: Basic YW5uOnB3";
 
-/// What everybody may have who has logged in.
+/// The paths that every authenticated user may access.
 const FREE: [&str; 5] = ["/", "/openapi.json", "/docs/HTTP.md", "/livez", "/readyz"];
 
-/// A body with which a request gets as far as to its rights.
+/// Returns a body that is valid enough for the request to reach its permission check.
 pub(super) fn body(path: &str, method: &str) -> &'static str {
     match path {
         "/v1/cluster/policy" if method == "put" => r#"{"voters":3}"#,
@@ -66,7 +66,7 @@ pub(super) fn body(path: &str, method: &str) -> &'static str {
         "/v1/cluster/shards/split" => r#"{"slots":"1"}"#,
         "/v1/cluster/quotas/set" => r#"{"prefixes":[{"prefix":"a"}],"quota_bytes":2147483648}"#,
         "/v1/cluster/quotas/remove" => r#"{"prefixes":[{"prefix":"a"}]}"#,
-        // Redis connections check the rights of commands; see the tests of processes.
+        // The Redis connection checks each command's permissions; see the process tests.
         "/v1/commands" => r#"{"commands":[],"transaction":true}"#,
         "/v1/versioned/txn" => r#"{"then":[{"put":{"key":"a","value":"b"}}]}"#,
         "/v1/versioned/compact" => r#"{"revision":1}"#,

@@ -47,7 +47,7 @@ pub(super) async fn list(Through(client): Through, uri: Uri) -> Result<Response,
     let prefix = Bytes::copy_from_slice(given.bytes("prefix").unwrap_or_default());
     let mut range = KeyRange::prefix(prefix);
     if let Some(after) = given.bytes("after") {
-        // No key is longer than the limit, so the one after the longest is not its extension.
+        // A key of the maximum length can't be extended, so skip to the end of its prefix range.
         let next = match after.len() {
             ..limits::KEY_BYTES_MAX => [after, b"\0"].concat().into(),
             _ => KeyRange::prefix(Bytes::copy_from_slice(after)).range_end,

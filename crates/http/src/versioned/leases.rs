@@ -88,7 +88,7 @@ pub(super) async fn grant(Through(client): Through, request: Request) -> Result<
 
 pub(super) async fn keep_alive(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
-    // Without an Idempotency-Key: a remembered answer would promise time that the lease has not.
+    // Ignore any Idempotency-Key: a stored reply would report a TTL that the lease no longer has.
     let request = LeaseKeepAlive { id: id(&uri)? };
     let lease = client.versioned(&request, Consistency::Linearizable, None).await?;
     if lease.ttl <= 0 {

@@ -47,7 +47,7 @@ impl Visitor<'_> for Number {
     }
 }
 
-/// A key in an answer.
+/// A versioned key in a response.
 #[derive(Serialize)]
 pub(super) struct Key {
     key: Binary,

@@ -140,7 +140,7 @@ impl Operation {
 
 #[derive(Serialize)]
 struct Outcome {
-    /// A nested transaction has none.
+    /// The revision of the transaction. Omitted for a nested transaction.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<Number>,
     succeeded: bool,

@@ -33,13 +33,13 @@ use crate::error::Problem;
 use crate::events::{COMMENT, LAST_EVENT_ID, RETRY};
 use crate::query::Parameters;
 
-/// A comment is sent after so much silence. It is longer than the node's pause between two
-/// notices of progress, which serve as well.
+/// A keepalive comment is sent after this much idle time. It exceeds the node's interval between
+/// progress notifications, which also serve as keepalives.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 const NO_LEADER: &str =
     "this node has no leader, so it may be missing recent changes; reconnect to another node";
 const TOO_LARGE: &str = "the next revision is too large for a JSON response";
-/// Keeps nginx from holding events back.
+/// The header that stops nginx from buffering events.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 fn requested(head: &Parts) -> Result<WatchRequest, Problem> {
@@ -55,7 +55,7 @@ fn requested(head: &Parts) -> Result<WatchRequest, Problem> {
              after the key.",
         ));
     }
-    // A browser connects again with the same URL, so the header counts more.
+    // The header overrides `from`, because a browser reconnects with the same URL.
     let start_revision = match head.headers.get(LAST_EVENT_ID) {
         None => given.number("from", 1..=i64::MAX)?,
         Some(id) => {
@@ -78,7 +78,8 @@ pub(super) async fn watch(Through(client): Through, request: Request) -> Result<
     let request = requested(&head)?;
     let start = request.start_revision;
     if let Some(start_revision) = start {
-        // Only a status code keeps a browser from asking for a compacted revision again and again.
+        // Check now, because only an error status stops a browser from retrying a compacted
+        // revision.
         let range = request.range.clone();
         let probe = Changes { range, start_revision, limit: 1, ..Changes::default() };
         client.versioned(&probe, Consistency::Linearizable, None).await?;
@@ -102,8 +103,8 @@ pub(super) async fn watch(Through(client): Through, request: Request) -> Result<
     Ok(response)
 }
 
-/// Takes a notice only when the reader has taken the one before, so a slow reader falls behind in
-/// the history.
+/// Forwards the watcher's notices. Each is fetched only after the client has read the previous one,
+/// so a slow client falls behind in the history.
 async fn relay(
     client: &Client,
     env: &Env,
@@ -119,7 +120,7 @@ async fn relay(
         };
         let ended = |reason: &str| event("ended", None, &json!({ "reason": reason }));
         let chunk = match first(async { Some(watcher.next().await) }, silence).await {
-            // The node ends a watcher whose rights change, but knows nothing of passwords.
+            // The node ends a watcher if its permissions change, but not if its password does.
             _ if !client.is_logged_in() => Err(ended("the login is no longer valid")),
             None | Some(Notice::Created { .. }) => Ok(Bytes::from_static(COMMENT)),
             Some(Notice::Progress { revision, .. }) => Ok(progress(revision).into()),
@@ -212,7 +213,7 @@ fn write_event(
         writeln!(out, "id: {id}")?;
     }
     write!(out, "event: {name}\ndata: ")?;
-    // JSON in this form has no line breaks, so no key or value can end the event.
+    // Compact JSON has no line breaks, so no key or value can end the event.
     serde_json::to_writer(&mut *out, data)?;
     out.write_all(b"\n\n")
 }
