@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn writing_ends_at_the_limit_and_keeps_little_until_then() {
+    fn an_oversized_response_fails_at_the_limit_without_being_buffered() {
         let endless = encode(Account::default().charge(0), WhenFull::Send, |out| {
             loop {
                 assert!(out.count <= OUTPUT_BYTES_MAX && out.kept.len() <= UNCOUNTED_BYTES_MAX);

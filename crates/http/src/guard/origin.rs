@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_origin_is_ours_when_host_and_port_are() {
+    fn an_origin_matches_only_with_the_same_host_and_port() {
         let own = |text| Authority::parse(text).unwrap();
         assert!(is("http://10.0.0.1:7000", &own("10.0.0.1:7000")));
         assert!(is("http://node1", &own("node1:80")));

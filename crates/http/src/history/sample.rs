@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_has_only_what_happened_to_keys_in_its_time() {
+    fn a_sample_covers_only_the_data_commands_of_its_interval() {
         let slow = figures(100, &[("string", 900)]);
         assert_eq!(sample(&slow, &slow), (json!(0), None));
         let later = figures(140, &[("string", 900), ("hash", 3), ("server", 70), ("blocking", 70)]);

@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_that_is_cut_off_is_none() {
+    fn a_truncated_response_is_an_error() {
         let whole = "HTTP/1.0 403 Forbidden\r\ncontent-type: a/b\r\ncontent-length: 2\r\n\r\n{}";
         let response = decoded(&whole.into()).unwrap();
         assert_eq!((response.status().as_u16(), response.headers().len()), (403, 1));

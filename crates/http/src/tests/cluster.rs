@@ -19,7 +19,7 @@ fn the_cluster_is_shown_as_the_leader_sees_it() {
 }
 
 #[test]
-fn what_the_leader_did_not_tell_is_not_made_up() {
+fn fields_that_the_leader_did_not_send_are_null() {
     let mut world = World::new();
     // A follower's status has the leader's view of the cluster, but not the leader's own
     // statistics.
@@ -33,7 +33,7 @@ fn what_the_leader_did_not_tell_is_not_made_up() {
 }
 
 #[test]
-fn a_change_that_only_needs_another_moment_may_be_sent_again() {
+fn a_member_change_that_was_not_applied_has_retry_after() {
     let mut world = World::new();
     world.node.failure = Some(Error::not_applied("no leader is known"));
     let answer = world.post("POST /v1/cluster/members", r#"{"addr":"10.0.0.4:7000"}"#);
@@ -56,7 +56,7 @@ fn a_node_shows_itself_without_a_quorum() {
 }
 
 #[test]
-fn members_come_go_and_take_over() {
+fn join_leave_and_transfer_requests_reach_the_node() {
     let mut world = World::new();
     let body = r#"{"addr":"10.0.0.4:7000","id":"node4"}"#;
     assert_eq!(world.post("POST /v1/cluster/members", body).exact(), (204, ""));
@@ -79,7 +79,7 @@ fn members_come_go_and_take_over() {
 }
 
 #[test]
-fn votes_are_given_taken_and_passed_on() {
+fn promote_demote_and_replace_requests_reach_the_node() {
     let mut world = World::new();
     let post = |world: &mut World, path: &str, body: &str| {
         let line = format!("POST /v1/cluster/members{path}");
@@ -104,7 +104,7 @@ fn votes_are_given_taken_and_passed_on() {
 }
 
 #[test]
-fn members_are_shown_with_what_is_to_become_of_them() {
+fn members_are_listed_with_their_requested_role() {
     let mut world = World::new();
     let member = &mut world.node.status.members[2];
     (member.wish, member.silent_ms) = (Wish::Replaces(2), 12_000);
@@ -119,7 +119,7 @@ fn members_are_shown_with_what_is_to_become_of_them() {
 }
 
 #[test]
-fn a_reader_of_events_goes_on_where_it_was() {
+fn an_event_stream_resumes_after_the_last_event() {
     let mut world = World::new();
     world.node.failure = Some(Error::not_applied("down"));
     world.get("GET /v1/events").problem(503, "not-applied");
@@ -140,7 +140,7 @@ fn a_reader_of_events_goes_on_where_it_was() {
 }
 
 #[test]
-fn what_happens_while_a_reader_connects_is_not_lost() {
+fn an_event_is_not_lost_while_a_client_connects() {
     let mut world = World::new();
     let (kind, member) = (EventKind::MemberAdded, "n4".to_owned());
     let text = "n4 has come in".to_owned();
@@ -156,7 +156,7 @@ fn what_happens_while_a_reader_connects_is_not_lost() {
 }
 
 #[test]
-fn of_a_change_in_doubt_it_is_said_where_to_look() {
+fn an_unknown_outcome_of_a_member_change_points_to_the_member_list() {
     let mut world = World::new();
     world.node.failure = Some(Error::unknown("no majority confirmed the change in time"));
     let problem = world.get("DELETE /v1/cluster/members/node2").problem(503, "unknown");
@@ -192,7 +192,7 @@ fn a_policy_is_set_as_it_is_shown_and_a_wrong_one_changes_nothing() {
 }
 
 #[test]
-fn orders_about_shards_reach_the_node_and_wrong_ones_do_not() {
+fn only_valid_shard_operations_reach_the_node() {
     use quorate_api::growth::Order;
 
     let mut world = World::new();

@@ -27,7 +27,7 @@ fn a_browser_gets_the_page_and_programs_get_json() {
 }
 
 #[test]
-fn a_value_is_a_download_only_if_the_browser_says_who_opens_it() {
+fn a_browser_gets_a_value_as_binary_only_if_it_sends_sec_fetch_site() {
     let mut world = World::new();
     world.send("PUT /v1/kv/k", &[], b"v");
     for (headers, kind) in [

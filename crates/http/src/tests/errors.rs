@@ -43,7 +43,7 @@ fn overloaded_and_stopped_changed_nothing() {
 }
 
 #[test]
-fn a_node_that_ends_with_a_write_leaves_it_unknown() {
+fn a_write_has_an_unknown_outcome_if_the_node_dies() {
     let mut world = World::new();
     world.node.dies = true;
     let answer = world.send("PUT /v1/kv/k", &[], b"v");
@@ -81,7 +81,7 @@ fn error_replies_are_results_with_codes_of_their_own() {
 }
 
 #[test]
-fn a_detail_ends_its_sentences_once() {
+fn a_detail_has_no_doubled_full_stop() {
     let mut world = World::new();
     let text = "command not allowed when used memory > 'maxmemory'.";
     world.node.reply = Some(Reply::error(ErrorCode::Oom, text));
@@ -91,7 +91,7 @@ fn a_detail_ends_its_sentences_once() {
 }
 
 #[test]
-fn an_answer_outside_of_the_contract_is_our_fault() {
+fn an_unexpected_node_reply_is_an_internal_error() {
     for reply in [Reply::Ok, Reply::Array(vec![]), Reply::Array(vec![Reply::Int(2), Reply::Int(1)])]
     {
         let mut world = World::with(Node::new(), Options::new(""));

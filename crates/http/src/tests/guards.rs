@@ -51,7 +51,7 @@ fn a_rebound_name_is_misdirected() {
 }
 
 #[test]
-fn health_is_told_under_any_name() {
+fn health_checks_accept_any_host_name() {
     for host in ["Host: backend\r\n", "Host: evil.example:7000\r\n", ""] {
         for (path, status) in [("/livez", 200), ("/readyz?verbose", 200), ("/metrics", 421)] {
             let request = format!("GET {path} HTTP/1.1\r\n{host}\r\n");
@@ -131,7 +131,7 @@ fn a_page_of_another_site_gets_the_same_answer_whether_a_key_exists_or_not() {
 }
 
 #[test]
-fn no_answer_may_be_embedded_or_kept_as_a_window() {
+fn every_response_has_the_browser_security_headers() {
     let mut world = World::with(Node::new().with(b"a", b"v"), Options::new(""));
     let lines = ["GET /v1/kv/a", "GET /v1/kv/b", "PATCH /", "GET /livez", "GET /dashboard/app.js"];
     let mut answers = Vec::from(lines.map(|line| world.get(line)));
@@ -166,7 +166,7 @@ fn a_password_is_asked_for_everywhere_but_at_health_checks() {
 }
 
 #[test]
-fn the_password_opens_under_any_user_name() {
+fn the_password_is_accepted_with_any_user_name() {
     let mut world = locked();
     // default:secret, anyone:secret, :secret
     for credentials in ["ZGVmYXVsdDpzZWNyZXQ=", "YW55b25lOnNlY3JldA==", "OnNlY3JldA=="] {

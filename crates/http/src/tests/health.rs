@@ -18,7 +18,7 @@ fn livez_needs_no_quorum() {
 }
 
 #[test]
-fn a_node_that_reads_its_data_back_lives_and_is_not_ready() {
+fn a_loading_node_is_live_but_not_ready() {
     let mut world = World::new();
     (world.node.status.loading, world.refusal) = (true, Some(Refusal::Loading));
     assert_eq!(world.get("GET /livez").exact(), (200, "ok\n"));
@@ -111,7 +111,7 @@ fn with_a_placement_a_node_waits_only_for_the_shards_that_lack_its_vote() {
 }
 
 #[test]
-fn a_shard_without_a_leader_on_other_machines_keeps_no_client_from_the_rest() {
+fn a_leaderless_shard_on_other_nodes_does_not_fail_readiness() {
     for (leaders, read) in [([1, 1], "DBSIZE"), ([0, 1], "EXISTS 0a"), ([0, 0], "DBSIZE")] {
         let mut world = World::new();
         let shard = |(number, leader)| ShardStatus {
@@ -157,7 +157,7 @@ fn readiness_reads_a_key_in_the_namespace_that_has_a_leader() {
 }
 
 #[test]
-fn readyz_says_on_request_what_it_found() {
+fn verbose_readyz_lists_each_check() {
     let mut world = World::new();
     assert_eq!(world.get("GET /readyz").exact(), (200, "ok\n"));
     world.node.status.read_only = Some("the disk is full".to_owned());
@@ -255,14 +255,14 @@ fn every_sample_belongs_to_the_family_before_it_and_no_family_comes_twice() {
 }
 
 #[test]
-fn a_follower_shows_no_figures_of_others() {
+fn a_follower_reports_no_member_lag_metrics() {
     let mut world = World::new();
     world.node.status.role = Role::Follower;
     assert!(!world.get("GET /metrics").text().contains("member_lag"));
 }
 
 #[test]
-fn the_index_names_us_and_its_links_lead_somewhere() {
+fn the_index_has_the_name_the_version_and_working_links() {
     let mut world = World::new();
     let index = world.get("GET /").json();
     assert_eq!((&index["name"], &index["version"]), (&"quorate".into(), &"1.2.3".into()));

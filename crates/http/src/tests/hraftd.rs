@@ -143,7 +143,7 @@ fn consistency_and_idempotency_work_in_this_dialect_too() {
 }
 
 #[test]
-fn what_changes_something_ignores_no_parameter_in_any_dialect() {
+fn writes_reject_unknown_parameters_in_every_dialect() {
     let mut world = World::new();
     for (request, body) in [
         ("POST /key?ttl=60", r#"{"k":"v"}"#),

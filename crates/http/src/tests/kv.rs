@@ -72,7 +72,7 @@ fn head_answers_what_get_would_without_the_value() {
 }
 
 #[test]
-fn a_client_that_has_the_revision_is_told_so() {
+fn a_conditional_read_of_the_current_revision_is_not_modified() {
     let mut world = World::with(Node::new().with(b"k", b"v"), Options::new(""));
     let fresh = world.send("GET /v1/kv/k", &["If-None-Match: \"1\""], b"");
     assert_eq!((fresh.status, fresh.header("etag"), fresh.text()), (304, Some("\"1\""), ""));
@@ -106,7 +106,7 @@ fn a_write_takes_effect_only_under_its_condition() {
 }
 
 #[test]
-fn a_tag_that_no_revision_looks_like_fails_without_asking_the_node() {
+fn an_invalid_etag_fails_without_calling_the_node() {
     let mut world = World::new();
     for tag in ["\"x\"", "\"0\"", "W/\"1\""] {
         let header = format!("If-Match: {tag}");
@@ -163,7 +163,7 @@ fn an_idempotency_key_goes_with_the_write() {
 }
 
 #[test]
-fn what_would_have_to_be_undone_to_read_it_is_refused() {
+fn encoded_multipart_and_partial_bodies_are_rejected() {
     let mut world = World::new();
     let gzip = ["Content-Encoding: gzip"];
     world.send("PUT /v1/kv/k", &gzip, b"v").problem(415, "unsupported-encoding");

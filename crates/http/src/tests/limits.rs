@@ -15,7 +15,7 @@ use super::world::{Answer, World, yields};
 use crate::{Options, Refusal};
 
 #[test]
-fn a_body_over_the_limit_is_refused_by_its_announcement() {
+fn a_body_over_the_limit_is_rejected_by_its_content_length() {
     let mut world = World::new();
     let length = limits::VALUE_BYTES_MAX + 1;
     let head =
@@ -107,7 +107,7 @@ pub(super) async fn pass(hands: &Hands, seconds: u64) {
 }
 
 #[test]
-fn every_answer_says_when_it_was_given() {
+fn every_response_has_a_date_header() {
     let (mut world, _) = timed();
     for request in ["GET /livez", "GET /v1/kv/k", "GET /nowhere", "PATCH /v1/kv/k"] {
         let date = world.get(request).header("date").map(str::to_owned);
@@ -116,7 +116,7 @@ fn every_answer_says_when_it_was_given() {
 }
 
 #[test]
-fn without_a_place_only_health_is_told() {
+fn only_health_checks_are_served_at_the_connection_limit() {
     let mut world = World::new();
     world.refusal = Some(Refusal::Full);
     let answer = world.post("PUT /v1/kv/k", "v");
@@ -175,7 +175,7 @@ fn a_body_that_stops_arriving_closes_the_connection() {
 }
 
 #[test]
-fn a_client_that_does_not_read_is_let_go() {
+fn a_client_that_does_not_read_is_disconnected() {
     let (mut world, hands) = timed();
     world.node = Node::new().with(b"k", &vec![b'x'; 1024 * 1024]);
     world.talk(async |mut stream| {
@@ -189,7 +189,7 @@ fn a_client_that_does_not_read_is_let_go() {
 }
 
 #[test]
-fn a_node_may_take_its_time() {
+fn a_connection_does_not_time_out_while_the_node_processes_its_request() {
     let (mut world, hands) = timed();
     world.node.hangs = true;
     world.listen(async |mut stream| {

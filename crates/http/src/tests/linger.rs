@@ -36,7 +36,7 @@ fn a_request_that_is_refused_by_its_head_is_answered_when_its_body_has_been_sent
 }
 
 #[test]
-fn what_is_no_http_is_answered_when_all_has_been_sent() {
+fn a_malformed_request_gets_its_response_after_the_client_has_sent_everything() {
     let (mut world, _) = timed();
     let request = [b"GET /livez HTTP/1.1\r\nno header\r\n".to_vec(), BODY.to_vec()].concat();
     let answer = world.talk(async |stream| send_then_read(stream, &request).await);

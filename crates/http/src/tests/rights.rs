@@ -83,7 +83,7 @@ pub(super) fn body(path: &str, method: &str) -> &'static str {
 }
 
 #[test]
-fn whoever_may_do_nothing_may_use_no_route_and_changes_nothing() {
+fn a_user_without_permissions_is_denied_every_route_and_changes_nothing() {
     let document: Value = serde_json::from_str(include_str!("../openapi.json")).unwrap();
     let mut seen = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
@@ -109,7 +109,7 @@ fn whoever_may_do_nothing_may_use_no_route_and_changes_nothing() {
 }
 
 #[test]
-fn what_is_free_needs_a_login_and_no_rights() {
+fn documentation_needs_only_a_login_and_health_checks_need_none() {
     for path in FREE {
         let mut world = world("");
         assert_eq!(world.send(&format!("GET {path}"), &[ANN], b"").status, 200, "{path}");
@@ -144,7 +144,7 @@ fn a_password_alone_finds_its_user_and_a_wrong_one_finds_nobody() {
 }
 
 #[test]
-fn whoever_sends_a_name_of_his_own_is_default_as_before_there_were_users() {
+fn an_unknown_user_name_logs_in_as_default() {
     // monitoring:file, monitoring:new, monitoring:pw
     let [file, new, pw] = ["bW9uaXRvcmluZzpmaWxl", "bW9uaXRvcmluZzpuZXc=", "bW9uaXRvcmluZzpwdw=="]
         .map(|credentials| format!("Authorization: Basic {credentials}"));
@@ -172,7 +172,7 @@ fn only_a_client_that_has_logged_in_keeps_its_connection() {
 }
 
 #[test]
-fn a_node_that_is_behind_does_nothing_in_the_cluster_for_a_removed_password() {
+fn a_lagging_node_rejects_cluster_requests_with_a_removed_password() {
     for line in ["GET /v1/kv/a", "PUT /v1/kv/a", "GET /v1/backup", "DELETE /v1/cluster/members/n2"]
     {
         let (change, known) = watch::channel(users(&[("ann", "on >pw ~* &* +@all")]));
@@ -230,12 +230,12 @@ fn each_user_has_idempotency_keys_of_its_own() {
 }
 
 #[test]
-fn a_reader_of_events_that_comes_back_needs_the_right_too() {
+fn resuming_an_event_stream_also_requires_permission() {
     world("").send("GET /v1/events", &[ANN, "Last-Event-ID: 1-1"], b"").problem(403, "forbidden");
 }
 
 #[test]
-fn routine_jobs_need_no_more_than_their_own_right() {
+fn backups_and_event_streams_need_only_their_own_permissions() {
     let status = |rules, line| world(rules).send(line, &[ANN], b"").status;
     assert_eq!(status("+sync %R~*", "HEAD /v1/backup"), 200);
     for line in ["GET /v1/kv/app:1", "GET /xdr/log/1", "GET /metrics"] {

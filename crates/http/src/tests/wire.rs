@@ -92,7 +92,7 @@ fn unknown_paths_and_wrong_methods_say_what_to_do() {
 }
 
 #[test]
-fn what_is_no_http_is_hung_up_on() {
+fn a_request_that_is_not_http_is_rejected() {
     let mut world = World::new();
     let answer = world.raw(b"*1\r\n$4\r\nPING\r\n\r\n");
     assert_eq!(Answer::all(&answer, false)[0].status, 400);
@@ -118,7 +118,7 @@ fn a_shutdown_ends_idle_connections_and_lets_requests_finish() {
 }
 
 #[test]
-fn a_request_under_way_is_answered_after_the_signal() {
+fn a_request_in_progress_is_completed_after_the_shutdown_signal() {
     let (signal, shutdown) = watch::channel(false);
     let options = Options { shutdown: Some(shutdown), ..Options::new("") };
     let mut world = World::with(Node::new(), options);
@@ -138,7 +138,7 @@ fn a_request_under_way_is_answered_after_the_signal() {
 }
 
 #[test]
-fn a_signal_whose_sender_is_gone_is_no_signal() {
+fn dropping_the_shutdown_sender_does_not_shut_down_the_server() {
     let (signal, shutdown) = watch::channel(false);
     drop(signal);
     let options = Options { shutdown: Some(shutdown), ..Options::new("") };
