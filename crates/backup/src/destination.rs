@@ -12,14 +12,14 @@ use crate::encryption::stored_bytes_max;
 /// A file in a destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its name there.
+    /// The file's name in the destination.
     pub name: String,
-    /// Its size as it is stored. The content of an encrypted file is shorter.
+    /// The stored size in bytes. The content of an encrypted file is shorter.
     pub bytes: u64,
 }
 
 impl File {
-    /// The same, of which at most `bytes` are fetched.
+    /// Returns a reference to the same file that limits a download to its first `bytes`.
     pub(crate) fn start(&self, bytes: u64) -> Self {
         Self { name: self.name.clone(), bytes: self.bytes.min(bytes) }
     }
@@ -27,39 +27,41 @@ impl File {
 
 /// A file that is being written. Dropping it before [`Upload::finish`] removes what was written.
 pub trait Upload: Write {
-    /// Makes the file complete and durable. Returns its size as it is stored.
+    /// Makes the file complete and durable, and returns its stored size.
     ///
     /// # Errors
-    /// It may not be.
+    /// The file may be incomplete or not durable.
     fn finish(self: Box<Self>) -> io::Result<u64>;
 }
 
-/// Where backups are stored, listed and removed. It is displayed as users write it.
+/// A backup location, in which files are stored, listed and removed. `Display` shows the location
+/// as users specify it.
 ///
-/// Must: name the place in each error, and never a secret.
+/// Must: name the location in each error, and never include a secret.
 pub trait Destination: Debug + Display + Send + Sync {
-    /// True for a directory: each member may see another one, and its calls have no time limit.
+    /// True for a directory. Each member may see a different directory, and its calls have no
+    /// timeout.
     fn is_directory(&self) -> bool;
 
-    /// The host and port of its server, if one was named.
+    /// Returns the host and port of the S3 server, if an endpoint was configured.
     fn endpoint(&self) -> Option<&str> {
         None
     }
 
-    /// As [`Keys::ids`](crate::Keys::ids).
+    /// Returns the IDs of the encryption keys; see [`Keys::ids`](crate::Keys::ids).
     fn key_ids(&self) -> String {
         String::new()
     }
 
-    /// True if it is known to be on the file system that has `path`.
+    /// True if the destination is known to be on the same file system as `path`.
     fn is_on_volume_of(&self, _path: &Path) -> bool {
         false
     }
 
-    /// Called at the start and before each backup.
+    /// Prepares and checks the destination. Called at startup and before each backup.
     ///
     /// # Errors
-    /// Backups must not go here now.
+    /// Backups must not be written to the destination at present.
     fn prepare(&self) -> io::Result<()> {
         Ok(())
     }
@@ -70,8 +72,9 @@ pub trait Destination: Debug + Display + Send + Sync {
     /// The destination failed.
     fn list(&self, prefix: &str) -> io::Result<Vec<File>>;
 
-    /// The first `count` of those whose names also come after `after`, in the order of names. An
-    /// archive may have millions of files, so a destination should not look at all of them.
+    /// Returns, in name order, the first `count` files whose names begin with `prefix` and sort
+    /// after `after`. An archive may have millions of files, so an implementation should not list
+    /// them all.
     ///
     /// # Errors
     /// The destination failed.
@@ -91,7 +94,7 @@ pub trait Destination: Debug + Display + Send + Sync {
     /// The destination failed.
     fn open(&self, file: &File) -> io::Result<Box<dyn Read>>;
 
-    /// Gives a file another name. No reader sees a part of it under that name.
+    /// Renames a file. A reader never sees a partial file under the new name.
     ///
     /// # Errors
     /// The destination failed. Either name may exist, or both.
@@ -111,7 +114,7 @@ pub trait Destination: Debug + Display + Send + Sync {
     fn abort_uploads(&self, prefix: &str, chosen: &dyn Fn(&str) -> bool) -> io::Result<()>;
 }
 
-/// What [`Destination::list_after`] returns of `files`.
+/// Selects the result of [`Destination::list_after`] from a complete listing.
 pub(crate) fn first_after(mut files: Vec<File>, after: &str, count: usize) -> Vec<File> {
     files.retain(|file| file.name.as_str() > after);
     files.sort_by(|one, other| one.name.cmp(&other.name));
@@ -122,7 +125,7 @@ pub(crate) fn first_after(mut files: Vec<File>, after: &str, count: usize) -> Ve
 /// The numbers of keys in a backup. It fetches only the start of the file.
 ///
 /// # Errors
-/// That start can't be read, or is not that of a backup.
+/// The start of the file is unreadable, or the file is not a backup.
 pub fn key_counts(destination: &dyn Destination, file: &File) -> Result<KeyCounts, BackupError> {
     backup::key_counts(&mut *destination.open(&file.start(stored_bytes_max(START_BYTES)))?)
 }

@@ -11,14 +11,15 @@ use rustix::fs::Access;
 
 use crate::destination::{Destination, File, Upload};
 
-/// A file is synced in steps. One large sync would delay those of a log on the same disk.
+/// A file is synced after each this many bytes. One large sync would delay the syncs of a Raft log
+/// on the same disk.
 const UNSYNCED_BYTES_MAX: usize = 4 << 20;
 
-/// A directory of this machine that keeps backups.
+/// A backup location in a directory on this host.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
-    /// Where its file system was mounted at the last look; `None` until the directory was found.
+    /// The directory's mount point at the last check, or `None` before the first successful check.
     mount_point: Mutex<Option<PathBuf>>,
 }
 
@@ -35,7 +36,7 @@ fn mount_point_of(path: &Path) -> io::Result<PathBuf> {
 }
 
 impl Directory {
-    /// The directory at `path`, which is not looked at yet.
+    /// Creates the destination for `path`, without accessing the file system.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), mount_point: Mutex::new(None) }
     }
@@ -61,9 +62,9 @@ impl Destination for Directory {
         device(self.path.as_path()).is_some_and(|own| Some(own) == device(path))
     }
 
-    /// Creates the directory until it has been found once. After an unmount, either the directory
-    /// is gone or its mount point is left: in both cases backups must not go to the disk below.
-    /// Device numbers are not remembered, because a file system may get another at each mount.
+    /// Creates the directory, but only until it has been found once. After an unmount, the
+    /// directory is gone or only its mount point remains, and backups must not be written to the
+    /// underlying disk. Device numbers are not compared, because they can change with each mount.
     fn prepare(&self) -> io::Result<()> {
         let (path, before) = (&self.path, self.mount_point().clone());
         if before.is_none() {
@@ -167,7 +168,7 @@ impl Write for Writing {
     fn flush(&mut self) -> io::Result<()> {
         self.unsynced_bytes = 0;
         self.file.sync_data().map_err(within(&self.path))?;
-        // Reading the file back should ask the disk and not the cache. It is only advice.
+        // Advise the kernel to drop the cached pages, so that verification reads from the disk.
         #[cfg(target_os = "linux")]
         rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed).unwrap_or_default();
         Ok(())
@@ -178,7 +179,7 @@ impl Upload for Writing {
     fn finish(mut self: Box<Self>) -> io::Result<u64> {
         self.flush()?;
         let bytes = self.file.metadata().map_err(within(&self.path))?.len();
-        // A watermark is not renamed, and only its name carries information.
+        // Sync the directory: a watermark is never renamed, and only its name carries information.
         self.path.parent().map_or(Ok(()), sync_directory)?;
         self.is_finished = true;
         Ok(bytes)

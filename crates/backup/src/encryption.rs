@@ -20,13 +20,14 @@ pub use self::keys::Keys;
 use crate::destination::{Destination, File, Upload};
 
 const MAGIC: &[u8] = b"age-encryption.org/";
-/// Ours has a few hundred bytes. The library would read one of any length into memory.
+/// The size limit of an age header. Quorate's header has a few hundred bytes, but the library would
+/// read a header of any length into memory.
 pub(crate) const HEADER_BYTES_MAX: u64 = 16 * 1024;
 /// The content is encrypted in chunks, each with a tag. A chunk is decrypted whole or not at all.
 const CHUNK_BYTES: u64 = 64 * 1024;
 const TAG_BYTES: u64 = 16;
 
-/// The first `bytes` of a file's content can be read from so many of its stored bytes.
+/// Returns how many stored bytes suffice to read the first `bytes` of a file's content.
 pub(crate) fn stored_bytes_max(bytes: u64) -> u64 {
     HEADER_BYTES_MAX + bytes.div_ceil(CHUNK_BYTES) * (CHUNK_BYTES + TAG_BYTES)
 }
@@ -41,10 +42,11 @@ impl Keys {
         start.starts_with(MAGIC)
     }
 
-    /// Encrypts with the last key what is written to `output`. Without keys it passes as it is.
+    /// Returns a writer that encrypts to `output` with the last key, or writes plaintext if there
+    /// are no keys.
     ///
     /// # Errors
-    /// `output` does not take the header.
+    /// Writing the header to `output` failed.
     pub fn encrypt<W: Write>(&self, output: W) -> io::Result<Encrypting<W>> {
         let output = Counted { output, bytes: 0 };
         let Some(key) = self.encrypting() else { return Ok(Encrypting(Output::Plain(output))) };
@@ -52,11 +54,11 @@ impl Keys {
         Ok(Encrypting(Output::Age(encryptor.wrap_output(output)?)))
     }
 
-    /// The content of the file `input`. Every byte that it returns is authentic, but only its end
-    /// shows that the file is whole.
+    /// Returns a reader of the decrypted content of `input`. Every byte that it returns is
+    /// authenticated, but truncation is detected only at the end.
     ///
     /// # Errors
-    /// The header can't be read, is damaged, or does not fit the keys.
+    /// The header is unreadable or damaged, or the file does not match the keys.
     pub fn decrypt(&self, mut input: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
         let mut start = Vec::new();
         input.by_ref().take(HEADER_BYTES_MAX).read_to_end(&mut start)?;
@@ -75,8 +77,8 @@ impl Keys {
     }
 }
 
-/// Marks the errors of the stored file, which pass through the library. They must not be taken for
-/// damage: a backup would be condemned because a server was away.
+/// Tags the I/O errors of the stored file as they pass through the age library. They must not be
+/// mistaken for damage, or a server outage would make a backup count as corrupt.
 struct Stored<R>(R);
 
 impl<R: Read> Read for Stored<R> {
@@ -116,7 +118,8 @@ enum Output<W> {
     Age(StreamWriter<Counted<W>>),
 }
 
-/// A file that is being written. Without [`Encrypting::end`], no reader takes it for whole.
+/// A writer that encrypts a file. Without [`Encrypting::end`], readers reject the file as
+/// truncated.
 pub struct Encrypting<W>(Output<W>);
 
 impl<W> fmt::Debug for Encrypting<W> {
@@ -126,7 +129,7 @@ impl<W> fmt::Debug for Encrypting<W> {
 }
 
 impl<W: Write> Encrypting<W> {
-    /// Writes the last chunk. Returns the output, and how many bytes it has got.
+    /// Writes the last chunk. Returns the output, and the number of bytes written to it.
     ///
     /// # Errors
     /// The output failed.
@@ -162,8 +165,8 @@ impl Upload for Encrypting<Box<dyn Upload + '_>> {
     }
 }
 
-/// A destination whose files are written and read with [`Keys`]. Without any key it still tells an
-/// encrypted file from a damaged one.
+/// A destination whose files are encrypted and decrypted with [`Keys`]. Even without keys, it
+/// distinguishes an encrypted file from a damaged one.
 #[derive(Debug)]
 pub struct Encrypted {
     stored: Box<dyn Destination>,
@@ -171,7 +174,7 @@ pub struct Encrypted {
 }
 
 impl Encrypted {
-    /// The files of `stored`.
+    /// Wraps the destination `stored`.
     pub fn new(stored: Box<dyn Destination>, keys: Keys) -> Self {
         Self { stored, keys }
     }

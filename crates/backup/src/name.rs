@@ -20,29 +20,30 @@ const SCHEDULED: &str = ".qbk";
 const MANUAL: &str = ".manual.qbk";
 pub(crate) const SHARDS: &str = "shards";
 
-/// What a name says. The order is that of time.
+/// The fields of a backup's file name. Names are ordered by time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
-    /// When the backup was begun, in Unix milliseconds. The name has whole seconds.
+    /// The start time of the backup, in Unix milliseconds. The file name has only whole seconds.
     pub at_ms: u64,
-    /// The log index of its state.
+    /// The log index of the backup's state.
     pub index: u64,
-    /// The id of its cluster.
+    /// The cluster ID.
     pub cluster: String,
-    /// Its shards; 0 if it has none. With shards, index and cluster are the root's.
+    /// The number of shards, or 0 if unsharded. The index and cluster ID are the root group's.
     pub shards: u16,
 }
 
 impl Name {
-    /// How all names begin.
+    /// The prefix of all backup names.
     pub const PREFIX: &str = "quorate-";
 
-    /// How the names of one cluster begin.
+    /// Returns the prefix of the backup names of `cluster`.
     pub(crate) fn prefix_of(cluster: &str) -> String {
         format!("{}{cluster}-", Self::PREFIX)
     }
 
-    /// `None` unless `text` is exactly the name of a complete scheduled backup.
+    /// Parses the name of a complete scheduled backup. Returns `None` unless `text` matches
+    /// exactly.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.strip_prefix(Self::PREFIX)?.strip_suffix(SCHEDULED)?.split('-');
         let (cluster, time, index) = (parts.next()?, parts.next()?, parts.next()?);
@@ -57,7 +58,7 @@ impl Name {
             .then_some(name)
     }
 
-    /// The same for the name of a file that is not verified yet.
+    /// Parses the name of a scheduled backup that has not been verified yet.
     pub(crate) fn parse_partial(text: &str) -> Option<Self> {
         Self::parse(text.strip_suffix(PARTIAL)?)
     }
@@ -66,7 +67,7 @@ impl Name {
         format!("{self}{PARTIAL}")
     }
 
-    /// The name of the file, if an operator makes the backup.
+    /// Returns the file name for a manual backup.
     pub fn manual(&self) -> String {
         self.to_string().replace(SCHEDULED, MANUAL)
     }
@@ -86,7 +87,7 @@ impl fmt::Display for Name {
     }
 }
 
-/// Unix milliseconds as a name has them, in whole seconds.
+/// Formats Unix milliseconds for a file name, in whole seconds.
 pub(crate) fn time(at_ms: u64) -> String {
     let at = Timestamp::from_millisecond(at_ms.cast_signed()).unwrap_or(Timestamp::MAX);
     at.strftime(TIME).to_string()
@@ -102,7 +103,7 @@ pub fn backups_among(files: &[File]) -> Vec<(Name, File)> {
     named(files, Name::parse)
 }
 
-/// The same, with those that operators have made.
+/// Returns the complete scheduled and manual backups among `files`, oldest first.
 pub fn all_backups_among(files: &[File]) -> Vec<(Name, File)> {
     named(files, |text| Name::parse(text).or_else(|| Name::parse_manual(text)))
 }

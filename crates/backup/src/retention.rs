@@ -14,20 +14,21 @@ use crate::destination::{Destination, File, census};
 use crate::encryption::HEADER_BYTES_MAX;
 use crate::name::{Name, backups_among};
 
-/// A backup is removed when it is beyond either limit, unless a day, a week or a loss of keys
-/// keeps it. The newest good one always stays.
+/// The retention policy. A backup that exceeds the count or age limit is removed, unless it is kept
+/// as a daily or weekly backup, or because it precedes a loss of keys. The newest good backup is
+/// always kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// How many are kept.
+    /// The number of recent backups to keep.
     pub count: usize,
     /// The interval of the schedule. All backups of the last `count` intervals are kept, so that
     /// additional backups don't displace older ones. A `count` of 1 keeps only the newest backup.
     pub every: Duration,
-    /// How much older than the last good backup another one may be.
+    /// The maximum age of a backup, relative to the last good backup.
     pub age: Option<Duration>,
-    /// For how many days one of the backups beyond those limits stays.
+    /// The number of days for which one backup is kept beyond the count and age limits.
     pub daily: usize,
-    /// For how many weeks before those days one stays.
+    /// The number of weeks, before those days, for which one backup is kept.
     pub weekly: usize,
     /// How long the last backup from before a large loss of keys is kept.
     pub before_loss: Duration,
@@ -38,7 +39,7 @@ fn unless_damaged<T>(counted: Result<T, BackupError>) -> io::Result<Option<T>> {
     match counted {
         // Another member may have removed the file just now.
         Err(BackupError::Io(error)) if error.kind() != ErrorKind::NotFound => Err(error),
-        // A backup from a later version, or with another key, may be intact and the best one.
+        // A backup from a later version or with another key may be intact, and the best to keep.
         Err(error @ (BackupError::Version(_) | BackupError::Key(_))) => {
             Err(io::Error::other(error))
         }
@@ -47,9 +48,9 @@ fn unless_damaged<T>(counted: Result<T, BackupError>) -> io::Result<Option<T>> {
 }
 
 impl Retention {
-    /// Removes the backups of `cluster` that are beyond the limits at `now_ms`, and what attempts
-    /// up to then have left. Counting begins at the newest file that `is_good`, and later ones
-    /// stay: a name alone proves nothing, and must not displace a good backup.
+    /// Removes the backups of `cluster` that exceed the limits at `now_ms`, and the leftovers of
+    /// earlier attempts. Counting starts at the newest file that `is_good`, and newer files are
+    /// kept: a name alone proves nothing, and must not displace a good backup.
     ///
     /// # Errors
     /// The first failure. The other files are removed regardless.
@@ -69,7 +70,7 @@ impl Retention {
         let census = |file: &File| unless_damaged(census(destination, file));
         let count = |file: &File| Ok(census(file)?.map(|census| census.counts_without_caches()));
         let all = backups.clone();
-        // Asking may read a whole file, so it is done only while something could be removed.
+        // `is_good` may read a whole file, so call it only while something could be removed.
         let (mut surplus, counted) = loop {
             let (surplus, counted) = self.surplus(&backups, now_ms, &count);
             if surplus.is_empty() || backups.pop().is_some_and(|(name, file)| is_good(&name, &file))
@@ -92,8 +93,8 @@ impl Retention {
         outcome
     }
 
-    /// Takes the files that the keys refuse out of the newest `backups`. They stay for now, and
-    /// displace none that can be restored.
+    /// Excludes the files that the encryption keys reject from the newest `backups`. Such files are
+    /// kept for now, and do not displace restorable backups.
     fn pass_over_refused(
         self,
         destination: &dyn Destination,
@@ -132,7 +133,8 @@ impl Retention {
         self.count > 1 && passed.is_some_and(|passed| passed < self.count as u128)
     }
 
-    /// Which of `backups`, the oldest first, are to be removed, and why some could not be judged.
+    /// Returns the files to remove from `backups`, which is ordered oldest first, and any error
+    /// that prevented a decision about some files.
     fn surplus(
         self,
         backups: &[(Name, File)],
@@ -147,9 +149,10 @@ impl Retention {
     }
 }
 
-/// Each failure may take several timeouts.
+/// Retention stops after this many failed removals, because each may take several timeouts.
 const FAILURES_MAX: usize = 3;
-/// The keys are tried on so many files, each with a request. Older ones count by their names.
+/// The maximum number of files checked against the encryption keys, with one request each. Older
+/// files are judged only by their names.
 const OPENED_MAX: usize = 100;
 
 #[cfg(test)]
@@ -165,7 +168,8 @@ mod tests {
         Retention { count, age: age_s.map(Duration::from_secs), ..Retention::default() }
     }
 
-    /// A backup is good if its second is a multiple of ten.
+    /// Applies `retention`, and returns the remaining names. A backup counts as good if its time in
+    /// seconds is a multiple of ten.
     fn left(retention: Retention, now_s: u64, names: &[String]) -> Vec<String> {
         let dir = tempfile::tempdir().unwrap();
         names.iter().for_each(|name| std::fs::write(dir.path().join(name), "x").unwrap());
@@ -213,7 +217,7 @@ mod tests {
             retention.apply(&own, "aa", 6000, &|_, _| true).unwrap();
             Vec::from_iter((1..=6).filter(|it| dir.path().join(name("aa", *it)).exists()))
         };
-        // Nobody knows which of the first two has more keys.
+        // The first two files are unreadable, so their key counts can't be compared.
         assert_eq!(left(Retention { daily: 1, ..limits(2, None) }), [1, 2, 3, 4, 5, 6]);
         assert_eq!(left(limits(2, None)), [3, 4, 5, 6]);
         assert_eq!(left(limits(2, Some(1))), [5, 6]);

@@ -24,10 +24,11 @@ use crate::destination::{Destination, File, Upload, first_after};
 
 /// S3 copies at most 5 GB in one request. Larger objects are copied in parts of this size.
 const COPIED_BYTES_MAX: u64 = 1 << 30;
-/// With a thousand names on each, more pages mean that the server goes round in circles.
+/// The page limit of a listing. At 1,000 names per page, more pages mean that the server is
+/// looping.
 const PAGES_MAX: usize = 1000;
 
-/// A bucket and a prefix that keep backups.
+/// A backup location under a prefix in an S3 bucket.
 #[derive(Clone, Debug)]
 pub struct Bucket {
     client: Client,
@@ -36,7 +37,7 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// The prefix at `location`. The server is not asked yet.
+    /// Creates the destination for `location`, without contacting the server.
     ///
     /// # Errors
     /// The settings can't be used; the text gives the reason.
@@ -45,7 +46,8 @@ impl Bucket {
         Ok(Self { client: Client::new(&location.bucket, settings)?, location, endpoint })
     }
 
-    /// Ends uploads, downloads and copies as soon as `is_stopped`. What cleans up still works.
+    /// Aborts uploads, downloads and copies once `is_stopped` returns true. Cleanup requests still
+    /// work.
     pub fn stop_when(&mut self, is_stopped: impl Fn() -> bool + Send + Sync + 'static) {
         self.client.is_stopped = Arc::new(is_stopped);
     }
@@ -57,9 +59,9 @@ impl Bucket {
         }
     }
 
-    /// Calls `take` with the name and the XML of each `item` of a listing. `markers` are the
-    /// elements that say where the next page begins, and the parameters that ask for it. No further
-    /// page is asked for if `take` has returned false for the last item of one.
+    /// Calls `take` with the name and the XML of each `item` of a paginated listing. `markers`
+    /// pairs each continuation element of a response with its request parameter. Stops after a page
+    /// for whose last item `take` has returned false.
     fn each(
         &self,
         (mut request, item): (Request, &str),
@@ -130,7 +132,7 @@ impl Destination for Bucket {
         self.list_after(prefix, "", usize::MAX)
     }
 
-    /// Not every server begins where it is told to, or sorts by name.
+    /// Filters and sorts the listing, because some servers ignore `start-after` or do not sort.
     fn list_after(&self, prefix: &str, after: &str, count: usize) -> io::Result<Vec<File>> {
         let mut request = Request::new("list", Method::Get, String::new());
         request.query = vec![("list-type", "2".to_owned()), ("prefix", self.key(prefix))];
@@ -175,7 +177,8 @@ impl Destination for Bucket {
         unless_missing(self.client.send(&request).map(drop))
     }
 
-    /// MinIO lists no uploads for a prefix, but removes stale ones by itself.
+    /// Aborts multipart uploads. MinIO lists no uploads for a prefix, but removes stale uploads
+    /// itself.
     fn abort_uploads(&self, prefix: &str, chosen: &dyn Fn(&str) -> bool) -> io::Result<()> {
         let mut request = Request::new("list the multipart uploads of", Method::Get, String::new());
         request.query = vec![("uploads", String::new()), ("prefix", self.key(prefix))];
@@ -188,7 +191,7 @@ impl Destination for Bucket {
             }
             Some(true)
         });
-        // Some servers answer 404 if there are none.
+        // Some servers respond with 404 if there are no uploads.
         unless_missing(listed)?;
         uploads.iter().try_for_each(|(key, id)| transfer::abort(&self.client, key, id))
     }

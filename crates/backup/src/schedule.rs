@@ -35,29 +35,31 @@ use self::work::{Progress, Reached};
 use crate::archive::{Uploader, contents_of};
 use crate::{Destination, File, Name, Retention};
 
-/// How often the work is looked at, and how often its member's name is renewed.
+/// How often the scheduler checks the worker's progress, and how often it renews its claim.
 const WATCHED_EVERY: Duration = Duration::from_millis(100);
 const RENEWED_EVERY: Duration = Duration::from_secs(1);
-/// A directory that does nothing for so long has failed. Requests to S3 have their own limits.
+/// A directory operation fails after this long without progress. S3 requests have their own
+/// timeouts.
 const STALLED_AFTER: Duration = Duration::from_secs(5 * 60);
-/// With an archive, the last backup is looked for once in so many of its intervals.
+/// With an archive, the scheduler checks that the last backup exists once per this many archive
+/// intervals.
 const LOOKED_FOR_EVERY: u32 = 10;
 
-/// What a member does about backups.
+/// A member's configuration for scheduled backups.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Where they go.
+    /// The backup location.
     pub destination: Arc<dyn Destination>,
-    /// How often one is made: whole seconds.
+    /// The interval between backups, in whole seconds.
     pub every: Duration,
-    /// Which ones stay.
+    /// The retention policy.
     pub retention: Retention,
-    /// How often the log is added to the archive; `None` if there is none.
+    /// The interval between uploads to the log archive, or `None` if archiving is disabled.
     pub archive_every: Option<Duration>,
 }
 
 impl Plan {
-    /// For the node's settings: its status must report on this schedule.
+    /// Returns the schedule for the node's settings, on which the node's status reports.
     pub fn schedule(&self) -> Schedule {
         Schedule {
             destination: self.destination.to_string(),
@@ -74,19 +76,19 @@ impl Plan {
     }
 }
 
-/// Follows a member's plan, which may change, until the node has stopped.
+/// Runs scheduled backups according to a plan, which may change, until the node stops.
 #[derive(Debug)]
 pub struct Schedules {
     node: Handle,
     volume: DataVolume,
-    /// To the thread, which starts with the first plan.
+    /// Sends new plans to the scheduler thread, which starts with the first plan.
     plans: Option<mpsc::Sender<Option<Plan>>>,
     uploader: Uploader,
 }
 
 impl Schedules {
-    /// Without a plan yet. Keeps `on_data_volume` true while the destination is on the volume of
-    /// `data_dir`. The `errands` are those of the node's archive.
+    /// Creates a scheduler without a plan. It keeps `on_data_volume` true while the destination is
+    /// on the same volume as `data_dir`. `errands` receives the node's archive requests.
     pub fn new(
         (node, errands): (Handle, tokio::sync::mpsc::Receiver<Errand>),
         data_dir: PathBuf,
@@ -96,8 +98,8 @@ impl Schedules {
         Self { node, volume, plans: None, uploader: Uploader::new(errands) }
     }
 
-    /// Follows `plan` from now on. A backup that is under way ends by the earlier plan, or is given
-    /// up if there is no new one.
+    /// Switches to `plan`. A backup in progress finishes under the previous plan, or is abandoned
+    /// if `plan` is `None`.
     ///
     /// # Errors
     /// The thread can't be started.
@@ -126,7 +128,7 @@ impl Schedules {
     }
 }
 
-/// The volume of the node's data.
+/// Tracks whether backups are stored on the same volume as the node's data.
 #[derive(Clone, Debug)]
 struct DataVolume {
     data_dir: PathBuf,
@@ -134,7 +136,8 @@ struct DataVolume {
 }
 
 impl DataVolume {
-    /// Touches the destination, so it is for a thread that may hang.
+    /// Updates `has_backups`. This accesses the destination, so call it only on a thread that may
+    /// hang.
     fn compare(&self, destination: &dyn Destination) {
         self.has_backups.store(destination.is_on_volume_of(&self.data_dir), Ordering::Relaxed);
     }
@@ -144,20 +147,21 @@ struct Scheduler {
     plan: Plan,
     record: Record,
     volume: DataVolume,
-    /// The last thread that was given work. While it hangs, this member begins nothing.
+    /// The most recent worker thread. While it is still running, this member starts no other work.
     worker: Option<JoinHandle<()>>,
     /// The backup after which retention was last applied.
     pruned_for: Option<Success>,
-    /// Until a backup has gone to this member's place, one is due. Only a new place resets it, or
-    /// members with different places would answer each other's backups without end.
+    /// False until a backup has been written to this member's location, and a backup is due until
+    /// then. Only a change of location resets it. Otherwise members with different locations would
+    /// trigger each other's backups endlessly.
     has_seen_own_place: bool,
-    /// When this member has last looked for the last backup.
+    /// When this member last checked that the last backup exists.
     looked_at: Instant,
-    /// That backup, if it was not there.
+    /// The last backup, if that check did not find it.
     missed: Option<Success>,
 }
 
-/// Whether work goes on only while the record names this member.
+/// Whether work may continue only while this member holds the claim in the backup record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum As {
     Maker,
@@ -165,7 +169,8 @@ enum As {
 }
 
 impl Scheduler {
-    /// Notes early what is mounted. A destination that hangs holds only a thread of its own.
+    /// Prepares the destination early, to record its mount point. Uses a separate thread, because
+    /// the destination may hang.
     fn prepare(&self) {
         let (destination, volume) = (Arc::clone(&self.plan.destination), self.volume.clone());
         let spawned = thread::Builder::new().name("backup-work".to_owned()).spawn(move || {
@@ -179,8 +184,8 @@ impl Scheduler {
         }
     }
 
-    /// Waits until it is time to look at the record, and takes the newest of `plans`. Returns false
-    /// if the node has stopped.
+    /// Waits until the next poll of the backup record, and adopts the newest of `plans`. Returns
+    /// false if the node has stopped.
     fn wait(&mut self, plans: &mpsc::Receiver<Option<Plan>>) -> bool {
         let mut next = match plans.recv_timeout(turn::poll(self.plan.every)) {
             Ok(next) => next,
@@ -207,7 +212,7 @@ impl Scheduler {
         self.prepare();
         let format = command::spec(CommandId::BackupRecord).format;
         let (mut has_warned, mut has_caught_up) = (false, false);
-        // The version of the record, and since when a backup is due with it.
+        // The record's version, and the time since which a backup has been due at that version.
         let mut due: Option<(u64, Instant)> = None;
         while self.wait(plans) {
             let (every_ms, place) = (self.plan.schedule().every_ms(), self.plan.schedule().place());
@@ -222,7 +227,7 @@ impl Scheduler {
                 continue;
             }
             if !has_caught_up {
-                // After a start, the record may still be an old one that names this member's place.
+                // After a start, the record may be stale, and still name this member's location.
                 has_caught_up = self.record.catch_up(&status);
                 continue;
             }
@@ -252,13 +257,15 @@ impl Scheduler {
         }
     }
 
-    /// The last backup, if this member must see it. Another member's may be on that one's own disk.
+    /// Returns the last backup if it must be visible to this member. Another member's backup may be
+    /// on that member's own disk.
     fn visible_last<'a>(&self, status: &Status, history: &'a History) -> Option<&'a Success> {
         let last = history.last.as_ref().filter(|it| it.place == self.plan.schedule().place());
         last.filter(|last| last.by == status.id || !self.plan.destination.is_directory())
     }
 
-    /// In a place that was emptied, the archive goes on without an error, and restores nothing.
+    /// Periodically checks that the last backup still exists. In a location that was emptied,
+    /// archiving continues without errors, but nothing can be restored.
     fn look_for_last(&mut self, status: &Status, history: &History) {
         let is_due = |every| self.looked_at.elapsed() / LOOKED_FOR_EVERY >= every;
         if self.plan.archive_every.is_some_and(is_due)
@@ -266,14 +273,14 @@ impl Scheduler {
         {
             let (destination, wanted) = (Arc::clone(&self.plan.destination), last.clone());
             let lacks = move |_: &Progress| work::lacks(&*destination, &wanted);
-            // A destination that fails is reported by whoever stores the next file.
+            // A failing destination is reported by the next upload.
             let is_missing = self.supervise(As::AnyMember, Progress::default(), lacks) == Ok(true);
             (self.missed, self.looked_at) = (is_missing.then(|| last.clone()), Instant::now());
         }
     }
 
-    /// `before` is the record that this member has replaced with its name, and `archived` the last
-    /// entry of each group's archive at that time.
+    /// Attempts a backup. `before` is the record as it was before this member's claim, and
+    /// `archived` is the last archived entry of each group at that time.
     fn attempt(&mut self, status: &Status, before: &History, at_ms: u64, archived: Vec<u64>) {
         let destination = self.plan.destination.to_string();
         let (plan, history) = (self.plan.clone(), before.clone());
@@ -310,7 +317,7 @@ impl Scheduler {
                 tracing::info!(destination, name, bytes, "scheduled backup stored and verified");
                 vanished.iter().for_each(|failure| tracing::warn!("{}", failure.reason));
                 self.has_seen_own_place = true;
-                // Order matters: entries may go only after the backups that need them.
+                // Order matters: remove archive files only after the backups that need them.
                 let pruned = self.prune(&status.cluster, &success);
                 let kept_up = self.keep_up_archive(&status.cluster, reached, archived);
                 if let Err(reason) = pruned.and(kept_up) {
@@ -324,8 +331,8 @@ impl Scheduler {
         }
     }
 
-    /// What is still known of the archive after the backup `success`, and where the shards are in
-    /// it.
+    /// Returns what is still known about the archive after the backup `success`, and each shard's
+    /// index in that backup.
     fn reached(&mut self, before: &History, success: &Success) -> Result<Reached, String> {
         let place = self.plan.archive_every.map(|_| self.plan.schedule().place());
         let is_same_archive = before.last.as_ref().map(|last| &last.place) == place.as_ref();
@@ -363,7 +370,7 @@ impl Scheduler {
             by: status.id.clone(),
             place: self.plan.schedule().place(),
         };
-        // Order matters: a member that was replaced meanwhile must not add a second backup, and a
+        // Order matters: a member that has lost its claim must not add a second backup, and a
         // successor adopts only a file that the record names.
         self.record.confirm(&success)?;
         let (destination, to) = (Arc::clone(&self.plan.destination), name.to_string());
@@ -371,13 +378,14 @@ impl Scheduler {
         Ok(success)
     }
 
-    /// Where each member has a disk of its own, nobody else can remove this member's old files.
+    /// Applies retention to this member's directory. If each member has its own disk, no other
+    /// member can remove this member's old files.
     fn prune_own_directory(&mut self, history: &History) {
         if let Some(last) = &history.last
             && self.plan.destination.is_directory()
             && self.pruned_for != history.last
         {
-            // It is logged. The backups themselves are another member's, and are good.
+            // A failure is only logged, because it does not affect the other member's good backup.
             drop(self.prune(&history.cluster, last));
         }
     }
@@ -389,7 +397,7 @@ impl Scheduler {
             History { cluster: cluster.to_owned(), last: Some(last.clone()), ..History::default() };
         let volume = self.volume.clone();
         let prune = move |it: &Progress| {
-            // Every member comes here after each backup, and a mount may have come since.
+            // Every member runs this after each backup, so it also detects a new mount.
             volume.compare(&*plan.destination);
             work::prune(&plan, &history, at_ms, it)
         };
@@ -399,7 +407,7 @@ impl Scheduler {
             .inspect_err(|reason| tracing::warn!("{reason}"))
     }
 
-    /// Removes the entries that no backup needs, and records how far back the others reach.
+    /// Removes the archive files that no backup needs, and records the earliest restorable point.
     fn keep_up_archive(
         &mut self,
         cluster: &str,
@@ -422,7 +430,7 @@ impl Scheduler {
             .inspect_err(|reason| tracing::warn!("{reason}"))
     }
 
-    /// Runs `work` on a thread of its own, and waits until it ends or has to be given up.
+    /// Runs `work` on a worker thread, and waits until it ends or must be abandoned.
     fn supervise<T: Send + 'static>(
         &mut self,
         role: As,
@@ -465,9 +473,9 @@ impl Scheduler {
 const BLOCKS_WRITES: &str = "the values that were overwritten meanwhile take the leader beyond its \
                              memory limit: use a faster destination, or raise the limit";
 
-/// True if a leader refuses writes because of the old values that a frozen state keeps. On a
-/// follower, the node itself ends such a backup. With shards the figures are the machine's: the old
-/// values of a shard that it follows also block one that it leads.
+/// True if a leader rejects writes because of the old values that a backup's frozen state retains.
+/// On a follower, the node itself aborts such a backup. In a sharded cluster, memory is counted per
+/// node, so the old values of a shard that the node follows also block a shard that it leads.
 fn blocks_writes(status: &Status) -> bool {
     let leads_shard = status.shard_members().any(|member| member.role == Role::Leader);
     (status.role == Role::Leader || leads_shard)
@@ -476,8 +484,8 @@ fn blocks_writes(status: &Status) -> bool {
         && status.engine_held_bytes > status.max_memory_bytes / 16
 }
 
-/// The archive in `place` of each group on this machine, the root's first. After a change of the
-/// settings, a shard's status describes the old location for a moment.
+/// Returns the status of each local group's archive in the location `place`, starting with the root
+/// group. After a change of settings, a shard's status briefly describes the old location.
 fn archives<'a>(
     status: &'a Status,
     root: &'a BackupStatus,

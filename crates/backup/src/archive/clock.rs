@@ -15,8 +15,9 @@ const TOLERANCE_MS: u64 = 10_000;
 /// How many backups are read, starting with the last one before the target.
 const COMPARED_MAX: usize = 4;
 
-/// How far the log of `cluster` was ahead of the wall clock around `target_ms`, if the location
-/// shows that it was. A backup records both times, and no entry should be later than `now_ms`.
+/// Returns how far the log timestamps of `cluster` were ahead of the wall clock around `target_ms`,
+/// if the backup location shows that they were. A backup records both times, and no entry should be
+/// later than `now_ms`.
 ///
 /// # Errors
 /// The destination failed.

@@ -24,7 +24,7 @@ use crate::{Destination, File};
 
 const MAGIC: &[u8] = b"QUORENDS";
 const BYTES_MAX: u64 = 64 * 1024;
-/// The file may be replaced between its listing and its reading.
+/// The number of read attempts, because the file may be replaced between listing and reading.
 const TRIES: usize = 3;
 
 pub(super) fn name(cluster: &str) -> String {
@@ -47,17 +47,17 @@ fn decode(name: &str, bytes: &[u8]) -> Option<Vec<Point>> {
     (encode(name, &ends) == bytes).then_some(ends)
 }
 
-/// Replaces the file of `cluster`, for the machine `by`.
+/// Merges `ends` into the `.ends` file of `cluster`. `by` is the name of the writing node.
 pub(super) fn store(
     destination: &dyn Destination,
     (cluster, by): (&str, &str),
     ends: &[Point],
 ) -> io::Result<()> {
-    // What can't be read is replaced.
+    // An unreadable file is overwritten.
     let (name, mut all) = (name(cluster), read(destination, cluster).unwrap_or_default());
     all.resize(all.len().max(ends.len()), Point::default());
     for (old, new) in all.iter_mut().zip(ends) {
-        // A shard that is not archived has later entries, but no later time.
+        // Keep the higher index: a shard that is not archived has later entries, but no later time.
         *old = if new.at_ms > old.at_ms {
             *new
         } else {
@@ -69,7 +69,7 @@ pub(super) fn store(
         upload.write_all(&encode(&name, &all))?;
         upload.finish()
     };
-    // An object appears whole, or not at all.
+    // An S3 object appears atomically, so it needs no temporary name.
     if !destination.is_directory() {
         return write(&name).map(drop);
     }
@@ -95,7 +95,7 @@ pub(super) fn remove_if_covered(
     }
 }
 
-/// The ends of the groups of `cluster`; none if there is no such file.
+/// Reads the end of each group of `cluster`. Returns an empty list if there is no `.ends` file.
 pub(super) fn read(
     destination: &dyn Destination,
     cluster: &str,

@@ -12,23 +12,23 @@ use super::reading::open_entries;
 use super::{ArchiveError, Group};
 use crate::{Destination, File, Name};
 
-/// What comes next in an archive.
+/// An item in the sequence of a group's archived entries.
 #[derive(Debug)]
 pub enum Found {
-    /// An entry that has a time. The others have no writes.
+    /// An entry with a timestamp. Entries without a timestamp contain no writes, and are skipped.
     Entry(Point, LogEntry),
-    /// No file so far has these entries.
+    /// A range of entries that none of the files read so far contains.
     Missing(Gap),
 }
 
-/// The entries of a group, each once. One file is open at a time.
+/// Reads each archived entry of a group once, with one file open at a time.
 pub struct Entries<'a> {
     destination: &'a dyn Destination,
     group: &'a Group,
     runs: Box<dyn Iterator<Item = io::Result<(Run, File)>> + 'a>,
     open: Option<(EntryReader<'static>, File)>,
     since_ms: u64,
-    /// The last entry of the files before the one that is open.
+    /// The index of the last entry in the files before the open file.
     before: u64,
     end: Option<Point>,
 }
@@ -40,16 +40,16 @@ impl std::fmt::Debug for Entries<'_> {
 }
 
 impl<'a> Entries<'a> {
-    /// Those from the file on that has the entry after `index`.
+    /// Starts reading at the file that contains the entry after `index`.
     pub(super) fn after(destination: &'a dyn Destination, group: &'a Group, index: u64) -> Self {
         let runs = Box::new(runs_after(destination, &group.cluster, index));
         Self { destination, group, runs, open: None, since_ms: 0, before: 0, end: None }
     }
 
-    /// Those that are not earlier than `since_ms`.
+    /// Reads the entries whose timestamp is at or after `since_ms`.
     pub fn since(destination: &'a dyn Destination, group: &'a Group, since_ms: u64) -> Self {
-        // A backup's state is a little later than its name, but earlier than the next backup's
-        // name.
+        // A backup's state is slightly later than the time in its name, but precedes the next
+        // backup's.
         let scheduled = group.backups.iter().filter(|(_, file)| Name::parse(&file.name).is_some());
         let mut earlier = scheduled.rev().filter(|(name, _)| name.at_ms + 1000 < since_ms);
         let index = earlier.nth(1).map(|(name, _)| name.index);
@@ -59,7 +59,7 @@ impl<'a> Entries<'a> {
         Self { since_ms, ..Self::after(destination, group, index.unwrap_or(0)) }
     }
 
-    /// The last entry of the files so far.
+    /// Returns the last entry of the files opened so far.
     pub fn end(&self) -> Option<Point> {
         self.end
     }
@@ -73,11 +73,11 @@ impl<'a> Entries<'a> {
         (reached < last).then(|| Gap { first: reached + 1, last })
     }
 
-    /// `None` after the last file.
+    /// Returns the next entry or gap, or `None` after the last file.
     ///
     /// # Errors
-    /// The place can't be listed, or a file can't be used. After [`ArchiveError::File`], the next
-    /// call continues with the next file.
+    /// The backup location can't be listed, or a file is unusable. After [`ArchiveError::File`],
+    /// the next call continues with the next file.
     pub fn read(&mut self) -> Result<Option<Found>, ArchiveError> {
         self.find().map_err(|error| error.in_group(self.group))
     }
@@ -105,7 +105,7 @@ impl<'a> Entries<'a> {
             }
             match open_entries(self.destination, (&run, &file)) {
                 Ok(reader) => self.open = Some((reader, file)),
-                // The last file of an idle group outlives retention, and possibly its key.
+                // An idle group's last file outlives retention, and possibly its encryption key.
                 Err(_) if self.group.has_expired(run.end.index) => continue,
                 Err(error) => return Err(error),
             }
@@ -118,7 +118,7 @@ impl<'a> Entries<'a> {
         }
     }
 
-    /// The error for the entry that was read last, if it can't be understood.
+    /// Returns the error for the most recently read entry, if the caller can't decode it.
     pub fn unknown(&self, index: u64, error: impl std::fmt::Display) -> ArchiveError {
         let why = format!(
             "can't decode entry {index}, which requires a newer version of Quorate: {error}"

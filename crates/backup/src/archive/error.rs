@@ -8,16 +8,16 @@ use quorate_offline::backup::{BackupError, RestoreError};
 use super::Group;
 use crate::{Destination, File};
 
-/// Why an archive does not give what was asked of it. Each text names the place.
+/// The reason why an operation on an archive failed. Each message names the location.
 #[derive(Debug)]
 pub enum ArchiveError {
     /// The destination can't be listed, or there is no space for the state.
     Failed(String),
-    /// A file is damaged, unreadable, or not what its name says.
+    /// A file is damaged or unreadable, or its content does not match its name.
     File {
-        /// Its path or URL.
+        /// The file's path or URL.
         name: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         why: String,
     },
     /// Entries are missing. The text names the nearest possible targets.
@@ -30,7 +30,8 @@ impl ArchiveError {
         Self::File { name, why: why.to_string() }
     }
 
-    /// Names the group, if there are several. The error of a backup names its part itself.
+    /// Adds the group's name to the error if the cluster is sharded. An error about a backup
+    /// already names the group.
     pub(super) fn in_group(self, group: &Group) -> Self {
         let Some(shard) = group.label() else { return self };
         let group = shard.name();
@@ -43,7 +44,7 @@ impl ArchiveError {
         }
     }
 
-    /// For a backup.
+    /// Converts an error from reading the backup `file`.
     pub(super) fn of_backup(
         destination: &dyn Destination,
         file: &File,
@@ -55,7 +56,7 @@ impl ArchiveError {
         }
     }
 
-    /// For a file with entries.
+    /// Converts an error from reading or replaying the archive `file`.
     pub(super) fn of_entries(
         destination: &dyn Destination,
         file: &File,

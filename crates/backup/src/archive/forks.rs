@@ -18,27 +18,28 @@ use super::listing::{runs_after, way_from};
 use super::reading::{Backups, open_entries, point_of, read_entries};
 use crate::{Destination, File};
 
-/// The first file is nearly always the first in the listing. Those of other members may overlap it.
+/// How many files are searched for the FORK entry. It is nearly always in the first file listed,
+/// but files from other members may overlap that one.
 const FILES_OF_FORK_MAX: usize = 16;
 
 /// The state with which the replay of a group begins.
 #[derive(Clone, Debug)]
 pub(super) struct Start {
-    /// The backup that leads to it.
+    /// The backup from which the state is built.
     pub(super) backup: File,
     pub(super) state: Point,
     shard: ShardId,
-    /// That of its parent, if the backup lacks the group.
+    /// The start of the parent group, if the backup does not contain this group.
     parent: Option<Rc<Self>>,
 }
 
 impl Start {
-    /// The part of `shard` in `backup`, which has this `state`.
+    /// Returns the start at the part of `shard` in `backup`, whose position is `state`.
     pub(super) fn in_backup(backup: &File, shard: ShardId, state: Point) -> Self {
         Self { backup: backup.clone(), state, shard, parent: None }
     }
 
-    /// Builds the state, in the cluster with the id `root`.
+    /// Builds the starting state. `root` is the root group's cluster ID.
     pub(super) fn load(
         &self,
         root: &str,
@@ -68,12 +69,13 @@ impl Start {
     }
 }
 
-/// The splits that replays have passed, each with its number.
+/// The splits found during replays: each split's number, and the start of its child shard.
 #[derive(Debug, Default)]
 pub(super) struct Forks(Vec<(u64, Start)>);
 
 impl Forks {
-    /// Looks at a state of the replay that has begun at `start`.
+    /// Records a split or its cancellation at the current state of the replay that began at
+    /// `start`.
     pub(super) fn note(&mut self, start: &Start, replay: &Replay) {
         if let Some(number) = replay.given_up() {
             self.0.retain(|(of, _)| *of != number);
@@ -86,20 +88,20 @@ impl Forks {
         }
     }
 
-    /// Where `shard` begins, if a replay has passed its split.
+    /// Returns the start of `shard`, if a replay has passed the split that created it.
     pub(super) fn start_of(&self, shard: ShardId) -> Option<Start> {
         let own = self.0.iter().filter(|(_, start)| start.shard == shard);
         own.max_by_key(|(number, _)| number).map(|(_, start)| start.clone())
     }
 
-    /// The highest number of such a shard; 0 if there is none.
+    /// Returns the highest number of a shard created by a recorded split, or 0 if there is none.
     pub(super) fn highest(&self) -> u16 {
         self.0.iter().map(|(_, start)| start.shard.0).max().unwrap_or(0)
     }
 }
 
-/// True if the archive of `cluster` has a file that goes on after the entry `after` with FORK. One
-/// that can't be read is reported by the restore that needs it.
+/// True if the archive of `cluster` has a file that starts with FORK directly after the entry
+/// `after`. An unreadable file is reported later, by the restore that needs it.
 pub(super) fn forks_after(
     destination: &dyn Destination,
     cluster: &str,

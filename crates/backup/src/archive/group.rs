@@ -21,20 +21,20 @@ pub struct Group {
     pub(super) shard: ShardId,
     /// True if the cluster has other groups besides this one.
     pub(super) is_sharded: bool,
-    /// Its cluster id.
+    /// The group's own cluster ID.
     pub cluster: String,
-    /// In the order of the log. The names have this group's cluster and index.
+    /// The backups in log order. Each `Name` holds this group's cluster ID and index.
     pub(super) backups: Vec<(Name, File)>,
-    /// With shards: its state in each backup that can be read, by the file's name.
+    /// In a sharded cluster, the group's position in each readable backup, by file name.
     pub(super) states: BTreeMap<String, Point>,
     /// The entry that the group's archive must reach, or 0 if that is unknown.
     pub(super) watermark: u64,
-    /// With shards: an entry, and a time up to which no write has followed that entry.
+    /// In a sharded cluster, an entry and a time up to which no write has followed that entry.
     pub(super) end: Point,
 }
 
 impl Group {
-    /// A shard of the cluster `root`, of which nothing is known.
+    /// Returns a shard of the cluster `root`, with no known backups or archive files.
     pub(super) fn of_shard(root: &str, shard: ShardId) -> Self {
         Self { shard, is_sharded: true, cluster: cluster_of(root, shard), ..Self::default() }
     }
@@ -62,7 +62,8 @@ impl Group {
         oldest.is_some_and(|(name, _)| index <= name.index)
     }
 
-    /// Its latest state in the place, which is not before `known`.
+    /// Returns the group's latest state in the backup location. Without a backup, the result is at
+    /// least `known`.
     pub(super) fn end_after(
         &self,
         destination: &dyn Destination,
@@ -84,7 +85,7 @@ impl Group {
     }
 }
 
-/// The id that is written as `text`.
+/// Parses a hexadecimal cluster ID.
 pub(super) fn cluster_id(text: &str) -> ClusterId {
     ClusterId(u64::from_str_radix(text, 16).unwrap_or_default())
 }
@@ -94,7 +95,8 @@ pub(super) fn cluster_of(root: &str, shard: ShardId) -> String {
     cluster_of_shard(cluster_id(root), shard).to_string()
 }
 
-/// How many shards the cluster `root` has, if it had `known`, and the later ones have files.
+/// Counts the shards of the cluster `root`: the `known` shards, plus the following shards that have
+/// archive files or a watermark.
 pub(super) fn count_shards(
     destination: &dyn Destination,
     root: &str,
@@ -112,7 +114,7 @@ pub(super) fn count_shards(
     Ok(count)
 }
 
-/// True if `cluster`, whose backups have no shards, has got some since.
+/// True if `cluster`, whose backups are unsharded, has been split since.
 ///
 /// # Errors
 /// The destination failed.
@@ -135,8 +137,8 @@ pub(super) fn if_readable(
     }
 }
 
-/// The start of a backup; `None` if it is gone or damaged, does not fit the keys, or is another
-/// one.
+/// Reads the header of a backup. Returns `None` if the file is missing or damaged, needs another
+/// encryption key, or does not match its name.
 pub(super) fn if_intact(
     destination: &dyn Destination,
     (name, file): &(Name, File),
@@ -210,7 +212,7 @@ fn groups_with_ends(
         for group in groups.iter_mut().take(usize::from(name.shards) + 1) {
             let state = states.next();
             group.states.extend(state.map(|state| (file.name.clone(), state)));
-            // One that can't be read keeps its place, and is reported if it is needed.
+            // An unreadable backup stays in the list, and is reported only if it is needed.
             let index = match state {
                 Some(state) => state.index,
                 None if group.shard == ShardId::ROOT => name.index,
@@ -220,8 +222,8 @@ fn groups_with_ends(
             group.backups.push((Name { index, cluster, ..*name }, file.clone()));
         }
     }
-    // Of two backups that overlap, or with a stale one, a shard may have the later state in the one
-    // that the root has first.
+    // If two backups overlap or one is stale, a shard's states may be ordered differently from the
+    // root group's.
     for group in &mut groups {
         group.backups.sort_by_key(|(name, _)| name.index);
     }

@@ -8,15 +8,16 @@ use quorate_api::backup::archive::{Gap, Point, Reach, Run};
 use super::name;
 use crate::{Destination, File, Name, all_backups_among};
 
-/// The first page is one request to S3. Later ones grow: a directory is read whole for each.
+/// The page sizes of a listing. The first page is one S3 request. Later pages grow, because each
+/// page of a directory requires reading the whole directory.
 const PAGE_MIN: usize = 1000;
 const PAGE_MAX: usize = 64_000;
-/// If the archive ends before the entry at which it is expected, the search goes back by this
-/// factor each time.
+/// If the archive ends before the expected entry, each further search goes back this many times as
+/// far.
 const BACK_TIMES: u64 = 256;
 
-/// The files whose names end with an entry after `index`, also those that are not verified. They
-/// come in the order of their last entries, and end at the first error.
+/// Lists the files whose last entry is after `index`, including unverified files. The files are
+/// ordered by their last entries, and the iterator ends at the first error.
 pub(super) fn files_after<'a>(
     destination: &'a dyn Destination,
     cluster: &str,
@@ -27,7 +28,7 @@ pub(super) fn files_after<'a>(
     let pages = std::iter::from_fn(move || {
         let page = destination.list_after(&prefix, &after.take()?, count);
         count = PAGE_MAX.min(4 * count);
-        // A short page is not the end: files may have been removed while it was made.
+        // A short page is not the end, because files may have been removed during the listing.
         after = page.as_ref().ok().and_then(|page| Some(page.last()?.name.clone()));
         Some(page)
     });
@@ -48,7 +49,7 @@ pub fn runs_after<'a>(
     files_after(destination, cluster, index).filter_map(move |file| file.map(named).transpose())
 }
 
-/// The backups of `cluster`, those of operators too, in the order of the log.
+/// Returns the scheduled and manual backups of `cluster`, in log order.
 pub(super) fn backups_of(
     destination: &dyn Destination,
     cluster: &str,
@@ -58,15 +59,16 @@ pub(super) fn backups_of(
     Ok(backups)
 }
 
-/// Files without a gap between them.
+/// A contiguous range of entries that archive files cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Chain {
-    /// The entry before the first one.
+    /// The index just before the chain's first entry.
     pub(super) after: u64,
     pub(super) end: Point,
 }
 
-/// Adds `run` to `chains`. It ends at or after all of them, and may close gaps between them.
+/// Adds `run` to `chains`, merging any chains that it connects. `run` must not end before any
+/// chain.
 pub(super) fn extend(chains: &mut Vec<Chain>, run: &Run) {
     let mut after = run.first - 1;
     while let Some(joined) = chains.pop_if(|last| last.end.index >= after) {
@@ -110,16 +112,16 @@ pub(super) fn reach(destination: &dyn Destination, cluster: &str, since: u64) ->
     Ok(Reach { end: last.end, missing })
 }
 
-/// The files that lead from one state to a later one.
+/// A sequence of archive files whose replay leads from one state to a later state.
 pub(super) struct Way {
     pub(super) files: Vec<(Run, File)>,
-    /// Where they end.
+    /// The last entry that the files reach.
     pub(super) end: Point,
-    /// If they end too early, although there are later files: the first entry of those.
+    /// If the files end at a gap, the first entry after the gap.
     pub(super) resumes_at: Option<u64>,
 }
 
-/// Follows the files after `from`, until the way `is_enough` or no file goes on.
+/// Collects consecutive files after `from`, until `is_enough` returns true or no file continues.
 pub(super) fn way_from(
     destination: &dyn Destination,
     cluster: &str,

@@ -12,17 +12,17 @@ use crate::name::{PARTIAL, parse_time, time};
 
 pub(super) const SUFFIX: &str = ".qar";
 
-/// How the names of one cluster begin.
+/// Returns the name prefix of the archive files of `cluster`.
 pub(super) fn prefix_of(cluster: &str) -> String {
     format!("archive-{cluster}-")
 }
 
-/// The names of the files with an entry after `index` come after this text, and no others do.
+/// Returns a listing marker. Exactly the files with an entry after `index` sort after it.
 pub(super) fn after(cluster: &str, index: u64) -> String {
     format!("{}{:020}", prefix_of(cluster), index.saturating_add(1))
 }
 
-/// How the names of the files whose last entry is `index` begin.
+/// Returns the name prefix of the files whose last entry is `index`.
 pub(super) fn ending_at(cluster: &str, index: u64) -> String {
     format!("{}{index:020}-", prefix_of(cluster))
 }
@@ -36,7 +36,7 @@ pub(super) fn partial(run: &Run, token: u64) -> String {
     format!("{}.{token:016x}{PARTIAL}", of(run))
 }
 
-/// `None` unless `text` is exactly the name of a verified file.
+/// Parses the name of a verified archive file. Returns `None` unless `text` matches exactly.
 pub(super) fn parse(text: &str) -> Option<Run> {
     let mut parts = text.strip_suffix(SUFFIX)?.split('-').skip(1);
     let (cluster, last, first) = (parts.next()?, parts.next()?, parts.next()?);
@@ -48,7 +48,7 @@ pub(super) fn parse(text: &str) -> Option<Run> {
         .then_some(run)
 }
 
-/// The same for the name of a file that is not verified yet.
+/// Parses the name of an archive file that has not been verified yet.
 pub(super) fn parse_partial(text: &str) -> Option<Run> {
     parse(text.strip_suffix(PARTIAL)?.rsplit_once('.')?.0)
 }

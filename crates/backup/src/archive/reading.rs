@@ -13,11 +13,12 @@ use crate::encryption::stored_bytes_max;
 use crate::name::SHARDS;
 use crate::{Destination, File, Name};
 
-/// The header of a backup has far fewer bytes.
+/// An upper bound on the header size of an unsharded backup.
 const HEADER_BYTES_MAX: u64 = 4096;
-/// The same with shards, whose slots may be scattered, and with the prefixes of namespaces.
+/// An upper bound on the header size of a sharded backup, which lists slots and namespace prefixes.
 const TABLE_BYTES_MAX: u64 = 256 * 1024;
-/// A target may be between the parts of a backup, so that some groups need the one before.
+/// The number of backups kept open. A target may lie between the parts of a backup, so that some
+/// groups need the previous backup.
 const OPEN_MAX: usize = 2;
 
 pub(super) fn point_of(header: &Header) -> Point {
@@ -44,7 +45,7 @@ pub(super) fn open_entries(
     Ok(reader)
 }
 
-/// Gives the entries of a file to `take`, and returns the digest of the state after them.
+/// Passes the entries of a file to `take`, and returns the recorded digest of the state after them.
 pub(super) fn read_entries(
     destination: &dyn Destination,
     (run, file): (&Run, &File),
@@ -58,11 +59,11 @@ pub(super) fn read_entries(
     reader.finish().map_err(unusable)
 }
 
-/// Is called with the state, and with the entry that comes next or `None` at the end of a file.
+/// A callback that receives the state and the next entry, or `None` at the end of a file.
 pub(super) type Look<'a> =
     &'a mut dyn FnMut(&Replay, Option<&LogEntry>) -> Result<(), ArchiveError>;
 
-/// Applies the entries of a file that `replay` lacks, and compares the digests.
+/// Applies the entries of a file that `replay` has not applied yet, and verifies the digest.
 pub(super) fn replay_file(
     destination: &dyn Destination,
     (run, file): &(Run, File),
@@ -84,7 +85,7 @@ pub(super) fn replay_file(
     look(replay, None)
 }
 
-/// What the start of a backup says.
+/// Reads the header of a backup.
 pub(crate) fn contents_of(
     destination: &dyn Destination,
     file: &File,
@@ -94,7 +95,7 @@ pub(crate) fn contents_of(
     Ok(Unpacker::new(start)?.contents().clone())
 }
 
-/// The state that a backup has of the group in `name`, by its header.
+/// Reads a backup's header, and returns the position of the group that `name` identifies.
 pub(super) fn point_of_backup(
     destination: &dyn Destination,
     (name, file): &(Name, File),
@@ -116,11 +117,11 @@ pub(super) fn point_of_backup(
     })
 }
 
-/// Reads backups for one group after the other. A file can only be read from its start, so it stays
-/// open for the next shard.
+/// Loads the parts of backups, one group at a time. A file can only be read sequentially, so it
+/// stays open for the next shard.
 pub(super) struct Backups<'a> {
     pub(super) destination: &'a dyn Destination,
-    /// The state is in memory, or in this empty directory.
+    /// An empty directory for the disk engine, or `None` to keep the state in memory.
     engine_dir: Option<&'a Path>,
     open: BTreeMap<String, Unpacker<'static>>,
     digests: BTreeMap<String, Vec<u64>>,
@@ -158,7 +159,8 @@ impl<'a> Backups<'a> {
         load().map_err(|error| ArchiveError::of_backup(destination, file, error))
     }
 
-    /// The digest of the part of `shard`. The whole file is checked, once.
+    /// Returns the digest of the part of `shard`. The first call for a file verifies the whole
+    /// file.
     pub(super) fn digest(
         &mut self,
         file: &File,

@@ -13,8 +13,8 @@ use super::reading::point_of_backup;
 use super::{ArchiveError, Group, groups, watermark};
 use crate::{Destination, File, Name, all_backups_among};
 
-/// A backup, and the entries that follow it without a gap. Each state in it can be restored.
-/// With shards, only its times count, and the indexes are 0.
+/// A restorable range: a backup, and the entries that follow it without a gap. In a sharded
+/// cluster, only the times are meaningful, and the indexes are 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// The backup.
@@ -23,12 +23,12 @@ pub struct Span {
     pub to: Point,
 }
 
-/// What its name says of a backup. The time is near that of its last entry.
+/// Returns the position in a backup's name. The time only approximates that of its last entry.
 pub(super) fn named_point(name: &Name) -> Point {
     Point { index: name.index, at_ms: name.at_ms }
 }
 
-/// The spans of a `cluster` without shards, the oldest first. It lists all files of the archive.
+/// Returns the spans of an unsharded `cluster`, oldest first. Lists all files of the archive.
 ///
 /// # Errors
 /// The destination failed.
@@ -46,7 +46,7 @@ pub fn spans(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<Spa
     Ok(spans.collect())
 }
 
-/// The same for a cluster with shards: the times that all its groups can be restored to.
+/// Returns the time ranges to which all groups of a sharded `cluster` can be restored.
 ///
 /// # Errors
 /// [`ArchiveError`].
@@ -67,7 +67,7 @@ pub(super) fn common_spans(
     });
     let (chains, mut spans) = (chains.collect::<io::Result<Vec<_>>>()?, Vec::<Span>::new());
     let backups = groups.first().map_or(&[][..], |root| &root.backups);
-    // For each shard: the time up to which a backup from before its split leads.
+    // For each shard: the latest time that can be restored from a backup made before its split.
     let mut from_parent = Vec::new();
     for group in groups {
         let before = backups.iter().filter(|(name, _)| name.shards < group.shard.0);
@@ -100,8 +100,8 @@ pub(super) fn common_spans(
     Ok(spans)
 }
 
-/// A name for each group in `backup`, and one with the index 0 for each later shard. If its start
-/// can't be read, all shards count as later.
+/// Returns a name for each group in `backup`, and a name with index 0 for each shard created later.
+/// If the backup's header is unreadable, all shards count as created later.
 fn parts_of(destination: &dyn Destination, backup: &(Name, File)) -> io::Result<Vec<Name>> {
     let (name, _) = backup;
     let contents = if name.shards > 0 { if_readable(destination, backup)? } else { None };
@@ -142,13 +142,13 @@ pub(super) fn archived_after(
     Ok(latest_ms)
 }
 
-/// The latest state of `cluster` in the place, where its newest backup is `newest`.
+/// Returns the latest state in the backup location of the group whose newest backup is `newest`.
 pub(super) fn end_of(destination: &dyn Destination, newest: &Name) -> io::Result<Point> {
     Ok(reach(destination, &newest.cluster, newest.index)?.end.max(named_point(newest)))
 }
 
-/// The highest index and the latest time of any cluster in the place. A cluster that was restored
-/// earlier has given revisions, too, and is known only by its own backups.
+/// Returns the highest index and the latest time of any cluster in the backup location. A
+/// previously restored cluster has also issued revisions, and only its own backups reveal them.
 ///
 /// # Errors
 /// The destination failed.

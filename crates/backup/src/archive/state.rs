@@ -27,19 +27,19 @@ use crate::{Destination, File, Name};
 /// The rebuilt state of one group. Its digest matches the digest that the cluster recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Built {
-    /// Its cluster, its last entry and that one's time.
+    /// The group's cluster ID, and the index and time of its last entry.
     pub header: Header,
-    /// Its digest.
+    /// The digest of the state.
     pub digest: u64,
-    /// The name of the backup that it was built from.
+    /// The name of the backup from which the state was built.
     pub backup: String,
-    /// How many entries were applied to that.
+    /// The number of entries applied to the backup.
     pub entries: u64,
-    /// The latest state of its cluster in the place.
+    /// The group's latest state in the backup location.
     pub end: Point,
     /// The time up to which the replayed files are known to contain every write of the group.
     pub complete_until_ms: u64,
-    /// The slots that it serves.
+    /// The slots that the group serves.
     pub slots: Slots,
     /// The record of a shard's keys, or `None` for the root group.
     pub owner: Option<Ownership>,
@@ -73,13 +73,13 @@ impl BuiltCluster {
     }
 }
 
-/// Builds the state of each group of `cluster` at `target`, the root's first, and shows it to
-/// `take`, once. The shards are those that it had then. What `take` makes of them counts only if
-/// this function succeeds. One state exists at a time: in memory, or in the empty directory
-/// `engine_dir`.
+/// Builds the state of each group of `cluster` at `target`, starting with the root group, and
+/// passes each state to `take` once. Only the shards that existed at the target are built. The
+/// output of `take` is valid only if this function succeeds. One state exists at a time: in memory,
+/// or in the empty directory `engine_dir`.
 ///
 /// # Errors
-/// [`ArchiveError`]. It never ends early.
+/// [`ArchiveError`]. An unreachable target is an error, and never yields an earlier state.
 pub fn state_at(
     destination: &dyn Destination,
     (cluster, target): (&str, Target),
@@ -137,8 +137,8 @@ pub fn state_at(
         .ok_or_else(|| with_times(ArchiveError::Unreachable(cause.to_owned())))
 }
 
-/// The shards of the last backup that is early enough in all its parts, or else of the first one.
-/// Only backups with no more shards are used, so that the replay passes the splits of the others.
+/// Returns the shard count of the last backup whose parts all precede the target, or else of the
+/// first backup. Backups with more shards are not used, so that the replay passes the later splits.
 fn shards_in_backups(groups: &[Group], aim: &Aim) -> u16 {
     let is_early = |(name, file): &&(Name, File)| {
         groups.iter().take(usize::from(name.shards) + 1).all(|group| {
@@ -152,7 +152,8 @@ fn shards_in_backups(groups: &[Group], aim: &Aim) -> u16 {
     backups.iter().rfind(is_early).or(backups.first()).map_or(0, |(name, _)| name.shards)
 }
 
-/// The error with this `cause`, which names the times around `at_ms` that all `groups` have.
+/// Returns an error with `cause` that names the restorable times nearest to `at_ms` for all
+/// `groups`.
 fn with_nearest_times(
     destination: &dyn Destination,
     groups: &[Group],
@@ -235,7 +236,7 @@ fn build(
     Ok(Built { header, digest, backup, entries, end, complete_until_ms, slots, owner })
 }
 
-/// Finds the files for a target by their names, before anything long is read.
+/// Finds the files needed for a target by their names, before any large file is read.
 #[derive(Clone, Copy)]
 struct Search<'a> {
     destination: &'a dyn Destination,
@@ -248,7 +249,7 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// The last backup before the target, and its state.
+    /// Returns the last backup before the target, and its position.
     fn backup(&self) -> Result<Option<(&'a File, Point)>, ArchiveError> {
         for backup in self.group.backups.iter().rev().filter(|(it, _)| it.shards <= self.shards) {
             if !self.target.is_before(named_point(&backup.0)) {
@@ -263,8 +264,9 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    /// Adds a way out to the `error` of the backup at `index`, if an earlier one leads there. It is
-    /// not taken unasked: that replay is longer, and the fault may be a key that was left out.
+    /// Adds advice to the `error` of the backup at `index`, if the archive reaches that state from
+    /// an earlier backup. There is no automatic fallback, because that replay is longer, and the
+    /// cause may be a missing encryption key.
     fn with_way_around(&self, index: u64, error: ArchiveError) -> ArchiveError {
         let Self { destination, group: Group { cluster, backups, .. }, .. } = *self;
         let ArchiveError::File { name, why } = &error else { return error };
@@ -340,8 +342,8 @@ impl<'a> Search<'a> {
         }))
     }
 
-    /// The error with this `cause`. Without shards it names the possible targets around the wanted
-    /// one.
+    /// Returns an error with `cause`. For an unsharded cluster, it names the nearest possible
+    /// targets.
     fn unreachable(&self, cause: &str) -> ArchiveError {
         if self.group.is_sharded {
             return ArchiveError::Unreachable(cause.to_owned());

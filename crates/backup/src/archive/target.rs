@@ -20,25 +20,26 @@ use crate::Destination;
 
 /// The maximum time between the parts of a broadcast command, by the clocks of their leaders.
 const BROADCAST_APART_MS: u64 = 10_000;
-/// Writes of named keys are too common to be told apart. So only one of the same millisecond counts
-/// as a part, and one that is up to this much earlier gets a warning.
+/// Writes of named keys are too common to be matched reliably. Only a write in the same millisecond
+/// counts as part of the same request, and a write up to this much earlier causes a warning.
 const WRITE_APART_MS: u64 = 100;
 
-/// The state that is wanted.
+/// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// That before the entry with this index, in a cluster without shards.
+    /// The state before the entry with this index, in an unsharded cluster.
     Before(u64),
-    /// That before this entry of a shard or of the root.
+    /// The state before this entry of a shard or of the root group.
     BeforeIn(ShardId, u64),
-    /// That after the last entry whose timestamp is not later than these Unix milliseconds.
+    /// The state after the last entry whose timestamp is at or before this time, in Unix
+    /// milliseconds.
     Until(u64),
-    /// The latest one in the place.
+    /// The latest state in the backup location.
     End,
 }
 
 impl Target {
-    /// True if the state at `point` has something that it must not have.
+    /// True if the target precedes `point`, so that the state at `point` includes too much.
     pub(super) fn is_before(self, point: Point) -> bool {
         match self {
             Self::Before(index) | Self::BeforeIn(_, index) => index <= point.index,
@@ -47,12 +48,12 @@ impl Target {
         }
     }
 
-    /// True if no entry after `point` can belong to it.
+    /// True if the target includes no entry after `point`.
     pub(super) fn is_reached_at(self, point: Point) -> bool {
         self.is_before(Point { index: point.index.saturating_add(1), ..point })
     }
 
-    /// Where each of `groups` stops.
+    /// Determines where the replay of each of `groups` stops.
     pub(super) fn of_groups(
         self,
         destination: &dyn Destination,
@@ -83,27 +84,27 @@ impl Target {
     }
 }
 
-/// A target in all groups.
+/// A restore target, resolved for each group.
 pub(super) struct Aim {
     wanted: Target,
-    /// The time that they have in common.
+    /// The time to which all groups are restored.
     pub(super) at_ms: u64,
-    /// The root's first.
+    /// The target of each group, starting with the root group.
     targets: Vec<Target>,
-    /// They hold only for shards that exist at the target.
+    /// Warnings by shard. Each is shown only if its shard exists at the target.
     warnings: Vec<(ShardId, String)>,
 }
 
 impl Aim {
-    /// The place may have no file of `shard` yet.
+    /// Returns the target of `shard`, even if the backup location has no file of that shard.
     pub(super) fn of(&self, shard: ShardId) -> Target {
         let other =
             if self.wanted == Target::End { Target::End } else { Target::Until(self.at_ms) };
         self.targets.get(usize::from(shard.0)).copied().unwrap_or(other)
     }
 
-    /// True if a state that ends before `shard` is not the wanted one, in a place with so many
-    /// `groups`.
+    /// True if the restored cluster must include `shard`. `groups` is the number of groups in the
+    /// backup location.
     pub(super) fn needs(&self, shard: ShardId, groups: usize) -> bool {
         match self.wanted {
             Target::End => usize::from(shard.0) < groups,

@@ -29,7 +29,7 @@ fn backup(cluster: &str, index: u64) -> Name {
     Name { at_ms: index * 1000, index, cluster: cluster.to_owned(), shards: 0 }
 }
 
-/// Empty files: the backups at these indexes, and the runs of these entries.
+/// Creates a location with empty files for backups at these indexes, and for these entry ranges.
 fn place(backups: &[u64], runs: &[(u64, u64)]) -> (tempfile::TempDir, Directory) {
     let dir = tempfile::tempdir().unwrap();
     let backups = backups.iter().map(|index| backup("aa", *index).to_string());
@@ -338,7 +338,7 @@ fn a_backup_in_cold_storage_is_reported_only_when_it_is_needed_but_an_outage_at_
     assert!(groups(&Unreadable(io::ErrorKind::TimedOut), "aa").is_err());
 }
 
-/// A year of files with ten entries each, which counts the names that it has listed.
+/// A fake location with a year of archive files of ten entries each. It counts the listed names.
 #[derive(Debug, Default)]
 struct Year {
     listed: AtomicUsize,

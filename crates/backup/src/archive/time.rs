@@ -13,7 +13,7 @@ pub fn exact_time(at_ms: u64) -> String {
 /// The Unix milliseconds of a date with a time and its zone.
 ///
 /// # Errors
-/// What it must be.
+/// The text is not a valid time. The message describes the expected format.
 pub fn parse_time(text: &str) -> Result<u64, String> {
     let text = text.trim().replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
     let at_ms = text.parse::<Timestamp>().ok().and_then(|at| at.as_millisecond().try_into().ok());

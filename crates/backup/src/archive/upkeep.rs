@@ -15,16 +15,16 @@ use super::spans::named_point;
 use super::{ends, name, watermark};
 use crate::{Destination, File, Name, backups_among};
 
-/// The scheduled backups, in the order of the log. An operator's backup keeps no entries, or the
-/// archive would grow for ever.
+/// Returns the scheduled backups in log order. Manual backups do not retain archive files, because
+/// the archive would otherwise grow without limit.
 fn scheduled(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<(Name, File)>> {
     let mut backups = backups_among(&destination.list(&Name::prefix_of(cluster))?);
     backups.sort_by_key(|(name, _)| named_point(name));
     Ok(backups)
 }
 
-/// Removes each group's files that end at or before the oldest scheduled backup, the oldest first,
-/// while `goes_on` returns true. The newest file stays, because it says where the archive ends.
+/// Removes each group's files that end at or before the oldest scheduled backup, oldest first,
+/// while `goes_on` returns true. The newest file is kept, because it marks the end of the archive.
 ///
 /// If that backup is unreadable, for example with the current keys, the positions of its shards are
 /// unknown, and the shards keep all their files.
@@ -77,8 +77,9 @@ fn prune_until(
     watermark::prune(destination, cluster, oldest.index)
 }
 
-/// How far back the archive reaches from its end; `None` if no backup leads there. `known` is the
-/// last result, after which the listing begins. Also removes what failed attempts have left there.
+/// Returns the oldest backup from which the archive is contiguous up to its end, or `None` if there
+/// is none. `known` is the previous result, from which the listing resumes. Also removes the
+/// leftovers of failed uploads.
 ///
 /// # Errors
 /// The destination failed.
@@ -98,9 +99,9 @@ pub fn restorable(
     Ok(from.map(|from| Restorable { from, checked: chain.end.index }))
 }
 
-/// The oldest backup of `cluster` from the root's entry `index` on, after which no shard lacks an
-/// entry. A shard that it does not have must have all since its fork. Brings the last results in
-/// `shards` up to date.
+/// Returns the oldest backup of `cluster`, at or after the root group's entry `index`, after which
+/// no shard's archive has a gap. A shard that is not in the backup must be archived from its fork
+/// on. Updates the previous results in `shards`.
 pub(crate) fn restorable_with_shards(
     destination: &dyn Destination,
     (cluster, index): (&str, u64),
@@ -133,8 +134,8 @@ pub(crate) fn restorable_with_shards(
     Ok(None)
 }
 
-/// The files without a gap at the end of an archive, which was known to have none from the entry
-/// `from` up to the entry `checked`. Removes what failed attempts have left after that.
+/// Returns the contiguous range at the end of an archive. The archive is already known to have no
+/// gap from the entry `from` to the entry `checked`. Removes later leftovers of failed uploads.
 fn last_chain(
     destination: &dyn Destination,
     cluster: &str,
@@ -147,7 +148,7 @@ fn last_chain(
         step();
         if let Some(run) = name::parse(&file.name) {
             extend(&mut chains, &run);
-            // Whoever still writes one of these has been overtaken.
+            // A verified file has superseded these uploads, even if they are still in progress.
             partial.drain(..).try_for_each(|name: String| destination.remove(&name))?;
         } else if name::parse_partial(&file.name).is_some() {
             partial.push(file.name);

@@ -14,23 +14,24 @@ use tokio::sync::mpsc;
 use super::{ArchiveError, ends, listing, name, read_entries, watermark};
 use crate::{Destination, File};
 
-/// Each group gets a thread, up to this many. A file takes seven requests to S3, so one thread
-/// would not get round all shards in an interval.
+/// The maximum number of upload threads, with one per group. A file needs seven S3 requests, so one
+/// thread could not serve all shards within an interval.
 const THREADS_MAX: usize = 8;
 
-/// Stores a node's archive, until the node has stopped.
+/// Uploads a node's archive files, until the node stops.
 #[derive(Debug)]
 pub(crate) struct Uploader {
     shared: Arc<Shared>,
-    /// The first thread starts with the first place.
+    /// True once the first thread has started, which happens when the first location is set.
     has_started: bool,
 }
 
 #[derive(Debug)]
 struct Shared {
-    /// Where errands are carried out; `None` while there is no archive.
+    /// The backup location for archive requests, or `None` while archiving is disabled.
     place: Mutex<Option<Arc<dyn Destination>>>,
-    /// With the groups for which there is a thread. Any thread takes any errand.
+    /// The request queue, and the groups that have been counted for a thread. Any thread handles
+    /// any request.
     errands: Mutex<(mpsc::Receiver<Errand>, BTreeSet<String>)>,
 }
 
@@ -40,7 +41,7 @@ impl Uploader {
         Self { shared: Arc::new(shared), has_started: false }
     }
 
-    /// Later errands go to `destination`.
+    /// Sends later requests to `destination`.
     pub(crate) fn follow(&mut self, destination: Option<Arc<dyn Destination>>) -> io::Result<()> {
         let is_first = destination.is_some() && !std::mem::replace(&mut self.has_started, true);
         *self.shared.place.lock().unwrap_or_else(PoisonError::into_inner) = destination;
@@ -53,7 +54,7 @@ impl Shared {
         let work = move || {
             while let Some(errand) = self.next() {
                 let destination = self.place.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                // Without one, the node has given this errand up already.
+                // Without a destination, the node has already abandoned this request.
                 if let Some(destination) = destination {
                     carry_out(&*destination, errand);
                 }
@@ -79,10 +80,10 @@ impl Shared {
     }
 }
 
-/// Does what a node has asked for, and answers it. Blocks.
+/// Executes a node's archive request, and sends the result to the node. Blocks.
 pub fn carry_out(destination: &dyn Destination, errand: Errand) {
     let prepared = destination.prepare();
-    // The node may have stopped, and wait for no answer.
+    // Sending the result fails if the node has stopped, which is harmless.
     match errand {
         Errand::Find { cluster, since, done } => {
             let reach = prepared.and_then(|()| listing::reach(destination, &cluster, since));
@@ -104,8 +105,8 @@ pub fn carry_out(destination: &dyn Destination, errand: Errand) {
     }
 }
 
-/// The members cut their logs behind a file that has its name. So it is read back first, which also
-/// notices if the pieces have ended early.
+/// Uploads an archive file. Members truncate their logs once the file has its final name, so it is
+/// read back and verified before the rename. That also detects a stream that ended early.
 fn store(
     destination: &dyn Destination,
     run: &Run,
@@ -123,7 +124,7 @@ fn store(
     }
     let file = File { name: partial, bytes: upload.finish()? };
     let remove_partial = |_: &ArchiveError| {
-        // Each attempt would leave one. If this fails, too, the maker of a backup removes it.
+        // Otherwise each attempt would leave a file. If this fails too, the next backup removes it.
         drop(destination.remove(&file.name));
     };
     read_entries(destination, (run, &file), &mut |_| Ok(())).inspect_err(remove_partial)?;

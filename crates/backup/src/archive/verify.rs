@@ -21,7 +21,7 @@ use super::reading::{Backups, point_of, point_of_backup, replay_file};
 use super::{ArchiveError, Group};
 use crate::{Destination, File, Name};
 
-/// The names of so many files are kept at a time.
+/// The maximum number of file names held in memory at a time.
 const FILES_MAX: usize = 50_000;
 const ANOTHER_DIGEST: &str = "this backup's digest does not match the digest produced by \
                               replaying the log archive. Check whether a copy of the cluster \
@@ -38,24 +38,24 @@ pub struct Replayed {
     pub to: Point,
     /// The digest of the state after the last replayed entry.
     pub digest: u64,
-    /// The backups that were loaded, or whose digests were reached.
+    /// The number of backups that were loaded, or whose digests were compared with the replay.
     pub backups: u64,
-    /// Those of them that are later than the end of the archive. No entries lead to them.
+    /// The number of those backups that are later than the end of the archive.
     pub backups_after_end: u64,
-    /// The files of the archive.
+    /// The number of archive files replayed.
     pub files: u64,
-    /// The entries that were applied.
+    /// The number of entries applied.
     pub entries: u64,
-    /// The entries that are missing, up to the next file. The replay went on at the next backup.
+    /// The ranges of missing entries. After each gap, the replay continued from the next backup.
     pub gaps: Vec<Gap>,
 }
 
-/// Replays the archive of `cluster`, from its last backup that was made by `since_ms`, or else from
-/// its first. Backups from before the archive began are left out. The state is in memory, or in the
-/// empty directory `engine_dir`. Returns one result per group, starting with the root.
+/// Replays the archive of `cluster`, starting at the last backup made by `since_ms`, or else at the
+/// first backup. Backups from before the archive began are skipped. The state is kept in memory, or
+/// in the empty directory `engine_dir`. Returns one result per group, starting with the root group.
 ///
 /// # Errors
-/// [`ArchiveError`]. A gap is none.
+/// [`ArchiveError`]. A gap is reported in the result, not as an error.
 pub fn verify(
     destination: &dyn Destination,
     (cluster, since_ms): (&str, u64),
@@ -123,7 +123,7 @@ fn verify_group(
             Start::in_backup(&backup.1, group.shard, point_of_backup(destination, &backup)?)
         };
         if has_ended && group.is_sharded {
-            // Each idle shard would read all parts before its own.
+            // Only verify the file. Loading each idle shard would reread all parts before its own.
             reader.digest(&start.backup, group.shard)?;
             continue;
         }
@@ -143,7 +143,7 @@ fn verify_group(
             }
             Ok(())
         };
-        // A cluster that runs adds files meanwhile, perhaps as fast as they are replayed.
+        // Stop at `end`: a running cluster may add files as fast as they are replayed.
         let resumes_at = loop {
             let way = way_from(destination, cluster, point_of(&replay.header()), |way| {
                 way.files.len() == FILES_MAX || way.end.index >= end.index
@@ -163,12 +163,12 @@ fn verify_group(
 }
 
 impl Replayed {
-    /// Notes the entries that are missing after a replay: up to the next file, or to the group's
-    /// `watermark`. True if there are none.
+    /// Records the entries that are missing after a replay, up to the next file or the group's
+    /// `watermark`. Returns true if no entries are missing.
     fn note_gap(&mut self, resumes_at: Option<u64>, watermark: u64) -> bool {
         let lost_end = (self.to.index < watermark).then(|| watermark.saturating_add(1));
         let Some(next) = resumes_at.or(lost_end) else { return true };
-        // A backup within a gap meets the same one again.
+        // A replay from a backup inside a gap finds the same gap again.
         if self.gaps.last().is_none_or(|last| last.last != next - 1) {
             self.gaps.push(Gap { first: self.to.index + 1, last: next - 1 });
         }

@@ -18,13 +18,13 @@ const STANZA: &str = "quorate-v1";
 const ID_LABEL: &[u8] = b"quorate/v1/id";
 const PROOF_LABEL: &[u8] = b"quorate/v1/proof";
 const ID_DIGITS: usize = 8;
-/// Their ids are in every status.
+/// The maximum number of keys. It is limited because every status includes their IDs.
 const KEYS_MAX: usize = 64;
 
 #[derive(Clone)]
 struct Key {
     identity: x25519::Identity,
-    /// Names it in headers and messages, and tells nothing about it.
+    /// Identifies the key in headers and messages, without revealing anything about it.
     id: String,
 }
 
@@ -55,7 +55,7 @@ impl Recipient for Key {
     }
 }
 
-/// The keys of a file with keys; none by default. The last one encrypts, and all decrypt.
+/// The keys from a key file. The last key encrypts, and all keys decrypt. The default is empty.
 #[derive(Clone, Default)]
 pub struct Keys {
     all: Vec<Key>,
@@ -69,10 +69,10 @@ impl fmt::Debug for Keys {
 }
 
 impl Keys {
-    /// How every key begins.
+    /// The prefix of every secret key.
     pub const PREFIX: &str = "AGE-SECRET-KEY-";
 
-    /// The text of a file with a new key.
+    /// Generates a key, and returns the contents of a key file for it.
     pub fn generate() -> String {
         #[expect(deprecated, reason = "the program age reads the newer kind only from 1.3 on")]
         let Key { identity, id } = Key::new(x25519::Identity::generate());
@@ -82,7 +82,7 @@ impl Keys {
     /// The keys in `text`, one on each line, as `age-keygen` writes them.
     ///
     /// # Errors
-    /// The reason, which repeats nothing of the text.
+    /// The text is not a valid key file. The message never quotes the text.
     pub fn parse(text: &str) -> Result<Self, String> {
         let advice = "generate a key with `quorate backup keygen FILE`";
         let lines = text.lines().map(str::trim).zip(1..);
@@ -102,13 +102,13 @@ impl Keys {
         }
     }
 
-    /// The same keys, which also let files pass that are not encrypted.
+    /// Returns the same keys, set to also accept unencrypted files.
     #[must_use]
     pub fn accepting_unencrypted(self) -> Self {
         Self { accepts_unencrypted: true, ..self }
     }
 
-    /// Their ids, with commas between them.
+    /// Returns the key IDs, separated by commas.
     pub fn ids(&self) -> String {
         Vec::from_iter(self.all.iter().map(|key| key.id.as_str())).join(",")
     }
@@ -157,7 +157,7 @@ impl Keys {
 }
 
 impl Identity for Keys {
-    /// No stanza is enough by itself.
+    /// Returns `None`, because no single stanza is enough to unwrap and authenticate the file key.
     fn unwrap_stanza(&self, _: &Stanza) -> Option<Result<FileKey, DecryptError>> {
         None
     }

@@ -74,7 +74,7 @@ fn no_changed_byte_no_cut_and_no_addition_goes_unnoticed() {
     }
 }
 
-/// Has the public half of a key, and adds stanzas that it has seen in a genuine file.
+/// A writer that has only the public key, and copies stanzas from a genuine file.
 struct Outsider(Box<dyn Recipient>, Option<(String, Vec<u8>)>);
 
 impl Recipient for Outsider {

@@ -21,7 +21,7 @@ const STEPS_MAX: usize = 4;
 /// In each scope, this many of the oldest losses are protected, and this many of the largest
 /// others. Without a limit, a queue that fills and drains would keep every backup.
 const LOSSES_MAX: usize = 4;
-/// The same for a single database, because a cluster can have many of them.
+/// Like `LOSSES_MAX`, for a single database. It is lower because a cluster can have many databases.
 const DATABASE_LOSSES_MAX: usize = 2;
 /// Counting downloads the start of a backup. Backups beyond this many stay until a later round.
 const COUNTED_MAX: usize = 1000;
@@ -130,7 +130,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// `None` if the file is damaged, is gone, or needs another key.
+    /// Returns the key counts of `file`, or `None` if it is damaged, missing, or needs another key.
     fn keys(&mut self, file: &File) -> io::Result<Option<Census>> {
         if let Some(counts) = self.counted.get(&file.name) {
             return Ok(counts.clone());

@@ -15,7 +15,7 @@ use crate::{File, Name};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// Counts the keys of a backup; `None` if it is damaged or gone.
+/// Counts the keys of a backup. Returns `None` if the backup is damaged or no longer exists.
 pub(crate) type Counter<'a> = &'a dyn Fn(&File) -> io::Result<Option<KeyCounts>>;
 
 fn day(name: &Name) -> u64 {
@@ -27,8 +27,8 @@ fn week(name: &Name) -> u64 {
     (day(name) + 3) / 7
 }
 
-/// The files of `surplus`, which has the oldest first, that no day or week keeps. If a file can't
-/// be read, its whole period stays, and the error is returned, too.
+/// Returns the files of `surplus`, ordered oldest first, that are not kept as daily or weekly
+/// backups. If a file is unreadable, its whole period is kept, and the error is also returned.
 pub(super) fn unwanted(
     retention: Retention,
     mut surplus: &[(Name, File)],
@@ -50,8 +50,9 @@ pub(super) fn unwanted(
     (unwanted, outcome)
 }
 
-/// Among equals the latest is the best. A period with one backup, as most are, reads nothing.
-/// Files that the keys refuse stay beside the best, until their period goes.
+/// Returns all backups of a period except the one with the most keys, or the latest in a tie.
+/// Nothing is read for a period with one backup, which is the usual case. Files that the encryption
+/// keys reject are kept until their period expires.
 fn all_but_the_best(period: &[(Name, File)], count: Counter<'_>) -> io::Result<Vec<File>> {
     if period.len() == 1 {
         return Ok(Vec::new());
@@ -81,7 +82,7 @@ mod tests {
     /// Monday, 5 January 2026.
     const MONDAY_MS: u64 = 20_458 * DAY_MS;
 
-    /// The file's size stands for its keys.
+    /// Returns a backup whose file size stands for its key count.
     fn backup(hour: u64, keys: u64) -> (Name, File) {
         let name = Name {
             at_ms: MONDAY_MS + hour * HOUR_MS,
@@ -145,7 +146,7 @@ mod tests {
     #[test]
     fn empty_backups_do_not_replace_the_last_one_before_a_flush_in_its_day_or_its_week() {
         let keys = |hour| if hour > 100 * 24 + 14 { 0 } else { 1000 + hour };
-        // Day 100 is a Wednesday. Its week stays until two later ones have left the days.
+        // Day 100 is a Wednesday. Its week is kept until two later weeks are past the daily range.
         for day in 100..115 {
             assert!(run(USUAL, 80 * 24..(day + 1) * 24, keys).contains(&(100, 14)), "day {day}");
         }

@@ -16,30 +16,30 @@ use super::exchange::{Answer, Exchange, Request, TICK};
 use super::refusal::{self, Cause};
 use super::settings::{Settings, Style, amazon_domain};
 
-/// However long they take, there are this many tries if another one can help.
+/// The minimum number of attempts after a retryable failure, however long they take.
 const TRIES_MIN: u32 = 3;
-/// For how long after its first failure a request is repeated: any, and one of a transfer.
+/// How long a request is retried after its first failure: in general, and during a transfer.
 const BRIEFLY: Duration = Duration::from_secs(10);
 const PERSISTENTLY: Duration = Duration::from_secs(5 * 60);
-/// The pause between tries doubles.
+/// The limits of the pause between attempts, which doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// How long a signature is valid.
 const VALID_SECONDS: u64 = 15 * 60;
-/// Servers tolerate more than this between their clock and a signature's time.
+/// The clock skew above which signatures use the server's time. Servers tolerate more than this.
 const SKEW_MAX: SignedDuration = SignedDuration::from_secs(60);
 
-/// Tells whether transfers must end.
+/// Returns true if transfers must be aborted.
 pub(super) type IsStopped = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// What the server's refusals may correct.
+/// The settings that the client corrects from the server's error responses.
 struct Corrected {
-    /// It has the region, and at Amazon that region's server.
+    /// The bucket, including its region and, on AWS, that region's endpoint.
     bucket: rusty_s3::Bucket,
     server_clock_ahead: SignedDuration,
 }
 
-/// A try that has failed.
+/// A failed attempt of a request.
 struct Failure {
     cause: Cause,
     kind: ErrorKind,
@@ -62,7 +62,7 @@ impl fmt::Debug for Client {
 }
 
 fn bucket(name: &str, region: &str, of: &Settings) -> Result<rusty_s3::Bucket, String> {
-    // Amazon's certificates do not cover host names with more dots.
+    // Use path style for a bucket name with dots, which Amazon's certificates do not cover.
     let is_host = of.endpoint.is_none() && !name.contains('.');
     let style = match of.style {
         Some(Style::VirtualHost) => UrlStyle::VirtualHost,
@@ -94,13 +94,14 @@ impl Client {
         self.corrected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A request that makes a new object, or begins to. S3 refuses these headers with a part.
+    /// Builds a request that creates an object or starts a multipart upload, with the encryption
+    /// headers. S3 rejects those headers on a part.
     pub(super) fn creating(&self, action: &'static str, method: Method, key: String) -> Request {
         let headers = self.settings.encryption.headers();
         Request { headers, ..Request::of_transfer(action, method, key) }
     }
 
-    /// How a copy names its source.
+    /// Returns the value of `x-amz-copy-source` for the object `key`.
     pub(super) fn source(&self, key: &str) -> String {
         let bucket = &self.corrected().bucket;
         let (url, base) = (bucket.object_url(key), bucket.base_url().path());
@@ -122,14 +123,14 @@ impl Client {
         )
     }
 
-    /// Returns a successful answer. The error for the status 404 is [`ErrorKind::NotFound`], and
-    /// that for a missing right [`ErrorKind::PermissionDenied`].
+    /// Sends a request with retries, and returns the successful response. The status 404 becomes
+    /// [`ErrorKind::NotFound`], and a missing permission becomes [`ErrorKind::PermissionDenied`].
     pub(super) fn send(&self, request: &Request) -> io::Result<Answer> {
         self.repeat(request, || self.try_once(request))
     }
 
-    /// Sends a request that makes an object of `bytes`, and can succeed only once. If its answer
-    /// is lost, only the object shows that it has.
+    /// Sends a request that creates an object of `bytes` bytes, and can succeed only once. If its
+    /// response is lost, the existence of the object shows that it has succeeded.
     pub(super) fn complete(&self, request: &Request, bytes: u64) -> io::Result<()> {
         let head = Request::of_transfer("read the metadata of", Method::Head, request.key.clone());
         let is_there = || self.try_once(&head).is_ok_and(|answer| has_size(&answer, bytes));
@@ -143,7 +144,7 @@ impl Client {
         request.is_transfer && (self.is_stopped)()
     }
 
-    /// For how long another try makes sense; `None` if it does not at all.
+    /// Returns how long to retry after a failure with `cause`, or `None` if a retry can't help.
     pub(super) fn patience(&self, request: &Request, cause: Cause) -> Option<Duration> {
         let awaits_keys = request.is_transfer && self.settings.credentials.is_renewable();
         Some(match cause {
@@ -184,7 +185,7 @@ impl Client {
 
     fn try_once(&self, request: &Request) -> Result<Answer, Failure> {
         let failure = |cause, why| Failure { cause, kind: ErrorKind::Other, why };
-        // A file may be empty while a tool renews it.
+        // Retry as for expired credentials, because a file may be empty while a tool renews it.
         let keys = self.settings.credentials.keys().map_err(|why| failure(Cause::Expired, why))?;
         let exchange = Exchange {
             request,
@@ -212,7 +213,8 @@ impl Client {
         Err(Failure { cause, kind, why: refusal::text(request, &answer, &keys) })
     }
 
-    /// Takes the region that a refusal names, but never a host: an endpoint that was set stays.
+    /// Adopts the region that an error response names. Never adopts a host, so a configured
+    /// endpoint is kept.
     pub(super) fn correct_region(&self, answer: &Answer) -> bool {
         let current = &mut self.corrected().bucket;
         let can_help = |region: &String| match self.settings.endpoint {
@@ -224,7 +226,8 @@ impl Client {
         moved.map(|moved| *current = moved).is_some()
     }
 
-    /// Servers have many codes for a signature that is too old or too new, but all send their time.
+    /// Adopts the server's time from the `Date` header of an error response. Servers use many
+    /// different error codes for clock skew, but all of them send their time.
     fn correct_clock(&self, answer: &Answer) -> bool {
         let date = answer.header("date").filter(|_| matches!(answer.status.as_u16(), 400 | 403));
         let date = date.and_then(|text| DateTimeParser::new().parse_timestamp(text).ok());
@@ -256,7 +259,7 @@ impl Client {
     }
 }
 
-/// True if the answer to HEAD is that of an object of `bytes`.
+/// True if a response to HEAD describes an object of `bytes` bytes.
 pub(super) fn has_size(answer: &Answer, bytes: u64) -> bool {
     answer.header("content-length") == Some(&bytes.to_string())
 }

@@ -26,25 +26,25 @@ const FETCHED: [&str; 4] =
 /// An error lists no more profiles than this.
 const LISTED_MAX: usize = 8;
 
-/// Whether a file has to exist.
+/// How a credentials file was chosen, which determines whether it must exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// A setting names it for its credentials.
+    /// A Quorate setting names the file.
     Setting,
-    /// It is where AWS's tools look.
+    /// The file is in a location that the AWS tools use.
     Usual,
 }
 
-/// A profile, and the files that may have it.
+/// An AWS profile, and the files that may define it.
 pub(super) struct Profile {
     pub(super) name: String,
-    /// The strongest comes first.
+    /// The files, in descending order of precedence.
     files: Vec<(PathBuf, Origin)>,
-    /// What the files have that are pipes, and so can be read only once.
+    /// The cached contents of the files that are pipes, which can be read only once.
     piped: Mutex<Vec<(PathBuf, Sections)>>,
 }
 
-/// A file as it is at present.
+/// The parsed contents of one credentials or configuration file.
 pub(super) struct Loaded {
     pub(super) path: String,
     origin: Origin,
@@ -57,7 +57,7 @@ enum Found {
     Program(String),
 }
 
-/// `None` if there is no access key.
+/// Returns the credentials in `section`, or `None` if it has no access key.
 fn keys_in(section: &Section) -> Result<Option<Keys>, &'static str> {
     let Some(key) = section.get("aws_access_key_id") else { return Ok(None) };
     if !key.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -88,7 +88,7 @@ impl Profile {
             }
             let opened = match File::open(file) {
                 Ok(opened) => opened,
-                // A service often has no home, or may not enter it.
+                // A service often has no home directory, or no permission to access it.
                 Err(error) if origin == Origin::Usual && is_absent(error.kind()) => continue,
                 Err(error) => return Err(format!("{path}: {error}")),
             };
@@ -101,12 +101,13 @@ impl Profile {
         Ok(loaded)
     }
 
-    /// Its section in each file that has one.
+    /// Returns the profile's section in each file that has one.
     fn within<'a>(&self, files: &'a [Loaded]) -> Vec<(&'a Loaded, &'a Section)> {
         files.iter().filter_map(|file| Some((file, file.sections.get(&self.name)?))).collect()
     }
 
-    /// All keys come from one file: a token never belongs to the key in another.
+    /// Finds the profile's credentials. They all come from one file, because a session token never
+    /// belongs to the access key in another file.
     fn find(&self) -> Result<Found, String> {
         let (files, name) = (self.load()?, &self.name);
         let sections = self.within(&files);
@@ -121,7 +122,7 @@ impl Profile {
             })
         };
         for (file, section) in &sections {
-            // Keys beside a role are only for asking for it, and are another identity.
+            // Keys next to `role_arn` only serve to assume the role, and are a different identity.
             if let Some(refusal) = with("role_arn").filter(|_| file.origin == Origin::Usual) {
                 return Err(refusal);
             }
@@ -170,7 +171,8 @@ pub(super) struct Credentials(Source);
 
 #[derive(Clone)]
 enum Source {
-    /// Its files are read for each request, so that keys can be renewed without a restart.
+    /// A profile, whose files are reread for each request so that keys can change without a
+    /// restart.
     Profile(Arc<Profile>, Arc<Cached>),
     Role(Arc<Role>),
     Fixed(Keys),
@@ -183,7 +185,8 @@ impl fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// Its program is not run yet: a failure of that must not keep a node from starting.
+    /// Validates a profile. Does not run its `credential_process` yet, because a failure of that
+    /// program must not keep a node from starting.
     pub(super) fn of_profile(profile: Profile) -> Result<Self, String> {
         profile.find()?;
         Ok(Self(Source::Profile(Arc::new(profile), Arc::default())))
@@ -197,7 +200,7 @@ impl Credentials {
         Ok(Self(Source::Role(Arc::new(Role::new(source, bucket_region, variable)?))))
     }
 
-    /// Those in the usual variables; `None` if there is no access key.
+    /// Reads credentials from the standard AWS variables. Returns `None` if there is no access key.
     pub(super) fn in_variables(
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Option<Self>, String> {
@@ -226,12 +229,13 @@ impl Credentials {
         }
     }
 
-    /// True if later keys may be other ones.
+    /// True if the credentials can change while the process runs.
     pub(super) fn is_renewable(&self) -> bool {
         matches!(self.0, Source::Profile(..) | Source::Role(_))
     }
 
-    /// The server has refused the keys, so a program or a role's provider is asked again.
+    /// Discards the cached credentials after the server has rejected them, so that they are
+    /// refetched.
     pub(super) fn forget(&self) {
         match &self.0 {
             Source::Profile(_, cached) => cached.forget(),

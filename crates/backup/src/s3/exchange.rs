@@ -20,34 +20,36 @@ use quorate_tls::Connector;
 use rusty_s3::Method;
 use url::{Position, Url};
 
-/// How long nothing may move in any request.
+/// The base timeout for a request that makes no progress.
 const SILENCE: Duration = Duration::from_secs(20);
-/// The end of a body leaves the kernel's buffers unseen. This allows for their size on a slow link.
+/// The client can't observe the end of a body leaving the kernel's buffers. These values extend the
+/// timeout by the time that this takes on a slow link.
 const BUFFERED_BYTES_MAX: u64 = 4 << 20;
 const SENT_BYTES_PER_SECOND: u64 = 128 << 10;
-/// Amazon sends blanks while it copies or joins parts, but other servers are silent.
+/// The assumed speed of a server-side copy, which extends the timeout. Amazon sends whitespace
+/// while it copies or joins parts, but other servers send nothing.
 const COPIED_BYTES_PER_SECOND: u64 = 4 << 20;
 const WORK_SECONDS_MAX: u64 = 30 * 60;
-/// Even a request that keeps moving ends.
+/// The total time limit of a request, even if it keeps making progress.
 const DURATION_MAX: Duration = Duration::from_secs(60 * 60);
-/// How often a wait looks at its limits.
+/// How often a waiting request checks its timeouts.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 const FRAME_BYTES: usize = 64 << 10;
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 pub(super) struct Request {
-    /// A verb, for errors.
+    /// A verb that describes the request in error messages.
     pub(super) action: &'static str,
     pub(super) method: Method,
-    /// Empty for the bucket itself.
+    /// The object key, or an empty string for the bucket itself.
     pub(super) key: String,
     pub(super) query: Vec<(&'static str, String)>,
-    /// Names are in lower case.
+    /// The request headers, with lower-case names.
     pub(super) headers: Vec<(&'static str, String)>,
     pub(super) body: Bytes,
-    /// What the server has to copy before it answers.
+    /// The number of bytes that the server must copy before it responds.
     pub(super) work_bytes: u64,
-    /// True for a step of an upload, a download or a copy, whose failure would waste the others.
+    /// True for a step of an upload, download or copy, whose failure would waste the other steps.
     pub(super) is_transfer: bool,
 }
 
@@ -71,7 +73,7 @@ impl Request {
 pub(super) struct Answer {
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
-    /// Of a range, this may be only the beginning.
+    /// The response body. For a range request, it may be truncated.
     pub(super) body: Bytes,
 }
 
@@ -91,12 +93,12 @@ impl Answer {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// A server that works long sends blanks meanwhile.
+    /// Parses the body as XML, after the whitespace that a server sends during a long operation.
     pub(super) fn xml(&self) -> Option<roxmltree::Document<'_>> {
         roxmltree::Document::parse(std::str::from_utf8(&self.body).ok()?.trim_start()).ok()
     }
 
-    /// The text of the element `name` at the top of the body.
+    /// Returns the text of the root element's child `name`.
     pub(super) fn text(&self, name: &str) -> Option<String> {
         text_of(self.xml()?.root_element(), name).map(str::to_owned)
     }
@@ -104,7 +106,7 @@ impl Answer {
 
 pub(super) struct Exchange<'a> {
     pub(super) request: &'a Request,
-    /// It has the signature and the session token, so no error may show it.
+    /// The signed URL. It contains the signature and the session token, so errors must not show it.
     pub(super) url: Url,
     /// `None` for plain HTTP.
     pub(super) connector: Option<&'a Connector>,
@@ -113,7 +115,8 @@ pub(super) struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
-    /// Uses a thread of its own, because the caller's may be inside an executor.
+    /// Performs the request on a separate thread, because the calling thread may be inside an
+    /// executor.
     ///
     /// # Errors
     /// [`ErrorKind::NotConnected`] if the server was not reached, and [`ErrorKind::InvalidData`]
@@ -144,7 +147,7 @@ impl Exchange<'_> {
         let stream = stream.map_err(|error| io::Error::new(ErrorKind::NotConnected, error))?;
         let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
         let (mut sender, connection) = handshake.map_err(broken)?;
-        // Its errors reach the request, too.
+        // The task's result can be ignored, because the request receives its errors too.
         tokio::task::spawn_local(connection);
         let mut head = hyper::Request::builder()
             .method(request.method.to_str())
@@ -163,7 +166,7 @@ impl Exchange<'_> {
             match frame.and_then(|frame| frame.transpose().map_err(broken)) {
                 Ok(Some(frame)) => body.extend_from_slice(&frame.into_data().unwrap_or_default()),
                 Ok(None) => break,
-                // The download goes on from here, or a link that often breaks would never carry it.
+                // Keep the partial range, or a download over an unreliable link would never finish.
                 Err(_) if is_range(head.status, &head.headers) && !body.is_empty() => break,
                 Err(error) => return Err(error),
             }
@@ -176,7 +179,7 @@ impl Exchange<'_> {
     }
 }
 
-/// The text of hyper's errors leaves out their cause.
+/// Converts a hyper error, and appends its cause, which hyper's message omits.
 fn broken(error: hyper::Error) -> io::Error {
     match std::error::Error::source(&error) {
         Some(cause) => io::Error::other(format!("{error}: {cause}")),
@@ -212,7 +215,7 @@ impl Watchdog<'_> {
     }
 }
 
-/// A body that notes when the connection takes more of it.
+/// A request body that records the time whenever the connection accepts more data.
 struct Frames {
     rest: Bytes,
     moved: Rc<Cell<Instant>>,

@@ -12,14 +12,15 @@ use super::settings::{Encryption, Settings, Style, endpoint, region};
 /// Looks up a variable of the environment.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// What the user has told Quorate. It is stronger than variables, and those than a profile.
+/// The S3 settings that the user has configured for Quorate. They override environment variables,
+/// which override a profile.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// From [`endpoint`].
+    /// The server's URL, as parsed by [`endpoint`].
     pub endpoint: Option<Url>,
-    /// From [`region`].
+    /// The region, as parsed by [`region`].
     pub region: Option<String>,
-    /// Where requests name the bucket.
+    /// Whether requests name the bucket in the path or in the host name.
     pub style: Option<Style>,
     /// The file with the CAs that are trusted.
     pub ca: Option<PathBuf>,
@@ -29,14 +30,15 @@ pub struct Options {
     pub profile: Option<String>,
     /// The provider of an IAM role's credentials. With `None`, no provider is ever contacted.
     pub role_source: Option<RoleSource>,
-    /// What new objects ask the server for.
+    /// The server-side encryption to request for new objects.
     pub encryption: Encryption,
 }
 
-/// A value, and where it is written.
+/// A value, and the variable or file that it comes from.
 type Written = (String, String);
 
-/// An error does not repeat the value: a URL may have a password.
+/// Parses a value if it is set. An error does not quote the value, because a URL may have a
+/// password.
 fn parsed<T>(
     written: Option<Written>,
     parse: fn(&str) -> Result<T, String>,
@@ -56,19 +58,19 @@ fn in_files(files: &[Loaded], section: &str, names: &[&str]) -> Option<Written> 
 }
 
 impl Options {
-    /// The settings that AWS's tools would use in this environment. No server is asked.
+    /// Resolves the settings that the AWS tools would use in this environment. Contacts no server.
     ///
     /// # Errors
-    /// There are no credentials, or a value is wrong; the text gives the way out.
+    /// There are no credentials, or a value is invalid. The message explains how to fix it.
     pub fn complete(self, variables: Variables<'_>) -> Result<Settings, String> {
-        // Some launchers pass on the quotes of a file with variables.
+        // Strip quotes, which some launchers keep when they read an environment file.
         let variable = |name: &str| {
             Some(unquoted(&variables(name)?).to_owned()).filter(|text| !text.is_empty())
         };
         let mut profile = self.profile(&variable);
         let files = profile.load()?;
         if self.credentials_file.is_some() && self.profile.is_none() {
-            // AWS_PROFILE may be meant for other files than this one, which may have no profiles.
+            // AWS_PROFILE may be intended for other files, and this file may have no profiles.
             if files.first().is_none_or(|file| !file.sections.contains_key(&profile.name)) {
                 DEFAULT.clone_into(&mut profile.name);
             }
@@ -124,7 +126,7 @@ impl Options {
         };
         let config = usual("AWS_CONFIG_FILE", "config");
         let files = match &self.credentials_file {
-            // A node's settings must mean the same for whoever runs a command with them.
+            // Read the AWS config only on request, so that a node's settings work for any user.
             Some(file) => {
                 let is_meant = self.profile.is_some() || variable("AWS_CONFIG_FILE").is_some();
                 [Some((file.clone(), Origin::Setting)), config.filter(|_| is_meant)]

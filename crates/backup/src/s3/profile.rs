@@ -6,10 +6,10 @@ use std::io::Read;
 
 use serde_json::Value;
 
-/// The profile that is meant if none is named. What stands outside of any profile belongs to it.
+/// The profile that is used if none is named. It includes the settings outside of any section.
 pub(super) const DEFAULT: &str = "default";
 const FILE_BYTES_MAX: u64 = 4 << 20;
-/// What shells have before the name of a variable.
+/// The prefixes with which shells set a variable.
 const SETTERS: [&str; 6] = ["export ", "declare -x ", "set -gx ", "set -x ", "set ", "$env:"];
 /// The columns after the first word of a line that `--output text` writes.
 const TEXT_LINES: [(&str, &[&str]); 3] = [
@@ -18,7 +18,8 @@ const TEXT_LINES: [(&str, &[&str]); 3] = [
     ("ACCESSKEY", &["AccessKeyId", "CreateDate", "SecretAccessKey"]),
 ];
 
-/// The settings of a profile, or of another section. A nested one is `s3.addressing_style`.
+/// The settings of a profile or another section. A nested setting is named like
+/// `s3.addressing_style`.
 #[derive(Clone, Default)]
 pub(super) struct Section {
     values: BTreeMap<String, String>,
@@ -29,7 +30,7 @@ pub(super) struct Section {
 /// The sections of a file by their names, without the word `profile`.
 pub(super) type Sections = BTreeMap<String, Section>;
 
-/// One spelling for `aws_access_key_id`, `AccessKeyId` and `Access key ID`.
+/// Normalizes a name, so that `aws_access_key_id`, `AccessKeyId` and `Access key ID` are equal.
 fn plain(name: &str) -> String {
     let name = name.to_ascii_lowercase().replace(['_', ' ', '"'], "");
     name.strip_prefix("aws").unwrap_or(&name).to_owned()
@@ -48,7 +49,8 @@ pub(super) fn unquoted(text: &str) -> &str {
 }
 
 impl Section {
-    /// One for values that have no comments. A password may have any character.
+    /// Returns a section whose values are not stripped of comments, since a secret may contain any
+    /// character.
     pub(super) fn exact() -> Self {
         Self { is_exact: true, ..Self::default() }
     }
@@ -72,7 +74,7 @@ impl Section {
     }
 }
 
-/// Reads a file in any of the forms.
+/// Parses a file in any of the supported formats.
 pub(super) fn read(file: impl Read) -> Result<Sections, String> {
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
@@ -85,7 +87,7 @@ pub(super) fn read(file: impl Read) -> Result<Sections, String> {
     Ok(only.map_or_else(|| of_lines(text), |only| Sections::from([(DEFAULT.to_owned(), only)])))
 }
 
-/// Windows PowerShell redirects a command's output as UTF-16.
+/// Decodes UTF-8, or the UTF-16 that Windows PowerShell writes when it redirects output.
 fn decoded(bytes: &[u8]) -> String {
     let (unit, rest): (fn([u8; 2]) -> u16, _) = match bytes {
         [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
@@ -109,7 +111,7 @@ fn of_json(text: &str) -> Result<Section, String> {
     Ok(section)
 }
 
-/// `None` if it is no table with credentials.
+/// Parses a CSV file of credentials. Returns `None` if `text` is not such a file.
 fn of_csv(text: &str) -> Result<Option<Section>, String> {
     let is_head = |line: &str, separator| {
         let names = Vec::from_iter(line.split(separator).map(plain));
@@ -156,7 +158,7 @@ fn of_lines(text: &str) -> Sections {
                 Some((outer, _)) => section.or_default().put(&format!("{outer}.{name}"), value),
                 None => section.or_default().put(name, value),
             }
-            // Outside of a section it is YAML, which has the keys below `Credentials:`.
+            // Outside of a section, nesting is YAML, which lists the keys under `Credentials:`.
             if parent.is_none() && value.is_empty() && current.is_some() {
                 parent = Some((name, indent));
             }
@@ -187,7 +189,7 @@ fn assignments(line: &str) -> Vec<(&str, &str)> {
         beginning.eq_ignore_ascii_case(setter).then_some(rest)
     };
     let pair = match SETTERS.into_iter().find_map(after) {
-        // The shell fish has only a blank between name and value.
+        // The fish shell separates the name and the value with a space.
         Some(rest) => rest
             .split_once(['=', ' '])
             .map(|(name, value)| (name, value.trim_start().strip_prefix('=').unwrap_or(value))),

@@ -11,26 +11,27 @@ const MESSAGE_CHARS_MAX: usize = 200;
 /// The kinds of failures that are treated differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// The same request would get the same answer.
+    /// A retry would get the same response.
     Permanent,
-    /// There is no connection. At the beginning, that is mostly a wrong setting.
+    /// The connection could not be established. Outside a transfer, the cause is usually a wrong
+    /// setting.
     Unreachable,
     /// The server is busy or has failed, or the connection broke.
     Transient,
-    /// The next try may succeed, but if several do not, waiting is useless.
+    /// A retry may succeed, but if several retries fail, waiting longer is useless.
     Doubtful,
     /// The credentials must be renewed.
     Expired,
-    /// The server does not accept the credentials. They may be half replaced.
+    /// The server rejects the credentials. They may be in the middle of a rotation.
     WrongKeys,
 }
 
-/// `None` for a success.
+/// Classifies a response, or returns `None` if it is a success.
 pub(super) fn cause(request: &Request, answer: &Answer) -> Option<Cause> {
     let status = answer.status.as_u16();
     if answer.status.is_success() {
         let is_content = request.headers.iter().any(|(name, _)| *name == "range");
-        // Long work may fail, or be cut off, after the status 200 was sent.
+        // A long operation may fail, or be interrupted, after the status 200 was sent.
         match answer.xml().map(|xml| xml.root_element().has_tag_name("Error")) {
             Some(true) if !is_content => {}
             None if request.work_bytes > 0 => return Some(Cause::Transient),
@@ -40,13 +41,13 @@ pub(super) fn cause(request: &Request, answer: &Answer) -> Option<Cause> {
     Some(match (answer.text("Code").unwrap_or_default().as_str(), status) {
         ("ExpiredToken" | "TokenRefreshRequired", _) => Cause::Expired,
         ("InvalidAccessKeyId" | "InvalidToken" | "SignatureDoesNotMatch", _) => Cause::WrongKeys,
-        // The answer to HEAD has no code.
+        // A response to HEAD has no body, and therefore no error code.
         (_, 400 | 403) if matches!(request.method, Method::Head) => Cause::WrongKeys,
         ("InternalError" | "ServiceUnavailable" | "SlowDown" | "KMS.ThrottlingException", _)
         | ("RequestTimeout" | "IncompleteBody", _)
         | ("OperationAborted" | "ConditionalRequestConflict", _) => Cause::Transient,
         ("BadDigest", _) | (_, 200..300) => Cause::Doubtful,
-        // A completion whose answer was lost may still be at work.
+        // An earlier completion whose response was lost may still be in progress.
         ("NoSuchUpload", _) if matches!(request.method, Method::Post) => Cause::Doubtful,
         // Not implemented, another version of HTTP, no space.
         (_, 501 | 505 | 507) => Cause::Permanent,
@@ -62,7 +63,7 @@ pub(super) fn region(answer: &Answer) -> Option<String> {
     super::region(&named.filter(|_| matches!(answer.status.as_u16(), 300..=400))?).ok()
 }
 
-/// The server's words without secrets, and the way out.
+/// Returns the server's error message with secrets removed, followed by advice.
 pub(super) fn text(request: &Request, answer: &Answer, keys: &Keys) -> String {
     let said = ["Code", "Message"].into_iter().filter_map(|name| answer.text(name));
     let mut text = Vec::from_iter(said).join(": ");

@@ -8,7 +8,7 @@ use url::Url;
 
 use super::credentials::Credentials;
 
-/// `s3://bucket/path`.
+/// A bucket and a path, as in `s3://bucket/path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location {
     /// The bucket's name.
@@ -18,13 +18,13 @@ pub struct Location {
 }
 
 impl Location {
-    /// How its text begins.
+    /// The prefix of an S3 URL.
     pub const SCHEME: &str = "s3://";
 
     /// Reads `s3://bucket/path`.
     ///
     /// # Errors
-    /// It is something else.
+    /// The text is not a valid S3 URL.
     pub fn parse(text: &str) -> Result<Self, String> {
         let rest = text.strip_prefix(Self::SCHEME).ok_or("a URL must be s3://BUCKET/PREFIX")?;
         let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
@@ -37,7 +37,7 @@ impl Location {
             );
         }
         let path = path.trim_end_matches('/');
-        // A URL would lose such parts, and XML can't have such characters.
+        // URL normalization would drop such segments, and XML can't contain control characters.
         let is_lost = |part| matches!(part, "" | "." | "..");
         if !path.is_empty() && (path.split('/').any(is_lost) || path.contains(char::is_control)) {
             return Err(
@@ -64,7 +64,8 @@ pub enum Style {
     VirtualHost,
 }
 
-/// The encryption that new objects ask the server for. Without any, the bucket's default applies.
+/// The server-side encryption to request for new objects. If none is set, the bucket's default
+/// applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Encryption {
     algorithm: Option<String>,
@@ -75,10 +76,10 @@ impl Encryption {
     /// The values of `x-amz-server-side-encryption`.
     pub const ALGORITHMS: &[&str] = &["AES256", "aws:kms", "aws:kms:dsse"];
 
-    /// A key without an algorithm means `aws:kms`.
+    /// Validates the encryption settings. A KMS key without an algorithm implies `aws:kms`.
     ///
     /// # Errors
-    /// The key is none, or does not go with the algorithm.
+    /// The KMS key ID is invalid, or is incompatible with the algorithm.
     pub fn new(algorithm: Option<&str>, kms_key_id: Option<&str>) -> Result<Self, String> {
         if let Some(id) = kms_key_id {
             if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -99,21 +100,22 @@ impl Encryption {
     }
 }
 
-/// How a server is reached. [`Options::complete`](super::Options::complete) makes them.
+/// The resolved settings for an S3 server, created by
+/// [`Options::complete`](super::Options::complete).
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// `None` for Amazon's server of the region.
+    /// The server's URL, or `None` for the AWS endpoint of the region.
     pub(super) endpoint: Option<Url>,
     pub(super) region: String,
     /// `None`: [`Style::VirtualHost`] at Amazon, otherwise [`Style::Path`].
     pub(super) style: Option<Style>,
-    /// The file with the CAs that are trusted; `None` for those of this machine.
+    /// The file with the trusted CAs, or `None` for the system's CAs.
     pub(super) ca: Option<PathBuf>,
     pub(super) credentials: Credentials,
     pub(super) encryption: Encryption,
 }
 
-/// The partitions of AWS with a domain of their own, by how the names of their regions begin.
+/// The AWS partitions that have their own domain, by the prefix of their region names.
 const DOMAINS: [(&str, &str); 6] = [
     ("cn-", "amazonaws.com.cn"),
     ("eusc-", "amazonaws.eu"),
@@ -123,7 +125,7 @@ const DOMAINS: [(&str, &str); 6] = [
     ("eu-isoe-", "cloud.adc-e.uk"),
 ];
 
-/// How the names of Amazon's servers in `region` end.
+/// Returns the domain of the AWS endpoints in `region`.
 pub(super) fn amazon_domain(region: &str) -> &'static str {
     let own = DOMAINS.into_iter().find(|(beginning, _)| region.starts_with(beginning));
     own.map_or("amazonaws.com", |(_, domain)| domain)
@@ -132,7 +134,7 @@ pub(super) fn amazon_domain(region: &str) -> &'static str {
 /// Reads the URL of a server.
 ///
 /// # Errors
-/// It is not one.
+/// The text is not an HTTP or HTTPS URL, or includes credentials or a query.
 pub fn endpoint(text: &str) -> Result<Url, String> {
     let is_plain = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
@@ -145,7 +147,7 @@ pub fn endpoint(text: &str) -> Result<Url, String> {
 /// Reads the name of a region.
 ///
 /// # Errors
-/// It is not one.
+/// The text is not a valid region name.
 pub fn region(text: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     if text.is_empty() || !text.bytes().all(is_plain) {

@@ -13,7 +13,7 @@ use super::*;
 
 const BEGUN: (u16, &str) = (200, "<R><UploadId>u</UploadId></R>");
 const PART: (u16, &str) = (200, "<R><ETag>e</ETag></R>");
-/// The connection is closed instead.
+/// Makes the mock server close the connection instead of responding.
 const LOST: (u16, &str) = (0, "");
 
 fn bucket_with(options: Options) -> Bucket {
@@ -22,8 +22,8 @@ fn bucket_with(options: Options) -> Bucket {
     Bucket::new(Location::parse("s3://abc/p q").unwrap(), settings.unwrap()).unwrap()
 }
 
-/// A bucket whose server gives these answers in turn, and then returns the heads of the requests.
-/// A text with an empty line is headers and body.
+/// Returns a bucket whose mock server sends these responses in order, and a thread that returns the
+/// request heads. An empty line in a response separates its headers from its body.
 fn answering_with(options: Options, answers: &[(u16, &str)]) -> (Bucket, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = endpoint(&format!("http://{}", listener.local_addr().unwrap())).ok();
@@ -100,7 +100,7 @@ fn each_error_is_waited_out_for_as_long_as_that_can_help() {
     let renewed = bucket_with(Options { endpoint, credentials_file, ..Options::default() });
     let part = Request::of_transfer("write", Method::Put, String::new());
     let list = Request::new("list", Method::Get, String::new());
-    // Seconds: for a list, for a part, and for a part with keys that can't be renewed.
+    // The retry seconds for a listing, a part, and a part with credentials that can't be renewed.
     for (status, code, expected) in [
         (503, "SlowDown", Some([10, 300, 300])),
         (500, "InternalError", Some([10, 300, 300])),

@@ -20,7 +20,7 @@ const PART_BYTES_MIN: usize = 8 << 20;
 const PART_BYTES_MAX: usize = 256 << 20;
 const PARTS_MAX: usize = 10_000;
 
-/// Gives a request its body, and the checksum with which the server refuses a damaged one.
+/// Sets a request's body, and the checksum with which the server detects a corrupted body.
 fn with_content(mut request: Request, body: Vec<u8>) -> Request {
     request.headers.push(("content-md5", BASE64_STANDARD.encode(Md5::digest(&body))));
     request.body = body.into();
@@ -117,14 +117,14 @@ impl Drop for Multipart<'_> {
 pub(super) struct Uploading<'a> {
     client: &'a Client,
     key: String,
-    /// Some servers want parts of equal size, so it is chosen at the beginning.
+    /// The part size. It is fixed at the start, because some servers require parts of equal size.
     part_bytes: usize,
     part: Vec<u8>,
     multipart: Option<Multipart<'a>>,
 }
 
 impl<'a> Uploading<'a> {
-    /// The object may have four times `expected_bytes`, and 80 GiB in any case.
+    /// Starts an upload. The part size allows for four times `expected_bytes`, and at least 80 GiB.
     pub(super) fn new(client: &'a Client, key: String, expected_bytes: u64) -> Self {
         let share = usize::try_from(expected_bytes).unwrap_or(usize::MAX) / (PARTS_MAX / 4);
         let part_bytes = share.clamp(PART_BYTES_MIN, PART_BYTES_MAX);
@@ -164,7 +164,8 @@ impl Upload for Uploading<'_> {
     }
 }
 
-/// An object that is read range by range, each beginning where the last one ended or broke.
+/// Downloads an object in ranges. Each range starts where the previous one ended or was
+/// interrupted.
 pub(super) struct Download {
     client: Client,
     key: String,

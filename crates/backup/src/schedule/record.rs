@@ -8,7 +8,7 @@ use quorate_api::backup::{BackupStatus, Failure, History, Maker, Success};
 use quorate_api::{Backup, Consistency, Error, Handle, OwnedCall, Reply, Status};
 use quorate_env::real::Executor;
 
-/// How long a change is tried again, for example during an election.
+/// How long a change of the record is retried, for example during an election.
 const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
 const NOTE_TRIES: usize = 3;
@@ -16,9 +16,10 @@ const NOTE_TRIES: usize = 3;
 pub(super) struct Record {
     node: Handle,
     executor: Executor,
-    /// In the record, it means this process.
+    /// A random token that identifies this process in the record.
     pub(super) token: u64,
-    /// The cluster's time at some moment. Entries' timestamps decide, not this machine's clock.
+    /// A reading of the cluster's clock, and when it was taken. Scheduling uses the timestamps of
+    /// log entries, not the local clock.
     clock: (u64, Instant),
     written_at: Instant,
     /// The version after the last write of this process.
@@ -43,8 +44,8 @@ impl Record {
         self.clock.0.saturating_add(passed_ms)
     }
 
-    /// The node's status, with the record as the node has applied it. Fails once it has stopped,
-    /// and while it has no schedule.
+    /// Returns the node's status, and the record as the node has applied it. Fails if the node has
+    /// stopped or has no schedule.
     pub(super) fn read(&mut self) -> Result<(Status, BackupStatus), String> {
         let mut status = loop {
             match self.executor.run(self.node.status()) {
@@ -61,7 +62,7 @@ impl Record {
 
     /// True if the node has now applied all that was committed before this call.
     pub(super) fn catch_up(&self, status: &Status) -> bool {
-        // DBSIZE would go only to the shards, and the record is the root's.
+        // DBSIZE would reach only the shards, but the root group stores the record.
         if !status.shards.is_empty() {
             return self.executor.run(self.node.catch_up()).is_ok();
         }
@@ -96,8 +97,8 @@ impl Record {
         None
     }
 
-    /// Makes the member `by` the maker, unless the record has changed since it was `seen`, or the
-    /// cluster's clock is before `due_ms`. Returns the time.
+    /// Claims the backup for the member `by`, unless the record has changed since it was `seen`, or
+    /// the cluster's clock is before `due_ms`. Returns the timestamp of the claim.
     pub(super) fn claim(&mut self, by: &str, seen: &BackupStatus, due_ms: u64) -> Option<u64> {
         let mut history = seen.history.clone();
         let old = history.maker.replace(Maker { by: by.to_owned(), token: self.token });
@@ -108,19 +109,19 @@ impl Record {
         self.write(seen.version, due_ms, &history)
     }
 
-    /// The same as [`Record::read`], but fails unless this process is still the maker.
+    /// Like [`Record::read`], but fails unless this process still holds the claim.
     fn read_own(&mut self) -> Result<(Status, BackupStatus), String> {
         let (status, backup) = self.read()?;
         let is_own = backup.history.maker.as_ref().is_some_and(|it| it.token == self.token);
-        // With a full disk the leader answers for this node, whose own state is older.
+        // If this node's disk is full, the leader acknowledges writes that it has not applied yet.
         if is_own || backup.version < self.written {
             return Ok((status, backup));
         }
         Err("another member has replaced this one".to_owned())
     }
 
-    /// Shows the others that the maker is alive, if the last write is older than `time`. A write
-    /// that fails is not an error: the next one may succeed.
+    /// Renews the claim if the last write is older than `time`. A failed write is not an error,
+    /// because the next renewal may succeed.
     pub(super) fn renew_after(&mut self, time: Duration) -> Result<Status, String> {
         let (status, backup) = self.read_own()?;
         if self.written_at.elapsed() >= time {
@@ -129,13 +130,13 @@ impl Record {
         Ok(status)
     }
 
-    /// Succeeds when a majority has confirmed that this process is the maker, and knows of the
-    /// backup that it is about to name.
+    /// Records the backup that is about to get its final name. Success means that a majority has
+    /// confirmed that this process still holds the claim.
     pub(super) fn confirm(&mut self, pending: &Success) -> Result<(), String> {
         self.change(&|history| history.pending = Some(pending.clone()))
     }
 
-    /// Ends the attempt, with its outcome.
+    /// Records the outcome of the attempt, and releases the claim.
     pub(super) fn release(&mut self, outcome: &dyn Fn(&mut History)) -> Result<(), String> {
         self.change(&|history| {
             outcome(history);
@@ -161,8 +162,8 @@ impl Record {
         Err(format!("the cluster has accepted no write for {} s", PATIENCE.as_secs()))
     }
 
-    /// Records what needs no new attempt, and is not worth many tries: the next backup finds it
-    /// out again.
+    /// Updates the record without a claim, and with few retries. A lost update is harmless, because
+    /// the next backup determines the same information again.
     pub(super) fn note(&mut self, change: &dyn Fn(&mut History)) {
         for _ in 0..NOTE_TRIES {
             let Ok((_, BackupStatus { version, history: before, .. })) = self.read() else {

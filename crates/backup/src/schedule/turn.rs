@@ -7,14 +7,14 @@ use quorate_api::backup::History;
 use quorate_api::backup::archive::ArchiveStatus;
 use quorate_api::status::Role;
 
-/// A maker that has not renewed its name for so long is replaced.
+/// A member that has not renewed its claim for this long is replaced.
 const REPLACED_AFTER: Duration = Duration::from_secs(10);
 /// The pause after a failure doubles up to this, or up to half of the interval.
 const PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
 /// A member with more entries to apply has not caught up.
 const UNAPPLIED_MAX: u64 = 1000;
 
-/// How often a member looks whether a backup is due.
+/// Returns how often a member checks whether a backup is due.
 pub(super) fn poll(every: Duration) -> Duration {
     (every / 8).min(Duration::from_secs(1))
 }
@@ -25,15 +25,15 @@ pub(super) fn due_ms(history: &History, every_ms: u64) -> u64 {
     history.last.as_ref().map_or(0, |last| (last.at_ms / every_ms + 1).saturating_mul(every_ms))
 }
 
-/// True if the archive goes on after a gap: only a later backup makes those entries useful. While
-/// it does not, each cut of the logs widens the gap, and a backup for each would displace the older
-/// ones long before their time.
+/// True if the archive continues after a gap, because only a later backup makes those entries
+/// useful. Until it continues, each log truncation widens the gap, and a backup for each would
+/// displace the older backups prematurely.
 pub(super) fn is_due_after_gap(archive: &ArchiveStatus) -> bool {
     let own = archive.gap.filter(|_| archive.shard_of_gap.is_none());
     own.zip(archive.end).is_some_and(|(gap, end)| end.index > gap.last)
 }
 
-/// True for a member that is in touch with a leader and has caught up.
+/// True if the member is in contact with a leader and has caught up.
 pub(super) fn is_fit(status: &Status) -> bool {
     matches!(status.role, Role::Leader | Role::Follower | Role::Learner)
         && status.leader != 0
@@ -46,7 +46,8 @@ pub(super) fn is_fit(status: &Status) -> bool {
             .all(|shard| shard.member.as_deref().map_or(shard.known.leader != 0, is_fit))
 }
 
-/// How long the member with `token` leaves a due backup to others, while the record is unchanged.
+/// Returns how long the member with `token` waits for others to claim a due backup, provided that
+/// the record does not change.
 pub(super) fn wait(status: &Status, history: &History, token: u64, every: Duration) -> Duration {
     let pause = match (&history.maker, history.failures_in_a_row) {
         (Some(maker), _) if maker.token != token => REPLACED_AFTER,
@@ -62,14 +63,15 @@ fn rank(status: &Status, history: &History) -> u32 {
     if members <= 1 {
         0
     } else if history.failures_in_a_row >= 2 {
-        // Each gets its turn, the leader too: it may be the only one that reaches the destination.
+        // Rotate through all members, since even the leader may be the only one to reach the
+        // destination.
         u32::from(own.map(|own| own as u64) != Some(history.failures_in_a_row % members))
     } else if history.failure.as_ref().is_some_and(|failure| failure.by == status.id) {
         3
     } else if status.role == Role::Leader {
         2
     } else {
-        // With a directory on each member's disk, the backups then stay in one place.
+        // Prefer the last backup's member, so that backups to local directories stay on one disk.
         u32::from(history.last.as_ref().is_none_or(|last| last.by != status.id))
     }
 }
@@ -84,7 +86,7 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    /// The seconds that n1, which leads, n2 and n3 wait.
+    /// Returns the waits of the leader n1 and the followers n2 and n3, in seconds.
     fn waits(history: &History) -> [u64; 3] {
         let members = (1..=3).map(|node| MemberStatus { node, ..MemberStatus::default() });
         let status = Status { members: members.collect(), ..Status::default() };

@@ -14,13 +14,13 @@ use quorate_api::shards::ShardId;
 use super::Plan;
 use crate::{Destination, File, Name, Retention, archive};
 
-/// What the thread that works shares with the one that watches it.
+/// The state that a worker thread shares with the scheduler thread that supervises it.
 #[derive(Default)]
 pub(super) struct Progress {
     steps: AtomicU64,
     is_cancelled: AtomicBool,
     is_reading: AtomicBool,
-    /// It is here so that the watcher can drop it, which frees the node's frozen state.
+    /// The backup stream. The supervisor can drop it, which frees the node's frozen state.
     backup: Mutex<Option<Backup>>,
 }
 
@@ -76,12 +76,13 @@ impl Read for Watched<'_> {
     }
 }
 
-/// What the destination has of the backups in the record.
+/// Which of the backups in the record exist in the destination.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Found {
-    /// The pending backup, if it is of this interval, has its name, and verifies.
+    /// The pending backup, if it belongs to this interval, has its final name, and passes
+    /// verification.
     pub(super) adopted: Option<Success>,
-    /// True if the last good backup was written to this place, and is not there.
+    /// True if the last good backup was written to this location, but is missing.
     pub(super) lacks_last: bool,
 }
 
@@ -95,7 +96,7 @@ pub(super) fn lacks(destination: &dyn Destination, backup: &Success) -> io::Resu
     Ok(!files.iter().any(|file| is_file_of(backup, file)))
 }
 
-/// Looks at the destination before the attempt of `at_ms`, and frees space there.
+/// Inspects the destination before the attempt that starts at `at_ms`, and frees space there.
 pub(super) fn prepare(
     plan: &Plan,
     history: &History,
@@ -115,17 +116,17 @@ pub(super) fn prepare(
                 .is_some_and(|(name, file)| verifies(destination, &name, file, progress))
     });
     let lacks_last = history.last.as_ref().filter(is_here).is_some_and(|it| file_of(it).is_none());
-    // Not by age: while attempts fail, that would remove all but one.
+    // Ignore the age limit, which would remove all but one backup while attempts keep failing.
     let plan = Plan { retention: Retention { age: None, ..plan.retention }, ..plan.clone() };
     if let Err(error) = prune(&plan, history, at_ms, progress) {
-        // It is tried again after the backup, and reported then.
+        // Pruning runs again after the backup, and reports its failure then.
         tracing::debug!(%error, "old files were not removed before a backup");
     }
     Ok(Found { adopted: adopted.cloned(), lacks_last })
 }
 
-/// Applies the retention at `now_ms`. It counts from the recorded backup, which therefore stays. In
-/// a place without that one, it counts from the newest file that verifies.
+/// Applies retention at `now_ms`. Counting starts at the recorded backup, which is therefore kept.
+/// If the location lacks that backup, counting starts at the newest earlier file that verifies.
 pub(super) fn prune(
     plan: &Plan,
     history: &History,
@@ -141,7 +142,7 @@ pub(super) fn prune(
     plan.retention.apply(destination, &history.cluster, now_ms, &is_good)
 }
 
-/// How far back the archive reaches, as the record has it.
+/// The restorable range of the archive, in the form that the backup record stores.
 #[derive(Debug)]
 pub(super) struct Reached {
     pub(super) restorable: Option<Restorable>,
@@ -149,7 +150,8 @@ pub(super) struct Reached {
 }
 
 impl Reached {
-    /// Another member may have recorded a later backup meanwhile, which stays.
+    /// Stores the range in `history`. Keeps each shard's `last`, because another member may have
+    /// recorded a later backup meanwhile.
     pub(super) fn note_in(&self, history: &mut History) {
         history.restorable = self.restorable;
         for (recorded, found) in history.shards.iter_mut().zip(&self.shards) {
@@ -158,9 +160,9 @@ impl Reached {
     }
 }
 
-/// Finds out how far back the archive reaches, where the members of each group have stored up to
-/// the entry in `archived`. Then removes old entries; that and a shorter archive are the second
-/// outcome.
+/// Determines the restorable range of the archive, and then removes old archive files. `archived`
+/// is the last entry that the members have stored for each group. The second result is an error if
+/// the archive ends before those entries, or if the removal fails.
 pub(super) fn keep_up_archive(
     plan: &Plan,
     cluster: &str,
@@ -186,7 +188,7 @@ pub(super) fn keep_up_archive(
         );
         return Ok((Reached { restorable: None, shards }, Err(io::Error::other(why))));
     }
-    // This member makes no backup meanwhile, so a long removal goes on after the next one.
+    // Limit the time, because this member makes no backup meanwhile. The next round continues.
     let goes_on = || progress.step().is_ok() && begun.elapsed() < plan.every / 2;
     let pruned = archive::prune(destination, cluster, &goes_on);
     Ok((Reached { restorable, shards }, pruned))
@@ -199,8 +201,8 @@ fn verifies(destination: &dyn Destination, name: &Name, file: &File, progress: &
         .is_ok_and(|shards| shards == name.shards)
 }
 
-/// Writes the backup under its temporary name, reads it back, and checks it as a restore would.
-/// Also returns its name: a split may have added a shard since `name` was chosen.
+/// Writes the backup under its temporary name, reads it back, and verifies it as a restore would.
+/// Also returns the final name, because a split may have added a shard since `name` was chosen.
 pub(super) fn store(
     destination: &dyn Destination,
     name: &Name,
@@ -215,7 +217,7 @@ pub(super) fn store(
         io::Result::Ok(())
     };
     let copied = copy();
-    // Order matters: aborting an upload may take long.
+    // Order matters: release the frozen state first, because aborting an upload may be slow.
     progress.stop_reading();
     copied?;
     let file = File { name: name.partial(), bytes: upload.finish()? };
@@ -226,7 +228,7 @@ pub(super) fn store(
     Ok((Name { shards, ..name.clone() }, file))
 }
 
-/// Returns the number of its shards.
+/// Reads a stored backup back and verifies it. Returns its number of shards.
 fn verify(
     destination: &dyn Destination,
     name: &Name,

@@ -10,7 +10,8 @@ use rusty_s3::Credentials as Keys;
 
 use crate::s3::profile::Section;
 
-/// Keys are renewed this long before they expire, or after half of their time if that is later.
+/// Credentials are renewed this long before they expire, or at half their lifetime if that is
+/// later.
 const MARGIN: SignedDuration = SignedDuration::from_mins(5);
 
 /// Credentials as a program or a server returns them.

@@ -13,7 +13,8 @@ use crate::s3::profile::{self, DEFAULT, Sections};
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(10);
 
-/// An error continues a sentence about the program.
+/// Runs `command`, and parses its credentials. An error message is a predicate whose subject is the
+/// program, such as "prints nothing".
 pub(super) fn fetch(command: &str) -> Result<Issued, String> {
     let output = run(command, PATIENCE)?.remove(DEFAULT).unwrap_or_default();
     if output.get("Version").is_some_and(|version| version != "1") {
@@ -22,12 +23,12 @@ pub(super) fn fetch(command: &str) -> Result<Issued, String> {
     Issued::of(&output)?.ok_or_else(|| "prints no AccessKeyId and SecretAccessKey".to_owned())
 }
 
-/// Ends the program however its run ends.
+/// A guard that kills and reaps the child process when it is dropped.
 struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It has usually ended by itself.
+        // The process has usually exited already.
         drop(self.0.kill());
         drop(self.0.wait());
     }
