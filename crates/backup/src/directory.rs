@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_disk_below_a_mount_point_is_refused_but_a_later_mount_is_not() {
+    fn an_unmounted_directory_is_rejected_but_a_later_mount_is_accepted() {
         #[cfg(target_os = "linux")]
         assert_eq!(mount_point_of(Path::new("/proc/self/fd")).unwrap(), Path::new("/proc"));
         let dir = tempfile::tempdir().unwrap();

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_somebody_has_renamed_is_not_ours() {
+    fn a_modified_backup_name_is_not_parsed() {
         for text in [
             "quorate-0a1b-20000228T235959Z-7.qbk.keep",
             "quorate-0a1b-20000228T235959Z-7.qbk.partial",

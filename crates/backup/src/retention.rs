@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn backups_beyond_the_count_or_the_age_go_but_never_the_newest() {
+    fn backups_beyond_the_count_or_age_limit_are_removed_except_the_newest() {
         let names = [10, 20, 30, 40].map(|second| name("aa", second));
         assert_eq!(left(limits(3, None), 40, &names), names[1..]);
         assert_eq!(left(limits(3, Some(10)), 40, &names), names[2..]);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_the_key_refuses_displace_no_backup_and_go_in_their_turn() {
+    fn files_that_the_key_rejects_displace_no_backup_and_expire_normally() {
         let dir = tempfile::tempdir().unwrap();
         let with = |keys| Encrypted::new(Box::new(Directory::new(dir.path())), keys);
         let fresh = || Keys::parse(&Keys::generate()).unwrap();
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn only_this_clusters_files_go_and_none_of_a_later_attempt() {
+    fn retention_ignores_other_clusters_and_later_attempts() {
         let names = [
             name("aa", 10),
             name("aa", 15) + ".partial",

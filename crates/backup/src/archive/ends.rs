@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ends_have_their_documented_bytes_and_damage_or_another_name_is_noticed() {
+    fn the_ends_file_has_its_documented_format_and_detects_damage_or_a_rename() {
         let ends = vec![Point { index: 1, at_ms: 2 }, Point { index: 3, at_ms: 4 }];
         let bytes = encode("a", &ends);
         let numbers = [1_u64, 2, 3, 4].map(u64::to_le_bytes).concat();

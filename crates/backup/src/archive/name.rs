@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_somebody_has_changed_is_not_ours() {
+    fn a_modified_archive_file_name_is_not_parsed() {
         for (old, new) in [("-7-", "-13-"), ("-7-", "-0-"), ("-7-", "-07-"), ("qar", "qar.keep")] {
             assert_eq!(parse(&NAME.replace(old, new)), None, "{new}");
         }

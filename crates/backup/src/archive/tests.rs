@@ -74,7 +74,7 @@ fn retention_removes_entries_only_up_to_the_oldest_scheduled_backup_and_never_th
 }
 
 #[test]
-fn the_maker_of_a_backup_finds_the_oldest_one_without_a_gap_and_removes_abandoned_uploads() {
+fn upkeep_finds_the_oldest_backup_without_a_later_gap_and_removes_abandoned_uploads() {
     let (dir, place) = place(&[5, 25, 45], &[(2, 10), (21, 30), (31, 50)]);
     let partial = [run(31, 35), run(51, 60)].map(|run| dir.path().join(name::partial(&run, 1)));
     partial.iter().for_each(|path| std::fs::write(path, "").unwrap());
@@ -88,7 +88,7 @@ fn the_maker_of_a_backup_finds_the_oldest_one_without_a_gap_and_removes_abandone
 }
 
 #[test]
-fn a_restore_jumps_beyond_every_cluster_in_the_place() {
+fn a_restore_jumps_beyond_every_cluster_in_the_backup_location() {
     let (dir, place) = place(&[5], &[(2, 10)]);
     assert_eq!(end_of_all(&place).unwrap(), point(10));
     std::fs::write(dir.path().join(backup("bb", 70).to_string()), "").unwrap();
@@ -109,7 +109,7 @@ fn real() -> (tempfile::TempDir, Directory, Vec<(Run, File)>) {
 }
 
 #[test]
-fn a_replay_counts_the_backups_that_no_entries_lead_to() {
+fn verification_counts_the_backups_after_the_end_of_the_archive() {
     let (dir, place, files) = real();
     let (Run { cluster, end, .. }, last) = &files[1];
     let name = Name { at_ms: end.at_ms, index: end.index, cluster: cluster.clone(), shards: 0 };
@@ -271,7 +271,7 @@ fn a_sharded_archive_without_a_time_range_suggests_restoring_a_backup() {
 }
 
 #[test]
-fn a_file_that_can_not_get_its_name_is_removed() {
+fn an_upload_is_removed_if_its_rename_fails() {
     let (dir, place, mut files) = real();
     let (run, File { name, .. }) = files.remove(0);
     let (path, (sender, pieces)) = (dir.path().join(name), tokio::sync::mpsc::channel(1));

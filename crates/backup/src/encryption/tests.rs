@@ -59,7 +59,7 @@ fn with_a_key_a_file_that_is_not_encrypted_passes_only_on_request() {
 }
 
 #[test]
-fn no_changed_byte_no_cut_and_no_addition_goes_unnoticed() {
+fn a_modified_truncated_or_extended_file_is_rejected() {
     let keys = keys(&Keys::generate());
     let small = written(&keys, b"content");
     for at in 0..small.len() {
@@ -101,7 +101,7 @@ fn the_public_half_of_a_key_is_not_enough_to_write_a_file() {
 }
 
 #[test]
-fn a_failure_of_the_destination_is_no_damage() {
+fn a_read_error_is_not_reported_as_damage() {
     struct Away;
     impl Read for Away {
         fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
@@ -127,7 +127,7 @@ fn the_start_of_the_content_needs_only_the_start_of_the_file() {
 }
 
 #[test]
-fn a_wrong_file_of_keys_is_refused_without_repeating_it() {
+fn an_invalid_key_file_is_rejected_without_quoting_it() {
     let key = Keys::generate();
     for (text, why) in [
         ("# nothing\n".to_owned(), "has no key"),

@@ -68,7 +68,7 @@ fn write(bucket: &Bucket, bytes: &[u8]) -> io::Result<()> {
 }
 
 #[test]
-fn a_list_goes_on_to_its_last_page_and_a_busy_server_is_asked_again() {
+fn a_listing_reads_all_pages_and_retries_a_busy_server() {
     let item = |key: &str| format!("<Contents><Key>{key}</Key><Size>3</Size></Contents>");
     let more = "<IsTruncated>true</IsTruncated><NextContinuationToken>t=</NextContinuationToken>";
     let first = format!("<L xmlns='x'>{}{}{more}</L>", item("p q/a"), item("p q/a/deeper"));
@@ -91,7 +91,7 @@ fn a_copy_that_fails_or_breaks_after_its_status_is_repeated() {
 }
 
 #[test]
-fn each_error_is_waited_out_for_as_long_as_that_can_help() {
+fn the_retry_duration_depends_on_the_error_and_the_request() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "aws_access_key_id=a\naws_secret_access_key=b").unwrap();
     let (endpoint, credentials_file) =
@@ -157,7 +157,7 @@ fn a_completion_whose_answer_is_lost_counts_if_the_object_appears() {
 }
 
 #[test]
-fn a_download_goes_on_where_it_broke_and_takes_no_other_range() {
+fn an_interrupted_download_resumes_and_rejects_a_wrong_range() {
     let range = |first, text| {
         let bytes = 6 - first;
         format!("content-length: {bytes}\r\ncontent-range: bytes {first}-5/6\r\n\r\n{text}")
@@ -184,7 +184,7 @@ fn the_time_and_the_region_of_a_refusal_go_into_later_signatures() {
 }
 
 #[test]
-fn the_server_of_amazon_follows_from_the_region_and_stays_in_its_partition() {
+fn the_aws_endpoint_follows_the_region_and_stays_in_its_partition() {
     let ca = concat!(env!("CARGO_MANIFEST_DIR"), "/../tls/tests/data/authority.pem");
     for (region, named, host) in [
         ("us-east-1", "eu-west-1", "abc.s3.eu-west-1.amazonaws.com"),
@@ -203,7 +203,7 @@ fn the_server_of_amazon_follows_from_the_region_and_stays_in_its_partition() {
 }
 
 #[test]
-fn a_silent_server_is_given_up() {
+fn a_request_to_an_unresponsive_server_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = endpoint(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
     let (request, silence) = (&Request::new("list", Method::Get, String::new()), Duration::ZERO);

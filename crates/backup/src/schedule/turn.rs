@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_makes_a_backup_due_only_when_the_archive_goes_on() {
+    fn a_gap_makes_a_backup_due_only_when_the_archive_continues_after_it() {
         let is_due = |index, gap| {
             let end = Some(Point { index, at_ms: 0 });
             is_due_after_gap(&ArchiveStatus { end, gap, ..ArchiveStatus::default() })
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_maker_goes_first_unless_it_leads_or_has_failed() {
+    fn the_member_of_the_last_backup_goes_first_unless_it_leads_or_has_failed() {
         assert_eq!(waits(&made_by("n3", 0)), [6, 3, 0]);
         assert_eq!(waits(&made_by("n1", 0)), [6, 3, 3]);
         let failure = Some(Failure { by: "n3".to_owned(), ..Failure::default() });
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_maker_is_waited_for_but_not_by_itself() {
+    fn only_other_members_wait_for_a_claim_to_expire() {
         let maker = Some(Maker { by: "n3".to_owned(), token: 3 });
         assert_eq!(waits(&History { maker, ..made_by("n3", 0) }), [16, 13, 0]);
     }

@@ -50,7 +50,7 @@ fn profile(name: &str) -> Options {
 }
 
 #[test]
-fn every_form_that_the_tools_write_gives_the_same_keys_however_it_is_saved() {
+fn every_credentials_format_yields_the_same_keys_in_every_encoding() {
     let each = |line: &str| {
         let values =
             [("ACCESS_KEY_ID", "K"), ("SECRET_ACCESS_KEY", "s/+="), ("SESSION_TOKEN", "t=")];
@@ -107,7 +107,7 @@ fn a_chosen_password_keeps_all_its_characters() {
 }
 
 #[test]
-fn settings_come_before_variables_and_those_before_profiles() {
+fn settings_override_variables_and_variables_override_profiles() {
     let with_key = |section: &str, key| format!("[{section}]\n{}", KEYS.replace('K', key));
     let home = Home::with(
         &(with_key("default", "D") + &with_key("a", "A")),
@@ -148,7 +148,7 @@ fn a_profile_has_region_endpoint_and_style_and_other_services_do_not_count() {
 }
 
 #[test]
-fn what_can_not_be_used_is_refused_with_the_way_out_and_without_secrets() {
+fn unusable_settings_are_rejected_with_advice_and_without_secrets() {
     let config = "[profile sso]\nsso_session = s\n\
                   [profile role]\nrole_arn = a\nsource_profile = role\n\
                   [profile url]\nendpoint_url = http://me:s/+=@localhost";
