@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, say, until};
 use crate::{http, quorate, tool};
 
-/// The alarm in `/v1/node`; null if there is none.
+/// Returns the alarm of this `kind` from `/v1/node`, or null if there is none.
 fn alarm(cluster: &Cluster, node: usize, kind: &str) -> Result<Value, String> {
     let answer = http::get(cluster.addr(node), "/v1/node").map_err(|error| error.to_string())?;
     let all = answer.json()["alarms"].as_array().cloned().ok_or_else(|| answer.text())?;
@@ -67,12 +67,12 @@ fn raises_alert(cluster: &Cluster, page: &str, kind: &str) {
     tool::output_of(&["promtool", "test", "rules", file.to_str().unwrap()], "", LONG);
 }
 
-/// Waits until every running node shows the alarm `kind` with `words` everywhere. `provoke` is
-/// called before each look. Returns the alarm's scope on each node.
+/// Waits until every running node reports the alarm `kind` with `words` in all of its outputs.
+/// Calls `provoke` before each check. Returns the alarm's scope on each node.
 #[track_caller]
 pub(crate) fn shows(cluster: &Cluster, kind: &str, words: &str, provoke: impl Fn()) -> Vec<String> {
     let (mut scopes, mut first_page) = (Vec::new(), None);
-    // The doctor has a fuller sentence about the record of backups.
+    // `quorate doctor` describes the backup status in its own, longer wording.
     let (what, doctor_words) = match kind {
         "backup-overdue" => ("backups ", "overdue"),
         "not-catching-up" => ("catching up ", words),
@@ -94,7 +94,7 @@ pub(crate) fn shows(cluster: &Cluster, kind: &str, words: &str, provoke: impl Fn
             let logged = last_logged(cluster, node, kind);
             must("log", logged.contains("WARN") && logged.contains("To clear the alarm"), &logged)?;
             let status = quorate::run(&["status", "--addr", addr]);
-            // The commands between backticks get the flags of this one.
+            // Skip the commands between backticks, to which `quorate status` appends its own flags.
             let has_advice = text("advice").split('`').step_by(2).all(|it| status.out.contains(it));
             let is_told = status.out.contains(words) && has_advice;
             must("status", is_told, &status)?;
@@ -114,7 +114,7 @@ pub(crate) fn shows(cluster: &Cluster, kind: &str, words: &str, provoke: impl Fn
     scopes
 }
 
-/// Waits until no running node shows the alarm any more. The log may take longer to say so.
+/// Waits until no running node reports the alarm. The node may log the alarm's end later.
 #[track_caller]
 pub(crate) fn has_ended(cluster: &Cluster, kind: &str) {
     for node in cluster.running() {
@@ -175,7 +175,7 @@ fn a_full_store_names_the_lowest_limit_and_a_cache_that_evicts_is_well() {
         let doctor = quorate::run(&["doctor", "--addr", cluster.addr(node)]).out;
         assert!(doctor.contains("leads in term") && !doctor.contains("memory"), "{doctor}");
         assert!(metrics(&cluster, node).contains("\nquorate_read_only 0\n"));
-        // On a busy machine, reports may be so late that it ends once more.
+        // On a busy machine, late reports can make the alarm clear and recur one extra time.
         assert!(cluster.log_text(node).matches("alarm memory-full").count() <= 4);
     }
 

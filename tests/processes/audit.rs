@@ -27,7 +27,7 @@ pub(crate) fn lines(file: &Path) -> Vec<String> {
     text.split_inclusive('\n').filter(|line| line.ends_with('\n')).map(brief).collect()
 }
 
-/// Commands, and the line that each one leaves. All secrets and values contain `hush`.
+/// Commands, and the audit line that each one produces. All secrets and values contain `hush`.
 const COMMANDS: [(&str, &str); 17] = [
     (
         "ACL SETUSER ann on >hush ~a* +set +eval",
@@ -54,7 +54,7 @@ const COMMANDS: [(&str, &str); 17] = [
     ),
 ];
 
-/// The same for HTTP requests with their `Authorization`.
+/// HTTP requests, their `Authorization` header, and the audit line that each one produces.
 const REQUESTS: [(&str, &str, &str); 9] = [
     ("PUT /v1/kv/a", "Bearer hush", "write ok http ann set a"),
     ("PUT /v1/kv/b", "Bearer hush", "denial failed http ann set b key"),
@@ -78,7 +78,7 @@ fn each_event_has_its_line_and_no_log_has_a_secret_or_a_value() {
     let (addr, mut expected) = (cluster.addr(node), Vec::new());
     let mut client = connect(addr).unwrap();
     for (words, line) in COMMANDS {
-        // The line tells the outcome.
+        // Ignore the reply, because the audit line records the outcome.
         drop(command(&words.split(' ').collect::<Vec<_>>()).query::<redis::Value>(&mut client));
         expected.extend(line.lines());
     }
@@ -87,7 +87,7 @@ fn each_event_has_its_line_and_no_log_has_a_secret_or_a_value() {
         http::request(addr, request, &[("Authorization", login)], body).unwrap();
         expected.extend(line.lines());
     }
-    // The last lines are written even if the node ends at once.
+    // The node must write the last audit lines even if it shuts down immediately.
     cluster.terminate(node);
     let mut found = lines(&file);
     assert!(found.remove(0).starts_with("start ok start version "));
@@ -103,14 +103,14 @@ fn each_event_has_its_line_and_no_log_has_a_secret_or_a_value() {
     });
 }
 
-/// The events that a node has kept, up to the one with `last` in it.
+/// Reads the node's retained events, up to the first event that contains `last`.
 pub(crate) fn events_until(addr: &str, last: &str) -> String {
     let mut stream = TcpStream::connect(addr).unwrap();
     write!(stream, "GET /v1/events?after=0-0 HTTP/1.1\r\nHost: {addr}\r\n\r\n").unwrap();
     let (mut reader, mut events) = (BufReader::new(stream), String::new());
     while !events.contains(last) {
         let has_more = reader.read_line(&mut events).unwrap() > 0;
-        // A quiet stream has a comment every five seconds.
+        // An idle stream sends a keep-alive comment every five seconds.
         assert!(has_more && events.matches("still here").count() < 6, "no {last}: {events}");
     }
     events
@@ -119,7 +119,7 @@ pub(crate) fn events_until(addr: &str, last: &str) -> String {
 const LIBRARY: &str =
     "#!lua name=l\nredis.register_function('f', function() return redis.call('flushdb') end)";
 
-/// Pipelines that flush, and the action and the sentence of each.
+/// Pipelines that flush or swap databases, each with its audit action and its event message.
 const FLUSHES: [(&[&str], &str, &str); 5] = [
     (&["FLUSHALL"], "flushall", "FLUSHALL has removed 2 keys from database 0"),
     (&["MULTI", "SET c 1", "FLUSHDB", "EXEC"], "flushdb", "FLUSHDB has removed 3 keys from"),

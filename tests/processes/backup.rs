@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::cluster::{Cluster, ENGINES, JoinMode, ON_DISK};
 use crate::http;
 
-/// What the binary says.
+/// The exit code and output of a `quorate` command.
 pub(crate) struct Said {
     pub(crate) code: Option<i32>,
     pub(crate) out: Vec<u8>,
@@ -31,7 +31,7 @@ pub(crate) fn quorate_with(words: &[&str], input: &[u8]) -> Said {
     let mut child = command.spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     let output = std::thread::scope(|scope| {
-        // What has seen enough reads no further.
+        // The command may exit before it has read all of its input.
         scope.spawn(move || drop(stdin.write_all(input)));
         child.wait_with_output().unwrap()
     });
@@ -39,14 +39,14 @@ pub(crate) fn quorate_with(words: &[&str], input: &[u8]) -> Said {
     Said { code: output.status.code(), out: output.stdout, err }
 }
 
-/// Runs the binary, which must succeed; its JSON.
+/// Runs a `quorate` command that must succeed, and returns its JSON output.
 pub(crate) fn quorate_json(words: &[&str]) -> Value {
     let said = quorate(&[words, &["--output", "json"]].concat());
     assert_eq!(said.code, Some(0), "{words:?}: {}", said.err);
     serde_json::from_slice(&said.out).unwrap()
 }
 
-/// Runs the binary, which must refuse; why.
+/// Runs a `quorate` command that must fail with exit code 1, and returns its error output.
 pub(crate) fn refused(words: &[&str]) -> String {
     let said = quorate(words);
     assert_eq!(said.code, Some(1), "{words:?}: {}", said.err);
@@ -134,7 +134,7 @@ fn a_backup_becomes_a_new_cluster(flags: &[&str]) {
     crate::recovery::assert_versioned_key_is_kept_and_revisions_are_skipped(&new);
 }
 
-/// What a backup holds after its header, which says when it was made.
+/// Returns a backup file's bytes without the header, which contains the creation time.
 fn behind_header(file: &str) -> Vec<u8> {
     let bytes = fs::read(file).unwrap();
     let length = u32::from_le_bytes(bytes[12..16].try_into().unwrap());
@@ -149,7 +149,8 @@ fn nodes_of_both_engines_make_the_same_backup_of_the_same_index() {
     cluster.add_with_flags(JoinMode::Join, ON_DISK);
     cluster.add_with_flags(JoinMode::Join, &["--engine", "memory"]);
     cluster.wait_for_voters(3);
-    // Several flushes, with values that the disk engine keeps apart, overwrites and deletions.
+    // Cause several flushes, with overwrites, deletions and values that the disk engine stores
+    // separately.
     for n in 0..120 {
         let value = "v".repeat(1 + n * 60);
         cluster.tell(n % 3, &["SET", &format!("k{}", n % 90), &value]);
@@ -180,7 +181,7 @@ fn what_comes_through_a_pipe_is_restored_or_leaves_no_member() {
     let file = path(dir.path(), "backup");
     let cluster = Cluster::of(1);
     for n in 0..200 {
-        // Hardly to be compressed: several blocks.
+        // The values barely compress, so the backup has several blocks.
         let value: String = (0..20_000_u32)
             .map(|at| char::from(b'a' + (at.wrapping_mul(2_654_435_761 + n) >> 24) as u8 % 26))
             .collect();
@@ -218,7 +219,7 @@ fn what_is_broken_or_foreign_is_refused_before_anything_is_touched() {
     let (file, data) = (path(dir.path(), "backup"), path(dir.path(), "n1"));
     let mut cluster = Cluster::of(1);
     cluster.tell(0, &["SET", "k", &"v".repeat(100_000)]);
-    // To standard output it is the file, and nothing else.
+    // A backup to standard output must contain only the bytes of the backup file.
     let said = quorate(&["backup", "create", "-", "--addr", cluster.addr(0)]);
     assert_eq!(said.code, Some(0), "{}", said.err);
     fs::write(&file, &said.out).unwrap();

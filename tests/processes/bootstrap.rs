@@ -14,7 +14,7 @@ use crate::process::free_addr;
 use crate::seed::Random;
 use crate::tool;
 
-/// `nodes` nodes that expect each other, none of them started.
+/// Plans `nodes` nodes that will bootstrap a cluster together, without starting them.
 fn expecting(nodes: usize) -> Cluster {
     let mut cluster = Cluster::empty(&[]);
     for _ in 0..nodes {
@@ -24,7 +24,7 @@ fn expecting(nodes: usize) -> Cluster {
     cluster
 }
 
-/// All nodes look for each other where they listen.
+/// Configures every node with `--bootstrap-expect` and with all listen addresses as `--peers`.
 fn tell_peers(cluster: &mut Cluster, nodes: usize) {
     let peers = cluster.addrs().join(",");
     for node in 0..nodes {
@@ -38,7 +38,7 @@ fn tell_peers(cluster: &mut Cluster, nodes: usize) {
 }
 
 fn ids(cluster: &Cluster) -> BTreeSet<String> {
-    // One that has just been started may not answer yet.
+    // A node that has just started may not respond yet.
     let running = cluster.running().into_iter();
     running.filter_map(|node| Some(cluster.status(node).ok()?.text("/cluster"))).collect()
 }
@@ -58,7 +58,7 @@ fn three_nodes_bootstrap_one_cluster_in_any_order_one_late_one_killed_on_the_way
     let doctor = crate::quorate::run(&["doctor", "--addr", cluster.addr(first)]);
     assert!(doctor.out.contains("2 of 3 nodes found"), "{doctor:?}");
     assert!(!doctor.out.contains("voters") && !doctor.out.contains("cluster format"), "{doctor:?}");
-    // Killed while it waits; and again as soon as the last one is there, at whatever point that is.
+    // Kill the second node while it waits, and again at a random moment after the last node starts.
     cluster.restart_after_kill(second);
     cluster.wait_for_log(second, "2 of 3 nodes found");
     assert_eq!(
@@ -75,7 +75,8 @@ fn three_nodes_bootstrap_one_cluster_in_any_order_one_late_one_killed_on_the_way
     cluster.wait_until_equal();
     let bootstrapped = ids(&cluster);
 
-    // The same command again changes nothing; also when one has lost its directory.
+    // Restarting with the same flags must not bootstrap again, even if a node has lost its
+    // directory.
     for node in 0..3 {
         cluster.kill(&[node]);
     }
@@ -102,7 +103,7 @@ fn initial_members_that_are_ready_know_where_each_other_is() {
                 other => Err(format!("{other:?}")),
             }
         });
-        // At once, before a log entry says so.
+        // The addresses must be known immediately, before a log entry records them.
         let status = cluster.status(node).unwrap();
         for (at, addr) in cluster.addrs().iter().enumerate() {
             assert_eq!(
@@ -126,11 +127,10 @@ fn a_node_too_many_is_named_and_a_later_one_joins() {
     let third = cluster.plan(&["--bootstrap-expect", "2", "--peers", &peers]);
     cluster.restart(0);
     cluster.restart(third);
-    // The third is not in the list, so the first does not see it; it sees the first.
+    // The third node is not in the peer list, so it discovers the first node but not vice versa.
     cluster.wait_for_log(third, "agreeing to bootstrap");
     cluster.restart(1);
-    // Of the two that see each other first, one pair can agree; whoever is left over waits, or
-    // joins.
+    // At most one pair of nodes may agree to bootstrap. The remaining node waits or joins.
     until("no two clusters", LONG, || {
         let found: BTreeSet<_> = ids(&cluster).into_iter().filter(|id| !id.is_empty()).collect();
         assert!(found.len() <= 1, "{found:?}");
@@ -155,7 +155,7 @@ fn nodes_with_different_expectations_wait_and_say_so() {
     cluster.wait_for_voters(3);
 }
 
-/// What stands before a node's command so that it reads `hosts` for `/etc/hosts`.
+/// Returns a command prefix that makes a node see the file `hosts` as `/etc/hosts`.
 fn with_hosts(hosts: &Path) -> Vec<String> {
     let enclosed = r#"mount --bind "$1" /etc/hosts && shift && exec "$@""#;
     let words = ["unshare", "--map-root-user", "--mount", "sh", "-c", enclosed, "sh"];
@@ -175,7 +175,7 @@ fn a_name_stands_for_all_nodes_and_is_looked_up_again_when_one_has_moved() {
         for (at, place) in places.into_iter().enumerate() {
             text.push_str(&format!("127.0.0.{place} peers.test n{}.test\n", at + 1));
         }
-        // In place: the nodes see this file, not its name.
+        // Overwrite the file in place, because the bind mount refers to the inode and not the path.
         fs::write(&hosts, text).unwrap();
     };
     write([2, 3, 4]);
@@ -195,7 +195,7 @@ fn a_name_stands_for_all_nodes_and_is_looked_up_again_when_one_has_moved() {
     assert_eq!(ids(&cluster).len(), 1);
     cluster.tell(0, &["SET", "k", "v"]);
 
-    // The third gets another address under its name.
+    // The third node's host name resolves to a new address.
     let ended = cluster.terminate(2);
     assert_eq!(ended.code(), Some(0));
     write([2, 3, 5]);
@@ -223,7 +223,7 @@ fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
     cluster.tell(0, &["SET", "k", "v"]);
     let bootstrapped = ids(&cluster);
 
-    // One moves, and the others are told nothing.
+    // One node changes its address, and the other nodes keep their configuration.
     cluster.terminate(1);
     move_elsewhere(&mut cluster, 1);
     cluster.restart(1);
@@ -242,7 +242,7 @@ fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
     stands_there(&cluster, 1);
     cluster.wait_for_voters(3);
 
-    // All move at once: they have each other's new addresses from --peers.
+    // All nodes change their addresses at once, and learn the new addresses from `--peers`.
     (0..3).for_each(|node| cluster.kill(&[node]));
     (0..3).for_each(|node| move_elsewhere(&mut cluster, node));
     tell_peers(&mut cluster, 3);
@@ -252,7 +252,7 @@ fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
     assert_eq!(ids(&cluster), bootstrapped);
     assert_eq!(cluster.ask::<String>(2, &["GET", "k"]), "v");
 
-    // And once more, when one of them alone is told of one other: that is enough.
+    // All nodes move again. It is enough that one node knows the new address of one other node.
     (0..3).for_each(|node| cluster.kill(&[node]));
     (0..3).for_each(|node| move_elsewhere(&mut cluster, node));
     let second = cluster.addr(1).to_owned();
@@ -278,7 +278,7 @@ fn a_node_behind_address_translation_is_reached_at_what_it_advertises() {
     assert_eq!(status.member("n2").unwrap()["addr"], gate.addr);
     cluster.tell(0, &["SET", "k", "v"]);
     assert_eq!(cluster.ask::<String>(node, &["GET", "k"]), "v");
-    // It is reached that way and no other.
+    // The node must be reachable only through the proxy.
     gate.shut();
     until("without the gate it is not reached", LONG, || {
         let status = cluster.status(0)?;

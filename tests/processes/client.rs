@@ -8,25 +8,24 @@ use redis::{Client, Cmd, Connection, FromRedisValue, RedisError};
 /// Longer than the 3 s after which a node without a leader rejects a command.
 const LIMIT: Duration = Duration::from_secs(8);
 
-/// What became of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome<T> {
     Done(T),
-    /// Nothing was changed and nothing will be.
+    /// The command had no effect and never will.
     NotApplied(String),
-    /// The node says that it may have taken effect, or may yet.
+    /// The node replied that the command may have taken effect, or may still do so.
     Unknown(String),
-    /// The connection broke before the answer: unknown, too.
+    /// The connection broke before the reply arrived, so the outcome is also unknown.
     Lost(String),
 }
 
-/// A node, and a connection to it as long as one lasts.
+/// A node's address and the current connection to that node, if any.
 pub(crate) struct Link {
     addr: String,
     connection: Option<Connection>,
 }
 
-/// A connection.
+/// Connects to the node at `addr`.
 ///
 /// # Errors
 /// The node can't be reached, or does not answer.
@@ -38,7 +37,7 @@ pub(crate) fn connect(addr: &str) -> Result<Connection, RedisError> {
     Ok(connection)
 }
 
-/// A command of words.
+/// Builds a command from its name and arguments.
 pub(crate) fn command(words: &[&str]) -> Cmd {
     let mut command = Cmd::new();
     for word in words {

@@ -16,12 +16,12 @@ use crate::patience::{LONG, check_time, say, until};
 use crate::process::{Process, Recipe, free_addr, tail};
 use crate::seed;
 
-/// A shutdown hands leadership over and lets connections finish.
+/// The time allowed for a shutdown, which transfers leadership and drains connections.
 const SHUTDOWN: Duration = Duration::from_secs(15);
-/// How much of a node's log a failure shows.
+/// The number of lines of each node's log that a failed test prints.
 const TAIL_LINES: usize = 40;
 
-/// What a node says of itself at `/v1/node`.
+/// A node's status, as returned by `/v1/node`.
 #[derive(Clone, Debug)]
 pub(crate) struct Status(Value);
 
@@ -40,7 +40,7 @@ impl Status {
         self.0.pointer(pointer).and_then(Value::as_u64).unwrap_or_default()
     }
 
-    /// What a member is, as it is in the table.
+    /// Returns the entry for `name` in the node's member list.
     pub(crate) fn member(&self, name: &str) -> Option<&Value> {
         self.members().find(|member| member["id"] == name)
     }
@@ -59,16 +59,17 @@ impl Status {
         self.members().any(|member| member["id"] == name && member["alive"] == true)
     }
 
-    /// The names of the members that have a vote.
     pub(crate) fn voters(&self) -> Vec<String> {
         let voters = self.members().filter(|member| member["voter"] == true);
         voters.filter_map(|member| member["id"].as_str()).map(str::to_owned).collect()
     }
 }
 
-/// Which engine nodes get that are not told: `memory`, `disk`, or `mixed` (every other one).
+/// Selects the engine for nodes without an `--engine` flag: `memory`, `disk`, or `mixed` (disk for
+/// every second node).
 const ENGINE_VARIABLE: &str = "QUORATE_TEST_ENGINE";
-/// Sizes at which a small test flushes, compacts and reads from the disk all the time.
+/// Disk engine flags with sizes so small that even a short test frequently flushes, compacts and
+/// reads from disk.
 pub(crate) const ON_DISK: &[&str] =
     &["--engine", "disk", "--cache-size", "1mb", "--snapshot-log-size", "32kb"];
 
@@ -78,7 +79,8 @@ pub(crate) const SHARDS: &[&str] = &["--shards", "4"];
 /// Flags for each engine, for tests that run on both.
 pub(crate) const ENGINES: [&[&str]; 2] = [&[], ON_DISK];
 
-/// What the environment wants for the node at `place`, which gets `flags`.
+/// Returns the engine flags that the environment selects for the node with index `place`, except
+/// for flags that are already in `flags`.
 fn engine_flags(place: usize, flags: &[String]) -> Vec<String> {
     let on_disk = match std::env::var(ENGINE_VARIABLE).as_deref() {
         Ok("disk") => true,
@@ -91,13 +93,13 @@ fn engine_flags(place: usize, flags: &[String]) -> Vec<String> {
     pairs.flatten().map(|&flag| flag.to_owned()).collect()
 }
 
-/// How a node comes in.
+/// How a new node becomes a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JoinMode {
     Bootstrap,
-    /// Asks the running nodes.
+    /// The node asks the running nodes to add it.
     Join,
-    /// Until somebody adds it.
+    /// The node waits until an operator adds it.
     Wait,
 }
 
@@ -112,18 +114,18 @@ pub(crate) struct Cluster {
     nodes: Vec<Node>,
     flags: Vec<String>,
     seed: u64,
-    /// What repeats the test.
+    /// The command that reproduces the test.
     again: String,
 }
 
 impl Cluster {
-    /// `nodes` voters with default settings.
+    /// Starts a cluster of `nodes` voters with default settings.
     #[track_caller]
     pub(crate) fn of(nodes: usize) -> Self {
         Self::with_flags(nodes, &[])
     }
 
-    /// `nodes` voters with these flags.
+    /// Starts a cluster of `nodes` voters, each with `flags`.
     #[track_caller]
     pub(crate) fn with_flags(nodes: usize, flags: &[&str]) -> Self {
         let mut cluster = Self::empty(flags);
@@ -142,7 +144,7 @@ impl Cluster {
         Self::with_flags(nodes, &[flags, &["--tick-ms", "150"]].concat())
     }
 
-    /// No node yet.
+    /// Creates a cluster without nodes. Every node that is added later starts with `flags`.
     #[track_caller]
     pub(crate) fn empty(flags: &[&str]) -> Self {
         let seed = seed::get();
@@ -187,7 +189,7 @@ impl Cluster {
     pub(crate) fn add_with_flags(&mut self, entrance: JoinMode, flags: &[&str]) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         let mut recipe = self.next_recipe(&name, entrance);
-        // A flag may be given once: these have the last word.
+        // A flag may appear only once, so the node's own flags replace the cluster-wide flags.
         for pair in flags.chunks(2) {
             if let Some(at) = recipe.flags.iter().position(|flag| flag == pair[0]) {
                 recipe.flags.drain(at..at + 2);
@@ -197,17 +199,17 @@ impl Cluster {
         self.start(recipe)
     }
 
-    /// Whether a node has ended by itself.
+    /// Returns true if the node's process has exited on its own.
     pub(crate) fn has_ended(&mut self, node: usize) -> bool {
         self.nodes[node].process.as_mut().is_some_and(|process| process.ended().is_some())
     }
 
-    /// Takes note that a node has ended by itself.
+    /// Marks a node that has exited on its own as not running.
     pub(crate) fn forget_ended(&mut self, node: usize) {
         self.nodes[node].process = None;
     }
 
-    /// Starts one more node with a disk of its own.
+    /// Starts one more node on its own file system of `bytes` bytes.
     pub(crate) fn add_on_disk(&mut self, entrance: JoinMode, bytes: u64) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         self.add_called(&name, entrance, Some(bytes))
@@ -224,7 +226,7 @@ impl Cluster {
         self.start(recipe)
     }
 
-    /// Starts one more node, by a recipe that `change` has changed.
+    /// Starts one more node after applying `change` to its start configuration.
     pub(crate) fn add_as(&mut self, entrance: JoinMode, change: impl FnOnce(&mut Recipe)) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         let mut recipe = self.next_recipe(&name, entrance);
@@ -263,12 +265,12 @@ impl Cluster {
         &self.nodes[node].recipe
     }
 
-    /// What a node is started with from the next start on.
+    /// Returns a node's start configuration. Changes take effect at the node's next start.
     pub(crate) fn recipe_mut(&mut self, node: usize) -> &mut Recipe {
         &mut self.nodes[node].recipe
     }
 
-    /// A node that is not started yet, with flags of its own besides those of all.
+    /// Defines a node without starting it. `flags` are added to the cluster-wide flags.
     pub(crate) fn plan(&mut self, flags: &[&str]) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         let mut recipe = self.next_recipe(&name, JoinMode::Wait);
@@ -277,12 +279,12 @@ impl Cluster {
         self.nodes.len() - 1
     }
 
-    /// A directory for whatever a test needs.
+    /// The cluster's temporary directory, in which a test may create files.
     pub(crate) fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// How a node ended, when it has ended by itself since it was last started.
+    /// Returns the exit status if the node has exited on its own since its last start.
     pub(crate) fn ended(&mut self, node: usize) -> Option<ExitStatus> {
         let status = self.nodes[node].process.as_mut()?.ended()?;
         self.nodes[node].process = None;
@@ -310,13 +312,13 @@ impl Cluster {
         self.nodes[node].process.as_mut().expect("it runs")
     }
 
-    /// `path` in the directory of a node with a disk of its own.
+    /// Resolves `path` in the data directory of a node that has its own file system.
     pub(crate) fn on_disk(&self, node: usize, path: &str) -> PathBuf {
         let Node { recipe, process } = &self.nodes[node];
         recipe.inside(process.as_ref().expect("it runs"), path)
     }
 
-    /// What a node has logged in all its lives.
+    /// Returns a node's log output from all of its runs.
     pub(crate) fn log_text(&self, node: usize) -> String {
         self.nodes[node].recipe.log_text()
     }
@@ -329,7 +331,7 @@ impl Cluster {
         });
     }
 
-    /// kill -9.
+    /// Sends SIGKILL to `nodes`, and waits for them to exit.
     #[track_caller]
     pub(crate) fn kill(&mut self, nodes: &[usize]) {
         for &node in nodes {
@@ -341,7 +343,7 @@ impl Cluster {
         }
     }
 
-    /// SIGTERM; how it ended.
+    /// Sends SIGTERM to a node, and returns its exit status.
     #[track_caller]
     pub(crate) fn terminate(&mut self, node: usize) -> ExitStatus {
         self.process(node).signal(Signal::TERM);
@@ -351,7 +353,7 @@ impl Cluster {
         status
     }
 
-    /// Waits until a node ends by itself; how it did.
+    /// Waits until a node exits on its own, and returns its exit status.
     #[track_caller]
     pub(crate) fn wait_for_end(&mut self, node: usize, limit: Duration) -> ExitStatus {
         let status = self.process(node).wait(limit);
@@ -359,34 +361,34 @@ impl Cluster {
         status
     }
 
-    /// Starts a node again with what it had.
+    /// Restarts a stopped node with its existing configuration and data directory.
     #[track_caller]
     pub(crate) fn restart(&mut self, node: usize) {
         assert!(self.nodes[node].process.is_none(), "it runs already");
         self.nodes[node].process = Some(self.nodes[node].recipe.start());
     }
 
-    /// kill -9, and a start.
+    /// Kills a node with SIGKILL and restarts it.
     #[track_caller]
     pub(crate) fn restart_after_kill(&mut self, node: usize) {
         self.kill(&[node]);
         self.restart(node);
     }
 
-    /// SIGSTOP.
+    /// Pauses a node with SIGSTOP.
     pub(crate) fn pause(&mut self, node: usize) {
         self.process(node).signal(Signal::STOP);
     }
 
-    /// SIGCONT.
+    /// Resumes a paused node with SIGCONT.
     pub(crate) fn resume(&mut self, node: usize) {
         self.process(node).signal(Signal::CONT);
     }
 
-    /// What a node says of itself.
+    /// Fetches a node's status from `/v1/node`.
     ///
     /// # Errors
-    /// It says nothing.
+    /// The request fails, or the response status is not 200.
     pub(crate) fn status(&self, node: usize) -> Result<Status, String> {
         let name = &self.recipe(node).name;
         let answer =
@@ -398,7 +400,8 @@ impl Cluster {
         }
     }
 
-    /// The node that `nodes` all take for the leader, which takes itself for it, too.
+    /// Waits until all `nodes` name the same one of them as leader and that node confirms its role.
+    /// Returns the leader.
     #[track_caller]
     pub(crate) fn leader_among(&self, nodes: &[usize]) -> usize {
         until("the nodes agree on a leader", LONG, || {
@@ -420,7 +423,7 @@ impl Cluster {
         self.leader_among(&self.running())
     }
 
-    /// The running nodes that do not lead.
+    /// Returns all running nodes except the leader.
     #[track_caller]
     pub(crate) fn followers(&self) -> Vec<usize> {
         let leader = self.leader();
@@ -458,7 +461,8 @@ impl Cluster {
         self.leader();
     }
 
-    /// Waits until all running nodes have applied the same entries, and then have the same state.
+    /// Waits until all running nodes have the same applied index, and asserts that their digests
+    /// match.
     #[track_caller]
     pub(crate) fn wait_until_equal(&self) {
         let running = self.running();
@@ -484,7 +488,7 @@ impl Cluster {
         self.flags.iter().any(|flag| flag == "--shards")
     }
 
-    /// Sends a command to a node until it takes effect; only for commands that may do so twice.
+    /// Retries a command on a node until it succeeds. The command must be safe to execute twice.
     #[track_caller]
     pub(crate) fn ask<T: redis::FromRedisValue>(&self, node: usize, words: &[&str]) -> T {
         let mut link = Link::new(self.addr(node));
@@ -496,13 +500,13 @@ impl Cluster {
         })
     }
 
-    /// [`Cluster::ask`] for its effect alone.
+    /// Like [`Cluster::ask`], but discards the reply.
     #[track_caller]
     pub(crate) fn tell(&self, node: usize, words: &[&str]) {
         drop(self.ask::<redis::Value>(node, words));
     }
 
-    /// Sends a command to a node, and waits only once.
+    /// Sends a command to a node without retrying, and returns its outcome and duration.
     pub(crate) fn try_once(
         &self,
         node: usize,

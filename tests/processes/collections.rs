@@ -10,24 +10,25 @@ use crate::client::{Link, Outcome};
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
 
-/// One element comes into each collection, at once.
+/// A script that atomically adds one element to each collection.
 const CHANGE: &str = "redis.call('RPUSH', 'list', ARGV[1]) \
                       redis.call('SADD', 'set', ARGV[1]) \
                       redis.call('ZADD', 'order', ARGV[2], ARGV[1]) \
                       redis.call('HSET', 'hash', ARGV[1], ARGV[2]) \
                       return redis.call('INCR', 'count')";
 const CLIENTS: usize = 4;
-/// More than a small collection has, before the first node dies.
+/// The number of elements to add before the first node is killed. It exceeds the size of a small
+/// collection.
 const WARM: usize = 150;
 
-/// What became of the elements so far.
+/// The elements whose write was acknowledged, and the elements whose outcome is unknown.
 #[derive(Default)]
 struct Ledger {
     done: BTreeSet<String>,
     in_doubt: BTreeSet<String>,
 }
 
-/// Adds elements through one node after the other until it is told to stop.
+/// Adds elements through each node in turn until `stop` is set.
 fn add(client: usize, addrs: &[String], ledger: &Mutex<Ledger>, stop: &AtomicBool) {
     let mut links: Vec<_> = addrs.iter().map(|addr| Link::new(addr)).collect();
     for number in 0.. {
@@ -46,8 +47,8 @@ fn add(client: usize, addrs: &[String], ledger: &Mutex<Ledger>, stop: &AtomicBoo
     }
 }
 
-/// Every collection of `node` has all that was acknowledged, nothing that was refused, and the same
-/// as the others.
+/// Asserts that all collections on `node` contain the same elements, including every acknowledged
+/// element and no rejected one.
 fn judge(cluster: &Cluster, node: usize, ledger: &Ledger) {
     let list: Vec<String> = cluster.ask(node, &["LRANGE", "list", "0", "-1"]);
     let all: BTreeSet<String> = list.iter().cloned().collect();

@@ -111,7 +111,7 @@ fn removals_merges_and_recoveries_ask_first() {
 fn the_first_split_names_keys_and_clients_even_after_all_nodes_have_restarted() {
     let mut cluster = Cluster::of(3);
     let follower = cluster.followers()[0];
-    // Reads leave no trace in the log.
+    // Read-only commands do not appear in the Raft log.
     cluster.ask::<redis::Value>(follower, &["SUNION", "{a}1", "{a}2", "b"]);
     let script = "return redis.call('GET', 'hidden')";
     cluster.ask::<redis::Value>(follower, &["EVAL_RO", script, "1", "declared"]);

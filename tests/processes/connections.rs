@@ -12,18 +12,18 @@ use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::http;
 use crate::patience::{LONG, until};
 
-/// Open files that a node gets.
+/// A shell command that runs a node with a low open file limit.
 const FILES: &str = "ulimit -n 256 && exec \"$@\"";
-/// Connections that nobody closes.
+/// The number of connections that the test opens and leaves open.
 const LEAKED: usize = 300;
-/// Enough for the log to need new files.
+/// The amount of data to write, which is enough for the log to need new files.
 const MEBIBYTES: usize = 40;
 
-/// What clients of three kinds say first: of one nothing is ever heard.
+/// The first bytes sent by a Redis client, an HTTP client, and a client that never sends anything.
 const FIRST_WORDS: [&[u8]; 3] =
     [b"PING\r\n", b"GET /v1/kv/k HTTP/1.1\r\nHost: localhost\r\n\r\n", b""];
 
-/// Opens a connection, and what it hears.
+/// Opens a connection and sends `first_words`. Returns the connection and the node's reply.
 fn leak(addr: &str, first_words: &[u8]) -> (TcpStream, String) {
     let mut stream = TcpStream::connect(addr).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -37,7 +37,7 @@ fn leak(addr: &str, first_words: &[u8]) -> (TcpStream, String) {
     (stream, String::from_utf8(heard).unwrap())
 }
 
-/// Nodes that may open so few files, all voters.
+/// Starts a cluster of `nodes` voters with a low open file limit.
 fn cluster(nodes: usize, engine: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(engine);
     for at in 0..nodes {
@@ -49,7 +49,7 @@ fn cluster(nodes: usize, engine: &[&str]) -> Cluster {
     cluster
 }
 
-/// Leaves connections open at a node, more than it can take.
+/// Opens more connections than the node accepts, and leaves them open.
 fn crowd(addr: &str) -> Vec<(TcpStream, String)> {
     let leaked: Vec<_> =
         (0..LEAKED).map(|n| leak(addr, FIRST_WORDS[n % FIRST_WORDS.len()])).collect();
@@ -74,7 +74,7 @@ fn connections_that_nobody_closes(nodes: usize, engine: &[&str]) {
         assert_eq!(http::get(addr, "/livez").unwrap().status, 200);
         assert_eq!(http::get(addr, "/readyz").unwrap().status, 200);
     }
-    // Another member gets in.
+    // A new member must still be able to connect and join.
     let newcomer = cluster.add(JoinMode::Join);
     until("the newcomer is a voter", LONG, || match cluster.status(newcomer)?.voters().len() {
         found if found == nodes + 1 => Ok(()),

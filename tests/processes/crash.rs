@@ -8,12 +8,13 @@ use crate::patience::{check_time, measured};
 use crate::writer::Load;
 
 const CLIENTS: usize = 4;
-/// Enough for writes of every kind to be under way.
+/// The number of warm-up writes, which is enough for the load to include every kind of write.
 const WARM: usize = 120;
-/// Promised is a second; a test must bear a machine that does something else, too.
+/// The documented failover time is one second. The rest is a margin for a busy machine.
 const RESUME_MAX: Duration = Duration::from_secs(5);
 
-/// Kills what `choose` names under load; the others go on; the dead come back and catch up.
+/// Kills the nodes that `choose` selects under load. The remaining nodes must keep serving, and the
+/// killed nodes must catch up after a restart.
 fn killed_under_load(nodes: usize, choose: fn(leader: usize, followers: &[usize]) -> Vec<usize>) {
     let mut cluster = Cluster::of(nodes);
     let load = Load::judged(&cluster, CLIENTS);

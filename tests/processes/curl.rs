@@ -8,8 +8,8 @@ use crate::tool;
 
 const LIMIT: Duration = Duration::from_secs(15);
 
-/// The status and the body that curl gets for a line of arguments, in which HOST stands for the
-/// node.
+/// Runs curl with `arguments`, in which HOST stands for the node's address. Returns the status and
+/// the body.
 fn curl(cluster: &Cluster, node: usize, arguments: &[&str]) -> (u16, String) {
     let arguments: Vec<_> =
         arguments.iter().map(|argument| argument.replace("HOST", cluster.addr(node))).collect();
@@ -24,7 +24,7 @@ fn ok(body: &str) -> (u16, String) {
     (200, body.to_owned())
 }
 
-/// Runs `talk` with a cluster and the leader, then with a follower.
+/// Starts a cluster, and runs `talk` against the leader and then against a follower.
 fn on_leader_and_follower(talk: fn(&Cluster, usize)) {
     if !tool::is_there(&["curl", "--version"]) {
         return;

@@ -20,7 +20,7 @@ fn value() -> String {
     "v".repeat(700)
 }
 
-/// Three nodes on disk, all of which have most of [`KEYS`] in tables.
+/// Starts three disk engine nodes, each of which has flushed most of the [`KEYS`] keys to tables.
 fn cluster_with_tables() -> Cluster {
     let cluster = Cluster::with_flags(3, ON_DISK);
     for n in 0..KEYS {
@@ -47,7 +47,8 @@ fn damage_tables(cluster: &Cluster, node: usize) {
             let Ok(mut bytes) = std::fs::read(&table) else { continue };
             let middle = bytes.len() / 2;
             bytes.iter_mut().take(middle).skip(100).for_each(|byte| *byte ^= 0x55);
-            // In place: who has it open is to see it, too.
+            // Overwrite in place, so that a process that already has the file open sees the
+            // corruption.
             let Ok(file) = OpenOptions::new().write(true).open(&table) else { continue };
             file.write_all_at(&bytes, 0).unwrap();
             damaged += 1;
@@ -56,7 +57,7 @@ fn damage_tables(cluster: &Cluster, node: usize) {
     assert!(damaged > 0, "it has no tables");
 }
 
-/// `node` must end by itself, and be as the others are when it was started again.
+/// Asserts that `node` exits on its own, and has the same data as the other nodes after a restart.
 fn ends_and_is_healed(cluster: &mut Cluster, node: usize) {
     until("who met damage ends", LONG, || match cluster.has_ended(node) {
         true => Ok(()),
@@ -79,8 +80,8 @@ fn a_node_that_reads_damage_from_its_disk_comes_back_without_it() {
     cluster.kill(&[victim]);
     damage_tables(&cluster, victim);
     cluster.restart(victim);
-    // Whether it notices at the start or by a read: it ends, or sets everything aside; and never
-    // answers with what it should not.
+    // The node may detect the corruption at startup or during a read. It must exit or set its data
+    // aside, and must never return a wrong value.
     for n in 0..200 {
         if cluster.has_ended(victim) {
             say("it stopped by itself");
@@ -98,7 +99,8 @@ fn a_node_that_reads_damage_from_its_disk_comes_back_without_it() {
     cluster.wait_until_equal();
 }
 
-/// The tree reserves memory for a wrong count, and panics on a directory among its tables.
+/// The LSM tree allocates memory according to a corrupt count, and panics if it finds a directory
+/// among its table files.
 #[test]
 fn damage_that_the_tree_does_not_survive_is_healed_too() {
     let mut cluster = cluster_with_tables();
@@ -174,8 +176,7 @@ fn a_leader_that_meets_damage_while_it_sends_its_state_ends_and_another_one_send
     ends_and_is_healed(&mut cluster, victim);
 }
 
-/// Has the newest snapshot in `data_dir` say that its state was made in another way, with
-/// checksums that are right.
+/// Changes the state digest in the newest snapshot in `data_dir`, and keeps the checksums valid.
 fn alter_snapshot(data_dir: &Path) {
     let disk = quorate_env::real::env().disk;
     let store = SnapshotStore::open(disk, &data_dir.join("snapshots"), GroupId(1)).unwrap();
@@ -186,8 +187,8 @@ fn alter_snapshot(data_dir: &Path) {
     while let Some(chunk) = reader.next_chunk().unwrap() {
         state.extend_from_slice(&chunk);
     }
-    // After the header, which has the index too, comes the state's own record: index, timestamp,
-    // digest.
+    // Skip the header, which also contains the index. The state's metadata record follows, with the
+    // index, timestamp and digest.
     const HEADER_BYTES: usize = 16;
     let (index, rest) = (mark.index.0.to_be_bytes(), &mut state[HEADER_BYTES..]);
     let at = rest.windows(8).position(|word| word == index).expect("the state has its index");

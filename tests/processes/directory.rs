@@ -10,7 +10,7 @@ use crate::patience::{LONG, say, until};
 use crate::process::Recipe;
 use crate::writer::Load;
 
-/// Starts `recipe`, which must be refused; why it was.
+/// Starts a node that must refuse to start, and returns its log output.
 fn refused(mut recipe: Recipe, log: &str) -> String {
     recipe.log = recipe.log.with_extension(format!("{log}.log"));
     let ended = recipe.start().wait(LONG);
@@ -114,7 +114,7 @@ fn a_flag_to_bootstrap_a_cluster_bootstraps_no_second_one_at_a_restart() {
     let mut cluster = Cluster::of(3);
     let name = cluster.status(0).unwrap().text("/cluster");
     cluster.tell(0, &["SET", "k", "v"]);
-    // Node 0 has --bootstrap, the others --join, in all their lives.
+    // Every restart passes --bootstrap to node 0 and --join to the other nodes.
     for node in cluster.running() {
         cluster.kill(&[node]);
         cluster.restart(node);
@@ -122,7 +122,7 @@ fn a_flag_to_bootstrap_a_cluster_bootstraps_no_second_one_at_a_restart() {
         assert_eq!(cluster.status(node).unwrap().text("/cluster"), name);
         assert_eq!(cluster.ask::<String>(node, &["GET", "k"]), "v");
     }
-    // A late node that is told to bootstrap one does, and stays apart.
+    // A new node that starts with --bootstrap creates its own, separate cluster.
     let apart = cluster.add(JoinMode::Bootstrap);
     cluster.wait_for_log(apart, "bootstrapped a cluster");
     assert_eq!(cluster.ask::<Option<String>>(apart, &["GET", "k"]), None);

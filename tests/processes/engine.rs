@@ -17,7 +17,8 @@ use crate::writer::Load;
 
 /// Writes between two kills.
 const WARM: usize = 400;
-/// The log keeps 1,024 entries behind what is durable; one by one they take a while.
+/// The log retains 1,024 entries before the durable state, and writing that many sequentially is
+/// slow.
 const LIMIT: Duration = Duration::from_secs(90);
 
 pub(crate) fn flushes(cluster: &Cluster, node: usize) -> u64 {
@@ -53,8 +54,8 @@ fn nodes_on_disk_lose_nothing_when_all_are_killed_again_and_again() {
     cluster.wait_until_equal();
 }
 
-/// Keeps `away` away until it can only be helped by a snapshot, which the leader's engine must
-/// make.
+/// Keeps node `away` down until it can only catch up from a snapshot, which the leader's engine
+/// must create.
 fn helped_by_a_snapshot(cluster: &mut Cluster, away: usize, load: &Load) {
     let have = cluster.status(away).unwrap().number("/log/last");
     cluster.kill(&[away]);
@@ -76,7 +77,7 @@ fn helped_by_a_snapshot(cluster: &mut Cluster, away: usize, load: &Load) {
     });
     cluster.wait_until_ready();
     load.go_on(50);
-    // What came by a snapshot is durable, whichever engine it went into.
+    // With either engine, the state installed from a snapshot must survive a crash.
     cluster.kill(&[away]);
     cluster.restart(away);
     cluster.wait_until_ready();
@@ -115,7 +116,7 @@ fn members_with_different_engines_have_one_state_and_send_it_to_each_other() {
     cluster.wait_until_equal();
 }
 
-/// Starts `recipe`, which must be refused; why it was.
+/// Starts a node that must refuse to start, and returns its log output.
 fn refused(mut recipe: Recipe, log: &str) -> String {
     recipe.log = recipe.log.with_extension(format!("{log}.log"));
     let ended = recipe.start().wait(LONG);
@@ -147,7 +148,7 @@ fn a_directory_made_with_the_other_engine_is_refused_and_left_alone() {
     }
 }
 
-/// Answers only a device can give are waited for elsewhere.
+/// Reads that need the storage device run on separate threads.
 #[test]
 fn a_read_that_waits_for_the_device_delays_no_other() {
     const WAIT: Duration = Duration::from_millis(600);
@@ -159,14 +160,14 @@ fn a_read_that_waits_for_the_device_delays_no_other() {
     for n in 0..4000 {
         cluster.tell(0, &["SET", &format!("key{n}"), &value]);
     }
-    // A graceful stop flushes: no flush ends beside the reads, after which what was in memory is
-    // read once more.
+    // A graceful shutdown flushes the engine. Otherwise a flush could finish during the reads, and
+    // force data that was in memory to be read from disk again.
     assert!(cluster.terminate(0).success());
     cluster.restart(0);
     cluster.wait_until_ready();
     let mut hot = connect(cluster.addr(0)).unwrap();
     let mut read = |key: &str| command(&["GET", key]).query::<String>(&mut hot).unwrap();
-    // Read once, it is in memory.
+    // After the first read, the key is cached in memory.
     assert_eq!(read("key3999"), value);
     let process = cluster.process(0).id();
     let readers = (1..=4).map(|n| format!("engine-read-{n}"));
@@ -206,7 +207,8 @@ fn the_loop_reads_no_elements_of_very_large_collections_from_the_disk() {
     let mut cluster = Cluster::with_flags(1, ON_DISK);
     let fill = "for n = ARGV[1] + 1, ARGV[1] + 1000 do redis.call('ZADD', 'sorted', n, n) \
                 redis.call('SADD', 'set', n) redis.call('RPUSH', 'list', n) end return 1";
-    // In parts: on a busy machine one script would take so long that it gets BUSY.
+    // Fill in batches, because on a busy machine a single script would run long enough to cause
+    // BUSY.
     for done in (0..9000).step_by(1000) {
         assert_eq!(cluster.ask::<i64>(0, &["EVAL", fill, "0", &done.to_string()]), 1);
     }

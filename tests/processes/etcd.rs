@@ -26,7 +26,7 @@ use quorate_etcd::{ALPN, Client, Method, Receiver, Sender, Status};
 
 use crate::patience::LONG;
 
-/// Runs a test, which fails if it waits for something that never comes.
+/// Runs an async test, and fails it on a timeout.
 fn run(test: impl Future<Output = ()>) {
     let limited = async { tokio::time::timeout(4 * LONG, test).await };
     Executor::new().unwrap().run(Box::pin(limited)).expect("the test ends in time");
@@ -58,7 +58,7 @@ fn put_op(key: &str, value: &'static str) -> RequestOp {
     RequestOp { request_put: Some(put_request(key, value)), ..RequestOp::default() }
 }
 
-/// Returns the revision.
+/// Writes a key, and returns the revision of the write.
 async fn put(client: &Client, key: &str, value: impl Into<Bytes>) -> Result<i64, Status> {
     let response: PutResponse = client.call(Method::Put, &put_request(key, value)).await?;
     Ok(response.header.unwrap().revision)
@@ -91,7 +91,8 @@ impl Watch {
         Self(sender, receiver)
     }
 
-    /// A stream with one watcher, which was created.
+    /// Opens a watch stream with one watcher, and waits until the server confirms the watcher's
+    /// creation.
     async fn of(client: &Client, create: WatchCreateRequest) -> Self {
         let mut watch = Self::open(client).await;
         watch.create(create);

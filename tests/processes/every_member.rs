@@ -12,7 +12,8 @@ use crate::patience::{LONG, until};
 use crate::quorate::{refused, run};
 use crate::{tls, tool};
 
-/// Many times what the loop allows a script, and far more than a millisecond.
+/// A script that runs for much longer than the event loop's budget for a script, and for far more
+/// than a millisecond.
 const BUSY: &str = "local sum = 0 for i = 1, 2000000 do sum = sum + i end return 1";
 
 fn name(cluster: &Cluster, node: usize) -> String {
@@ -24,7 +25,8 @@ fn rows(list: &Value, field: &str, value: &str) -> Vec<Value> {
     list["rows"].as_array().into_iter().flatten().filter(|it| it[field] == value).cloned().collect()
 }
 
-/// Runs a command until its output `fits`: on a loaded machine, a member may answer too late.
+/// Runs a command until its output satisfies `fits`, because a member may respond too late on a
+/// busy machine.
 #[track_caller]
 fn shows(addr: &str, args: &[&str], fits: impl Fn(&str) -> bool) {
     until(&format!("{args:?} shows it"), LONG, || {
@@ -53,7 +55,8 @@ fn the_commands_show_all_members_and_mark_the_one_that_does_not_answer() {
     for (node, command) in [(leader, &script[..]), (far, &script), (far, &read), (far, &push)] {
         let id = name(&cluster, node);
         let is_timed = |it: &Value| it["node"] == id && it["executing_us"].as_u64() > Some(0);
-        // The time of a script goes from the leader to a follower on another link than its entry.
+        // The leader sends a script's duration to a follower on a different link than the log
+        // entry.
         until(&format!("{} on {id} is timed", command[0]), LONG, || {
             cluster.tell(node, command);
             let log = run(&["slowlog", "--addr", addr, "--output", "json"]).out;

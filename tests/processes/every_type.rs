@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::import::servers::text;
 use crate::quorate;
 
-/// A small value is in the record of its key. A large one has records of its own, and many pieces.
+/// A small value is stored in its key's record. A large value has separate records and many pieces.
 const SIZES: [usize; 2] = [3, 3000];
 
 /// The command that adds element `#` to the key `@`, and the arguments that read the whole value.
@@ -75,7 +75,7 @@ fn every_type_stays_the_same_through_dump_copy_export_import_and_a_read_from_the
     let (file, imported) = (text(&cluster.dir().join("all.rdb")), Cluster::of(1));
     quorate::done(&["export", &file, "--addr", cluster.addr(0)]);
     quorate::done(&["import", &file, "--addr", imported.addr(0)]);
-    // After a restart, only the disk has the records.
+    // After a restart, the records must be read from disk.
     cluster.terminate(0);
     cluster.restart(0);
     for ((kind, _, key), value) in keys().zip(expected) {

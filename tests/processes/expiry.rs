@@ -29,7 +29,7 @@ fn a_key_expires_on_every_node_and_no_new_leader_brings_it_back() {
         assert_eq!(cluster.ask::<Option<String>>(node, &["GET", "short"]), Some("v".to_owned()));
     }
 
-    // A change of leaders before it is due moves nothing.
+    // A leader change before the key expires must not change its expiry time.
     let first = cluster.leader();
     cluster.kill(&[first]);
     let node = cluster.leader();
@@ -48,7 +48,8 @@ fn a_key_expires_on_every_node_and_no_new_leader_brings_it_back() {
     assert!(now_ms >= expires_ms, "gone {} ms before its time", expires_ms - now_ms);
     assert_gone(&cluster);
 
-    // Nor does one afterwards: the old leader comes back, the new one dies.
+    // Leader changes after the expiry must not bring the key back. Restart the old leader and kill
+    // the new one.
     cluster.restart(first);
     cluster.wait_until_ready();
     assert_gone(&cluster);
@@ -59,7 +60,7 @@ fn a_key_expires_on_every_node_and_no_new_leader_brings_it_back() {
     cluster.wait_until_ready();
     assert_gone(&cluster);
 
-    // In the end it is not only hidden but gone from every node's own state.
+    // Eventually every node must delete the expired key from its state, and not just hide it.
     until("every node has forgotten the key", LONG, || {
         for node in cluster.running() {
             let status = cluster.status(node)?;
@@ -83,7 +84,7 @@ fn a_key_set_anew_or_made_persistent_outlives_its_first_expiry() {
         cluster.tell(node, &["SET", &anew, "2"]);
         cluster.tell(node, &["SET", &kept, "1", "PX", "700"]);
         if cluster.ask::<i64>(node, &["PERSIST", &kept]) == 0 {
-            // A machine so slow that it had expired.
+            // The machine was so slow that the key had already expired.
             assert!(asked.elapsed() > Duration::from_millis(700));
             cluster.tell(node, &["SET", &kept, "1"]);
         }

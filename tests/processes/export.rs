@@ -12,7 +12,7 @@ use crate::patience::{LONG, until};
 use crate::redis_differential::reference::Reference;
 use crate::{quorate, tool};
 
-/// A cluster with what `program` has after [`Redis::fill`].
+/// Starts a cluster, and imports the data of a `program` server after [`Redis::fill`].
 fn filled(nodes: usize, flags: &[&str], program: &str) -> Cluster {
     let (cluster, redis) = (Cluster::with_flags(nodes, flags), Redis::start(program, &[]));
     redis.fill();
@@ -24,7 +24,7 @@ pub(crate) fn file(cluster: &Cluster, name: &str) -> String {
     text(&cluster.dir().join(name))
 }
 
-/// A server that has started with the file `name`.
+/// Starts a `program` server that loads the RDB file `name`.
 pub(crate) fn loaded(program: &str, cluster: &Cluster, name: &str) -> Redis {
     Redis::start(program, &["--dir", &text(cluster.dir()), "--dbfilename", name])
 }
@@ -95,7 +95,7 @@ fn fields_with_a_ttl_are_written_for_the_server_that_is_named() {
     assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("old")).count(), 0);
 }
 
-/// Whether `program` starts with the file `name`. It is told to look into every value.
+/// Returns true if `program` can load the RDB file `name`, with deep validation of every value.
 fn loads(program: &str, cluster: &Cluster, name: &str) -> bool {
     let socket = cluster.dir().join("socket");
     drop(fs::remove_file(&socket));
@@ -107,7 +107,7 @@ fn loads(program: &str, cluster: &Cluster, name: &str) -> bool {
         .unwrap();
     let mut lines = BufReader::new(server.stdout.take().unwrap()).lines().map_while(Result::ok);
     let is_loaded = lines.any(|line| line.contains("DB loaded from disk"));
-    // It may have ended by itself.
+    // The server may have exited already.
     drop(server.kill());
     server.wait().unwrap();
     is_loaded
@@ -244,7 +244,7 @@ fn a_replica_gets_no_file_and_readers_that_stall_are_limited() {
     let (_, reply) = asked(addr, &["REPLCONF capa eof capa psync2", "SYNC"]);
     assert!(reply.starts_with("-ERR Quorate does not support Redis replication"), "{reply}");
 
-    // More than the buffers of a socket take.
+    // Write more data than a socket's buffers can hold.
     (0..40).for_each(|n| cluster.tell(0, &["SETRANGE", &n.to_string(), "1000000", "x"]));
     let sync = || asked(addr, &["REPLCONF capa eof rdb-only 1", "SYNC"]);
     let stalled: Vec<_> = (0..4).map(|_| sync()).collect();

@@ -15,10 +15,10 @@ use crate::{http, tool};
 
 const CLIENTS: usize = 4;
 const WARM: usize = 60;
-/// What the node says when it gives up.
+/// The message that the node logs when it stops after a failed sync.
 const WHY: &str = "sync: Input/output error";
 const SLOW: Duration = Duration::from_millis(600);
-/// For what does not wait for a sync, on a machine that does something else, too.
+/// The latency limit for requests that do not wait for a sync, with a margin for a busy machine.
 const PROMPT: Duration = Duration::from_millis(300);
 
 #[track_caller]
@@ -27,7 +27,7 @@ fn slow_down(cluster: &mut Cluster, node: usize) -> Strace {
     Strace::slow_syncs(process, LOG_WRITER, SLOW).expect("the log has a writer")
 }
 
-/// From some sync on, all fail under load: the node ends by itself and says why.
+/// Makes all syncs from the `nth` one on fail, and asserts that the node exits and logs the reason.
 #[track_caller]
 fn fail_syncs(cluster: &mut Cluster, node: usize, nth: usize) {
     let said = cluster.log_text(node).matches(WHY).count();
@@ -79,7 +79,8 @@ fn the_others_go_on_when_a_members_fsync_fails() {
     load.prove(&cluster);
 }
 
-/// Writes all the time, so that a sync is always under way, while `look` looks.
+/// Runs `look` while writing continuously, so that a sync is always in progress. Returns the
+/// durations of the writes.
 fn while_syncs_are_under_way(addr: &str, look: impl FnOnce()) -> Vec<Duration> {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -100,7 +101,7 @@ fn while_syncs_are_under_way(addr: &str, look: impl FnOnce()) -> Vec<Duration> {
     })
 }
 
-/// The slowest of a hundred answers, one every 20 ms.
+/// Sends a command 100 times at intervals of 20 ms, and returns the highest latency.
 fn slowest(addr: &str, words: &[&str], stale: bool) -> Duration {
     let mut connection = connect(addr).unwrap();
     if stale {
@@ -130,7 +131,7 @@ fn reads_of_a_lone_node_do_not_wait_for_a_slow_fsync() {
         measured("slowest of 100 linearizable reads beside a slow fsync", &slowest);
         check_time("a read", slowest, PROMPT);
     });
-    // The control: writes do wait.
+    // As a control, check that writes do wait for the sync.
     assert!(!writes.is_empty() && writes.iter().all(|took| *took >= SLOW), "{writes:?}");
 }
 

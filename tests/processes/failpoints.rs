@@ -30,14 +30,14 @@ use crate::patience::{measured, say};
 use crate::seed::Random;
 
 const ALL: &str = "QUORATE_TEST_ALL";
-/// So often a scenario is played again that did not pass where it had passed.
+/// How often a scenario is repeated if it does not reach a failpoint that it reached when recorded.
 const AGAIN: usize = 3;
-/// The same, on the disk engine: a log that is cut wants a flush, and sixteen of them are
-/// compacted.
+/// Flags for frequent snapshots on the disk engine. Truncating the log requires a flush, and
+/// sixteen flushes trigger a compaction.
 const ENGINE_FLAGS: &[&str] = &["--snapshot-log-size", "1kb", "--engine", "disk"];
 
-/// Made once in the life of a data directory, some time after its first start: no scenario can be
-/// counted on to pass it again. The simulator cuts the power there.
+/// The ballast file is created once per data directory, some time after the first start, so no
+/// scenario reliably reaches its failpoints again. The simulator tests power failures there.
 const ONCE: &str = "log/ballast ";
 
 fn record(walk: &mut Walk, scenario: Scenario) -> BTreeMap<String, u64> {
@@ -47,7 +47,8 @@ fn record(walk: &mut Walk, scenario: Scenario) -> BTreeMap<String, u64> {
     arrived
 }
 
-/// Which point is walked in which scenario; what is walked `elsewhere` only if everything is.
+/// Chooses the scenario in which to test each failpoint. Skips the operations in `elsewhere`, which
+/// other tests cover, unless all failpoints are requested.
 fn plan(map: &Map, elsewhere: &[&str], random: &mut Random) -> Vec<(Scenario, Point)> {
     let all = std::env::var_os(ALL).is_some();
     let mut names: BTreeMap<&str, Vec<(Scenario, u64)>> = BTreeMap::new();
@@ -60,13 +61,13 @@ fn plan(map: &Map, elsewhere: &[&str], random: &mut Random) -> Vec<(Scenario, Po
     let mut plan = Vec::new();
     for (name, mut places) in names {
         if !all {
-            // Where it came up once, it may have been for the timing.
+            // A scenario that rarely reached the failpoint may have done so only by lucky timing.
             let most = places.iter().map(|(_, count)| *count).max().unwrap_or_default();
             places.retain(|(_, count)| 2 * count >= most);
             places = vec![places[random.below(places.len())]];
         }
         for (scenario, count) in places {
-            // What came up often comes up again, if not as often: timing differs.
+            // Choose an early hit, because a repeated run may reach the failpoint less often.
             let nth = 1 + random.next() % count.div_ceil(3).min(20);
             plan.push((scenario, Point { name: name.to_owned(), nth }));
         }
@@ -81,8 +82,7 @@ fn walk_through(mut walk: Walk, scenarios: &[Scenario], elsewhere: &[&str]) -> M
     let mut random = Random::new(walk.cluster.seed());
     for (scenario, mut point) in plan(&map, elsewhere, &mut random) {
         let mut end = scenario.play(&mut walk, Some(&point));
-        // Where it passes depends on the timing, and what it did once it does again, if not every
-        // time.
+        // Reaching a failpoint depends on timing, so retry the scenario and crash at the first hit.
         for _ in 0..AGAIN {
             if end == End::Survived {
                 point.nth = 1;
@@ -90,7 +90,8 @@ fn walk_through(mut walk: Walk, scenarios: &[Scenario], elsewhere: &[&str]) -> M
             }
         }
         if end == End::Survived {
-            // On a busy machine, work in the background ends long after the scenario that began it.
+            // On a busy machine, background work can finish long after the scenario that started
+            // it.
             walk.wait_for(&format!("{scenario:?} passes {point:?}"), |_| Err("it lives".into()));
         }
         walk.come_back();
@@ -129,8 +130,8 @@ fn a_member_that_dies_at_any_disk_operation_while_it_catches_up_comes_back() {
 #[test]
 fn a_lone_node_that_dies_between_any_two_steps_of_its_disk_engine_comes_back() {
     use Scenario::{Bootstrap, Flushing, Restart};
-    // Where the log is cut, and what a start finds, depends on the engine: the log's operations are
-    // walked again.
+    // Log truncation and the files found at startup depend on the engine, so test the log's
+    // failpoints again.
     let map = walk_through(Walk::alone(ENGINE_FLAGS), &[Bootstrap, Restart, Flushing], &[]);
     assert_complete(&map, ENGINE, ALONE);
 }

@@ -20,14 +20,15 @@ use crate::{alarms, http, tool};
 
 /// Two segments of the log, and space for two more and a snapshot.
 const DISK_BYTES: u64 = 320 << 20;
-/// Keys that are written over and over; the state stays small.
+/// The number of keys that are overwritten repeatedly, so that the state stays small.
 const KEYS: usize = 4;
 const VALUE_BYTES: usize = 4 << 20;
-/// A volume on which the log alone, left to itself, would take all there is.
+/// The size of a volume that the log alone would fill if it ignored the free space.
 const SMALL_DISK_BYTES: u64 = 160 << 20;
-/// What the manual asks for on top, for four shards.
+/// The additional space that the manual requires for four shards.
 const SHARDS_DISK_BYTES: u64 = 4 * (32 << 20);
-/// What is written there, 1 MB each: a quarter of the volume, over and over.
+/// The number of 1 MB keys that are overwritten repeatedly. They fill a quarter of the small
+/// volume.
 const SMALL_KEYS: usize = 40;
 /// A node waits 3 s before it gives up; the rest is for a busy machine.
 const REFUSAL_MAX: Duration = Duration::from_secs(6);
@@ -37,8 +38,8 @@ pub(crate) fn can_mount() -> bool {
     tool::is_there(&["unshare", "--map-root-user", "--mount", "sh", "-c", probe])
 }
 
-/// Takes all the space that is left, and whatever is given back, until it is dropped: a disk engine
-/// removes files.
+/// Fills all free disk space until it is dropped, including space that the disk engine frees by
+/// removing files.
 struct Filler {
     path: PathBuf,
     stop: Arc<AtomicBool>,
@@ -90,7 +91,7 @@ fn applied(cluster: &Cluster, node: usize) -> u64 {
     cluster.status(node).map_or(0, |status| status.number("/applied"))
 }
 
-/// This many voters with these flags, of which the first, the leader, has a small disk.
+/// Starts `nodes` voters with `flags`. The first node is the leader and has a small disk.
 fn cluster_with_a_small_disk(nodes: usize, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(flags);
     cluster.add_on_disk(JoinMode::Bootstrap, DISK_BYTES);
@@ -103,7 +104,8 @@ fn cluster_with_a_small_disk(nodes: usize, flags: &[&str]) -> Cluster {
     cluster
 }
 
-/// Writes through `through` until `enough` says so; the outcomes that were no success.
+/// Writes to the node `through` until `enough` returns true. Returns the outcomes of the failed
+/// writes.
 fn write_until(
     cluster: &Cluster,
     through: usize,
@@ -112,7 +114,8 @@ fn write_until(
 ) -> Vec<Outcome<String>> {
     let mut link = Link::new(cluster.addr(through));
     let mut failed = Vec::new();
-    // How many fit is up to the log, which is cut meanwhile, and to who takes the space first.
+    // The number of writes that fit depends on concurrent log truncation, and on who claims freed
+    // space first.
     let deadline = Instant::now() + LONG;
     let mut step = 0;
     while Instant::now() < deadline {
@@ -139,11 +142,11 @@ fn free(cluster: &Cluster, filler: Filler) -> Instant {
     freed
 }
 
-/// Fills the leader's disk, and writes to it until nothing goes any more.
+/// Fills the leader's disk, and writes to the leader until it rejects even small writes.
 fn fill_the_leader(cluster: &Cluster) -> Filler {
     let filler = Filler::at(cluster.on_disk(0, "filler"));
     let mut failed = Vec::new();
-    // What no longer fits when it is large may still fit when it is small.
+    // Smaller values may still fit after large values are rejected.
     for value_bytes in [VALUE_BYTES, VALUE_BYTES / 8, VALUE_BYTES / 64, VALUE_BYTES / 512] {
         let more = write_until(cluster, 0, value_bytes, |failed| failed.len() > 2);
         say(&format!("with {value_bytes} bytes: {}", brief(&more)));
@@ -156,7 +159,8 @@ fn fill_the_leader(cluster: &Cluster) -> Filler {
     filler
 }
 
-/// See [`alarms::shows`]. A log that is cut makes space, which writes to `through` take again.
+/// See [`alarms::shows`]. Log truncation frees space, so keep writing to the node `through` to
+/// refill it.
 #[track_caller]
 fn shows_as_full(cluster: &Cluster, words: &str, through: usize) -> Vec<String> {
     let value = "v".repeat(VALUE_BYTES / 4);
@@ -224,8 +228,8 @@ fn hands_over(flags: &[&str]) {
     let filler = fill_the_leader(&cluster);
     let value = "v".repeat(VALUE_BYTES / 64);
     until("another one leads", LONG, || {
-        // A log that is cut makes space for a few more writes: it leads on as long as it takes
-        // them.
+        // Log truncation frees space for a few more writes, and the node stays leader while it
+        // accepts them.
         let (outcome, _) = cluster.try_once(0, &["SET", "more", &value]);
         if cluster.leader() == 0 { Err(brief(&outcome)) } else { Ok(()) }
     });
@@ -284,11 +288,11 @@ fn a_follower_without_disk_space_renews_leases_and_rejects_other_etcd_writes_at_
     assert!(response.contains(r#""TTL":"600""#), "{response}");
 }
 
-/// A follower without space says so at once, and does nothing of which it could not see the
-/// outcome.
+/// Asserts that a follower with a full disk rejects writes immediately, and does not forward writes
+/// whose outcome it could not observe.
 #[track_caller]
 fn refuses_what_it_can_not_see_through(cluster: &Cluster, node: usize) {
-    // A log that is cut makes space for a few more writes, which are taken.
+    // Log truncation frees space for a few more writes, which the node accepts.
     let (value, mut step) = ("v".repeat(VALUE_BYTES / 64), 0);
     until("it refuses writes", LONG, || {
         step += 1;
@@ -311,8 +315,8 @@ fn refuses_what_it_can_not_see_through(cluster: &Cluster, node: usize) {
     assert_eq!(stale.text(), "it was full");
 }
 
-/// Reads go on through a follower that has fallen behind: in every form, in order, and never back
-/// in time.
+/// Asserts that a lagging follower still serves all forms of reads, in order and without returning
+/// stale data.
 #[track_caller]
 fn passes_to_the_leader_what_it_can_not_know(cluster: &Cluster, node: usize) {
     let mut connection = connect(cluster.addr(node)).unwrap();
@@ -334,7 +338,7 @@ fn passes_to_the_leader_what_it_can_not_know(cluster: &Cluster, node: usize) {
     let (first, second): (String, i64) =
         redis::pipe().atomic().get("k19").cmd("EXISTS").arg("k19").query(&mut connection).unwrap();
     assert_eq!((first.as_str(), second), ("v", 1));
-    // This connection has seen what the node itself does not have.
+    // This connection has already seen writes that the follower has not applied.
     let stale: redis::RedisResult<Option<String>> = redis::pipe()
         .cmd("READONLY")
         .ignore()
@@ -364,8 +368,8 @@ fn stops_nobody_and_catches_up(flags: &[&str]) {
     assert_eq!(moved.unwrap().status, 204);
     assert_eq!(cluster.leader(), 1);
     let filler = Filler::at(cluster.on_disk(0, "filler"));
-    // Behind it may also be because it is slow: it must not get any further, whatever else is
-    // written.
+    // The follower may also lag because it is slow, so check that it makes no progress despite
+    // further writes.
     let (mut stands_at, mut writes) = (0, 0);
     let failed = write_until(&cluster, 1, VALUE_BYTES, |_| {
         let at = applied(&cluster, 0);
@@ -427,7 +431,7 @@ fn all_shards_go_on_while_the_disk_of_one_node_is_full() {
     assert!(keys.iter().all(|key| cluster.ask::<String>(0, &["GET", key]) == "meanwhile"));
 }
 
-/// The keys that are written over and over have one slot, and those that fill the volume have many.
+/// The overwritten keys share one slot, while the keys that fill the volume span many slots.
 fn fills_and_recovers(nodes: usize, flags: &[&str]) {
     let mut cluster = Cluster::empty(flags);
     let volume = SMALL_DISK_BYTES + if cluster.has_shards() { SHARDS_DISK_BYTES } else { 0 };
@@ -440,7 +444,8 @@ fn fills_and_recovers(nodes: usize, flags: &[&str]) {
     let mut link = Link::new(cluster.addr(0));
     for step in 0..5 * SMALL_KEYS {
         let outcome = link.call::<String>(&["SET", &format!("{{k}}{}", step % SMALL_KEYS), &value]);
-        // A slow machine may have too much to do.
+        // A slow machine may reject a write as overloaded, but the disk must not be reported as
+        // full.
         let is_full = matches!(&outcome, Outcome::NotApplied(why) if why.contains("full"));
         assert!(!is_full, "{nodes} nodes, {flags:?}, write {step}: {outcome:?}");
     }
@@ -460,7 +465,8 @@ fn fills_and_recovers(nodes: usize, flags: &[&str]) {
         other => Err(brief(&other)),
     });
     measured("after the data had gone writes went on in", &emptied.elapsed());
-    // A member that has fallen behind needs space for the new state beside all that it has.
+    // Let all members catch up first, because a lagging member would need space for a snapshot in
+    // addition to its current data.
     cluster.wait_until_equal();
     for step in 0..SMALL_KEYS {
         cluster.tell(0, &["SET", &format!("k{step}"), &value]);
@@ -476,7 +482,8 @@ fn a_member_that_missed_the_deletions_takes_the_smaller_state_beside_its_own() {
 }
 
 fn takes_the_smaller_state(flags: &[&str]) {
-    // For the disk engine, the old state, the log and the new one fit, and nothing more as large.
+    // With the disk engine, the volume holds the old state, the log and the new state, but no
+    // further copy of that size.
     let (old_keys, new_keys) = if flags.contains(&"disk") { (66, 55) } else { (55, 8) };
     let mut cluster = Cluster::empty(flags);
     cluster.add(JoinMode::Bootstrap);

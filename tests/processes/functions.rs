@@ -44,7 +44,8 @@ fn libraries_outlast_a_crash_and_travel_in_snapshots_and_backups() {
         let mut new = Cluster::empty(&engine);
         new.add_as(JoinMode::Wait, |recipe| recipe.data_dir = data.into());
         new.wait_until_ready();
-        // The new log does not reach back to the library.
+        // The restored cluster's log does not contain the library, so the new node gets it from a
+        // snapshot.
         let joined = new.add(JoinMode::Join);
         new.wait_until_ready();
         assert_eq!(new.ask::<u64>(joined, &["FCALL", "add", "1", "n"]), 3);
@@ -126,7 +127,7 @@ fn a_full_store_takes_no_library_and_runs_only_functions_whose_flags_allow_it() 
 fn dumps_of_libraries_go_to_redis_and_valkey_and_come_back() {
     for server in reference::servers() {
         let cluster = Cluster::of(1);
-        // Redis compresses it, and a worker reads it.
+        // The library is long enough for Redis to compress it, and for a worker thread to parse it.
         let long = format!(
             "#!lua name=long\nredis.register_function('long', function() return #'{}' end)",
             (0..50_000).map(|n| format!("{n:06}")).collect::<String>()

@@ -39,7 +39,7 @@ impl Gate {
         self.is_open.store(false, Ordering::Relaxed);
     }
 
-    /// Whether `words` have passed so far, within one direction of one connection.
+    /// Returns true if the proxy has forwarded `words`, within one direction of one connection.
     pub(crate) fn has_heard(&self, words: &[u8]) -> bool {
         self.heard.lock().unwrap().windows(words.len()).any(|part| part == words)
     }

@@ -16,17 +16,18 @@ use crate::quorate::done;
 /// No node is leaving.
 const NOBODY: usize = usize::MAX;
 
-/// What clients have met.
+/// The results that the clients have observed.
 #[derive(Debug, Default)]
 struct Met {
     done: usize,
-    /// Requests of clients of the leaving node that went through at the first retry, elsewhere.
+    /// The number of requests to the departing node that succeeded on the first retry at another
+    /// node.
     retried: usize,
     errors: Vec<String>,
     slowest: Duration,
 }
 
-/// Clients that each keep to one node.
+/// A set of clients that each use one fixed node.
 struct Crowd {
     stop: Arc<AtomicBool>,
     leaving: Arc<AtomicUsize>,
@@ -68,7 +69,7 @@ impl Crowd {
         });
     }
 
-    /// Ends it: what was met, and what every key must be.
+    /// Stops the clients. Returns their results and the expected value of every key.
     fn stop(self) -> (Met, BTreeMap<String, String>) {
         self.stop.store(true, Ordering::Relaxed);
         let written = self.clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
@@ -108,7 +109,7 @@ impl Loyal {
         written
     }
 
-    /// Sends a request, and once more to another node where ours is leaving.
+    /// Sends a request, and retries it once on another node if this client's node is shutting down.
     fn call<T: redis::FromRedisValue>(&self, link: &mut Link, words: &[&str]) -> Option<T> {
         let leaves = || self.leaving.load(Ordering::SeqCst) == self.home;
         let (left_before, outcome) = (leaves(), link.call::<T>(words));
@@ -206,11 +207,11 @@ fn nobody_gets_an_error_from_a_transfer() {
     assert_eq!((met.errors, met.retried), (Vec::new(), 0));
 }
 
-/// strace, which makes every fdatasync of a process take longer.
+/// An strace process that delays every fdatasync of the traced process.
 struct SlowDisk(Child);
 
 impl SlowDisk {
-    /// `None` where processes can't be traced.
+    /// Returns `None` if processes cannot be traced on this system.
     fn of(pid: u32, delay: Duration) -> Option<Self> {
         let inject = format!("inject=fdatasync:delay_enter={}", delay.as_micros());
         let mut strace = Command::new("strace");
@@ -218,7 +219,7 @@ impl SlowDisk {
         let child =
             strace.arg(pid.to_string()).stdin(Stdio::null()).stderr(Stdio::null()).spawn().ok()?;
         let mut tracer = Self(child);
-        // It ends at once where it may not.
+        // strace exits immediately if it is not permitted to attach.
         let deadline = Instant::now() + Duration::from_secs(2);
         while Instant::now() < deadline {
             if tracer.0.try_wait().unwrap().is_some() {
@@ -251,7 +252,7 @@ fn a_leader_hands_over_when_fsyncs_take(delay: Duration) {
         return say("SKIPPED: processes can't be traced here, so no disk can be made slow");
     };
     let began = Instant::now();
-    // Clients of the others, so that there is something to write.
+    // Write through the other nodes, so that the leader has entries to sync.
     let new = until("another node leads", LONG, || {
         for node in &others {
             drop(cluster.try_once(*node, &["SET", "k", "w"]));
@@ -265,7 +266,7 @@ fn a_leader_hands_over_when_fsyncs_take(delay: Duration) {
     measured("  then a write took", &took);
     check_time("a write after the handover", took, Duration::from_secs(1));
     assert!(cluster.log_text(leader).contains("disk-slow"), "it does not say why");
-    // It does not get the lead back while its disk is slow.
+    // The former leader must not regain leadership while its disk is slow.
     let name = cluster.recipe(leader).name.clone();
     let status = cluster.status(leader).unwrap();
     let report = status.text("/disk_slow");

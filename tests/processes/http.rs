@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// An answer takes a commit, or a node's patience with a missing leader.
+/// A response may have to wait for a commit, or for the node's timeout when there is no leader.
 const LIMIT: Duration = Duration::from_secs(8);
 
-/// What came back.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -46,7 +46,7 @@ impl Answer {
             .collect();
         let answer = Self { status, headers, body: bytes[end + 4..].to_vec() };
         let length = answer.header("content-length").map_or(Ok(0), str::parse);
-        // A chunked body is returned as it came.
+        // A chunked body is returned without decoding.
         if answer.header("transfer-encoding").is_none() && length != Ok(answer.body.len()) {
             return Err(bad("a body of another length than announced"));
         }
@@ -54,10 +54,10 @@ impl Answer {
     }
 }
 
-/// Sends a request and reads the answer.
+/// Sends a request and reads the response.
 ///
 /// # Errors
-/// The connection failed: what was sent may have taken effect.
+/// The connection failed. The request may still have taken effect.
 pub(crate) fn request(
     addr: &str,
     line: &str,

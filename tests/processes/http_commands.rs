@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::http::{self, Answer};
 use crate::patience::{LONG, until};
 
-/// Sends `body` with a password, or with none if that is empty.
+/// Posts `body` to `/v1/commands`, authenticating with `password` unless it is empty.
 pub(crate) fn post(addr: &str, password: &str, body: &Value) -> Answer {
     let login = if password.is_empty() { String::new() } else { format!("Bearer {password}") };
     let body = body.to_string();
@@ -22,7 +22,7 @@ fn replies(addr: &str, password: &str, body: &Value) -> Value {
     answer.json()["replies"].take()
 }
 
-/// The replies to `commands` of the default user.
+/// Runs `commands` as the default user, and returns the replies.
 pub(crate) fn run(addr: &str, commands: Value) -> Value {
     let mut body = json!({});
     body["commands"] = commands;
@@ -77,7 +77,7 @@ fn a_follower_runs_commands_and_every_kind_of_reply_has_its_json() {
     assert!(client.starts_with("id=") && client.contains(&format!(" laddr={addr} ")), "{client}");
     assert_eq!(replies(addr, "", &json!({"db": 1, "commands": [["DBSIZE"]]})), json!([0]));
 
-    // More than the connection inside of the node holds, in both directions.
+    // The commands and the replies each exceed the buffer of the node's internal connection.
     let many = run(addr, vec![json!(["INCR", "many"]); 16_384].into());
     assert_eq!(many[16_383], 16_384);
 }
@@ -167,7 +167,8 @@ fn a_user_has_the_rights_and_the_audit_records_of_a_redis_client() {
         if expected.iter().all(|line| lines.contains(line)) { Ok(()) } else { Err(lines) }
     });
 
-    // Each of these would otherwise write where, or when, its user does not want it.
+    // Ignoring any of these denials would write to the wrong database, or without the requested
+    // transaction or condition.
     let (set, watch) = (json!([["SET", "a", 2]]), json!([{"key": "b", "revision": null}]));
     assert_eq!(post(addr, "pw", &json!({"commands": set, "db": 1})).status, 403);
     assert_eq!(post(addr, "pw", &json!({"commands": set, "transaction": true})).status, 403);
@@ -184,7 +185,7 @@ fn a_command_without_a_reply_has_an_unknown_outcome_and_info_needs_no_leader() {
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let addr = cluster.addr(leader).to_owned();
     let kill = json!([["PING"], ["CLIENT", "KILL", "SKIPME", "no", "LADDR", addr], ["PING"]]);
-    // A closed connection does not answer what it has not read yet.
+    // After the connection is killed, the commands that it has not yet read get no reply.
     let mut commands = kill.as_array().unwrap().clone();
     commands.extend(vec![json!(["ECHO", "x".repeat(1000)]); 3000]);
     let found = run(&addr, commands.into());

@@ -13,7 +13,8 @@ fn list(answer: &Value, name: &str) -> Vec<Value> {
     answer[name].as_array().unwrap().clone()
 }
 
-/// The first sample after `after` that `fits`. Before each look, `meanwhile` is called.
+/// Waits for the first history sample after `after` that satisfies `fits`. Calls `meanwhile` before
+/// each poll.
 fn sample(addr: &str, after: &Value, meanwhile: impl Fn(), fits: impl Fn(&Value) -> bool) -> Value {
     until("a sample fits", LONG, || {
         meanwhile();
@@ -78,7 +79,7 @@ fn the_replay_of_the_log_after_a_restart_does_not_count_as_writes() {
 
 #[test]
 fn the_log_is_readable_in_pages_and_shows_no_password() {
-    // With the usual sizes, so that no entry is removed from the log meanwhile.
+    // Use the default sizes, so that the Raft log is not truncated during the test.
     for engine in ["memory", "disk"] {
         let mut cluster = Cluster::empty(&["--engine", engine]);
         let file = cluster.dir().join("audit.log");

@@ -13,13 +13,13 @@ use crate::cluster::{Cluster, ENGINES};
 use crate::http::{self, Answer};
 use crate::patience::{LONG, until};
 
-/// `line` is a method and what follows `/v1/versioned/`.
+/// Sends a request. `line` is the method and the path relative to `/v1/versioned/`.
 fn ask(addr: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
     let line = line.replacen(' ', " /v1/versioned/", 1);
     http::request(addr, &line, headers, body.as_bytes()).unwrap()
 }
 
-/// The body of a request that must succeed.
+/// Sends a request that must succeed, and returns the response body.
 pub(crate) fn done(addr: &str, line: &str, body: &str) -> Value {
     let answer = ask(addr, line, &[], body);
     assert!(answer.status < 300, "{line}: {}", answer.text());
@@ -55,7 +55,7 @@ pub(crate) fn wait_for_waiters(addr: &str, name: &str, waiting: u64) {
     });
 }
 
-/// A request whose answer is read later, bit by bit. With HTTP/1.0 it has no chunks.
+/// A request whose response is read incrementally. It uses HTTP/1.0, so the body is not chunked.
 struct Pending(BufReader<TcpStream>);
 
 impl Pending {
@@ -194,7 +194,7 @@ fn a_watch_has_every_revision_once_over_a_killed_leader_and_goes_on_at_another_n
     done(&one, "DELETE keys/w/a", "");
     cluster.kill(&[leader]);
     (0..5).for_each(|number| put_once(&one, &format!("w/{number}")));
-    // The header counts, as when a browser repeats its URL.
+    // `Last-Event-ID` overrides `from`, because a reconnecting browser repeats the original URL.
     let mut resumed = Pending::send(&other, &format!("{line}&from=1"), "Last-Event-ID: 2\r\n");
     let (id, data) = resumed.event("change");
     assert_eq!((id.as_str(), &data["events"][0]["type"]), ("3", &json!("delete")));
@@ -258,7 +258,7 @@ fn a_lock_passes_over_waiters_that_hung_up_or_lost_their_lease_also_after_a_kill
     done(addr, &format!("DELETE leases/{revoked}"), "");
     assert_eq!(waiters.remove(0).body()["status"], 409);
 
-    // The last waiter loses its node, and keeps its place at another one.
+    // The last waiter's node fails, and the waiter keeps its queue position through another node.
     let place = done(addr, "GET keys?prefix=job/", "");
     let mut keys = place["keys"].as_array().unwrap().iter();
     let place = keys.find(|key| key["lease"] == moved).unwrap()["create_revision"].clone();
@@ -286,7 +286,7 @@ fn a_request_that_hangs_up_does_not_take_the_place_of_a_later_one_with_its_lease
         watch.event("change");
         pending
     });
-    // The node has seen the hang-up when it closes its own side.
+    // The node closes its side of the connection once it has noticed the disconnect.
     earlier.0.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
     assert_eq!(earlier.0.bytes().count(), 0);
     put_once(addr, "after-the-withdrawal");

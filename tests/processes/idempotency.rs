@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::http::{self, Answer};
 use crate::patience::{LONG, until};
 
-/// Sends a write with an idempotency key until it has an answer that says what became of it.
+/// Retries a write with an idempotency key until its outcome is known.
 #[track_caller]
 fn write(cluster: &Cluster, node: usize, line: &str, key: &str, body: &str) -> Answer {
     write_with(cluster, node, line, &[("Idempotency-Key", key)], body)
@@ -22,7 +22,7 @@ fn write_with(
     until(line, LONG, || {
         let answer = http::request(cluster.addr(node), line, headers, body.as_bytes());
         match answer.map_err(|error| error.to_string())? {
-            // The very purpose of the key: to send it again is safe.
+            // The idempotency key makes it safe to retry.
             answer if answer.status == 503 => Err(answer.text()),
             answer => Ok(answer),
         }
@@ -37,7 +37,7 @@ fn a_put_sent_twice_takes_effect_once_also_after_the_leaders_death() {
     let first = write(&cluster, leader, "PUT /v1/kv/pay", "payment-17", "100");
     assert_eq!(first.status, 204);
     let etag = first.header("etag").unwrap().to_owned();
-    // Somebody else changes the key: a repetition must not undo that.
+    // Another client changes the value, and a retry must not undo that change.
     cluster.tell(leader, &["SET", "pay", "200"]);
     let again = |cluster: &Cluster, node: usize| {
         let answer = write(cluster, node, "PUT /v1/kv/pay", "payment-17", "100");
@@ -68,7 +68,8 @@ fn a_creation_and_a_deletion_sent_twice_get_the_first_answer_again() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let node = cluster.followers()[0];
-    // Without the key the second one of each would be refused: these do not repeat by nature.
+    // These requests are not naturally idempotent, so a retry without the idempotency key would
+    // fail.
     let create = |cluster: &Cluster, node: usize, key: &str| {
         let headers = [("Idempotency-Key", key), ("If-None-Match", "*")];
         write_with(cluster, node, "PUT /v1/kv/lock", &headers, "me").status

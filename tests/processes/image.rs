@@ -20,32 +20,33 @@ use tempfile::TempDir;
 
 use crate::patience::{LONG, say, until};
 
-/// Segments of the log before and after a roll, one prepared ahead, and snapshots. Images are
-/// sparse.
+/// Enough for the log segments before and after a rollover, a preallocated segment, and snapshots.
+/// The images are sparse files.
 const IMAGE_BYTES: u64 = 512 << 20;
-/// Nothing here takes long, but the machine may.
+/// The timeout for each command. The commands are quick, but the machine may be busy.
 const LIMIT: Duration = Duration::from_secs(30);
 /// `EXT4_IOC_SHUTDOWN` with `NOLOGFLUSH`: neither data nor journal are flushed.
 const SHUT_DOWN: &[&str] = &["xfs_io", "-x", "-c", "shutdown"];
 
-/// A journal of all data: what is written stays in memory until it is synced, also what was to pass
-/// the page cache.
+/// Mount options for full data journalling. Written data stays in memory until it is synced, even
+/// with direct I/O.
 const JOURNALLED: &str = "loop,data=journal";
 
-/// The disks. Field order matters: the namespace goes before the images.
+/// The disk images. Field order matters: the namespace must be dropped before the images.
 pub(crate) struct Images {
     keeper: Keeper,
-    /// How many of them, the first ones, have a journal of all data.
+    /// The first `journalled` disks use full data journalling.
     journalled: usize,
     dir: TempDir,
 }
 
-/// Holds the namespace open; ends when its standard input does, so that it can't outlive the test.
+/// A process that keeps the namespace alive. It exits when its standard input closes, so it cannot
+/// outlive the test.
 struct Keeper(Child);
 
 impl Drop for Keeper {
     fn drop(&mut self) {
-        // It may have ended before.
+        // The process may have exited already.
         drop(self.0.kill());
         drop(self.0.wait());
     }
@@ -71,9 +72,9 @@ impl Keeper {
 }
 
 impl Images {
-    /// `count` formatted and mounted disks, `journalled` of them with a journal of all data, for
-    /// what `wrapper` starts; `None`, and a line that says why, where one or the other can't be
-    /// had.
+    /// Formats and mounts `count` disks, of which `journalled` use full data journalling. Prints
+    /// the reason and returns `None` if mounting fails or the command prefix `wrapper` does not
+    /// work.
     pub(crate) fn mounted(count: usize, journalled: usize, wrapper: &[&str]) -> Option<Self> {
         let probe: Vec<_> = wrapper.iter().chain(&["true"]).map(|&word| word.to_owned()).collect();
         match run(&probe).and_then(|()| Self::try_mounted(count, journalled)) {
@@ -96,7 +97,8 @@ impl Images {
             made.map_err(|error| error.to_string())?;
             run(&["mkfs.ext4".into(), "-q".into(), path(images.image(disk))])?;
             images.mount(disk)?;
-            // Old kernels and other systems' ext4 can't.
+            // Check that the file system supports the shutdown call, which old kernels and other
+            // ext4 implementations do not.
             images.run_within(SHUT_DOWN, disk)?;
             images.restore_power(disk);
         }
@@ -111,12 +113,12 @@ impl Images {
         self.dir.path().join(format!("disk{}", disk + 1))
     }
 
-    /// Where a node may keep its data; there only for who is [within](Self::within).
+    /// Returns a node's data directory, which is visible only [within](Self::within) the namespace.
     pub(crate) fn data_dir(&self, disk: usize) -> PathBuf {
         self.mount_point(disk).join("data")
     }
 
-    /// What stands before a command that is to see the disks.
+    /// Returns the command prefix that runs a command in the disks' mount namespace.
     pub(crate) fn within(&self) -> Vec<String> {
         let keeper = self.keeper.0.id().to_string();
         ["nsenter", "--mount", "--target", &keeper].map(str::to_owned).to_vec()
@@ -141,8 +143,8 @@ impl Images {
         self.run_within(&["sync", "--file-system"], disk).unwrap();
     }
 
-    /// Cuts the power of several disks at the same time: the file systems stop where they are.
-    /// Every later write fails.
+    /// Simulates a simultaneous power failure on `disks`. The file systems stop without flushing,
+    /// and every later write fails.
     #[track_caller]
     pub(crate) fn cut_power(&self, disks: &[usize]) {
         thread::scope(|scope| {
@@ -152,8 +154,8 @@ impl Images {
         });
     }
 
-    /// Brings a disk back as after a power failure: what was in memory is forgotten, the journal
-    /// replayed. Nobody may use it any more.
+    /// Remounts a disk as after a power failure, which discards cached data and replays the
+    /// journal. No process may still be using the disk.
     #[track_caller]
     pub(crate) fn restore_power(&self, disk: usize) {
         until("the disk is unmounted", LONG, || self.run_within(&["umount"], disk));
@@ -165,10 +167,10 @@ fn path(path: PathBuf) -> String {
     path.into_os_string().into_string().unwrap()
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 fn run(command: &[String]) -> Result<(), String> {
     let shown = command.join(" ");
-    // A hanging command would hang the test; coreutils are wherever mkfs.ext4 is.
+    // A hanging command would hang the test. `timeout` is available wherever mkfs.ext4 is.
     let mut limited = Command::new("timeout");
     limited.arg(LIMIT.as_secs().to_string()).args(command).stdin(Stdio::null());
     let output = limited.output().map_err(|error| format!("`{shown}`: {error}"))?;

@@ -23,7 +23,7 @@ use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
 use crate::quorate;
 
-/// `quorate import`, while it runs.
+/// A running `quorate import` process.
 pub(crate) struct Import {
     child: Child,
     log: PathBuf,
@@ -69,7 +69,7 @@ impl Import {
         self
     }
 
-    /// Waits for its end with this exit code; returns all that it has said.
+    /// Waits for the import to exit with `code`, and returns its output.
     #[track_caller]
     fn ends(mut self, code: i32) -> String {
         let status = until("the import to end", 3 * LONG, || {
@@ -84,7 +84,7 @@ impl Import {
         self.ends(0)
     }
 
-    /// Waits for its failure, whose message has all of `parts`.
+    /// Waits for the import to fail with a message that contains all of `parts`.
     #[track_caller]
     pub(crate) fn fails_with(self, parts: &[&str]) {
         let said = self.ends(1);
@@ -92,16 +92,16 @@ impl Import {
     }
 }
 
-/// kill -9.
+/// Kills the import with SIGKILL.
 impl Drop for Import {
     fn drop(&mut self) {
-        // It has ended already, mostly.
+        // The process has usually exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-/// Asserts that no import is under way, and that none has left its spool.
+/// Asserts that no import is in progress, and that no spool files remain.
 #[track_caller]
 pub(crate) fn assert_finished(cluster: &Cluster) {
     let status: redis::Value = cluster.ask(cluster.running()[0], &["IMPORT", "STATUS"]);

@@ -12,7 +12,7 @@ use crate::tool;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Every file with its content and the time of its last change.
+/// Returns the contents and modification time of every file under `dir`.
 fn everything(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(dir).unwrap() {
@@ -62,7 +62,7 @@ fn is_shown_and_left_as_it_is(flags: &[&str]) {
 
     assert_eq!(snapshot["members"][0]["id"], "n1");
     assert_eq!(log["vote"], 1);
-    // What is durable, and the log behind it.
+    // The log must continue from the durable snapshot without a gap.
     assert!(log["first"].as_u64() <= snapshot["index"].as_u64().map(|index| index + 1), "{log}");
     assert!(snapshot["records"].as_u64() >= Some(1) && snapshot["bytes"].as_u64() > Some(0));
     if !on_disk {
@@ -71,8 +71,8 @@ fn is_shown_and_left_as_it_is(flags: &[&str]) {
     let entries = log["entries"].as_array().unwrap();
     assert_eq!(entries.last().unwrap()["index"], log["last"]);
     assert!(entries.iter().any(|entry| entry["data"].as_str().unwrap().contains("SET k7 value")));
-    // A node that was killed knows at least what it had acknowledged before its last entry to be
-    // committed.
+    // After a kill, the stored commit index covers at least the writes that were acknowledged
+    // before the last entry.
     let keys = engine["databases"][0]["keys"].as_u64().unwrap();
     assert!(keys > 0 && keys <= 30, "{engine}");
     assert_eq!(engine["applied"], log["commit"]);
@@ -90,7 +90,7 @@ fn is_shown_and_left_as_it_is(flags: &[&str]) {
 fn who_came_in_behind_the_snapshot_is_shown_with_its_vote() {
     for flags in ENGINES {
         let mut cluster = Cluster::with_flags(2, flags);
-        // What is committed is noted with what comes behind it.
+        // The commit index is only persisted together with later entries.
         for n in 0..3 {
             cluster.tell(0, &["SET", "k", &n.to_string()]);
         }
@@ -106,7 +106,7 @@ fn who_came_in_behind_the_snapshot_is_shown_with_its_vote() {
     }
 }
 
-/// What bash offers at the end of these words.
+/// Returns the completions that bash offers for the last of `words`.
 fn offered(completions: &str, words: &[&str]) -> String {
     let quoted: Vec<_> = words.iter().map(|word| format!("'{word}'")).collect();
     let at = words.len() - 1;
@@ -154,7 +154,8 @@ fn a_shell_offers_the_values_that_there_are_and_the_files_where_one_is_named() {
         let shown = offered(&["quorate", "serve", flag, &typed]);
         assert_eq!(shown.split(' ').count(), count, "{flag}: {shown}");
     }
-    // A number is no file, and what follows a switch is another flag.
+    // A numeric flag must not complete to file names, and a boolean flag is followed by another
+    // flag.
     assert_eq!(offered(&["quorate", "serve", "--max-connections", "o"]), "o");
     assert!(offered(&["quorate", "serve", "--bootstrap", ""]).contains("--join"));
 }

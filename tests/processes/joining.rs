@@ -63,7 +63,7 @@ fn a_node_that_waits_says_so_and_answers_no_requests() {
     assert_eq!(http::get(cluster.addr(node), "/readyz").unwrap().status, 503);
 }
 
-/// Two nodes come in, one after the other; what `quorate member add` says of it.
+/// Adds two nodes in turn, and checks the progress output of `quorate member add`.
 #[test]
 fn how_far_a_newcomer_is_shows_on_a_terminal_and_nowhere_else() {
     if !tool::is_there(&["script", "--version"]) {

@@ -17,7 +17,7 @@ fn remove(cluster: &Cluster, through: usize, node: usize) {
     assert_eq!((answer.status, answer.text().as_str()), (200, ""));
 }
 
-/// The node ends by itself, and its last words say why.
+/// Asserts that a removed node exits on its own and logs the reason.
 fn assert_ends_with_an_explanation(cluster: &mut Cluster, node: usize) {
     let ended = cluster.wait_for_end(node, LONG);
     let text = cluster.log_text(node);
@@ -37,11 +37,11 @@ fn a_removed_follower_stops_with_an_explanation_and_stays_away() {
     assert_ends_with_an_explanation(&mut cluster, gone);
     cluster.wait_for_voters(3);
     load.go_on(20);
-    // With its old directory it stops again.
+    // When restarted with its old directory, the removed node must stop again.
     cluster.restart(gone);
     assert_ends_with_an_explanation(&mut cluster, gone);
     assert!(cluster.log_text(gone).contains("give it a new id and a new directory"));
-    // Should all others be lost, what it has is better than nothing.
+    // The removed node's data must remain usable for recovery, in case all other nodes are lost.
     let dir = cluster.recipe(gone).data_dir.display().to_string();
     let look = json(&["recover", "--data-dir", &dir, "--dry-run"]);
     assert_eq!(look["survivor"]["id"], cluster.recipe(gone).name.as_str(), "{look}");
@@ -61,12 +61,12 @@ fn the_name_of_a_removed_node_is_used_up() {
     cluster.wait_for_voters(2);
     load.go_on(20);
 
-    // With a new directory and the old name: it is told why not, and that asking again is useless.
+    // A node with a new directory and the old name is rejected permanently, with the reason.
     let name = cluster.recipe(gone).name.clone();
     let again = cluster.add_called(&name, JoinMode::Join, None);
     cluster.wait_for_log(again, "names are never given twice");
     assert_eq!(cluster.wait_for_end(again, LONG).code(), Some(1), "{}", cluster.log_text(again));
-    // Nor does a member add it that is asked to.
+    // A request to add that node explicitly is also rejected.
     let again = cluster.add_called(&name, JoinMode::Wait, None);
     let how = format!("quorate member add {}", cluster.addr(again));
     cluster.wait_for_log(again, &how);
@@ -79,7 +79,7 @@ fn the_name_of_a_removed_node_is_used_up() {
     let ledger = load.stop();
     ledger.verify(&cluster);
 
-    // Under a name of its own it is welcome.
+    // A node with a new name can join.
     cluster.add(JoinMode::Join);
     cluster.wait_for_voters(3);
     ledger.verify(&cluster);
@@ -106,7 +106,8 @@ fn of_two_nodes_either_can_be_removed_and_the_other_goes_on_alone() {
         let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
         let (gone, left) = if removes_leader { (leader, follower) } else { (follower, leader) };
         remove(&cluster, left, gone);
-        // It may find out late, or never; what counts is that nobody needs it any more.
+        // The removed node may learn of its removal late or never, but the cluster must not depend
+        // on it.
         until("the other knows that it is alone", LONG, || {
             let voters = cluster.status(left)?.voters();
             if voters.len() == 1 { Ok(()) } else { Err(format!("it knows {voters:?}")) }
@@ -121,9 +122,8 @@ fn of_two_nodes_either_can_be_removed_and_the_other_goes_on_alone() {
     }
 }
 
-/// Raft begins to count anew, once in an election timeout, who answers. At that moment nobody
-/// seemed to be there: a member was shown as dead, and a change of members refused for want of a
-/// majority.
+/// Raft resets its record of active peers once per election timeout. That reset must not make a
+/// member appear dead, or a membership change fail for lack of a quorum.
 #[test]
 fn members_that_answer_are_alive_at_every_moment() {
     let cluster = Cluster::of(3);
@@ -154,7 +154,7 @@ fn a_dead_member_can_be_removed_and_finds_out_when_it_comes_back() {
     cluster.restart(gone);
     cluster.wait_for_log(gone, REMOVED);
     cluster.tell(through, &["SET", "k", "v"]);
-    // What it has is old, so it gives nothing to clients that want to know what is.
+    // The removed node's data is stale, so it must not serve linearizable reads.
     let (outcome, _) = cluster.try_once(gone, &["GET", "k"]);
     assert!(!matches!(outcome, crate::client::Outcome::Done(_)), "{outcome:?}");
 }

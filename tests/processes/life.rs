@@ -21,11 +21,11 @@ use crate::patience::{LONG, say, until};
 
 const MINUTES: &str = "QUORATE_LIFE_MINUTES";
 const SHORT: Duration = Duration::from_secs(12);
-/// Some times what is alive at any moment, and less than what is written in a short life.
+/// Several times the size of the live data, but less than the total that a short run writes.
 const VOLUME_BYTES: u64 = 768 << 20;
 const FILES: &str = "ulimit -n 256 && exec \"$@\"";
 
-/// As people have them: not as small as for tests that look at the disk all the time.
+/// Realistic engine settings, with a larger cache than in the tests that force disk reads.
 const ENGINES: [&[&str]; 2] = [&[], &["--engine", "disk", "--cache-size", "32mb"]];
 
 const SESSION_SECONDS: &str = "2";
@@ -34,12 +34,12 @@ const BLOBS: u64 = 20;
 const BLOB_BYTES: usize = 500_000;
 const JOBS_OPEN: u64 = 100;
 const LEAK_PAUSE: Duration = Duration::from_millis(30);
-/// Engine, caches and what is alive; what has piled up is more.
+/// The memory allowed for the engine, caches and live data. A leak would exceed it.
 const MEMORY_MAX: u64 = 160 << 20;
-/// Of an empty store.
+/// The limit for a store that has been emptied.
 const REST_MAX: u64 = 64 << 20;
 
-/// What one kind of client has done, and the first answers that were no success.
+/// The number of successful requests, and the first few errors.
 #[derive(Debug, Default)]
 struct Tally {
     done: AtomicU64,
@@ -55,7 +55,7 @@ impl Tally {
     }
 }
 
-/// Bytes that no file system makes smaller.
+/// Generates incompressible bytes.
 fn blob(seed: u64) -> Vec<u8> {
     let mut state = seed | 1;
     let mut next = || {
@@ -83,14 +83,14 @@ fn put_once(stream: &mut TcpStream, addr: &str, number: u64) -> Result<(), Strin
     if is_done { Ok(()) } else { Err(answer) }
 }
 
-/// A figure of INFO.
+/// Returns a numeric field of INFO.
 fn info(connection: &mut redis::Connection, name: &str) -> Result<u64, String> {
     let text: String = redis::cmd("INFO").query(connection).map_err(|error| error.to_string())?;
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     line.and_then(|value| value.parse().ok()).ok_or_else(|| format!("INFO has no {name}"))
 }
 
-/// Everybody at work until the time is over; what they have left open.
+/// Runs all clients for `time`, and returns the connections that they have left open.
 fn work(addr: &str, time: Duration, tally: &Tally) -> Vec<TcpStream> {
     let end = AtomicBool::new(false);
     let goes_on = || !end.load(Ordering::Relaxed);
@@ -138,7 +138,7 @@ fn work(addr: &str, time: Duration, tally: &Tally) -> Vec<TcpStream> {
         let started = Instant::now();
         let mut leaked = Vec::new();
         while started.elapsed() < time {
-            // Whether it is taken or not is up to the node.
+            // The node may accept or reject the connection.
             leaked.extend(TcpStream::connect(addr));
             std::thread::sleep(LEAK_PAUSE);
         }
@@ -182,7 +182,7 @@ fn live(engine: &[&str], time: Duration) {
         used if used <= REST_MAX => Ok(()),
         used => Err(format!("{used} bytes")),
     });
-    // The volume has space for another life.
+    // The volume must have enough free space for more writes.
     for n in 0..2 * BLOBS {
         let mut command = redis::cmd("SET");
         command

@@ -9,7 +9,8 @@ use crate::http;
 use crate::patience::{LONG, check_time, until};
 use crate::strace;
 
-/// Has every read of a file take longer, from the first one on: as if there were much to read.
+/// A command prefix that delays every file read from startup on, to simulate loading a large data
+/// set.
 const SLOWLY: [&str; 9] = [
     "strace",
     "-D",
@@ -21,7 +22,7 @@ const SLOWLY: [&str; 9] = [
     "-e",
     "inject=pread64:delay_enter=100000",
 ];
-/// What orchestrators wait for an answer, unless told otherwise.
+/// The default probe timeout of orchestrators.
 const PROBE: Duration = Duration::from_secs(1);
 
 #[test]
@@ -34,7 +35,7 @@ fn a_node_that_reads_its_data_back_lives_and_says_that_it_is_not_ready() {
         for n in 0..20 {
             cluster.tell(0, &["SET", &format!("k{n}"), &"v".repeat(10_000)]);
         }
-        // On a busy machine, the data may be read before the first question.
+        // On a busy machine, the node may finish loading before the first request.
         assert!((0..5).any(|_| is_told_at_a_restart(&mut cluster)), "nobody was told");
     }
 }
@@ -56,7 +57,7 @@ fn is_told_at_a_restart(cluster: &mut Cluster) -> bool {
         let pong = command(&["PING"]).query::<String>(&mut early);
         let ready = http::get(&addr, "/readyz").unwrap();
         if ready.text().contains("reading its data back") {
-            // It was doing so all the time.
+            // The node was loading during all of these requests.
             assert_eq!((value.status, ready.status), (503, 503));
             assert!(value.text().contains("reading its data back"), "{}", value.text());
             assert!(pong.unwrap_err().to_string().contains("reading its data back"));
@@ -64,7 +65,7 @@ fn is_told_at_a_restart(cluster: &mut Cluster) -> bool {
         }
         if ready.status == 200 { Ok(()) } else { Err(ready.text()) }
     });
-    // Who came early is served now.
+    // A client that connected during loading is served afterwards.
     let length: usize = command(&["STRLEN", "k19"]).query(&mut early).unwrap();
     assert_eq!(length, 10_000);
     told > 0

@@ -10,7 +10,7 @@ use crate::patience::{LONG, until};
 use crate::quorate::{done, refused, run};
 use crate::writer::Load;
 
-/// Three initial members, which all have `flags`.
+/// Bootstraps three members, each with `flags`.
 fn bootstrapped(flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(flags);
     for _ in 0..3 {
@@ -25,7 +25,7 @@ fn bootstrapped(flags: &[&str]) -> Cluster {
     cluster
 }
 
-/// Kills `node` and takes its directory away. Returns where that is now.
+/// Kills `node` and moves its data directory away. Returns the directory's new path.
 fn lose_disk(cluster: &mut Cluster, node: usize) -> PathBuf {
     cluster.kill(&[node]);
     let dir = &cluster.recipe(node).data_dir;
@@ -34,7 +34,7 @@ fn lose_disk(cluster: &mut Cluster, node: usize) -> PathBuf {
     lost
 }
 
-/// Waits until `node` is a voter with this number.
+/// Waits until `node` is a voter with the node ID `number`.
 #[track_caller]
 fn votes_as(cluster: &Cluster, node: usize, number: u64) {
     until("it votes under a new number", LONG, || {
@@ -70,7 +70,7 @@ fn one_command_puts_an_empty_node_in_the_place_of_the_member_of_its_name() {
         load.stop().verify(&cluster);
         cluster.wait_until_equal();
 
-        // The old disk turns up again, and must not vote a second time.
+        // A node that starts from the old disk must not give the member a second vote.
         let old = cluster.plan(&["--peers", &addr, "--replace-lost"]);
         let engine = cluster.status(2).unwrap().text("/engine/kind");
         let recipe = cluster.recipe_mut(old);
@@ -126,7 +126,7 @@ fn a_member_that_runs_is_not_replaced_by_a_node_of_its_name() {
         cluster.restart(node);
         node
     };
-    // The settings of n3, copied to another machine.
+    // Start a node with a copy of n3's settings, as if on another machine.
     let copy = namesake(&mut cluster, &["--advertise", &third]);
     cluster.wait_for_log(copy, "member n3 is still running");
     cluster.kill(&[copy]);
@@ -138,7 +138,7 @@ fn a_member_that_runs_is_not_replaced_by_a_node_of_its_name() {
     assert!(refused(&["member", "replace", "n3", "--addr", &first]).contains("replace itself"));
     assert_eq!(cluster.status(2).unwrap().number("/node"), 3);
 
-    // At another address it needs the command, also when the member has stopped.
+    // A replacement at a different address requires the command, even after the member has stopped.
     cluster.kill(&[2]);
     until("the command replaces it", LONG, || {
         let ended = run(&replace);
@@ -151,7 +151,8 @@ fn a_member_that_runs_is_not_replaced_by_a_node_of_its_name() {
 fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() {
     let mut cluster = bootstrapped(&["--replace-lost"]);
     cluster.tell(0, &["SET", "k", "v"]);
-    // The first state has no addresses, so a node may serve before it has met all the others.
+    // The initial state contains no addresses, so a node may serve before it has connected to all
+    // peers.
     until("n1 has met n3", LONG, || {
         cluster.status(0)?.is_alive("n3").then_some(()).ok_or_else(|| "not yet".to_owned())
     });

@@ -62,7 +62,7 @@ fn writes_wait_for_a_script_until_the_threshold_and_reads_go_on() {
 fn scripts_see_subscribers_and_info_and_their_calls_are_counted() {
     for engine in ENGINES {
         let cluster = Cluster::with_flags(1, engine);
-        // So many that each search for a channel leaves the loop.
+        // Subscribe to so many patterns that matching a channel runs outside the event loop.
         let mut listener = connect(cluster.addr(0)).unwrap();
         let mut subscribe = command(&["PSUBSCRIBE"]);
         subscribe.arg((0..40_000).map(|team| format!("*:{team}")).collect::<Vec<_>>());

@@ -13,7 +13,7 @@ fn file(name: &str) -> String {
     data.join(name).display().to_string()
 }
 
-/// A cluster without nodes. Those that are added share this secret, if any.
+/// Creates a cluster without nodes. Nodes that are added later share `secret`, if there is one.
 fn sharing(secret: Option<&str>) -> Cluster {
     let mut cluster = Cluster::empty(&[]);
     if let Some(secret) = secret {
@@ -94,7 +94,7 @@ fn certificates_between_members_are_introduced_node_by_node_and_then_required() 
         let alive = status.names().iter().filter(|name| status.is_alive(name)).count();
         if alive == 3 { Ok(()) } else { Err(format!("{alive} members are alive")) }
     });
-    // These know the secret, but have no certificate, or one of another CA.
+    // These nodes know the secret, but have no certificate or a certificate from another CA.
     let (certificate, key) = (file("intruder.pem"), file("intruder.key"));
     for (flags, why) in [
         (&[][..], "it requires a certificate"),

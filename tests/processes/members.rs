@@ -14,7 +14,7 @@ use crate::patience::{LONG, say, until};
 use crate::quorate::{binary, done, json, refused};
 use crate::writer::Load;
 
-/// Lines of a stream of events, read beside the test.
+/// The lines of an event stream, which a background thread reads.
 struct Events(mpsc::Receiver<String>);
 
 impl Events {
@@ -32,7 +32,7 @@ impl Events {
         assert!(head.starts_with("HTTP/1.1 200"), "{head}");
         std::thread::spawn(move || {
             for line in reader.lines() {
-                // The test may be over.
+                // The test may have finished.
                 let Ok(line) = line else { return };
                 if lines.send(line).is_err() {
                     return;
@@ -42,7 +42,7 @@ impl Events {
         Self(received)
     }
 
-    /// Waits for an event; its id and its data.
+    /// Waits for an event of this `kind` about `member`, and returns its ID and data.
     #[track_caller]
     fn wait_for(&self, kind: &str, member: &str) -> (String, Value) {
         let (mut id, mut is_it) = (String::new(), false);
@@ -62,7 +62,7 @@ impl Events {
         }
     }
 
-    /// Whether the stream has ended.
+    /// Returns true if the stream ends before the timeout.
     fn ends(&self) -> bool {
         loop {
             match self.0.recv_timeout(LONG) {
@@ -97,7 +97,7 @@ fn members_come_get_votes_give_them_up_and_go_and_all_of_it_is_told() {
     assert!(told["text"].as_str().unwrap().contains("stays a learner"), "{told}");
     assert!(told["index"].as_u64().unwrap() > 0, "{told}");
     assert_eq!(member(&through, "n4")["wish"], "learner");
-    // A replica for reads: linearizable ones, too.
+    // A learner serves reads, including linearizable reads.
     cluster.tell(0, &["SET", "k", "v"]);
     assert_eq!(cluster.ask::<String>(node, &["GET", "k"]), "v");
     assert_eq!(cluster.status(node).unwrap().text("/role"), "learner");
@@ -107,11 +107,11 @@ fn members_come_get_votes_give_them_up_and_go_and_all_of_it_is_told() {
     let (id, _) = events.wait_for("member-promoted", "n4");
     done(&[&["member", "demote", "n4"], &to[..]].concat());
     assert_eq!(member(&through, "n4")["voter"], false);
-    // Who comes back is told what it has missed.
+    // A reader that reconnects receives the events that it has missed.
     let again = Events::of(cluster.addr(2), Some(&id));
     again.wait_for("member-demoted", "n4");
 
-    // Also the leader can be demoted: it hands over first.
+    // The leader can also be demoted. It transfers leadership first.
     let leader = cluster.leader();
     let name = cluster.recipe(leader).name.clone();
     done(&[&["member", "demote", &name], &to[..]].concat());
@@ -133,7 +133,7 @@ fn members_come_get_votes_give_them_up_and_go_and_all_of_it_is_told() {
         refused(&[&["member", "remove", "n4"], &to[..]].concat())
             .contains("no member has the name")
     );
-    // A node that ends tells its readers so.
+    // A node that shuts down ends its event streams.
     cluster.terminate(2);
     assert!(events.ends() && again.ends());
 }
@@ -173,7 +173,7 @@ fn a_dead_member_is_pointed_out_and_replaced_in_one_step_under_load() {
     say(&ledger.summary());
     cluster.wait_for_voters(3);
     ledger.verify(&cluster);
-    // What it was is over.
+    // The replaced member must learn of its removal when it restarts.
     cluster.restart(dead);
     cluster.wait_for_log(dead, "removed from the cluster");
     cluster.kill(&[dead]);
@@ -187,7 +187,8 @@ fn a_leader_that_is_replaced_hands_over_to_the_others_first() {
     let name = cluster.recipe(leader).name.clone();
     let new = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(new, "listening on");
-    // Who is asked is who leaves: how it ended the others tell.
+    // The command connects to the member that leaves, so it must get the result from the other
+    // members.
     let (to, addr) = (cluster.addr(new).to_owned(), cluster.addr(leader).to_owned());
     done(&["member", "replace", &name, &to, "--addr", &addr]);
     let ended = cluster.wait_for_end(leader, LONG);
@@ -196,7 +197,7 @@ fn a_leader_that_is_replaced_hands_over_to_the_others_first() {
     assert_eq!(cluster.ask::<String>(new, &["GET", "k"]), "v");
 }
 
-/// The state goes over as a snapshot, whatever keeps it.
+/// The state is transferred as a snapshot, whose format is independent of the engine.
 #[test]
 fn a_member_moves_to_the_other_engine_by_being_replaced() {
     let mut cluster = Cluster::with_flags(3, &["--engine", "memory"]);
@@ -218,8 +219,8 @@ fn a_member_moves_to_the_other_engine_by_being_replaced() {
     load.prove(&cluster);
 }
 
-/// Who goes has a vote until the joint configuration is left, and of two voters both are needed for
-/// that.
+/// The departing member votes until the joint configuration ends, and ending it requires both
+/// voters.
 #[test]
 fn of_two_voters_either_is_replaced_and_the_cluster_decides_on() {
     let mut cluster = Cluster::of(2);
@@ -256,7 +257,7 @@ fn what_would_lose_the_majority_is_refused_with_the_reason_and_done_with_force()
         assert!(said.contains(&format!("{dead_name} can't be reached now")), "{said}");
         assert!(said.contains("... --force`") && said.contains("quorate recover"), "{said}");
     }
-    // With force nothing is answered afterwards, until the dead one is back; then all goes on.
+    // After the forced demotion, the cluster has no quorum until the dead member returns.
     done(&["member", "demote", &name, "--force", "--addr", &addr]);
     let (outcome, _) = cluster.try_once(leader, &["SET", "k", "v"]);
     assert!(!matches!(outcome, crate::client::Outcome::Done(_)), "{outcome:?}");
@@ -264,7 +265,7 @@ fn what_would_lose_the_majority_is_refused_with_the_reason_and_done_with_force()
     cluster.wait_for_voters(2);
     cluster.tell(alive, &["SET", "k", "w"]);
     assert_eq!(cluster.ask::<String>(alive, &["GET", "k"]), "w");
-    // The last voter can't be taken, not even with force.
+    // The last voter cannot be removed, even with --force.
     let alone = Cluster::of(1);
     let said = refused(&["member", "remove", "n1", "--force", "--addr", alone.addr(0)]);
     assert!(said.contains("last voter"), "{said}");
@@ -286,11 +287,12 @@ fn a_node_that_was_started_as_a_learner_stays_one_and_does_not_count() {
     });
     cluster.tell(0, &["SET", "k", "v"]);
     assert_eq!(cluster.ask::<String>(learner, &["GET", "k"]), "v");
-    // It would have had a vote long ago; the cluster decides without it.
+    // An ordinary node would have been promoted by now. The cluster must commit without the
+    // learner.
     cluster.restart_after_kill(learner);
     cluster.tell(0, &["SET", "k", "w"]);
     assert_eq!(member(&first, "n2")["voter"], false);
-    // A write through it is forwarded.
+    // The learner forwards writes to the leader.
     cluster.tell(learner, &["SET", "k", "x"]);
     assert_eq!(cluster.ask::<String>(0, &["GET", "k"]), "x");
     assert_eq!(http::get(cluster.addr(learner), "/readyz").unwrap().status, 200);

@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::patience::{LONG, until};
 use crate::{http, tool};
 
-/// One node with these flags, which the system lets have 1 GiB.
+/// Starts one node with `flags`, under an operating system memory limit of 1 GiB.
 fn small_node(flags: &[&str]) -> (Cluster, Connection) {
     let mut cluster = Cluster::empty(&[flags, &["--max-memory", "256mb"]].concat());
     let limit = ["prlimit", "--data=1073741824", "--core=0"].map(str::to_owned);
@@ -21,8 +21,8 @@ fn small_node(flags: &[&str]) -> (Cluster, Connection) {
     (cluster, connection)
 }
 
-/// Sends all `lines` at once, and returns the error codes of their replies, or of what has
-/// discarded a transaction.
+/// Pipelines all `lines`, and returns the error code of each reply. For an aborted transaction,
+/// returns the code of the error that aborted it.
 fn errors(connection: &mut Connection, lines: &[String]) -> Vec<String> {
     let pack = |line: &String| command(&Vec::from_iter(line.split(' '))).get_packed_command();
     connection.send_packed_command(&Vec::from_iter(lines.iter().flat_map(pack))).unwrap();
@@ -63,7 +63,7 @@ fn requests_that_make_gigabytes_are_refused_and_the_node_starts_again() {
             assert_eq!(errors(&mut client, &lines), ["OOM"], "{}", lines[lines.len() / 2]);
             assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 1, "nothing is half done");
         }
-        // A disk has space for all of them, but not in one entry.
+        // The disk engine has space for all of these values, but they do not fit in one log entry.
         let refused = errors(&mut client, &each("SETBIT k# 250000000 1", 40));
         assert!(refused.iter().all(|code| code == "OOM" || code == "OVERLOADED"), "{refused:?}");
         cluster.restart_after_kill(0);
@@ -126,7 +126,7 @@ fn entries_of_very_many_short_fields_are_delivered_in_parts_and_their_reads_refu
     assert_eq!(pending, 11);
 }
 
-/// What DUMP of Redis gives for a string of about so many equal bytes.
+/// Builds a Redis DUMP payload for a compressed string of about `bytes` identical bytes.
 fn compressed_string(bytes: usize) -> Vec<u8> {
     // In LZF, these three bytes repeat the last one 264 times.
     let lzf = [b"\x00a".to_vec(), b"\xe0\xff\x00".repeat(bytes / 264)].concat();

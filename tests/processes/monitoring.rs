@@ -25,7 +25,7 @@ fn sample(page: &str, name: &str) -> Option<f64> {
     })
 }
 
-/// A node that has all metrics.
+/// Starts a sharded node, which exposes every metric.
 fn with_shards() -> Cluster {
     let mut cluster = Cluster::empty(&["--shards", "2"]);
     cluster.add(JoinMode::Bootstrap);
@@ -33,7 +33,7 @@ fn with_shards() -> Cluster {
     cluster
 }
 
-/// Name, type and meaning of each metric.
+/// Returns the name, type and help text of each metric.
 fn metrics(page: &str) -> Vec<[&str; 3]> {
     let helps = page.lines().filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '));
     let kinds = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').nth(1));
@@ -108,7 +108,7 @@ fn the_manual_has_every_metric_and_dashboard_and_alerts_use_no_others() {
     assert!(manual == fresh, "docs/reference/metrics.md is out of date: {advice}");
 }
 
-/// Under Kubernetes, clusters in different namespaces have the same job.
+/// Under Kubernetes, clusters in different namespaces have the same `job` label.
 #[test]
 fn no_alert_or_panel_mixes_namespaces() {
     for file in ["alerts.yml", "grafana.json"] {

@@ -16,7 +16,7 @@ use crate::tool;
 
 const LIMIT: Duration = Duration::from_secs(150);
 
-/// The lines of the page's blocks that begin with `fence`, in order.
+/// Returns the lines of all code blocks in `page` that open with `fence`, in order.
 pub(crate) fn commands(page: &str, fence: &str) -> String {
     let mut lines = Vec::new();
     let mut inside = false;
@@ -31,8 +31,8 @@ pub(crate) fn commands(page: &str, fence: &str) -> String {
     lines.join("\n")
 }
 
-/// Ten free ports in a row, without the last digit, below those of outgoing connections. Tests that
-/// run at the same time look from different ones on.
+/// Finds a block of free ports below the ephemeral range, and returns their common prefix without
+/// the last digit. Concurrent tests start their search at different ports.
 pub(crate) fn ports(from: u32) -> String {
     let from = from + std::process::id() % 700;
     let is_free = |tens: &u32| {
@@ -41,7 +41,7 @@ pub(crate) fn ports(from: u32) -> String {
     (from..3_200).find(is_free).expect("free ports").to_string()
 }
 
-/// Ends whatever the commands have started.
+/// Kills the nodes that the script has started when it is dropped.
 struct Nodes<'a>(&'a Path);
 
 impl Drop for Nodes<'_> {
@@ -50,7 +50,7 @@ impl Drop for Nodes<'_> {
             if entry.path().extension().is_some_and(|it| it == "pid") {
                 let pid = fs::read_to_string(entry.path()).unwrap_or_default();
                 let Some(pid) = pid.trim().parse().ok().and_then(Pid::from_raw) else { continue };
-                // It may have ended.
+                // The process may have exited already.
                 kill_process(pid, Signal::KILL).unwrap_or_default();
             }
         }

@@ -16,7 +16,7 @@ use crate::patience::{LONG, until};
 
 const NAMES: usize = 600;
 
-/// Node 1 has the disk engine.
+/// Starts three nodes, of which node 1 uses the disk engine.
 fn of_both_engines() -> Cluster {
     let mut cluster = Cluster::empty(&[]);
     cluster.add(JoinMode::Bootstrap);
@@ -26,7 +26,7 @@ fn of_both_engines() -> Cluster {
     cluster
 }
 
-/// A connection that has sent `commands`.
+/// Opens a connection, and sends `commands` on it.
 fn after(cluster: &Cluster, node: usize, commands: &[&[&str]]) -> Connection {
     let mut connection = connect(cluster.addr(node)).unwrap();
     commands.iter().for_each(|words| command(words).query::<()>(&mut connection).unwrap());
@@ -136,7 +136,7 @@ fn scripts_functions_leases_and_revisions_are_those_of_all_nodes() {
 #[test]
 fn a_reader_of_events_that_comes_from_another_node_gets_all_that_this_one_has() {
     let cluster = Cluster::of(3);
-    // The `id` of the first event after `place`.
+    // Returns the `id` of the first event after the position `place`.
     let first_after = |node, place: &str| {
         let mut stream = TcpStream::connect(cluster.addr(node)).unwrap();
         stream.set_read_timeout(Some(LONG)).unwrap();
@@ -172,7 +172,7 @@ fn in_cluster_mode_subscribers_count_once_for_every_kind_of_client() {
     let named = |library| ["CLIENT", "SETINFO", "LIB-NAME", library];
     let on_all = |commands: &[&[&str]]| [0, 1, 2].map(|node| after(&cluster, node, commands));
     let mut clients = vec![Vec::from(on_all(&[&["READONLY"]]))];
-    // ioredis may take any node for the master, because none answers MOVED.
+    // ioredis may treat any node as the master, because no node replies with MOVED.
     for master in 0..3 {
         let role = |node| [if node == master { "READWRITE" } else { "READONLY" }];
         let open = |node| after(&cluster, node, &[&named("ioredis"), &role(node)]);

@@ -20,19 +20,19 @@ use crate::writer::Load;
 const CLIENTS: usize = 4;
 const WARM: usize = 60;
 const FEW: usize = 10;
-/// What a device says that has failed.
+/// The error message for a failed device.
 const FAILED: &str = "Input/output error";
 const SLOW: Duration = Duration::from_secs(2);
-/// For what does not wait for a sync, on a machine that does something else, too.
+/// The latency limit for requests that do not wait for a sync, with a margin for a busy machine.
 const PROMPT: Duration = Duration::from_secs(1);
-/// A few of them fill a file of the log.
+/// The size of a large value. A few such values fill a log segment.
 const HEAVY_BYTES: usize = 8 << 20;
-/// The keeper syncs about so often for each file of the log.
+/// The approximate number of syncs that the log's file thread performs per segment.
 const SYNCS_PER_FILE: usize = 7;
 const SMALL_SNAPSHOTS: &[&str] = &["--snapshot-log-size", "16kb"];
 
-/// A client that writes one large value after the other, so that the log goes from file to file;
-/// whether they arrive is nobody's concern.
+/// A client that continuously writes large values so that the log rolls over to new segments. It
+/// ignores the outcomes.
 struct Heavy {
     stop: Arc<AtomicBool>,
     client: Option<JoinHandle<()>>,
@@ -60,7 +60,7 @@ impl Drop for Heavy {
     }
 }
 
-/// Injects as soon as there is such a thread.
+/// Waits until the node has a thread named `thread`, and then injects a fault into that thread.
 #[track_caller]
 fn attached(
     cluster: &mut Cluster,
@@ -72,8 +72,8 @@ fn attached(
     until(&format!("{thread} is there"), LONG, || inject(process).ok_or_else(|| "no".to_owned()))
 }
 
-/// The node ends by itself, and its last words say which sync has failed; damage it does not call
-/// that.
+/// Asserts that the node exits and that its last log line reports the I/O error, and not data
+/// corruption.
 #[track_caller]
 fn ends_and_says_why(cluster: &mut Cluster, node: usize) {
     let status = cluster.wait_for_end(node, 3 * LONG);
@@ -85,8 +85,8 @@ fn ends_and_says_why(cluster: &mut Cluster, node: usize) {
     assert!(!text.contains("panicked") && !text.contains("amage"), "{text}");
 }
 
-/// The `nth` sync of `thread` fails on node `victim`, which ends; the others go on, and it comes
-/// back.
+/// Fails the `nth` sync of `thread` on `victim`. The victim must exit, the other nodes must keep
+/// serving, and the victim must recover after a restart.
 #[track_caller]
 fn dies_of_a_sync_and_comes_back(
     cluster: &mut Cluster,
@@ -98,7 +98,7 @@ fn dies_of_a_sync_and_comes_back(
     let nodes = cluster.running().len();
     let fail = |process| Strace::fail_syncs(process, thread, nth);
     let strace = attached(cluster, victim, thread, fail);
-    // Without it the log stays in one file.
+    // Without large writes, the log would stay in one segment.
     let heavy = (thread == LOG_KEEPER).then(|| Heavy::on(cluster, (victim + 1) % nodes));
     ends_and_says_why(cluster, victim);
     drop((strace, heavy));
@@ -142,7 +142,8 @@ fn a_snapshot_that_cannot_be_synced_costs_nothing_and_cuts_no_log() {
     let mut random = Random::new(cluster.seed());
     let load = Load::judged(&cluster, CLIENTS);
     load.go_on(WARM);
-    // The file's, its directory's under a new name, or the directory's without the older ones.
+    // Fail the sync of the file, of the directory after the rename, or of the directory after older
+    // snapshots are removed.
     let nth = 1 + random.below(3);
     let fail = |process| Strace::fail_syncs(process, SNAPSHOT_MAKER, nth);
     let strace = attached(&mut cluster, 0, SNAPSHOT_MAKER, fail);
@@ -152,7 +153,8 @@ fn a_snapshot_that_cannot_be_synced_costs_nothing_and_cuts_no_log() {
     });
     cluster.wait_for_log(0, "snapshot could not be made");
     let before = cluster.status(0).unwrap();
-    // Twice more it is tried, every five seconds, and the log stays as it is.
+    // The node retries every five seconds. Wait for two retries, and check that the log is not
+    // truncated.
     let failed = strace.injected();
     until("it is tried again", 2 * LONG, || match strace.injected() - failed {
         0 | 1 => Err("not yet".to_owned()),
@@ -163,7 +165,7 @@ fn a_snapshot_that_cannot_be_synced_costs_nothing_and_cuts_no_log() {
     for figure in ["/snapshot/made", "/log/first"] {
         assert_eq!(status.number(figure), before.number(figure), "{figure}");
     }
-    // What is there carries it over a kill.
+    // The existing files must be enough to recover from a crash.
     cluster.restart_after_kill(0);
     drop(strace);
     cluster.wait_until_ready();
@@ -188,7 +190,7 @@ fn a_member_that_cannot_sync_a_snapshot_refuses_it_and_takes_the_next() {
     }
 }
 
-/// Snapshots in the data directory of `node`.
+/// Counts the snapshot files in the data directory of `node`.
 fn snapshot_files(cluster: &Cluster, node: usize) -> usize {
     let dir = cluster.recipe(node).data_dir.join("snapshots");
     std::fs::read_dir(dir).map_or(0, Iterator::count)
@@ -210,7 +212,7 @@ fn refused_and_taken(flags: &[&str]) {
         }
         Ok(())
     });
-    // Nobody sends it anything before it can be refused.
+    // Pause the other nodes, so that no snapshot arrives before the fault is injected.
     let others = cluster.running();
     others.iter().for_each(|&node| cluster.pause(node));
     cluster.restart(away);
@@ -223,7 +225,8 @@ fn refused_and_taken(flags: &[&str]) {
     });
     assert_eq!(cluster.status(away).unwrap().number("/snapshot/installed"), 0);
     if flags.contains(&"disk") {
-        // What is sent is the state itself: for a file, which no start reads, no log may be cut.
+        // The disk engine sends its live state. It must not create a snapshot file, because startup
+        // does not read such a file and the log must not be truncated for it.
         let files: Vec<_> = others.iter().map(|&node| snapshot_files(&cluster, node)).collect();
         assert_eq!(files, [0, 0], "somebody has made a snapshot");
     }
@@ -255,7 +258,7 @@ fn a_newcomer_that_cannot_sync_its_identity_is_no_member_until_it_can() {
     let line = "POST /v1/cluster/members";
     let answer = http::request(cluster.addr(0), line, &[], body.as_bytes()).unwrap();
     assert_eq!(answer.status, 204, "{}", answer.text());
-    // It is told its number again and again.
+    // The cluster repeatedly sends the new node its ID, and each attempt to store the ID fails.
     until("two identities could not be written", 2 * LONG, || match strace.injected() {
         0 | 1 => Err("not yet".to_owned()),
         _ => Ok(()),
@@ -289,11 +292,11 @@ fn a_node_whose_engine_cannot_sync_stops_and_has_every_acknowledged_write_when_i
     }
 }
 
-/// Long enough for a stall to be told, and for the test to see it.
+/// Long enough for the node to report a stall, and for the test to observe the report.
 const STUCK: Duration = Duration::from_secs(25);
 
-/// Else clients would be told to come back later for ever, and whoever asks how the node is that
-/// all is well.
+/// Without this report, clients would be told to retry forever while the node's status looks
+/// healthy.
 #[test]
 fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do() {
     if !is_permitted() {
@@ -342,8 +345,8 @@ fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do()
     assert_eq!(cluster.ask::<usize>(0, &["DBSIZE"]), written + 1 + usize::from(was_applied));
 }
 
-/// Linearizable reads of a lone node, of some thousand keys in turn, as long as `goes_on`: how
-/// many, and the slowest.
+/// Sends linearizable reads for a few thousand keys to a single node while `goes_on` returns true.
+/// Returns the number of reads and the highest latency.
 fn reads_while(addr: &str, mut goes_on: impl FnMut() -> bool) -> (usize, Duration) {
     let mut connection = connect(addr).unwrap();
     let (mut count, mut slowest) = (0, Duration::ZERO);
@@ -357,15 +360,15 @@ fn reads_while(addr: &str, mut goes_on: impl FnMut() -> bool) -> (usize, Duratio
     (count, slowest)
 }
 
-/// With [`ON_DISK`] more than the cache holds.
+/// More keys than the cache of [`ON_DISK`] holds.
 const KEYS: usize = 3_000;
 
-/// How syncs of one thread are slow, and what a read may take beside them.
+/// A delay for the syncs of one thread, and the read latency that is acceptable during that delay.
 #[derive(Clone, Copy)]
 struct Slowness {
     thread: &'static str,
     by: Duration,
-    /// This many are read beside.
+    /// The number of delayed syncs during which the test keeps reading.
     syncs: usize,
     read_max: Duration,
 }
@@ -391,7 +394,7 @@ fn reads_stay_prompt_while_syncs_are_slow(flags: &[&str], threads: &[Slowness]) 
         let (count, slowest) =
             reads_while(&addr, || strace.injected() < syncs && Instant::now() < deadline);
         measured(&format!("{thread}: slowest of {count} reads beside syncs of {by:?}"), &slowest);
-        // The control: there were some.
+        // As a control, check that syncs were actually delayed.
         assert!(strace.injected() >= syncs, "{thread} did not sync");
         check_time(&format!("{thread}: a read"), slowest, read_max);
         drop((heavy, strace));
@@ -409,8 +412,8 @@ fn reads_do_not_wait_for_slow_syncs_of_log_files_and_snapshots() {
     }
 }
 
-/// What is not in memory is looked for in the tree's tables as they are while a flush or a
-/// compaction adds to them: the tree itself locks everybody out for five syncs.
+/// During a flush or compaction, reads must use the existing tables directly, because the LSM tree
+/// holds its lock for five syncs.
 #[test]
 fn reads_do_not_wait_for_slow_syncs_of_the_disk_engine() {
     if is_permitted() {

@@ -8,7 +8,7 @@ use crate::tool;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// `script` does its job through the leader and a follower, either of them first.
+/// Runs `script` against the leader and a follower, once in each order.
 fn does_its_job(module: &str, script: &str) {
     if !tool::is_permitted(&["python3", "-c", &format!("import {module}")]) {
         return;

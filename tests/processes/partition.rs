@@ -12,7 +12,7 @@ const NODES: usize = 3;
 const CLIENTS: usize = 4;
 const WARM: usize = 60;
 
-/// A cluster of three on a wire of its own, and what to do with it.
+/// Starts a three-node cluster on its own virtual network, and runs `test` on it.
 fn on_a_wire(test: fn(&mut Cluster, &mut Wire)) {
     let Some(mut wire) = Wire::between(NODES, crate::seed::get()) else { return };
     wire.run(|wire| {
@@ -25,8 +25,8 @@ fn on_a_wire(test: fn(&mut Cluster, &mut Wire)) {
     });
 }
 
-/// Cuts the leader's packets in one direction under load; the others go on without it; it comes
-/// back.
+/// Blocks the leader's packets in one direction under load. The other nodes must elect a new
+/// leader, and the old leader must rejoin afterwards.
 fn cut_the_leader(cluster: &mut Cluster, wire: &mut Wire, cut: fn(&mut Wire, usize, usize, Rule)) {
     let load = Load::judged(cluster, CLIENTS);
     load.go_on(WARM);

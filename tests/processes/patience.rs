@@ -6,8 +6,7 @@ use std::time::Duration;
 
 pub(crate) use crate::launcher::until;
 
-/// For whatever takes an election, a restart or a join on a machine that is busy with something
-/// else.
+/// The timeout for anything that involves an election, a restart or a join on a busy machine.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
 /// Asserts that `took` is below `limit`, but only if `QUORATE_TEST_TIMING=1`, which the full CI run
@@ -21,15 +20,15 @@ pub(crate) fn check_time(what: &str, took: Duration, limit: Duration) {
     }
 }
 
-/// A figure for whoever reads the run's output; libtest does not swallow it.
+/// Prints a measurement, bypassing libtest's output capture.
 pub(crate) fn measured(what: &str, figure: &impl std::fmt::Debug) {
     say(&format!("measured: {what}: {figure:?}"));
 }
 
-/// A line on standard error, also from a test that passes.
+/// Prints a line to standard output, even from a test that passes.
 pub(crate) fn say(text: &str) {
     let mut line = String::new();
     writeln!(line, "{text}").unwrap();
-    // Nobody may be reading.
+    // Ignore errors, because the output may have been closed.
     drop(std::io::stdout().write_all(line.as_bytes()));
 }

@@ -15,7 +15,7 @@ use crate::writer::Load;
 /// A node waits 3 s for a leader before it gives up; the rest is for a busy machine.
 const REFUSAL_MAX: Duration = Duration::from_secs(6);
 
-/// Asked through HTTP; how long the refusal took.
+/// Sends an HTTP request that must fail with 503 in bounded time, and returns the response body.
 fn refused_over_http(cluster: &Cluster, node: usize, line: &str) -> serde_json::Value {
     let asked = Instant::now();
     let answer = http::request(cluster.addr(node), line, &[], b"v").unwrap();
@@ -55,7 +55,7 @@ fn assert_serves_stale_reads(cluster: &Cluster, node: usize) {
     check_time("stale reads", asked.elapsed(), Duration::from_secs(2));
     assert_eq!(http::get(cluster.addr(node), "/livez").unwrap().status, 200);
     assert_eq!(http::get(cluster.addr(node), "/readyz").unwrap().status, 503);
-    // READWRITE takes the permission back.
+    // READWRITE disables stale reads again.
     command(&["READWRITE"]).query::<()>(&mut connection).unwrap();
     command(&["GET", "before"]).query::<Value>(&mut connection).unwrap_err();
 }
@@ -95,7 +95,7 @@ fn a_leader_that_slept_through_its_replacement_serves_nothing_old() {
     let leader = cluster.leader();
     let others = cluster.followers();
     cluster.tell(leader, &["SET", "k", "old"]);
-    // Questions that lie in its sockets when it wakes up, before anything else can reach it.
+    // These requests wait in the old leader's sockets, so it reads them as soon as it resumes.
     let mut asked: Vec<_> = (0..20).map(|_| connect(cluster.addr(leader)).unwrap()).collect();
     cluster.pause(leader);
     let paused = Instant::now();

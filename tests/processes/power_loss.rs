@@ -18,19 +18,19 @@ use crate::writer::Load;
 const NODES: usize = 3;
 const EVERYBODY: [usize; NODES] = [0, 1, 2];
 const CLIENTS: usize = 4;
-/// Each round takes one node's power, and then everybody's.
+/// In each round, one node loses power and then all nodes do.
 const ROUNDS: usize = 6;
-/// No round begins later.
+/// No new round starts after this time.
 const TIME_MAX: Duration = Duration::from_secs(30);
-/// At most this many writes are acknowledged between two failures, and at least a few.
+/// The maximum and minimum number of acknowledged writes between two power failures.
 const WRITES_MAX: usize = 300;
 const WRITES_MIN: usize = 20;
 /// Large enough for the log to roll to another segment every few rounds.
 const HEAVY_BYTES: usize = 4 << 20;
-/// Small enough for snapshots to be under way when the power fails.
+/// A threshold small enough for snapshots to be in progress when the power fails.
 const SMALL_SNAPSHOTS: &[&str] = &["--snapshot-log-size", "64kb"];
 
-/// Field order matters: nodes end before their disks go.
+/// Field order matters: the nodes must stop before their disks are unmounted.
 struct World {
     cluster: Cluster,
     images: Images,
@@ -38,8 +38,8 @@ struct World {
 }
 
 impl World {
-    /// Three voters, each on a disk of its own, on both engines in turn, started by way of
-    /// `wrapper`; `journalled` of the disks have a journal of all data.
+    /// Starts three voters with alternating engines, each on its own disk and under the command
+    /// prefix `wrapper`. `journalled` of the disks use full data journalling.
     #[track_caller]
     fn started_by(wrapper: &[&str], journalled: usize, flags: &[&str]) -> Option<Self> {
         let images = Images::mounted(NODES, journalled, wrapper)?;
@@ -68,7 +68,8 @@ impl World {
         load.go_on(WRITES_MIN + self.random.below(WRITES_MAX));
     }
 
-    /// Disks first, processes then: what a node does in between reaches no disk.
+    /// Stops the disks before killing the processes, so that nothing a node writes in between is
+    /// persisted.
     #[track_caller]
     fn cut_power(&mut self, nodes: &[usize]) {
         self.images.cut_power(nodes);
@@ -83,7 +84,7 @@ impl World {
         }
     }
 
-    /// Takes the power of `nodes` at a random moment under load, and gives it back.
+    /// Cuts the power of `nodes` at a random moment under load, and then restores it.
     #[track_caller]
     fn lose_power(&mut self, nodes: &[usize], load: &Load) {
         let leader = self.cluster.leader();
@@ -95,7 +96,7 @@ impl World {
         under_way.join().unwrap();
     }
 
-    /// Has a large value on its way to the logs; whether it arrives is nobody's concern.
+    /// Starts writing a large value in the background, and ignores the outcome.
     fn write_something_heavy(&mut self) -> JoinHandle<()> {
         let addr = self.cluster.addr(self.random.below(NODES)).to_owned();
         let value = "heavy".repeat(HEAVY_BYTES / 5);
@@ -118,17 +119,19 @@ fn every_acknowledged_write_survives_power_loss_in_all_shards() {
 
 #[track_caller]
 fn survives(flags: &[&str], rounds_max: usize) {
-    // One of them loses what the others have written past the page cache.
+    // One disk uses data journalling, so it also loses unsynced direct writes that the other disks
+    // keep.
     let Some(mut world) = World::started_by(&[], 1, flags) else { return };
     let started = Instant::now();
-    // The simulator's clients mix slots, and expect one order of all keys.
+    // The simulator's clients mix slots and expect a single order across all keys, so they cannot
+    // run with shards.
     let start = if world.cluster.has_shards() { Load::start } else { Load::judged };
     let load = start(&world.cluster, CLIENTS);
     let mut rounds = 0;
     while rounds < rounds_max && started.elapsed() < TIME_MAX {
         let victim = world.random.below(NODES);
         world.lose_power(&[victim], &load);
-        // Half of the time the next failure meets a node that has just come back.
+        // In half of the rounds, the next failure hits a node that is still recovering.
         if world.random.below(2) == 0 {
             world.cluster.wait_until_ready();
         }
@@ -144,18 +147,17 @@ fn survives(flags: &[&str], rounds_max: usize) {
     measured("all of this took", &started.elapsed());
 }
 
-/// The control: without it, nobody knows whether anything was lost that a sync did not save. What
-/// is written past the page cache is on the image's device at once; with a journal of all data it
-/// is not.
+/// This negative control proves that a simulated power failure discards unsynced data. It uses full
+/// data journalling, because direct writes would otherwise reach the device immediately.
 #[test]
 fn nodes_whose_fsync_lies_lose_acknowledged_writes_when_all_lose_power_at_once() {
     let Some(mut world) = World::started_by(&["eatmydata"], NODES, &[]) else { return };
-    // That they are members of a cluster is not to be lost, only what is written from now on.
+    // Persist the cluster membership, so that only later writes can be lost.
     EVERYBODY.iter().for_each(|&node| world.images.sync(node));
     let load = Load::start(&world.cluster, CLIENTS);
     world.go_on_until_a_random_moment(&load);
     world.cut_power(&EVERYBODY);
-    // A client that went on would notice, and panic.
+    // Stop the clients, which would otherwise notice the lost writes and panic.
     let ledger = load.stop();
     world.restore_power(&EVERYBODY);
     world.cluster.wait_until_ready();

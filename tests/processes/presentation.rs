@@ -12,7 +12,7 @@ const SHARDED: &[&str] = &["--cluster-mode", "--shards", "3"];
 const FORMATS_OF_0_4: (&str, &str) = ("QUORATE_TEST_FORMATS", "1-4");
 const FORMATS_OF_0_5: (&str, &str) = ("QUORATE_TEST_FORMATS", "1-5");
 const CHART_OF_0_5: (&str, &str) = ("QUORATE_ALWAYS_PRIMARY", "true");
-/// The variables in the output of `helm template`.
+/// The environment variables in the output of `helm template`.
 const CHART: &[(&str, &str)] = &[("QUORATE_INITIAL_ALWAYS_PRIMARY", "true"), CHART_OF_0_5];
 
 fn owned(variables: &[(&str, &str)]) -> Vec<(String, String)> {

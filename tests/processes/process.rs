@@ -8,30 +8,31 @@ use crate::launcher;
 pub(crate) use crate::launcher::{Process, free_addr, tail};
 use crate::quorate::binary;
 
-/// What a node is started with; the same at every start.
+/// A node's start configuration, which is reused at every restart.
 #[derive(Clone, Debug)]
 pub(crate) struct Recipe {
     pub(crate) name: String,
     pub(crate) addr: String,
     pub(crate) data_dir: PathBuf,
-    /// Standard error of all its lives, one after the other.
+    /// The file that collects the standard error of all of the node's runs.
     pub(crate) log: PathBuf,
-    /// Besides name, address and directory.
+    /// The flags other than the name, address and data directory.
     pub(crate) flags: Vec<String>,
-    /// A small disk of its own, which lives as long as the process does.
+    /// The size of the node's own file system, if it has one. The file system lasts as long as the
+    /// process.
     pub(crate) disk_bytes: Option<u64>,
-    /// What stands before the binary: programs that arrange something and then become it.
+    /// A command prefix of programs that set up the environment and then exec the binary.
     pub(crate) wrapper: Vec<String>,
-    /// Variables of its environment.
+    /// The node's environment variables.
     pub(crate) variables: Vec<(String, String)>,
 }
 
-/// A mount namespace with a file system of `$1` bytes over `$2`, then the rest of the arguments in
-/// it.
+/// A script for a mount namespace, which mounts a tmpfs of `$1` bytes at `$2` and then runs the
+/// remaining arguments.
 const ENCLOSED: &str = r#"mount -t tmpfs -o size="$1" quorate-test "$2" && shift 2 && exec "$@""#;
 
 impl Recipe {
-    /// Sets flags with a value each, whatever they were.
+    /// Sets flags from name and value pairs, replacing any existing values.
     pub(crate) fn set(&mut self, flags: &[&str]) {
         for pair in flags.chunks(2) {
             if let Some(at) = self.flags.iter().position(|flag| flag == pair[0]) {
@@ -74,12 +75,13 @@ impl Recipe {
         Process::start(&mut command, self.log.clone())
     }
 
-    /// What it has said so far.
+    /// Returns the node's log output so far.
     pub(crate) fn log_text(&self) -> String {
         launcher::read_log(&self.log)
     }
 
-    /// Where `path` of its directory can be reached from outside of its mount namespace.
+    /// Resolves `path` in the node's data directory for access from outside the node's mount
+    /// namespace.
     pub(crate) fn inside(&self, process: &Process, path: &str) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", process.id()));
         let dir = self.data_dir.strip_prefix("/").unwrap_or(&self.data_dir);

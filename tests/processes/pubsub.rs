@@ -21,14 +21,14 @@ fn listen(cluster: &Cluster, node: usize, channel: &str) -> Connection {
     connection
 }
 
-/// The next message.
+/// Returns the payload of the next message.
 fn hear(connection: &mut Connection) -> String {
     let (_, _, payload): (String, String, String) =
         redis::from_redis_value(connection.recv_response().unwrap()).unwrap();
     payload
 }
 
-/// Waits until all of `nodes` know of this many subscribers.
+/// Waits until all `nodes` report `count` subscribers for `channel`.
 fn wait_for_subscribers(cluster: &Cluster, nodes: &[usize], channel: &str, count: usize) {
     until("all know how many listen", LONG, || {
         for node in nodes {
@@ -64,7 +64,7 @@ fn messages_between_nodes(engine: &[&str]) {
             *expected += 1;
         }
     }
-    // A node dies, and with it its subscriber; it comes back, and hears again.
+    // Killing a node removes its subscriber. After a restart, the node must deliver messages again.
     cluster.kill(&[2]);
     wait_for_subscribers(&cluster, &[0, 1], "news", 2);
     cluster.tell(0, &["PUBLISH", "news", "two left"]);
@@ -128,7 +128,7 @@ fn a_subscriber_that_does_not_read_is_cut_off_and_the_others_hear_everything() {
     wait_for_subscribers(&cluster, &[0, 1], "news", 2);
     let mut publisher = connect(cluster.addr(0)).unwrap();
     let payload = "x".repeat(1 << 20);
-    // More than may wait, and than the system takes for a socket.
+    // Publish more than the subscriber's output limit and its socket buffers can hold.
     for _ in 0..64 {
         let told: usize = command(&["PUBLISH", "news", &payload]).query(&mut publisher).unwrap();
         assert!(told > 0);
@@ -137,7 +137,7 @@ fn a_subscriber_that_does_not_read_is_cut_off_and_the_others_hear_everything() {
     wait_for_subscribers(&cluster, &[0, 1], "news", 1);
     let info: String = cluster.ask(1, &["INFO", "stats"]);
     assert!(info.contains("client_output_buffer_limit_disconnections:1\r\n"), "{info}");
-    // It learns that when it reads.
+    // The slow subscriber notices the disconnect when it reads.
     let mut heard = vec![0; 1 << 20];
     while slow.read(&mut heard).is_ok_and(|count| count > 0) {}
     cluster.tell(0, &["PUBLISH", "news", "the end"]);

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::launcher;
 pub(crate) use crate::launcher::Ended;
 
-/// A command ends within its own patience.
+/// A timeout for subcommands, which normally finish within their own timeouts.
 const LIMIT: Duration = Duration::from_secs(90);
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -61,8 +61,8 @@ fn build() -> String {
     messages.find_map(|message| Some(message.unwrap()["executable"].as_str()?.to_owned())).unwrap()
 }
 
-/// `quorate` with `args`, and without the variables of these tests, which it would take for its
-/// own.
+/// Builds a `quorate` command with `args`, without the test variables that the binary would treat
+/// as its own settings.
 pub(crate) fn command(args: &[&str]) -> Command {
     let mut command = launcher::command(binary());
     command.args(args);
@@ -75,7 +75,7 @@ pub(crate) fn run(args: &[&str]) -> Ended {
     launcher::run(command(args).stdin(Stdio::null()), LIMIT)
 }
 
-/// Runs it; it must succeed. What it said.
+/// Runs a `quorate` command that must succeed, and returns its standard output.
 #[track_caller]
 pub(crate) fn done(args: &[&str]) -> String {
     let ended = run(args);
@@ -83,14 +83,15 @@ pub(crate) fn done(args: &[&str]) -> String {
     ended.out
 }
 
-/// Runs it with `--output json`; it must succeed.
+/// Runs a `quorate` command with `--output json`, and returns the parsed output. The command must
+/// succeed.
 #[track_caller]
 pub(crate) fn json(args: &[&str]) -> Value {
     let out = done(&[args, &["--output", "json"]].concat());
     serde_json::from_str(&out).unwrap_or_else(|_| panic!("quorate {args:?} said no JSON: {out}"))
 }
 
-/// Runs it; it must fail with 1. What it complained of.
+/// Runs a `quorate` command that must fail with exit code 1, and returns its error output.
 #[track_caller]
 pub(crate) fn refused(args: &[&str]) -> String {
     let ended = run(args);

@@ -14,12 +14,12 @@ use crate::tool;
 
 const README: &str = include_str!("../../README.md");
 
-/// Ends the demo, and with it its nodes.
+/// Stops the demo and its nodes when it is dropped.
 struct Demo(Child);
 
 impl Drop for Demo {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         kill_process(Pid::from_child(&self.0), Signal::INT).unwrap_or_default();
         drop(self.0.wait());
     }
@@ -54,7 +54,7 @@ fn the_first_commands_of_the_readme_work() {
                     });
                 }
             }
-            // CI has run it before this test.
+            // Only check that CI runs this command, instead of running it again.
             "cargo test" => {
                 let ci = concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/run");
                 assert!(fs::read_to_string(ci).unwrap().lines().any(|it| it.starts_with(line)));

@@ -36,18 +36,19 @@ fn revision(addr: &str, key: &str) -> u64 {
     answer.header("etag").unwrap().trim_matches('"').parse().unwrap()
 }
 
-/// For a new cluster whose old one had the key `versioned`.
+/// Checks a recovered or restored cluster whose predecessor had the key `versioned`.
 pub(crate) fn assert_versioned_key_is_kept_and_revisions_are_skipped(cluster: &Cluster) {
     let (_, revision, _, deleted, _, _): (String, i64, String, i64, String, Vec<String>) =
         cluster.ask(0, &["VKV.DEL", "versioned"]);
     assert!(deleted == 1 && revision > 1 << 30, "{deleted} deleted at {revision}");
 }
 
-/// Three nodes with these flags, of which only the first one's directory is left.
+/// Starts three nodes with `flags`, writes data, and leaves only the first node's directory as the
+/// survivor.
 pub(crate) fn survivor(flags: &[&str]) -> (Cluster, String) {
     let mut cluster = Cluster::with_flags(3, flags);
-    // Large enough for a flush or a snapshot where these are made early, and behind it something
-    // small.
+    // The first value is large enough to trigger a flush or snapshot at low thresholds. Small
+    // writes follow it.
     cluster.tell(0, &["SET", "large", &"v".repeat(100_000)]);
     for at in 0..100 {
         cluster.tell(at % 3, &["SET", &format!("k{at}"), &at.to_string()]);
@@ -67,7 +68,7 @@ fn a_survivor_becomes_a_cluster_that_the_others_join_anew() {
     }
 }
 
-/// What is large takes long: then a line says how far it is, and is gone in the end.
+/// Asserts that a recovery shows a progress bar on a terminal, and clears the bar at the end.
 fn how_far_it_is_shows_on_a_terminal(dir: &str) {
     if !tool::is_there(&["script", "--version"]) {
         return;
@@ -79,7 +80,7 @@ fn how_far_it_is_shows_on_a_terminal(dir: &str) {
     assert!(found.contains("n1 of cluster") && found.contains("Nothing was changed"), "{said:?}");
 }
 
-/// Looks without touching anything; the survivor's last entry.
+/// Checks that a dry run modifies nothing, and returns the survivor's last log index.
 fn last_of_a_dry_run(dir: &Path, old: &str) -> u64 {
     let text = dir.to_str().unwrap();
     let before = content(dir);
@@ -117,7 +118,7 @@ fn a_survivor_becomes_a_cluster(flags: &[&str]) {
     let text = dir.display().to_string();
     cluster.restart(0);
     until("it answers", LONG, || cluster.status(0));
-    // Alone it is no majority; and while it runs, nobody recovers it.
+    // The survivor alone has no quorum, but it cannot be recovered while it is running.
     assert!(
         refused(&["recover", "--data-dir", &text, "--yes"]).contains("in use by another process")
     );
@@ -136,7 +137,8 @@ fn a_survivor_becomes_a_cluster(flags: &[&str]) {
     }
     assert!(cluster.ask::<i64>(0, &["TTL", "leased"]) > 9_000);
     assert_versioned_key_is_kept_and_revisions_are_skipped(&cluster);
-    // Whoever holds a revision from before can tell: what is written now is far above it.
+    // New revisions are far higher than old ones, so a client with an old revision can detect the
+    // recovery.
     let addr = cluster.addr(0).to_owned();
     let kept = revision(&addr, "k1");
     assert!(kept >> 20 <= last, "what was there keeps its revision");
@@ -154,8 +156,8 @@ fn a_survivor_becomes_a_cluster(flags: &[&str]) {
     the_others_come_back_empty(&mut cluster, &new);
 }
 
-/// An old member with its old directory is refused; with an empty one it is welcome under its old
-/// name.
+/// Asserts that an old member is rejected with its old directory, but can join under its old name
+/// with an empty directory.
 fn the_others_come_back_empty(cluster: &mut Cluster, new: &str) {
     let addr = cluster.addr(0).to_owned();
     cluster.restart(1);
@@ -190,12 +192,12 @@ fn an_interrupted_recovery_is_finished(flags: &[&str]) {
     let new = made["recovered"]["cluster"].as_str().unwrap().to_owned();
     let at = |name: &str| dir.join(name);
     let aside = |name: &str| dir.join(format!("{name}.before-recovery-{new}"));
-    // In the order in which they take their place.
+    // The parts of the directory, in the order in which the recovery moves them into place.
     let state = if aside("engine").exists() { "engine" } else { "snapshots" };
     let parts = ["log", state];
     let kept: Vec<_> = parts.iter().map(|part| aside(part).display().to_string()).collect();
     assert_eq!(made["recovered"]["kept"], serde_json::json!(kept));
-    // Each moment at which a crash could have come, the last one first.
+    // Simulate a crash at each step of the recovery, starting with the last step.
     for undone in 1..=2 * parts.len() {
         fs::copy(at("identity"), at("recovering/identity")).unwrap();
         let steps = parts.iter().rev().flat_map(|part| [(part, true), (part, false)]);

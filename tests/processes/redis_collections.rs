@@ -105,7 +105,7 @@ const COMMANDS: &[&str] = &[
     "GEORADIUSBYMEMBER g0/g1 e 2000 km ?STORE/STOREDIST ?g2",
     "GEORADIUS_RO g0/g1 lon lat 2000 km ?DESC ?COUNT ?s",
     "GEORADIUSBYMEMBER_RO g0/g1 e 2000 km ?ASC ?STORE ?g2",
-    // Without scores: the last digit of a sine is not the same everywhere.
+    // Omit the scores, because the last digit of a sine differs between platforms.
     "ZRANGE g0/g1/g2 0 -1",
     "ZADD big i b i b &&",
     "ZADD big i b i b &&",
@@ -149,7 +149,7 @@ const LISTS_AND_SETS: &[&str] = &[
     "LPOS a c RANK s COUNT 0 MAXLEN s",
     "LPOS a c COUNT/MAXLEN n",
     "LSET a s c",
-    // Both references take only 32 bits of an index.
+    // Both reference servers use only 32 bits of an index.
     "LSET a i/f c",
     "LINSERT a BEFORE/AFTER/beside c c",
     "LREM a s c",

@@ -23,7 +23,7 @@ use crate::patience::say;
 use crate::seed::{self, Random};
 
 const SECONDS: &str = "QUORATE_DIFFERENTIAL_SECONDS";
-/// Commands of one round, which begins with empty databases.
+/// The number of commands in a round. Each round starts with empty databases.
 const ROUND: usize = 400;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -96,7 +96,7 @@ fn pairs(items: &[Reply]) -> Vec<String> {
     pairs
 }
 
-/// The reply with all numbers spelled in one way.
+/// Normalizes the format of all numbers in a reply.
 fn numerically(reply: &Reply) -> Reply {
     match reply {
         Reply::Bulk(Some(text)) => {
@@ -109,8 +109,8 @@ fn numerically(reply: &Reply) -> Reply {
     }
 }
 
-/// What is said of streams, without what depends on the moment or on how Redis holds them in
-/// memory, and without what `reference` has its own rules for.
+/// Normalizes a stream reply by removing fields that depend on timing, on Redis's memory layout, or
+/// on rules specific to `reference`.
 pub(crate) fn without_times(reply: &Reply, reference: Reference) -> Reply {
     let Reply::Array(Some(items)) = reply else { return reply.clone() };
     let is_text = |item: &Reply| matches!(item, Reply::Bulk(Some(_)));
@@ -126,8 +126,8 @@ pub(crate) fn without_times(reply: &Reply, reference: Reference) -> Reply {
     }
     let is_told = |name: &Reply| {
         let Reply::Bulk(Some(name)) = name else { return true };
-        // Quorate has no producers that Redis 8.8 could count, and Valkey's counters of groups miss
-        // entries that were removed.
+        // Quorate has no idempotent producers, which Redis 8.8 counts, and Valkey's group counters
+        // ignore deleted entries.
         let own: &[&str] = match reference {
             Reference::Redis => &["idmp-", "pids-", "iids-"],
             Reference::Valkey => &["entries-read", "lag"],
@@ -146,13 +146,13 @@ pub(crate) fn without_times(reply: &Reply, reference: Reference) -> Reply {
     Reply::Array(Some(told))
 }
 
-/// True when both mean the same.
+/// Returns true if Quorate's reply and the reference server's reply are equivalent.
 fn same(words: &[Vec<u8>], ours: &Reply, theirs: &Reply, reference: Reference) -> bool {
     let name = String::from_utf8_lossy(&words[0]).into_owned();
     match (name.as_str(), ours, theirs) {
-        // Valkey has other words for some errors, and finds some in another order.
+        // Valkey words some errors differently, and checks for some errors in a different order.
         (_, Reply::Error(_), Reply::Error(_)) if reference == Reference::Valkey => true,
-        // In no order.
+        // The order of these replies is unspecified.
         ("KEYS" | "HKEYS" | "HVALS" | "SMEMBERS" | "SINTER" | "SUNION" | "SDIFF", ..) => {
             sorted(ours) == sorted(theirs)
         }
@@ -162,11 +162,11 @@ fn same(words: &[Vec<u8>], ours: &Reply, theirs: &Reply, reference: Reference) -
         _ if name.starts_with('X') => {
             without_times(ours, reference) == without_times(theirs, reference)
         }
-        // The same number has several spellings.
+        // The same number can be formatted in several ways.
         _ if name.starts_with('Z') || name.starts_with("GEO") => {
             numerically(ours) == numerically(theirs)
         }
-        // The one was asked a moment after the other, and their clocks are not one.
+        // The servers receive the command at slightly different times, and have separate clocks.
         ("TTL", Reply::Int(ours), Reply::Int(theirs)) => {
             ours.signum() == theirs.signum() && ours.abs_diff(*theirs) <= 1
         }
@@ -175,15 +175,15 @@ fn same(words: &[Vec<u8>], ours: &Reply, theirs: &Reply, reference: Reference) -
         }
         ("EXPIRETIME", Reply::Int(ours), Reply::Int(theirs)) => ours.abs_diff(*theirs) <= 1,
         ("PEXPIRETIME", Reply::Int(ours), Reply::Int(theirs)) => ours.abs_diff(*theirs) <= 1_500,
-        // How often Redis shares a value in memory; Quorate shares none.
+        // The reference count depends on how Redis shares values in memory. Quorate shares none.
         ("OBJECT", Reply::Int(1..), Reply::Int(1..)) => true,
         _ => ours == theirs,
     }
 }
 
-/// True for a command that Valkey may answer otherwise than Redis, and so is not asked.
+/// Returns true if Valkey may reply differently from Redis, in which case the command is skipped.
 fn valkey_differs(words: &[Vec<u8>]) -> bool {
-    // Valkey takes no hexadecimal numbers.
+    // Valkey does not accept hexadecimal numbers.
     let is_hexadecimal = words.iter().any(|word| word.ends_with(b"0x10"));
     // A negative offset selects nothing, but in a large sorted set Valkey counts it from the end:
     // https://github.com/valkey-io/valkey/pull/4637
@@ -193,15 +193,17 @@ fn valkey_differs(words: &[Vec<u8>]) -> bool {
     is_hexadecimal || has_negative_offset
 }
 
-/// Chance's next command: `k` is a key, `v` a value, `n` a number, `t` a time to live in seconds
-/// that none outlives, `m` the same in milliseconds, `j` the place of a bit and `g` the type of a
-/// field of bits, `lon` and `lat` a place on the earth; a slash separates choices, and `?` in
-/// front makes a word optional. For the collections of `redis_collections`: `h`, `z` and `x` are
-/// their keys, `e` an element, `w` a score, `r` a bound of scores and `l` of names; `q` is the
-/// key of a stream, `o` an ID of its entries, and `u` a bound of IDs; `&` repeats the two words
-/// in front of it, up to 60 times, `&&` up to 900 times. `b` and `i` are a member and a score of
-/// a sorted set with thousands. `a` is the key of a list, `y` of a set, `c` an element of either,
-/// a pattern of BY and GET stands for other keys with it, and `p` is such a pattern.
+/// Templates for random commands. `k` is a key, `v` a value, `n` a number, `t` a TTL in seconds
+/// that outlasts the test, `m` such a TTL in milliseconds, `j` a bit offset, `g` a bitfield type,
+/// and `lon` and `lat` are coordinates. A slash separates alternatives, and a leading `?` makes a
+/// word optional.
+///
+/// For `redis_collections`, `h`, `z` and `x` are collection keys, `e` is an element, `w` a score,
+/// `r` a score bound and `l` a lexicographical bound. `q` is a stream key, `o` an entry ID and `u`
+/// an ID bound. `&` repeats the preceding two words up to 60 times, and `&&` up to 900 times. `b`
+/// and `i` are a member and a score of a sorted set with thousands of members. `a` is a list key,
+/// `y` a set key, and `c` an element of either. `p` is a BY or GET pattern, which maps such an
+/// element to another key.
 const COMMANDS: &[&str] = &[
     "SET k v",
     "SET k v ?NX/XX ?GET",
@@ -248,7 +250,7 @@ const COMMANDS: &[&str] = &[
     "BITFIELD k GET g j GET g j",
     "BITFIELD k SET g j n INCRBY g j n GET g j",
     "BITFIELD k OVERFLOW FAIL/WRAP INCRBY g j n SET g j n",
-    // For the lowest of all numbers, Redis takes the highest that fits.
+    // With the lowest 64-bit integer, Redis saturates to the highest value that fits.
     "BITFIELD k OVERFLOW SAT INCRBY g j n SET g j s",
     "BITFIELD k OVERFLOW SAT/FAIL/x INCRBY g j s ?GET",
     "BITFIELD_RO k GET g j ?SET ?g ?j ?1",
@@ -307,12 +309,13 @@ const COMMANDS: &[&str] = &[
     "NONSENSE k",
 ];
 
-/// What only Redis has.
+/// Templates for commands and options that only Redis supports.
 const OF_REDIS: &[&str] = &[
     "SET k v",
     "SET k a",
     "SET k v IFEQ/IFNE v ?GET",
-    // The digest of `a`. With GET, Redis answers twice to one that is malformed.
+    // The hexadecimal value is the digest of `a`. With GET, Redis replies twice to a malformed
+    // digest.
     "SET k v IFDEQ/IFDNE e6c632b61e964e1f/E6C632B61E964E1F/0123456789abcdef ?GET",
     "SET k v IFDEQ/IFDNE v",
     "DELEX k ?IFEQ/IFNE/NX v",
@@ -327,11 +330,11 @@ const OF_REDIS: &[&str] = &[
     "ZUNIONSTORE/ZINTERSTORE z 2 z z AGGREGATE COUNT",
 ];
 
-/// What only Valkey has.
+/// Templates for commands and options that only Valkey supports.
 const OF_VALKEY: &[&str] = &[
     "SET k v",
     "DELIFEQ k v",
-    // Redis has it, too, but tells `expire` before `set`.
+    // Redis also supports this command, but emits the `expire` event before `set`.
     "MSETEX 1 k v ?NX/XX EX t",
     "HSETEX k NX/XX ?FNX/FXX FIELDS 1 d v",
     "HGETALL k",
@@ -379,7 +382,7 @@ fn element(random: &mut Random) -> String {
     if random.below(40) > 0 {
         return random.below(12).to_string();
     }
-    // SORT of both references refuses a number that is empty or begins with a blank.
+    // In both reference servers, SORT rejects a number that is empty or starts with a space.
     Some(pick(random, VALUES)).filter(|it| !["", " 1"].contains(it)).unwrap_or("x").to_owned()
 }
 
@@ -400,7 +403,7 @@ fn word(random: &mut Random, text: &str) -> Vec<u8> {
     ];
     const FLOATS: &[&str] =
         &["0.1", "-0.1", "1e3", "5.0e-2", "3.14159", "1e308", "inf", "x", "1e17"];
-    // Sums of these are exact, whatever their order.
+    // Sums of these scores are exact in any order.
     const SCORES: &[&str] = &[
         "0", "1", "1", "-1", "2", "3.5", "-2.25", "100", "1e6", "-0", "0x10", "inf", "-inf", "+5",
         "x", "",
@@ -415,7 +418,7 @@ fn word(random: &mut Random, text: &str) -> Vec<u8> {
         "j" if random.below(12) > 0 => random.below(90).to_string(),
         "j" => format!("{}{}", pick(random, &["#", "", "-"]), random.below(9)),
         "lon" | "lat" if random.below(30) == 0 => pick(random, &["181", "-86", "x"]).to_owned(),
-        // Redis writes 17 digits after the point: too few for places that are closer to 0.
+        // Redis prints 17 decimal places, which is too few for coordinates closer to 0.
         "lon" | "lat" => {
             format!("{}{}.{}5", pick(random, &["", "-"]), random.below(80), 1 + random.below(9))
         }
@@ -423,7 +426,7 @@ fn word(random: &mut Random, text: &str) -> Vec<u8> {
             format!("{}{}", pick(random, &["i", "u"]), 1 + random.below(64))
         }
         "g" => pick(random, &["i65", "u0", "i", "8", "x8", "I8", "u63", "i64"]).to_owned(),
-        // Sorted sets with one score only.
+        // Sorted sets whose members all have the same score.
         "x" => format!("x{}", random.below(3)),
         "h" | "z" | "q" if random.below(30) > 0 => format!("{text}{}", random.below(3)),
         "h" | "z" | "q" => format!("k{}", random.below(5)),
@@ -431,7 +434,8 @@ fn word(random: &mut Random, text: &str) -> Vec<u8> {
         "e" => format!("e{}", random.below(400)),
         "b" => format!("b{}", random.below(9_000)),
         "a" | "y" if random.below(30) > 0 => format!("{text}{}", random.below(3)),
-        // Of another type, but no set where lists are sorted: those have no order of their own.
+        // A key of the wrong type. It must not be a set, because SORT would expose a set's
+        // unspecified order.
         "a" => format!("h{}", random.below(3)),
         "y" => format!("w{}", random.below(4)),
         "c" => element(random),
@@ -494,13 +498,13 @@ fn commands_by_chance_answer_as_redis_does() {
     }
 }
 
-/// Plays rounds until the time is over.
+/// Runs rounds of random commands until the configured time has passed.
 pub(crate) fn play_for_a_while(seed: u64, commands: (&[&str], &str), ours: &str, theirs: &Server) {
     let seconds = std::env::var(SECONDS).map_or(5, |text| text.parse().unwrap());
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut rounds = 0;
     while Instant::now() < end {
-        // The engine stays the same.
+        // A step of 4 preserves the seed's choice of engine.
         let seed = seed.wrapping_add(4 * rounds);
         play(seed, commands, ours, theirs);
         rounds += 1;
@@ -534,7 +538,7 @@ fn carry(value: &[u8], from: &mut Client, to: &mut Client) {
     let late: &[u8] = b"4102444800000";
     assert_eq!(to.ask(&words(&[b"RESTORE", b"k", late, &dumped, b"ABSTTL", b"FREQ", b"3"])), ok);
     assert_eq!(to.ask(&words(&[b"PEXPIRETIME", b"k"])), Reply::Int(4_102_444_800_000));
-    // A time that has passed is no error, and leaves no key.
+    // An expiry time in the past is not an error, but leaves no key.
     assert_eq!(to.ask(&words(&[b"RESTORE", b"k", b"1", &dumped, b"ABSTTL", b"REPLACE"])), ok);
     assert_eq!(to.ask(&words(&[b"EXISTS", b"k"])), Reply::Int(0));
 }
@@ -551,17 +555,17 @@ fn what_one_server_dumps_the_other_restores() {
     }
 }
 
-/// `words`, and what must follow it for both servers to be in the same state.
+/// Returns `words`, followed by any command needed to bring both servers to the same state.
 ///
-/// A write of bits that changes none makes the string `raw` in Redis, and writes nothing in
-/// Quorate. An empty APPEND makes it `raw` in both.
+/// A bit write that changes no bits converts the string to the `raw` encoding in Redis, but writes
+/// nothing in Quorate. An empty APPEND converts it to `raw` in both.
 fn leveled(words: Vec<Vec<u8>>) -> Vec<Vec<Vec<u8>>> {
     let writes_bits = matches!(&words[0][..], b"SETBIT" | b"BITFIELD");
     let append = writes_bits.then(|| vec![b"APPEND".to_vec(), words[1].clone(), Vec::new()]);
     [words].into_iter().chain(append).collect()
 }
 
-/// What is asked next: a transaction of commands, or commands one by one.
+/// Draws the next requests, which are either one transaction or individual commands.
 fn drawn(random: &mut Random, commands: &[&str]) -> Vec<Vec<Vec<Vec<u8>>>> {
     if random.below(12) > 0 {
         return leveled(command(random, commands)).into_iter().map(|one| vec![one]).collect();
@@ -569,8 +573,8 @@ fn drawn(random: &mut Random, commands: &[&str]) -> Vec<Vec<Vec<Vec<u8>>>> {
     vec![(0..2 + random.below(4)).flat_map(|_| leveled(command(random, commands))).collect()]
 }
 
-/// What `commands` are answered: one by itself, or all of a transaction; first that they are
-/// queued, or why not.
+/// Sends a single command directly, or several commands as a transaction, and returns the replies.
+/// For a transaction, the queueing replies come first.
 fn ask(client: &mut Client, commands: &[Vec<Vec<u8>>]) -> Vec<Reply> {
     if let [one] = commands {
         return vec![client.ask(one)];
@@ -584,9 +588,10 @@ fn ask(client: &mut Client, commands: &[Vec<Vec<u8>>]) -> Vec<Reply> {
     replies
 }
 
-/// Plays one round of `commands`; `test` repeats it.
+/// Runs one round of `commands`. `test` is the test name for the reproduction command.
 fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Server) {
-    // With Valkey, which has other events, Quorate runs as it does while nobody listens.
+    // Valkey emits different events, so the comparison with Valkey tests Quorate without event
+    // listeners.
     let mut listeners = (server.reference == Reference::Redis)
         .then(|| [ours, &server.addr].map(events::Listener::new));
     let [ours, theirs] = &mut [ours, &server.addr].map(Client::connect);
@@ -600,22 +605,23 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
         }
         let (one, two) = (ask(ours, &commands), ask(theirs, &commands));
         said.push(commands.iter().map(|words| shown(words)).collect::<Vec<_>>().join("; "));
-        // After the answers to be queued come those of the commands, in their order.
+        // The queueing replies are followed by the commands' replies in the same order.
         let mean = commands.iter().cycle().zip(one.iter().zip(&two));
         let is_same = one.len() == two.len()
             && mean
                 .fold(true, |fits, (words, (one, two))| fits && same(words, one, two, reference));
         let heard = listeners.as_mut().map(|both| both.each_mut().map(events::Listener::heard));
         let [mut heard_one, mut heard_two] = heard.unwrap_or_default();
-        // Redis tells nothing of a string that BITFIELD has only extended, since all else failed.
+        // Redis emits no event if BITFIELD only extends a string because all of its operations
+        // fail.
         let may_fail = commands.iter().flatten().any(|word| word == b"OVERFLOW");
-        // Each server removes expired keys at a time of its own.
+        // Each server removes expired keys on its own schedule.
         let differs =
             |it: &String| it.contains("expired ") || (may_fail && it.contains(":setbit "));
         heard_one.retain(|event| !differs(event));
         heard_two.retain(|event| !differs(event));
-        // A transaction with a script or a SORT is tried: its writes that change nothing are not
-        // logged, and so have no events.
+        // The leader first tries a transaction that contains a script or a SORT. Its writes that
+        // change nothing are then not logged, and emit no events.
         let mut specs = commands.iter().filter_map(|words| quorate_api::command::lookup(&words[0]));
         let is_tried =
             commands.len() > 1 && specs.any(|it| it.flags.has(Flags::TRIED | Flags::SEEKS));

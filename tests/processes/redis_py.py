@@ -1,4 +1,4 @@
-"""What a redis-py user does, through one node, and what another node then sees."""
+"""Runs typical redis-py operations through one node, and checks their effects through another node."""
 
 import sys
 

@@ -57,7 +57,7 @@ fn transactions(near: &mut Connection, far: &mut Connection) -> RedisResult<()> 
         attempts += 1;
         let value: i64 = connection.get("rs:w")?;
         if attempts == 1 {
-            // Somebody else is faster, through another node.
+            // Another client modifies the watched key through another node.
             far.set::<_, _, ()>("rs:w", 10)?;
         }
         pipe.set("rs:w", value + 1).ignore().get("rs:w").query(connection)

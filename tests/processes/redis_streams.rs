@@ -69,7 +69,7 @@ const COMMANDS: &[&str] = &[
     "EXISTS q q",
 ];
 
-/// Few commands on one stream, so that groups often meet entries that were removed.
+/// A small set of commands on one stream, so that consumer groups often encounter deleted entries.
 const LAG: &[&str] = &[
     "XADD q0 5-* e v",
     "XADD q0 5-* e v",
@@ -85,10 +85,10 @@ const LAG: &[&str] = &[
     "XINFO GROUPS q0",
 ];
 
-/// What Redis 8 has for entries that groups refer to. Not asked: who has the entries that XNACK has
-/// given back, and the order in which entries are claimed that were delivered in one millisecond.
+/// Redis 8 commands for entries that consumer groups reference. The test does not compare the owner
+/// of entries released by XNACK, or the claim order of entries delivered in the same millisecond.
 const REFERENCES: &[&str] = &[
-    // Valkey answers nil in some states in which Redis gives the last entry.
+    // Valkey replies with nil in some states in which Redis returns the last entry.
     "XREAD STREAMS q0 +",
     "XADD q0 5-* e v",
     "XADD q0 5-* e v",

@@ -12,7 +12,7 @@ fn port(cluster: &Cluster, node: usize) -> String {
     cluster.addr(node).rsplit(':').next().unwrap().to_owned()
 }
 
-/// What redis-cli prints for a command, or for `input` without one.
+/// Returns the output of redis-cli for the command `words`, or for `input` if `words` is empty.
 fn cli(cluster: &Cluster, node: usize, words: &[&str], input: &str) -> String {
     let port = port(cluster, node);
     let mut command = vec!["redis-cli", "-p", &port];
@@ -63,8 +63,8 @@ fn redis_cli_runs_transactions_and_asks_for_docs_in_its_shell() {
     for node in both(&cluster) {
         for protocol in ["-2", "-3"] {
             let key = format!("n{node}{protocol}");
-            // Without a command it is a shell, which asks COMMAND DOCS first and knows `help` from
-            // it.
+            // Without a command, redis-cli runs as a shell, which fetches COMMAND DOCS at startup
+            // for its `help`.
             let script = format!(
                 "help get\nMULTI\nSET {key} 41\nINCR {key}\nEXEC\nMULTI\nSET {key} 0\nDISCARD\nGET {key}\n"
             );

@@ -25,7 +25,8 @@ fn every_node_counts_all_members_that_have_a_write() {
     let [_, gone] = cluster.followers()[..] else { panic!("two followers") };
     for node in cluster.running() {
         let mut connection = connect(&cluster, node);
-        // Without a limit of time: who never counted the other follower waited for good.
+        // WAIT has no timeout here, so a node that failed to count the other follower would block
+        // forever.
         assert_eq!(wait(&mut connection, 2, Duration::ZERO), 2, "node {node}");
         let in_transaction: (u64,) =
             redis::pipe().atomic().cmd("WAIT").arg(2).arg(0).query(&mut connection).unwrap();

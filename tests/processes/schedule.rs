@@ -23,7 +23,7 @@ use crate::patience::{LONG, until};
 use crate::quorate::binary;
 use crate::{http, quorate};
 
-/// Waits until `backup` in the node's status is as `wanted`, and returns it.
+/// Waits until the `backup` field of the node's status satisfies `wanted`, and returns that field.
 #[track_caller]
 pub(crate) fn shown(
     cluster: &Cluster,
@@ -38,7 +38,7 @@ pub(crate) fn shown(
     })
 }
 
-/// Waits for a good backup with all that was written before this call.
+/// Waits for a successful backup that contains all writes made before this call.
 #[track_caller]
 pub(crate) fn next_backup(cluster: &Cluster, node: usize) -> Value {
     cluster.ask::<i64>(node, &["DBSIZE"]);
@@ -75,8 +75,8 @@ fn only_has(dir: &Path, count: usize, others: &[&str]) {
     });
 }
 
-/// Waits until `source` lists one backup, with so many `keys`. A server lists a file for as long as
-/// its disk takes to remove it.
+/// Waits until `source` lists exactly one backup, with `keys` keys. An S3 server lists a deleted
+/// file until its disk has removed it.
 #[track_caller]
 fn only_lists(source: &[&str], keys: u64) {
     until("one backup is listed, with its keys", LONG, || {
@@ -108,7 +108,7 @@ pub(crate) fn contents(cluster: &Cluster, node: usize) -> BTreeMap<String, Vec<u
     keys.iter().map(|key| (key.clone(), cluster.ask(node, &["DUMP", key]))).collect()
 }
 
-/// A node of the backup that `source` names.
+/// Restores the backup that `source` names, and starts a node on it.
 pub(crate) fn restored(source: &[&str], flags: &[&str]) -> Cluster {
     let engine = if flags == ON_DISK { "disk" } else { "memory" };
     let mut new = Cluster::empty(if flags.is_empty() { &["--engine", "memory"] } else { flags });
@@ -202,7 +202,8 @@ fn after_a_flush_the_good_backup_is_shown_advised_and_kept() {
     assert!(advised.stderr.is_empty(), "{advised:?}");
     assert!(String::from_utf8_lossy(&advised.stdout).contains(&good), "{advised:?}");
 
-    // The first week has a good backup on Monday, and the next day with backups one at 11.
+    // The first week has a good backup on Monday. The next day with backups has a good one at
+    // 11:00.
     let id = listed[0]["cluster"].as_str().unwrap();
     let old = |time: &str| format!("quorate-{id}-202401{time}0000Z-1.qbk");
     let (mut stay, go) = (names(&dir), ["02T10", "09T10", "09T12"].map(old));
@@ -312,7 +313,7 @@ fn over_https_wrong_credentials_fail_until_their_file_is_corrected() {
     assert!(listed.contains(".qbk") && !listed.contains("by hand"), "{listed}");
 }
 
-/// Gives a node a schedule, which makes one backup at once and none after it.
+/// Restarts a node with a schedule that makes one backup immediately and no further backups.
 fn schedule(cluster: &mut Cluster, node: usize, server: &Server, proxy: &Proxy) {
     let s3 = ["--s3-endpoint", &proxy.endpoint, "--s3-credentials-file", &server.credentials()];
     let flags = [s3, ["--backup-to", PREFIX, "--backup-every", "999999d"]].concat();

@@ -57,7 +57,7 @@ fn send(stream: &mut TcpStream, words: &[String]) {
     stream.write_all(request.as_bytes()).unwrap();
 }
 
-/// One reply, a line for each value, indented by depth.
+/// Reads one reply, and formats it with one line per value, indented by depth.
 fn receive(reader: &mut BufReader<TcpStream>, indent: &str, out: &mut Vec<String>) {
     let mut line = String::new();
     assert_ne!(reader.read_line(&mut line).unwrap(), 0, "the server has closed the connection");
@@ -81,7 +81,7 @@ fn receive(reader: &mut BufReader<TcpStream>, indent: &str, out: &mut Vec<String
     }
 }
 
-/// The script with the replies that the server at `addr` gives.
+/// Runs a script against `addr`, and returns the script with that server's replies.
 fn play(addr: &str, script: &str) -> String {
     let mut stream = TcpStream::connect(addr).unwrap();
     let mut reader = BufReader::new(stream.try_clone().unwrap());
@@ -124,7 +124,7 @@ fn commands_on_keys_answer_as_redis_does_on_leader_and_follower() {
     }
 }
 
-/// Revisions never start again, so this script needs a fresh cluster.
+/// Revisions are never reset, so this script needs a fresh cluster.
 #[test]
 fn commands_on_versioned_keys_answer_as_etcd_does_through_a_follower() {
     let script = include_str!("scripts/versioned.resp");

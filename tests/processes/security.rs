@@ -25,7 +25,7 @@ fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
 }
 
-/// Runs `script` in `dir`, with a umask that hides nothing; it must succeed.
+/// Runs `script` in `dir` with a umask of 0. The script must succeed.
 #[track_caller]
 fn shell(dir: &Path, script: &str) -> String {
     let binary = Path::new(binary()).parent().unwrap().display();
@@ -33,7 +33,8 @@ fn shell(dir: &Path, script: &str) -> String {
     tool::output_of(&["sh", "-eu", "-c", &script], "", LIMIT)
 }
 
-/// All that others than the owner have a right to, of `path` and what is below it.
+/// Returns the files and directories in `path`, including `path` itself, that grant permissions to
+/// the group or to others.
 fn not_private(path: &Path) -> Vec<PathBuf> {
     let below = fs::read_dir(path).into_iter().flatten().map(|entry| entry.unwrap().path());
     let is_open = fs::metadata(path).unwrap().mode() & 0o077 != 0;
@@ -61,7 +62,7 @@ fn only_their_owner_can_read_data_and_backups() {
     }
 }
 
-/// The library leaves the umask of its program alone.
+/// The library does not change the umask of the program that embeds it.
 #[test]
 fn others_get_into_no_directory_of_a_node_within_a_program() {
     let dir = tempfile::tempdir().unwrap();
@@ -120,7 +121,8 @@ fn a_node_says_that_a_stored_password_overrides_its_unchanged_password_file() {
     set_user("new", &["default", "resetpass", ">old"]);
     cluster.wait_for_log(node, WARNING);
 
-    // The log now has an entry with the old password, and a later one with that in the file.
+    // The Raft log then has an entry with the old password, and a later entry with the file's
+    // password.
     set_user("old", &["default", "resetpass", ">new"]);
     cluster.kill(&[node]);
     cluster.restart(node);
@@ -142,7 +144,7 @@ fn the_certificates_and_client_lines_of_the_page_work() {
     let makes_files =
         |line: &&str| ["head", "openssl", "printf"].iter().any(|it| line.starts_with(it));
     shell(&dir, &lines.filter(makes_files).collect::<Vec<_>>().join("\n"));
-    // Python checks so since 3.13.
+    // Python applies these strict checks since version 3.13.
     shell(&dir, "openssl verify -x509_strict -CAfile ca.pem node1.pem shop.pem");
     let file = |name: &str| dir.join(name).display().to_string();
     let (certificate, key, password) = (file("node1.pem"), file("node1.key"), file("password"));
@@ -201,7 +203,7 @@ fn the_log_and_the_doctor_name_certificates_that_expire() {
         shell(&dir, &format!("openssl req -x509 {key} -days {days} {names} {files}"));
     };
     let file = |name: &str| dir.join(name).display().to_string();
-    // The doctor is told the name of the first one, and finds the second one by its address.
+    // The doctor is given the first node's host name, and discovers the second node by its address.
     for (name, names, mode) in
         [("a", "DNS:a.example", JoinMode::Bootstrap), ("b", "IP:127.0.0.1", JoinMode::Join)]
     {

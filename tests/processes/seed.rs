@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 const VARIABLE: &str = "QUORATE_TEST_SEED";
 const DEFAULT: u64 = 1;
 
-/// A generator (SplitMix64).
+/// A SplitMix64 random number generator.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 
@@ -26,7 +26,7 @@ pub(crate) fn fresh() -> u64 {
     RandomState::new().hash_one(std::process::id())
 }
 
-/// What sets the seed, for a command line.
+/// Returns the variable assignment that sets `seed` on a command line.
 pub(crate) fn assignment(seed: u64) -> String {
     format!("{VARIABLE}={seed}")
 }
@@ -44,7 +44,6 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `limit`.
     pub(crate) fn below(&mut self, limit: usize) -> usize {
         usize::try_from(self.next() % limit as u64).unwrap()
     }

@@ -24,41 +24,42 @@ use crate::cluster::Cluster;
 use crate::patience::{LONG, say, until};
 use crate::seed::Random;
 
-/// After the sessions are told to stop, the last replies may still come.
+/// The time to wait for outstanding replies after the sessions are told to stop.
 const LAST_REPLIES: Duration = Duration::from_secs(4);
 /// After the last fault every node must serve within this time.
 const LIVENESS: Duration = Duration::from_secs(60);
-/// Enough to contradict each other, and few enough to leave the machine to others.
+/// Enough sessions to conflict with each other, but few enough not to overload the machine.
 const FEW: u32 = 4;
-/// One in this many sessions speaks HTTP: it is told revisions, by which what all others heard is
-/// judged, too.
+/// One in this many sessions uses HTTP. Its responses contain revisions, which also help to check
+/// the other sessions' replies.
 const WEB_EVERY: u32 = 3;
 const LOOK: Duration = Duration::from_millis(20);
 
-/// What the clients saw, and what the checks have found.
+/// The clients' statistics, and the results of the checks.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) violations: Vec<Violation>,
-    /// Groups of keys on which the search was given up.
+    /// The number of key groups for which the linearizability search gave up.
     pub(crate) undecided: u64,
-    /// Operations that were judged by the revisions in replies.
+    /// The number of operations that were checked against the revisions in replies.
     pub(crate) placed: u64,
-    /// Operations on the same keys whose place nobody knows.
+    /// The number of operations on the same keys whose position in the revision order is unknown.
     pub(crate) loose: u64,
     pub(crate) done: u64,
     pub(crate) not_applied: u64,
     pub(crate) unknown: u64,
-    /// Requests of the swarm's command families that were done.
+    /// The number of completed requests from the swarm's command families.
     pub(crate) swarm_done: usize,
 }
 
-/// Sessions at work.
+/// A set of running client sessions.
 pub(crate) struct Sessions {
     stop: Arc<Stop>,
     thread: Option<JoinHandle<Verdict>>,
 }
 
-/// The word to stop, which nodes have to serve then, and what was done up to now.
+/// The stop flag, the nodes that must be serving at that time, and the number of completed
+/// operations.
 #[derive(Default)]
 struct Stop {
     said: AtomicBool,
@@ -75,7 +76,8 @@ impl Rng for Seeded {
 }
 
 impl Sessions {
-    /// Starts `count` sessions against `nodes`, on the caller's network: all there are, or may be.
+    /// Starts `count` sessions in the caller's network namespace. `nodes` lists all current and
+    /// future node addresses.
     pub(crate) fn start(nodes: Vec<String>, count: u32, seed: u64) -> Self {
         Self::start_with(nodes, count, seed, |clients| clients)
     }
@@ -96,12 +98,12 @@ impl Sessions {
         Self { stop, thread: Some(thread) }
     }
 
-    /// A few against all nodes that there are now, running or not.
+    /// Starts a few sessions against all current nodes of `cluster`, including stopped nodes.
     pub(crate) fn on(cluster: &Cluster) -> Self {
         Self::start(cluster.addrs(), FEW, cluster.seed())
     }
 
-    /// As [`Self::judged`], by every running node; nothing may be wrong.
+    /// Runs [`Self::judged`] with every running node, and asserts that there are no violations.
     #[track_caller]
     pub(crate) fn prove(self, cluster: &Cluster) {
         until("the sessions complete enough operations to check", LONG, || match self.done() {
@@ -125,8 +127,8 @@ impl Sessions {
         self.stop.done.load(Ordering::Acquire)
     }
 
-    /// Ends them, reads everything for the last time through each of `nodes`, and runs the checks.
-    /// All faults must be over.
+    /// Stops the sessions, reads the final state through each of `nodes`, and runs the checks. All
+    /// faults must have ended.
     pub(crate) fn judged(mut self, nodes: Vec<String>) -> Verdict {
         *self.stop.nodes.lock().unwrap() = nodes;
         self.stop.said.store(true, Ordering::Release);
@@ -161,7 +163,8 @@ async fn play(
         }));
     };
     for number in 1..=count {
-        // Some take what their node has; nobody trusts a clock, for processes are stopped here.
+        // Some sessions use stale reads. None relies on clocks, because these tests pause
+        // processes.
         let trust = if number % 4 == 3 { Trust::Nobody } else { Trust::Quorum };
         let (clients, window) = (clients.clone(), env.clone());
         start(&swarming, swarm::session(clients.clone(), env.clone()));
@@ -195,7 +198,7 @@ async fn play(
     while !progress.get().done && env.clock.now() < deadline {
         env.clock.sleep(LOOK).await;
     }
-    // What is still under way stays unknown.
+    // Operations that are still in progress keep an unknown outcome.
     let history = clients.history.take();
     let mut judgement = judge(&history);
     // These clients cannot see which node has died, or which replies were written.

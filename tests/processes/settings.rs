@@ -58,8 +58,8 @@ fn a_node_on_disk_takes_no_maxmemory() {
     assert!(error.to_string().contains("uses the disk engine"), "{error}");
 }
 
-/// The value of the setting `name` on each member that answers, where it is from, and what a
-/// restart would make of it.
+/// Returns the value of the setting `name`, its source and its value after a restart, for each
+/// member that responds.
 fn everywhere(addr: &str, name: &str) -> Vec<String> {
     let shown = quorate::json(&["config", name, "--addr", addr]);
     let settings =
@@ -166,7 +166,8 @@ fn sighup_applies_limits_and_backups_and_the_later_change_wins() {
         let count = fs::read_dir(&backups).map_or(0, Iterator::count);
         if count >= 3 { Ok(()) } else { Err(format!("{count} files")) }
     });
-    // The stored limit must not come back with the value that it once replaced.
+    // The stored limit must not apply again when the file returns to the value that it once
+    // overrode.
     reload(first, "backup-to is now \"\"");
     assert_eq!(everywhere(&addr, "max-memory"), from_file("64mb", "null"));
     let info: String = ask(&mut connect(&addr).unwrap(), &["INFO", "everything"]).unwrap();

@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::http;
 use crate::patience::{LONG, until};
 
-/// Three machines that have bootstrapped four shards together, all with `flags`.
+/// Starts three nodes with `flags`, which bootstrap a cluster of four shards.
 #[track_caller]
 pub(crate) fn three_machines(flags: &[&str]) -> Cluster {
     let mut cluster = planned(flags);
@@ -26,7 +26,7 @@ pub(crate) fn three_machines(flags: &[&str]) -> Cluster {
     cluster
 }
 
-/// The same, before they are started.
+/// Plans three nodes with `flags` for a cluster of four shards, without starting them.
 #[track_caller]
 pub(crate) fn planned(flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(flags);
@@ -38,10 +38,10 @@ pub(crate) fn planned(flags: &[&str]) -> Cluster {
     cluster
 }
 
-/// The shards, as `node` sees them.
+/// Returns the shards as `node` reports them.
 ///
 /// # Errors
-/// It does not answer, or has none.
+/// The node does not respond, or reports no shards.
 pub(crate) fn shards(cluster: &Cluster, node: usize) -> Result<Vec<Value>, String> {
     let answer =
         http::get(cluster.addr(node), "/v1/cluster/shards").map_err(|it| it.to_string())?;

@@ -53,7 +53,7 @@ fn a_leader_that_shuts_down_hands_over_and_exits_with_0() {
     let terms_before = cluster.status(follower).unwrap().number("/term");
     let ended = cluster.terminate(leader);
     assert_eq!(ended.code(), Some(0));
-    // The next leader is there already: no election timeout has to pass.
+    // Leadership has already been transferred, so the write does not wait for an election timeout.
     let (outcome, took) = cluster.try_once(follower, &["SET", "after", "handover"]);
     assert!(matches!(outcome, crate::client::Outcome::Done(_)), "{outcome:?}");
     measured("a write right after a handover took", &took);

@@ -11,7 +11,7 @@ use crate::patience::{measured, say, until};
 use crate::quorate;
 use crate::writer::Load;
 
-/// The log keeps 1,024 entries behind a snapshot; one by one they take a while.
+/// The log retains 1,024 entries before a snapshot, and writing that many sequentially is slow.
 const LIMIT: Duration = Duration::from_secs(90);
 
 #[test]
@@ -47,15 +47,15 @@ fn a_follower_that_was_away_for_long_catches_up_by_a_snapshot_under_load() {
     let ledger = load.stop();
     say(&ledger.summary());
     ledger.verify(&cluster);
-    // What it got by snapshot is as durable as what it wrote itself.
+    // The state installed from the snapshot must survive a crash.
     cluster.kill(&[follower]);
     cluster.restart(follower);
     cluster.wait_until_ready();
     ledger.verify(&cluster);
 }
 
-/// 1,024 entries are kept for those who are a little behind; where each is large, that would be
-/// gigabytes.
+/// The log retains 1,024 entries for slightly lagging members, which would take gigabytes with
+/// large values.
 #[test]
 fn a_log_of_large_values_is_cut_by_bytes() {
     const VALUES: u64 = 60;
@@ -64,7 +64,8 @@ fn a_log_of_large_values_is_cut_by_bytes() {
     for step in 0..VALUES {
         cluster.tell(0, &["SET", &format!("key{}", step % 2), &value]);
     }
-    // 8 MiB after the last snapshot and 2 MiB before it, and what came while it was made.
+    // The log may hold 8 MiB after the last snapshot, 2 MiB before it, and the writes made during
+    // the snapshot.
     until("the log is cut", LIMIT, || {
         let status = cluster.status(0)?;
         let (first, last) = (status.number("/log/first"), status.number("/log/last"));
@@ -72,8 +73,8 @@ fn a_log_of_large_values_is_cut_by_bytes() {
     });
 }
 
-/// The writes follow the link, so it is twice as fast however busy the machine is. While the
-/// snapshot travels, five times as much is written as the log keeps otherwise.
+/// The writes are paced by the link, so the link is twice as fast on any machine. During the
+/// snapshot transfer, the test writes five times as much as the log normally retains.
 #[test]
 fn a_new_member_joins_on_disk_with_one_snapshot_over_a_link_twice_as_fast_as_the_writes() {
     const VALUE_BYTES: u64 = 128 * 1024;
@@ -103,7 +104,7 @@ fn a_new_member_joins_on_disk_with_one_snapshot_over_a_link_twice_as_fast_as_the
 #[test]
 fn status_and_doctor_say_on_every_node_that_a_member_has_too_little_memory_for_the_data() {
     let mut cluster = Cluster::with_flags(3, &["--engine", "memory", "--snapshot-log-size", "1mb"]);
-    // A new node with this limit would be refused, so a member returns with it.
+    // A new node with this limit would be rejected, so restart an existing member with the limit.
     let small = 2;
     let last = cluster.status(small).unwrap().number("/log/last");
     cluster.kill(&[small]);

@@ -38,7 +38,8 @@ fn start_empty(cluster: &mut Cluster, nodes: &[usize]) {
     }
 }
 
-/// Asks for a lock from the node's first moment on, until it is refused for `why`.
+/// Requests a lock repeatedly from the node's startup, until the node rejects the request with
+/// `why`.
 #[track_caller]
 fn grants_no_lock(cluster: &Cluster, node: usize, why: &str) {
     until("it says why it grants no lock", LONG, || {
@@ -54,7 +55,8 @@ fn grants_no_lock(cluster: &Cluster, node: usize, why: &str) {
     assert_eq!(http::get(cluster.addr(node), "/livez").unwrap().status, 200);
 }
 
-/// `status` and `doctor` at `node` name `other` and its cluster. Returns the exit code of `status`.
+/// Asserts that `status` and `doctor` on `node` name the node `other` and its cluster. Returns the
+/// exit code of `status`.
 #[track_caller]
 fn names_the_cluster_of(cluster: &Cluster, node: usize, other: usize) -> Option<i32> {
     cluster.wait_for_log(node, OTHER_CLUSTER);
@@ -75,7 +77,7 @@ fn nodes_that_have_bootstrapped_alone_and_then_expect_each_other_serve_nobody_un
     let mut cluster = bootstrapped_apart();
     expect_each_other(&mut cluster);
     for node in 0..3 {
-        // The first one has nobody to meet.
+        // The first node starts before any of its peers is reachable.
         cluster.restart(node);
         grants_no_lock(&cluster, node, "3 nodes that it expects");
     }
@@ -111,7 +113,7 @@ fn a_cluster_of_several_members_names_another_one_and_serves_on() {
     let mut cluster = bootstrapped_apart();
     expect_each_other(&mut cluster);
     (0..3).for_each(|node| cluster.restart(node));
-    // It must not see the third one, or it might join that.
+    // The second node must not discover the third node, or it might join that node's cluster.
     let first = cluster.addr(0).to_owned();
     cluster.recipe_mut(1).set(&["--peers", &first]);
     start_empty(&mut cluster, &[1]);

@@ -24,10 +24,10 @@ use crate::patience::{LONG, until};
 use crate::process::{Recipe, free_addr};
 use crate::tool;
 
-/// For nodes that are made on the way.
+/// The engines for nodes that the tests create.
 const ENGINES: [&str; 2] = ["memory", "disk"];
 
-/// With a cache in which the data do not fit.
+/// Selects `engine`. The disk engine gets a cache that is too small for the data.
 fn choose_engine(recipe: &mut Recipe, engine: &str) {
     recipe.set(&["--engine", engine]);
     if engine == "disk" {
@@ -39,7 +39,7 @@ fn other(engine: &str) -> &'static str {
     if engine == ENGINES[0] { ENGINES[1] } else { ENGINES[0] }
 }
 
-/// All nodes of a case, started at other addresses than they had.
+/// Starts all nodes of a case, on different addresses than they originally had.
 fn start(case: &Case) -> Cluster {
     let mut cluster = Cluster::empty(&[]);
     let kept = case.nodes();
@@ -61,8 +61,9 @@ fn start(case: &Case) -> Cluster {
     cluster
 }
 
-/// A stopped node's directory, looked at. A replay of its log must come to the digest of that time,
-/// or members of two versions would stop over it.
+/// Checks that `inspect` reports the same about a stopped node's directory as the old release did.
+/// Replaying the log must produce the original digest, or a mixed-version cluster would stop on the
+/// mismatch.
 fn looks_as_it_did(case: &Case, node: &Kept) {
     let dir = node.dir.to_str().unwrap();
     for part in ["log", "snapshot", "engine"] {
@@ -72,7 +73,7 @@ fn looks_as_it_did(case: &Case, node: &Kept) {
     }
 }
 
-/// What was removed from its cluster must not start again.
+/// Asserts that nodes that were removed from their cluster refuse to start.
 fn removed_nodes_stay_away(case: &Case, cluster: &mut Cluster) {
     for node in case.removed() {
         let place = cluster.plan(&[]);
@@ -84,7 +85,7 @@ fn removed_nodes_stay_away(case: &Case, cluster: &mut Cluster) {
     }
 }
 
-/// Name, vote and desired role of all members, by name.
+/// Returns the name, voter status and desired role of every member, sorted by name.
 fn members(cluster: &Cluster) -> Value {
     let said = http::get(cluster.addr(0), "/v1/cluster/members").unwrap().json();
     let members = said["members"].as_array().unwrap().iter();
@@ -94,18 +95,18 @@ fn members(cluster: &Cluster) -> Value {
     members.into()
 }
 
-/// A problem without its explanation for people, or the text as it is.
+/// Parses a problem response without its human-readable `detail`. Returns any other body unchanged.
 fn body_of(text: &str) -> Value {
     let Ok(Value::Object(mut problem)) = serde_json::from_str(text) else { return text.into() };
     problem.remove("detail");
     problem.into()
 }
 
-/// Requests that were made under a name get their first answer again, and another one under that
-/// name gets none.
+/// Asserts that retrying a request with its idempotency key returns the original response, and that
+/// a different request with that key is rejected.
 fn answers_named_requests_again(case: &Case, cluster: &Cluster, has_shards: bool) {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    // That route was given keys of several slots.
+    // The recorded `/key` request contains keys from several slots, so skip it with shards.
     for request in case.requests().iter().filter(|it| !(has_shards && it[1] == "/key")) {
         let (line, body) = (format!("{} {}", text(&request[0]), text(&request[1])), &request[2]);
         let headers = request[3].as_object().unwrap();
@@ -125,7 +126,7 @@ fn answers_named_requests_again(case: &Case, cluster: &Cluster, has_shards: bool
     }
 }
 
-/// Restores `file` into a new node with this engine; everything must be there.
+/// Restores `file` into a new node with `engine`, and checks that the node holds `wanted`.
 fn restores(case: &Case, file: &str, wanted: &Contents, engine: &str) {
     let mut cluster = Cluster::empty(&[]);
     let place = cluster.plan(&[]);
@@ -159,7 +160,7 @@ fn opens_whole(case: &Case) {
             restores(case, &file, &case.contents(), engine);
         }
     }
-    // It goes on from there, and what this version writes is read again, too.
+    // The cluster must accept new writes, and must read them back after a restart.
     let everybody = cluster.running();
     everybody.iter().for_each(|&node| cluster.tell(node, &["SET", "gone:new", "1", "EX", "9999"]));
     cluster.kill(&everybody);
@@ -171,11 +172,12 @@ fn opens_whole(case: &Case) {
     removed_nodes_stay_away(case, &mut cluster);
 }
 
-/// The first split takes what the older version has stored, and the second one halves that.
+/// Checks that a case survives splits. The first split moves the old release's data into a shard,
+/// and the second split halves that shard.
 fn splits_whole(case: &Case) {
     let mut cluster = start(case);
     until(&format!("{case} has two shards"), LONG, || {
-        // It is refused until the cluster has taken the new format.
+        // The split is rejected until the cluster has upgraded to the new format.
         let ended =
             crate::quorate::run(&["shard", "grow", "2", "--force", "--addr", cluster.addr(0)]);
         if ended.code == Some(0) { Ok(()) } else { Err(ended.err) }
@@ -242,7 +244,7 @@ fn a_demo_of_an_older_version_goes_on() {
     for case in Case::all("demo") {
         let addr = free_addr();
         let dir = case.dir().join("demo");
-        // Its nodes are where this file says.
+        // The demo reads its nodes' port from this file.
         fs::write(dir.join("port"), addr.split(':').next_back().unwrap()).unwrap();
         goes_on(&case, &dir, &addr);
     }

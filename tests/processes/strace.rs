@@ -13,51 +13,51 @@ use crate::tool;
 
 /// The node's thread that writes and syncs the log.
 pub(crate) const LOG_WRITER: &str = "log";
-/// Writes which member of which cluster the node is.
+/// The thread that writes the node's identity file, with its member and cluster IDs.
 pub(crate) const IDENTITY_WRITER: &str = "identity";
-/// Creates, seals and removes the log's files, and writes that down.
+/// The thread that creates, seals and removes log segments, and records these changes.
 pub(crate) const LOG_KEEPER: &str = "log-files";
-/// Makes snapshots.
+/// The thread that creates snapshots.
 pub(crate) const SNAPSHOT_MAKER: &str = "snapshot-make";
-/// Writes snapshots that arrive.
+/// The thread that writes received snapshots.
 pub(crate) const SNAPSHOT_RECEIVER: &str = "snapshot-recv";
-/// Writes what the disk engine has in memory.
+/// The thread that flushes the disk engine's in-memory data.
 pub(crate) const FLUSHER: &str = "engine-flush";
-/// Merges what the disk engine has written.
+/// The thread that compacts the disk engine's tables.
 pub(crate) const COMPACTER: &str = "engine-compact";
-/// What makes bytes durable.
+/// The system calls that make data durable.
 const SYNCS: &str = "fsync,fdatasync";
 
-/// An strace at work.
+/// A running strace process.
 pub(crate) struct Strace {
     child: Child,
-    /// What it has seen, one call a line.
+    /// The trace output, with one system call per line.
     seen: NamedTempFile,
 }
 
-/// True where processes may be traced; a skip that says so otherwise, also in CI: a container may
-/// forbid it.
+/// Returns true if processes can be traced. Otherwise reports that the test is skipped, even in CI,
+/// because a container may forbid tracing.
 pub(crate) fn is_permitted() -> bool {
     tool::is_permitted(&["strace", "-o", "/dev/null", "-e", "inject=fsync:error=EIO", "true"])
 }
 
 impl Strace {
-    /// Has every fsync and fdatasync of the thread called `thread` fail with EIO from the `nth` on.
+    /// Makes the fsync and fdatasync calls of `thread` fail with EIO, starting with the `nth` call.
     pub(crate) fn fail_syncs(process: u32, thread: &str, nth: usize) -> Option<Self> {
         Self::attach(process, thread, SYNCS, &format!("error=EIO:when={nth}+"))
     }
 
-    /// Has every fsync and fdatasync of the thread called `thread` take this much longer.
+    /// Delays every fsync and fdatasync call of `thread`.
     pub(crate) fn slow_syncs(process: u32, thread: &str, by: Duration) -> Option<Self> {
         Self::attach(process, thread, SYNCS, &format!("delay_enter={}", by.as_micros()))
     }
 
-    /// Has every read of a file, at an offset, of the thread called `thread` take this much longer.
+    /// Delays every `pread64` call of `thread`.
     pub(crate) fn slow_reads(process: u32, thread: &str, by: Duration) -> Option<Self> {
         Self::attach(process, thread, "pread64", &format!("delay_enter={}", by.as_micros()))
     }
 
-    /// Attaches to all threads of this name. `None` when there is none any more, or not yet.
+    /// Attaches to all threads named `thread`. Returns `None` if no such thread currently exists.
     fn attach(process: u32, thread: &str, calls: &str, fault: &str) -> Option<Self> {
         let tasks = tasks(process, thread).filter(|tasks| !tasks.is_empty())?;
         let seen = NamedTempFile::with_prefix("quorate-test-").unwrap();
@@ -75,8 +75,8 @@ impl Strace {
         until("strace is attached", LONG, || {
             let text: String = tasks.iter().flat_map(status).collect();
             match strace.child.try_wait().unwrap() {
-                // It ends well when the thread has ended meanwhile, and badly when it could not
-                // attach.
+                // strace exits successfully if the thread has ended, and with an error if it could
+                // not attach.
                 Some(status) => Ok(status.success()),
                 None if text.lines().filter(|line| *line == pid).count() == tasks.len() => Ok(true),
                 None => Err(text),
@@ -85,7 +85,7 @@ impl Strace {
         .then_some(strace)
     }
 
-    /// How many calls have failed so far, or have taken their time and ended.
+    /// Returns the number of calls that have failed or have completed after a delay.
     pub(crate) fn injected(&self) -> usize {
         let seen = fs::read_to_string(self.seen.path()).unwrap_or_default();
         let is_injected = |line: &&str| line.contains("(INJECTED)") || line.contains("(DELAYED)");
@@ -93,7 +93,7 @@ impl Strace {
     }
 }
 
-/// The ids of a process' threads of this name.
+/// Returns the IDs of the threads of `process` that are named `thread`.
 fn tasks(process: u32, thread: &str) -> Option<Vec<String>> {
     let tasks = fs::read_dir(format!("/proc/{process}/task")).ok()?;
     let found = tasks.filter_map(|task| Some(task.ok()?.path())).filter(|task| {
@@ -104,7 +104,7 @@ fn tasks(process: u32, thread: &str) -> Option<Vec<String>> {
 
 impl Drop for Strace {
     fn drop(&mut self) {
-        // Asked, it lets go of the thread first; it may have ended with it.
+        // On SIGTERM, strace detaches cleanly. It may already have exited together with the thread.
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw)
             && self.child.try_wait().is_ok_and(|ended| ended.is_none())
         {

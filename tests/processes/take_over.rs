@@ -43,7 +43,8 @@ fn dir(cluster: &Cluster, node: usize) -> String {
     cluster.recipe(node).data_dir.display().to_string()
 }
 
-/// The standby keeps its old `--join`.
+/// Recovers the standby as a new cluster, and returns that cluster's ID. The standby keeps its old
+/// `--join` flag.
 fn take_over(cluster: &mut Cluster) -> String {
     cluster.kill(&[STANDBY]);
     let made = json(&["recover", "--data-dir", &dir(cluster, STANDBY), "--take-over", "--yes"]);

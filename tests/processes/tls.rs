@@ -51,7 +51,7 @@ fn redis_cli_and_curl_and_our_own_commands_speak_tls_at_the_port_for_all() {
     for how in [&["--tls-ca", &ca][..], &["--tls-ca", &ca, "--tls-name", "localhost"], &[]] {
         assert!(say(&[&status[..], how].concat()).contains("n1"), "{how:?}");
     }
-    // It is signed by nobody whom this one trusts.
+    // The client does not trust the CA that signed the node's certificate.
     let stranger = file("intruder.pem");
     let said = tool::run(&[&status[..], &["--tls-ca", &stranger]].concat(), "", LIMIT);
     assert!(!said.success && said.text.contains("certificate"), "{}", said.text);
@@ -131,8 +131,8 @@ async fn ping(stream: &mut Box<dyn Stream>) -> io::Result<()> {
     Ok(())
 }
 
-/// Connects this many clients at once, and waits until each has had an answer. Like real clients,
-/// they try again if the connection is closed before that.
+/// Connects `clients` clients at once, and waits until each has received a reply. Like real
+/// clients, they reconnect if the connection closes before the reply.
 async fn come(env: &Env, addr: &str, clients: usize) -> Vec<Box<dyn Stream>> {
     let (done, mut all) = mpsc::unbounded_channel();
     for _ in 0..clients {
@@ -165,7 +165,7 @@ fn thousands_of_clients_that_reconnect_at_once_cause_no_election() {
     let clients = if std::env::var_os("QUORATE_TEST_ALL").is_some() { 10_000 } else { 1_000 };
     let (certificate, key) = (file("server.pem"), file("server.key"));
     let flags = ["--tls", "allow", "--tls-cert", &certificate, "--tls-key", &key];
-    // The default is 10,000, and there are more clients than those below.
+    // The default limit is 10,000, and the test opens other connections besides `clients`.
     let cluster = Cluster::with_flags(3, &[&flags[..], &["--max-connections", "20000"]].concat());
     let load = Load::start(&cluster, 3);
     load.go_on(30);
@@ -191,14 +191,14 @@ fn thousands_of_clients_that_reconnect_at_once_cause_no_election() {
     assert!(ledger.in_doubt.is_empty(), "{:?}", ledger.in_doubt);
 }
 
-/// Clients that connect again and again.
+/// The shared state of clients that reconnect repeatedly.
 #[derive(Default)]
 struct Visits {
     count: AtomicUsize,
     is_over: AtomicBool,
 }
 
-/// Visits the node until it is over. Returns the first error.
+/// Connects, pings and disconnects repeatedly until `is_over` is set. Returns the first error.
 async fn come_and_go(env: Env, addr: String, visits: Arc<Visits>) -> io::Result<()> {
     while !visits.is_over.load(Ordering::Relaxed) {
         let mut stream = env.net.connect(&addr).await?;
@@ -216,7 +216,7 @@ fn replacing_certificates_under_load_causes_no_error() {
     let dir = tempfile::tempdir().unwrap();
     let (certificate, key) = (dir.path().join("pem"), dir.path().join("key"));
     let put = |name: &str| {
-        // Between the two copies the files do not match.
+        // Between the two copies, the certificate and the key do not match.
         for (place, kind) in [(&certificate, "pem"), (&key, "key")] {
             fs::copy(file(&format!("{name}.{kind}")), place).unwrap();
         }

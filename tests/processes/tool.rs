@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use crate::patience::{say, until};
 
-/// How a program ended and what it said, both outputs in one.
+/// Whether a program succeeded, and its combined standard output and standard error.
 #[derive(Debug)]
 pub(crate) struct Said {
     pub(crate) success: bool,
     pub(crate) text: String,
 }
 
-/// False when `command` can't be run: then the test is skipped, and says so; in CI it fails
-/// instead.
+/// Returns false and reports that the test is skipped if `command` cannot run. In CI, fails the
+/// test instead.
 pub(crate) fn is_there(command: &[&str]) -> bool {
     let is_there = works(command);
     if !is_there {
@@ -25,14 +25,14 @@ pub(crate) fn is_there(command: &[&str]) -> bool {
     is_there
 }
 
-/// Says that the test is skipped, and why; in CI it fails instead.
+/// Reports that the test is skipped, and why. In CI, fails the test instead.
 pub(crate) fn lacks(why: &str) {
     assert!(std::env::var("CI").is_err(), "{why}, and CI must not skip");
     skip(why);
 }
 
-/// As [`is_there`], of what a container may forbid, or a package index lack, for good reasons: a
-/// skip that says so, also in CI.
+/// Like [`is_there`], but also skips in CI. Use it for requirements that a container may forbid or
+/// a package index may not offer.
 pub(crate) fn is_permitted(command: &[&str]) -> bool {
     works(command) || skip(&does_not_work(command))
 }
@@ -81,19 +81,19 @@ pub(crate) fn run(command: &[&str], input: &str, limit: Duration) -> Said {
     Said { success: status.success(), text }
 }
 
-/// Runs `command`, which must succeed; what it said.
+/// Runs `command`, which must succeed, and returns its output.
 pub(crate) fn output_of(command: &[&str], input: &str, limit: Duration) -> String {
     let said = run(command, input, limit);
     assert!(said.success, "{command:?} failed:\n{}", said.text);
     said.text
 }
 
-/// A child that does not outlive its owner.
+/// A child process that is killed on drop.
 pub(crate) struct Killed(pub(crate) std::process::Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {
-        // It has ended already, mostly.
+        // The process has usually exited already.
         drop(self.0.kill());
         drop(self.0.wait());
     }

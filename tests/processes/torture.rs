@@ -33,16 +33,18 @@ use crate::wall_clock;
 use crate::wire::Wire;
 
 const SESSIONS: u32 = 8;
-/// Operations that must be done, for each second that a storm is planned for: it goes on until they
-/// are.
+/// The operations that must complete per planned second of faults. The storm is extended until they
+/// have.
 const DONE_A_SECOND: u64 = 20;
 /// A storm may last this many times as long as planned, because a busy machine gets little done.
 const STRETCH_MAX: u32 = 4;
-/// Kinds of faults of which something must have happened: a storm has some 20 in 10 seconds.
+/// The minimum number of fault kinds that must occur. A storm injects about 20 faults in 10
+/// seconds.
 const KINDS_MIN: usize = 4;
-/// Groups of keys that the search for an order may give up; none ever was.
+/// The number of key groups for which the linearizability search may give up. It normally gives up
+/// on none.
 const UNDECIDED_MAX: u64 = 1;
-/// Of a short run; a long one takes [`LONG_STORM`].
+/// The duration of the faults in a short run. A long run uses [`LONG_STORM`].
 const SHORT_STORM: Duration = Duration::from_secs(10);
 const LONG_STORM: Duration = Duration::from_secs(25);
 
@@ -50,13 +52,13 @@ const MINUTES: &str = "QUORATE_TORTURE_MINUTES";
 const NODES: &str = "QUORATE_TORTURE_NODES";
 const ENGINE: &str = "QUORATE_TORTURE_ENGINE";
 
-/// What is to be run.
+/// The parameters of one episode.
 #[derive(Clone, Debug)]
 struct Plan {
     seed: u64,
     nodes: usize,
     storm: Duration,
-    /// The nodes' storage engine, where it is not the default; `mixed` is both, in turn.
+    /// The storage engine, if it is not the default. `mixed` alternates between both engines.
     engine: Option<String>,
 }
 
@@ -169,7 +171,7 @@ fn five_nodes_keep_every_promise_through_a_storm_of_faults() {
     episode(&short(5, Some("mixed")));
 }
 
-/// `cargo xtask torture`.
+/// The soak test that `cargo xtask torture` runs.
 #[test]
 #[ignore = "takes as long as it is told to: cargo xtask torture --minutes 10"]
 fn as_long_as_it_is_told_to() {

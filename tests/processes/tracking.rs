@@ -64,8 +64,9 @@ impl Connection {
     }
 }
 
-/// Plays lines of the form `who: commands => what it reads`; either side may be empty. The
-/// connection `far` is at the second address, `old` speaks RESP2, and `$who` is a connection's id.
+/// Runs lines of the form `who: commands => expected replies`, in which either side may be empty.
+/// The connection `far` uses the second address, `old` uses RESP2, and `$who` stands for a
+/// connection's ID.
 pub(crate) fn play(script: &str, [near, far]: [&str; 2]) {
     let open = |name| {
         let (addr, protocol) =
@@ -136,7 +137,7 @@ fn tracking_that_begins_before_the_cluster_goes_on_also_if_that_has_shards() {
         });
         cluster.restart(1);
         cluster.tell(1, &["SET", "k", "v"]);
-        // A member tracks before it answers. A new one may first tell that anything has changed.
+        // A member enables tracking before it replies. A new member may first invalidate all keys.
         client.send("GET k");
         assert!(std::iter::repeat_with(|| client.receive()).any(|it| it == "v"));
         cluster.tell(1, &["SET", "other", "v"]);

@@ -19,7 +19,7 @@ use crate::patience::{LONG, until};
 use crate::tool;
 
 const LIMIT: Duration = Duration::from_secs(20);
-/// Where the world finds the node that is behind the router.
+/// The public address of the node behind the router.
 const OUTSIDE: &str = "192.0.2.254:7403";
 const INSIDE: &str = "10.0.0.3:7400";
 
@@ -44,7 +44,7 @@ impl Network {
         format!("/proc/{}/ns/net", self.0.id())
     }
 
-    /// What stands before a command that lives there.
+    /// Returns the command prefix that runs a command in this namespace.
     fn wrapper(&self) -> Vec<String> {
         vec!["nsenter".to_owned(), format!("--net={}", self.path())]
     }
@@ -57,13 +57,13 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // It may have ended before; the namespace ends with it.
+        // The process may have exited already. The namespace disappears with it.
         drop(self.0.kill());
         drop(self.0.wait());
     }
 }
 
-/// The world, and what of it can't be reached from outside but through the router.
+/// The namespaces of the public network, the router, and the private network behind the router.
 struct Networks {
     world: Network,
     router: Network,
@@ -101,7 +101,7 @@ impl Networks {
         it
     }
 
-    /// The port at which the router passes connections on.
+    /// Makes the router forward `port` to the private node.
     fn open(&self, port: &str) {
         self.router.run(&format!(
             "nft flush chain ip translation inwards
@@ -109,7 +109,8 @@ impl Networks {
         ));
     }
 
-    /// Runs `work` in the world, on a thread of its own: a thread can't come back from there.
+    /// Runs `work` in the public network. It needs its own thread, because a thread cannot return
+    /// to its original namespace.
     fn run(&self, work: impl FnOnce() + Send) {
         let name = thread::current().name().unwrap_or("world").to_owned();
         thread::scope(|scope| {
@@ -125,7 +126,7 @@ impl Networks {
     }
 }
 
-/// Starts the node that is at home; the world asks it at what it advertises.
+/// Starts the node in the private network. The test then connects to it at its advertised address.
 fn start_at_home(cluster: &mut Cluster, node: usize, advertised: &str) {
     let recipe = cluster.recipe_mut(node);
     recipe.addr = INSIDE.to_owned();
@@ -174,7 +175,7 @@ fn a_node_in_a_network_of_its_own_leads_through_a_router_and_comes_back_at_anoth
         assert_eq!(cluster.ask::<String>(home, &["GET", "k"]), "v");
         cluster.wait_until_equal();
 
-        // The router gives it another port: it is the same member, elsewhere.
+        // The router forwards a different port, so the same member returns at a new address.
         assert_eq!(cluster.terminate(home).code(), Some(0));
         networks.open("7413");
         let moved = OUTSIDE.replace("7403", "7413");

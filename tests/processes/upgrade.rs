@@ -22,8 +22,8 @@ fn format(cluster: &Cluster, node: usize) -> u64 {
     cluster.status(node).unwrap().number("/format")
 }
 
-/// The first line in which any node says that `shard` writes the new format; 0 is the root. It
-/// begins with the time.
+/// Returns the earliest log line in which any node reports that `shard` writes the new format.
+/// Shard 0 is the root group. The line starts with its timestamp.
 fn raised(cluster: &Cluster, shard: usize) -> Option<String> {
     let is_of_group = |line: &&str| match shard {
         0 => !line.contains("shard="),
@@ -78,7 +78,7 @@ fn each_shard_raises_its_format_after_the_root() {
     }
 }
 
-/// Takes three nodes to the next format under writes, with one step back on the way.
+/// Upgrades three nodes to the next format under load, with one rollback along the way.
 #[track_caller]
 fn upgrade(cluster: &mut Cluster) {
     let load = Load::start(cluster, 3);
@@ -95,7 +95,7 @@ fn upgrade(cluster: &mut Cluster) {
             "one member knows only the old one"
         );
     }
-    // So far there is a way back.
+    // A rollback is still possible at this point.
     knows(cluster, 1, 1..=CURRENT);
     cluster.terminate(1);
     cluster.restart(1);
@@ -122,7 +122,7 @@ fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_bef
     let mut cluster = Cluster::with_stable_leader(3, &[]);
     upgrade(&mut cluster);
 
-    // Now there is no way back: not for a member, and not for a node that comes in.
+    // After the format is raised, the old version can neither restart as a member nor join.
     cluster.terminate(2);
     knows(&mut cluster, 2, 1..=CURRENT);
     cluster.restart(2);
@@ -137,7 +137,7 @@ fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_bef
     cluster.wait_for_log(old, &format!("supports formats up to {CURRENT}: run a newer version"));
     assert_eq!(cluster.status(old).unwrap().text("/role"), "waiting");
     cluster.kill(&[old]);
-    // One that is too new is told to wait for a version in between.
+    // A node that is too new is told that an intermediate version is needed.
     let first = cluster.addr(0).to_owned();
     let new = cluster.plan(&["--join", &first]);
     knows(&mut cluster, new, NEXT + 1..=NEXT + 2);

@@ -22,7 +22,7 @@ fn say(connection: &mut Connection, line: &str) -> RedisResult<Value> {
     command(&line.split(' ').collect::<Vec<_>>()).query(connection)
 }
 
-/// What is refused, in the words of the server.
+/// Sends a command that must fail, and returns the server's error.
 fn refusal(connection: &mut Connection, line: &str) -> String {
     let error = say(connection, line).expect_err(line);
     format!("{} {}", error.code().unwrap_or_default(), error.detail().unwrap_or_default())
@@ -38,7 +38,8 @@ fn rights_of_users(engine: &[&str]) {
     let mut cluster = Cluster::with_flags(3, engine);
     cluster.tell(0, &["SET", "app:1", "one"]);
     cluster.tell(0, &["ACL", "SETUSER", "reader", "on", ">secret", "+@read", "+ping", "~app:*"]);
-    // Its rights are the same on every node, and it is known there when the change is answered.
+    // The user exists with the same permissions on every node as soon as the change is
+    // acknowledged.
     let mut readers: Vec<_> =
         (0..3).map(|node| log_in(&cluster, node, "reader", "secret")).collect();
     for reader in &mut readers {
@@ -47,11 +48,11 @@ fn rights_of_users(engine: &[&str]) {
         assert_eq!(refusal(reader, "SET app:1 two"), denied);
         assert_eq!(refusal(reader, "GET other"), "NOPERM No permissions to access a key");
     }
-    // More rights disturb nobody; fewer count at once.
+    // Adding permissions does not disturb connections, and revoking them takes effect immediately.
     cluster.tell(1, &["ACL", "SETUSER", "reader", "+set", "+eval"]);
     for reader in &mut readers {
         say(reader, "SET app:1 two").unwrap();
-        // A script may do what its caller may.
+        // A script has its caller's permissions.
         let denied = refusal(reader, "EVAL return(redis.call('DEL','app:1')) 0");
         assert!(denied.contains("User reader has no permissions to run the 'del' command"));
         let is_allowed = |reader: &mut _, name: &str| {
@@ -64,7 +65,7 @@ fn rights_of_users(engine: &[&str]) {
     for reader in &mut readers {
         assert!(refusal(reader, "GET app:1").starts_with("NOPERM User reader"));
     }
-    // Users outlive the data, a leader and a restart of all.
+    // Users survive FLUSHALL, a leader failure and a restart of all nodes.
     cluster.tell(0, &["FLUSHALL"]);
     let leader = cluster.leader();
     cluster.restart_after_kill(leader);
@@ -121,7 +122,7 @@ fn who_has_locked_himself_out_gets_in_with_the_file() {
     std::fs::write(&file, "in-the-file").unwrap();
     let flags = ["--password-file", &file.display().to_string()];
     let node = cluster.add_with_flags(JoinMode::Bootstrap, &flags);
-    // A node that starts is there after a moment.
+    // Retry, because a starting node does not accept connections immediately.
     let enter = |cluster: &Cluster, password: &str| {
         until("it lets default in", LONG, || {
             let mut connection = connect(cluster.addr(node)).map_err(|why| why.to_string())?;
@@ -148,7 +149,7 @@ fn who_has_locked_himself_out_gets_in_with_the_file() {
 fn a_removed_password_gets_nothing_from_the_cluster_through_a_node_that_is_behind() {
     let mut cluster = Cluster::of(3);
     cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">old", ">new", "+@all", "~*", "&*"]);
-    // With the next entry, node 2 stores that this one is committed.
+    // The next entry makes node 2 persist that the previous entry is committed.
     cluster.tell(2, &["SET", "k", "before"]);
     let mut early = log_in(&cluster, 0, "ann", "old");
     say(&mut early, "GET k").unwrap();
@@ -157,7 +158,7 @@ fn a_removed_password_gets_nothing_from_the_cluster_through_a_node_that_is_behin
     cluster.pause(0);
     cluster.pause(1);
     cluster.restart(2);
-    // Without a leader both get in, and may ask what the node answers alone.
+    // Without a leader, both passwords log in and may run commands that the node answers locally.
     let [mut thief, mut owner] = ["old", "new"].map(|password| {
         until("the node knows the user", LONG, || {
             let mut connection = connect(cluster.addr(2)).map_err(|why| why.to_string())?;
@@ -184,7 +185,7 @@ fn a_removed_password_gets_nothing_from_the_cluster_through_a_node_that_is_behin
     cluster.resume(1);
     assert!(posting.join().unwrap().contains(r#"[{"error":"#));
     assert_ne!(thief.recv_response().ok(), Some(Value::Okay));
-    // A connection from before the change stays, as in Redis.
+    // As in Redis, a connection that logged in before the change stays open.
     for connection in [&mut owner, &mut early] {
         let value =
             until("it reads", LONG, || say(connection, "GET k").map_err(|why| why.to_string()));

@@ -11,22 +11,23 @@ use crate::quorate::{done, json, run};
 use crate::tool;
 use crate::writer::Load;
 
-/// Seconds of a key that no jump may expire.
+/// The TTL in seconds of a key that must survive every clock jump.
 const LONG_TTL_S: u64 = 3600;
-/// By so much may the clocks of members disagree among whom a leader is elected.
+/// The maximum clock skew among the members that elect a leader.
 const BOUND_MS: u64 = 5_000;
-/// Timestamps run faster or slower than time by so much.
+/// How much faster or slower than real time the log's timestamps can advance.
 const SLEW_PERCENT: u64 = 10;
 const HOURS: i64 = 3_600_000;
 
-/// The wall clock of one node, set through a file that libfaketime reads at each question.
+/// One node's wall clock, which is set through a file that libfaketime reads on every clock access.
 #[derive(Clone, Debug)]
 pub(crate) struct WallClock {
     file: PathBuf,
     library: String,
 }
 
-/// The library that has to be loaded first; a skip that says so where there is none.
+/// Returns the path of the libfaketime library to preload, or skips the test if it is not
+/// installed.
 pub(crate) fn library() -> Option<String> {
     // `-m` selects the thread-safe library. The default library sometimes returns a wrong time if
     // two threads read the clock simultaneously.
@@ -35,21 +36,21 @@ pub(crate) fn library() -> Option<String> {
 }
 
 impl WallClock {
-    /// A clock that is right, by a file in `dir`.
+    /// Creates a clock without an offset, controlled by a file in `dir`.
     pub(crate) fn new(dir: &Path, name: &str, library: &str) -> Self {
         let clock = Self { file: dir.join(format!("{name}.clock")), library: library.to_owned() };
         clock.set_ahead(0);
         clock
     }
 
-    /// What a node's environment needs for it.
+    /// The environment variables that make a node use this clock.
     pub(crate) fn variables(&self) -> Vec<(String, String)> {
         let file = self.file.display().to_string();
         [
             ("LD_PRELOAD", self.library.as_str()),
             ("FAKETIME_TIMESTAMP_FILE", &file),
             ("FAKETIME_NO_CACHE", "1"),
-            // Two names: libfaketime has changed it.
+            // Different versions of libfaketime use different names for this variable.
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
             ("DONT_FAKE_MONOTONIC", "1"),
         ]
@@ -57,7 +58,7 @@ impl WallClock {
         .to_vec()
     }
 
-    /// Sets it ahead of the machine's by this much, or behind.
+    /// Sets the clock `ms` ahead of the host's clock, or behind it if `ms` is negative.
     pub(crate) fn set_ahead(&self, ms: i64) {
         let sign = if ms < 0 { '-' } else { '+' };
         let (seconds, rest) = (ms.unsigned_abs() / 1000, ms.unsigned_abs() % 1000);
@@ -71,8 +72,8 @@ fn wall_ms() -> i64 {
     i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
 }
 
-/// A moment by both of the machine's clocks: the machine's own wall clock may be set while a test
-/// runs (a virtual machine that was resumed), and what is measured here then differs by as much.
+/// A time on both the host's monotonic clock and its wall clock. The host's wall clock can jump
+/// during a test, for example when a virtual machine resumes, which would distort measurements.
 #[derive(Clone, Copy)]
 struct Moment {
     monotonic: Instant,
@@ -84,7 +85,7 @@ impl Moment {
         Self { monotonic: Instant::now(), wall_ms: wall_ms() }
     }
 
-    /// What has passed at least, and at most.
+    /// Returns the lower and upper bound of the elapsed time.
     fn elapsed_ms(self) -> (u64, u64) {
         let monotonic = u64::try_from(self.monotonic.elapsed().as_millis()).unwrap();
         let wall = u64::try_from(wall_ms() - self.wall_ms).unwrap_or(0);
@@ -102,7 +103,7 @@ fn ahead_ms(cluster: &Cluster, node: usize) -> i64 {
 struct Clocks {
     cluster: Cluster,
     clocks: Vec<WallClock>,
-    /// When the keys were set that are to stay.
+    /// The time at which the long-lived keys were set.
     set: Moment,
 }
 
@@ -127,7 +128,7 @@ impl Clocks {
     #[track_caller]
     fn jump(&self, node: usize, ahead: i64) {
         self.clocks[node].set_ahead(ahead);
-        // The control: without it nobody knows whether the clock has moved.
+        // As a control, check that the node's clock has actually moved.
         let found = ahead_ms(&self.cluster, node);
         assert!((found - ahead).abs() < 2_000, "set {ahead} ms ahead, it is {found} ms");
     }
@@ -142,7 +143,7 @@ impl Clocks {
         Duration::from_millis(asked.elapsed_ms().0)
     }
 
-    /// What is gone is gone, what is to stay is there and has its time, on every node.
+    /// Asserts on every node that expired keys stay gone, and that long-lived keys keep their TTL.
     #[track_caller]
     fn check(&self) {
         for node in self.cluster.running() {
@@ -156,14 +157,14 @@ impl Clocks {
         }
     }
 
-    /// A new key lives as long as it was told to, within the clocks' disagreement.
+    /// Asserts that a new key expires after its TTL, within the allowed clock skew.
     #[track_caller]
     fn check_new_key(&self, through: usize) {
         const TTL_MS: u64 = 1_500;
         self.cluster.tell(through, &["SET", "brief", "v", "PX", &TTL_MS.to_string()]);
         let took = self.wait_until_gone("brief");
         measured("a key with 1,500 ms was gone after", &took);
-        // Unless leadership changed in between, no earlier than timestamps may run.
+        // The limit allows for slewed timestamps, and for clock skew if the leader changes.
         let limit = Duration::from_millis(TTL_MS * 2 + BOUND_MS);
         check_time("the expiry of the key", took, limit);
     }
@@ -189,7 +190,7 @@ fn a_wall_clock_that_jumps_by_hours_neither_expires_keys_nor_brings_them_back() 
         world.check();
         world.check_new_key(leader);
         world.jump(leader, 0);
-        // A follower's clock is nobody's business.
+        // A follower's clock must have no effect.
         world.jump(others[0], -ahead);
         world.check_new_key(others[0]);
         load.go_on(40);
@@ -231,7 +232,8 @@ fn clocks_that_drift_apart_change_no_time_to_live() {
     let load = Load::judged(&world.cluster, 3);
     let started = Instant::now();
     let (leader, follower) = (world.cluster.leader(), world.cluster.followers()[0]);
-    // One runs half as fast again, one at half speed, until they are 3 seconds apart.
+    // One clock runs at 1.5 times normal speed and another at half speed, until they are 3 seconds
+    // apart.
     let mut drift = 0;
     while drift < 1_500 {
         drift = (i64::try_from(started.elapsed().as_millis()).unwrap() / 2).min(1_500);
@@ -239,7 +241,7 @@ fn clocks_that_drift_apart_change_no_time_to_live() {
         world.clocks[follower].set_ahead(-drift);
         std::thread::sleep(Duration::from_millis(20));
     }
-    // An answer that is late seems to come from a clock that is less far ahead.
+    // Retry, because a delayed reply makes the clock appear less far ahead.
     until("it has drifted", LONG, || match ahead_ms(&world.cluster, leader) {
         1_001.. => Ok(()),
         ahead => Err(format!("{ahead} ms")),
@@ -251,8 +253,8 @@ fn clocks_that_drift_apart_change_no_time_to_live() {
     world.check();
 }
 
-/// A virtual machine that was paused from outside looks like that: its monotonic clocks stood
-/// still, and then its wall clock is set.
+/// This simulates a paused virtual machine, whose monotonic clock stops and whose wall clock then
+/// jumps forward.
 #[test]
 fn a_node_whose_clock_was_set_far_ahead_tells_so_with_the_remedy() {
     let Some(library) = library() else { return };

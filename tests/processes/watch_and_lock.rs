@@ -13,7 +13,7 @@ use crate::patience::{LONG, until};
 use crate::quorate;
 use crate::quorate::binary;
 
-/// A command in the background, whose output goes to a file. It ends with its owner.
+/// A background command whose output goes to a file. The command is killed on drop.
 struct Running {
     child: Child,
     out: PathBuf,
@@ -27,7 +27,7 @@ impl Running {
         Self { child: command.spawn().unwrap(), out }
     }
 
-    /// Its output, once that has so many lines.
+    /// Waits until the output has at least `count` lines, and returns the lines.
     fn lines(&self, count: usize) -> Vec<String> {
         until(&format!("{count} lines of output"), LONG, || {
             let text = fs::read_to_string(&self.out).unwrap();

@@ -1,15 +1,16 @@
-"""A wire between network namespaces: host i is 10.99.0.i in a namespace of its own, behind a TUN device.
+"""A virtual network between network namespaces. Host i has the address 10.99.0.i in its own namespace, behind a TUN
+device.
 
-This program is all that connects them. Every packet passes through it, so that it can be delayed, lost or
-kept, each direction by itself, on any kernel that has TUN: no netem, no bridge, no firewall is needed.
+Every packet passes through this program, which can delay, drop or block each direction independently. It works on
+any kernel with TUN, and needs no netem, bridge or firewall.
 
-Started as `wire.py HOSTS SEED`, as root. Prints `ready` and the process ids by whose namespaces the hosts can
-be entered. Then it takes orders on standard input, one per line, and answers each with `ok`:
+Run it as root with `wire.py HOSTS SEED`. It prints `ready` and the IDs of the processes that hold the hosts'
+namespaces. It then reads one command per line from standard input, and replies to each with `ok`:
 
     FROM TO DELAY_MS JITTER_MS LOSS_PERCENT     what happens to packets from FROM to TO; a loss of 100 is a cut
     count FROM TO                               answers with packets that were passed on, and lost
 
-Ends, and takes everything with it, when standard input does.
+When standard input closes, the program exits and the namespaces are removed.
 """
 
 import ctypes
@@ -28,7 +29,7 @@ CLONE_NEWNET = 0x40000000
 TUNSETIFF = 0x400454CA
 IFF_TUN, IFF_NO_PI = 0x0001, 0x1000
 PR_SET_PDEATHSIG, SIGKILL = 1, 9
-# What a device may hold before packets are dropped, as a real queue would.
+# The length of a device's queue. As in a real queue, further packets are dropped.
 QUEUE_PACKETS_MAX = 10_000
 LIBC = ctypes.CDLL(None, use_errno=True)
 
@@ -48,7 +49,7 @@ def enter_new_namespace(number):
 
 
 def start_host(number):
-    """Forks a process that holds the host's namespace; its pid, and the host's device."""
+    """Forks a process that holds the host's namespace. Returns its pid, the host's device and a socket."""
     ours, theirs = socket.socketpair()
     pid = os.fork()
     if pid != 0:
@@ -56,7 +57,7 @@ def start_host(number):
         _, devices, _, _ = socket.recv_fds(ours, 16, 1)
         if not devices:
             sys.exit("no device: namespaces or TUN are not permitted")
-        # Never closed: its end tells the holder that it is over.
+        # The socket must stay open, because the holder exits when it closes.
         return pid, devices[0], ours
     ours.close()
     LIBC.prctl(PR_SET_PDEATHSIG, SIGKILL)
@@ -127,7 +128,7 @@ class Wire:
                 packet = os.read(device, 65536)
             except BlockingIOError:
                 return
-            # IPv4 within our network; what else a kernel says of its own accord goes nowhere.
+            # Forward only IPv4 packets within the test network, and drop anything else that the kernel sends.
             if packet[0] >> 4 != 4 or packet[16:19] != bytes([10, 99, 0]):
                 continue
             target = packet[19]
@@ -152,7 +153,7 @@ class Wire:
             try:
                 os.write(self.devices[target], packet)
             except OSError:
-                # A full queue, or a device that goes down: lost, as on any wire.
+                # If the queue is full or the device is down, the packet is lost, as on a real network.
                 pass
 
 

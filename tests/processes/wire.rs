@@ -19,10 +19,10 @@ use crate::process::Recipe;
 
 const PROGRAM: &str = include_str!("wire.py");
 const PORT: u16 = 7400;
-/// There is no password here, and nobody else on this wire.
+/// The nodes need no password, because the virtual network is private.
 const FLAGS: &[&str] = &["--insecure"];
 
-/// What happens to packets in one direction.
+/// The delay and loss of packets in one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rule {
     pub(crate) delay_ms: u32,
@@ -35,7 +35,7 @@ impl Rule {
     pub(crate) const CUT: Self = Self { delay_ms: 0, jitter_ms: 0, loss_percent: 100 };
 }
 
-/// The wire. Hosts are numbered from 0, as nodes are; the last one is the clients'.
+/// The virtual network. Hosts are numbered from 0 like nodes, and the last host runs the clients.
 pub(crate) struct Wire {
     child: Child,
     orders: ChildStdin,
@@ -44,8 +44,8 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    /// A wire for `nodes` nodes and their clients; `None`, and a line that says why, where there
-    /// can't be one.
+    /// Creates a network for `nodes` nodes and their clients. Prints the reason and returns `None`
+    /// if that is not possible.
     pub(crate) fn between(nodes: usize, seed: u64) -> Option<Self> {
         Self::start(nodes + 1, seed)
             .inspect_err(|reason| {
@@ -90,7 +90,7 @@ impl Wire {
         answer
     }
 
-    /// What happens from now on to packets from one host to another.
+    /// Applies `rule` to the packets from one host to another.
     pub(crate) fn set(&mut self, from: usize, to: usize, rule: Rule) {
         let Rule { delay_ms, jitter_ms, loss_percent } = rule;
         let (from, to) = (from + 1, to + 1);
@@ -106,7 +106,7 @@ impl Wire {
         }
     }
 
-    /// Packets that were passed on, and packets that were lost, from one host to another.
+    /// Returns the numbers of forwarded and dropped packets from one host to another.
     pub(crate) fn counts(&mut self, from: usize, to: usize) -> (u64, u64) {
         let answer = self.order(&format!("count {} {}", from + 1, to + 1));
         let mut numbers = answer.split(' ').skip(1).map(|word| word.parse().unwrap());
@@ -128,8 +128,8 @@ impl Wire {
         move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
     }
 
-    /// Runs `work` on the clients' host, on a thread of its own: a thread can't come back from
-    /// there.
+    /// Runs `work` on the clients' host. It needs its own thread, because a thread cannot return to
+    /// its original namespace.
     pub(crate) fn run<T: Send>(&mut self, work: impl FnOnce(&mut Self) -> T + Send) -> T {
         let name = thread::current().name().unwrap_or("clients").to_owned();
         thread::scope(|scope| {
@@ -142,7 +142,7 @@ impl Wire {
         })
     }
 
-    /// Has the next node of `cluster` live on its host of this wire.
+    /// Starts the next node of `cluster` on its host in this network.
     pub(crate) fn add(&self, cluster: &mut Cluster, change: impl FnOnce(&mut Recipe)) -> usize {
         let node = cluster.addrs().len();
         let entrance = if node == 0 { JoinMode::Bootstrap } else { JoinMode::Join };
@@ -152,7 +152,7 @@ impl Wire {
         })
     }
 
-    /// Puts a node on a host.
+    /// Configures a node to run on `host`.
     pub(crate) fn place(&self, host: usize, recipe: &mut Recipe) {
         recipe.addr = format!("10.99.0.{}:{PORT}", host + 1);
         recipe.wrapper = vec!["nsenter".to_owned(), format!("--net={}", self.namespace(host))];
@@ -162,7 +162,7 @@ impl Wire {
 
 impl Drop for Wire {
     fn drop(&mut self) {
-        // It may have ended before; the namespaces end with it.
+        // The process may have exited already. The namespaces disappear with it.
         drop(self.child.kill());
         drop(self.child.wait());
     }

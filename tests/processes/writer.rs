@@ -19,15 +19,15 @@ use crate::patience::{LONG, say, until};
 use crate::seed::Random;
 use crate::sessions::Sessions;
 
-/// Keys that one client writes over and over.
+/// The number of keys that each client overwrites repeatedly.
 const REGISTERS: usize = 3;
 const COUNTER: &str = "load:counter";
-/// Keys of one MGET.
+/// The number of keys per MGET.
 const KEYS_READ: usize = 500;
-/// After a refusal, so that a node without a leader is not stormed.
+/// The pause after a rejected request, so that a node without a leader is not flooded.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// What became of a key that is written once.
+/// The outcome of the write to a key that is written only once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Acknowledged,
@@ -49,22 +49,22 @@ impl Register {
     }
 }
 
-/// What a client remembers.
+/// A client's record of its writes and their outcomes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
     once: Vec<(String, String, Fate)>,
     registers: Vec<(String, Register)>,
-    /// The counter's values that were answered.
+    /// The counter values that acknowledged increments have returned.
     counted: Vec<i64>,
-    /// Increments of unknown outcome.
+    /// The number of increments with an unknown outcome.
     counted_perhaps: i64,
-    /// Reads during the load that were checked.
+    /// The number of reads that were checked during the load.
     pub(crate) reads: usize,
-    /// What nodes said when they refused.
+    /// The error messages of writes that were not applied.
     pub(crate) refused: Vec<String>,
-    /// What nodes said when they did not know.
+    /// The error messages of writes with an unknown outcome.
     pub(crate) in_doubt: Vec<String>,
-    /// Connections that broke in the middle of a write.
+    /// The errors of connections that broke during a write.
     pub(crate) lost: Vec<String>,
 }
 
@@ -77,7 +77,7 @@ struct Ack {
 
 type Timeline = Arc<Mutex<Vec<Ack>>>;
 
-/// Clients at work.
+/// A set of running clients that write to the cluster.
 pub(crate) struct Load {
     stop: Arc<AtomicBool>,
     timeline: Timeline,
@@ -87,15 +87,15 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// As [`Self::start`], with the simulator's clients beside them, whose history is checked in
-    /// the end.
+    /// Like [`Self::start`], but also runs the simulator's clients, whose history is checked at the
+    /// end.
     pub(crate) fn judged(cluster: &Cluster, clients: usize) -> Self {
         let mut load = Self::start(cluster, clients);
         load.sessions = Some(Sessions::on(cluster));
         load
     }
 
-    /// Starts `clients` clients against all nodes that there are now, running or not.
+    /// Starts `clients` clients against all current nodes of `cluster`, including stopped nodes.
     pub(crate) fn start(cluster: &Cluster, clients: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let timeline = Timeline::default();
@@ -139,7 +139,8 @@ impl Load {
         });
     }
 
-    /// How long after `moment` a write was acknowledged that began after it.
+    /// Returns the time from `moment` until the first acknowledgement of a write that started after
+    /// `moment`.
     #[track_caller]
     pub(crate) fn resumed_after(&self, moment: Instant) -> Duration {
         until("writes go on", LONG, || {
@@ -156,7 +157,7 @@ impl Load {
         gaps.max().unwrap_or_default()
     }
 
-    /// A client that has seen something wrong is gone.
+    /// Fails if a client thread has exited, which means that the client has detected a violation.
     #[track_caller]
     fn check_clients(&self) {
         assert!(
@@ -165,8 +166,8 @@ impl Load {
         );
     }
 
-    /// Ends the load, and looks for all that was acknowledged, on every node. All faults must be
-    /// over.
+    /// Stops the load, and verifies all acknowledged writes on every node. All faults must have
+    /// ended.
     #[track_caller]
     pub(crate) fn prove(mut self, cluster: &Cluster) {
         let sessions = self.sessions.take();
@@ -178,7 +179,7 @@ impl Load {
         ledger.verify(cluster);
     }
 
-    /// Ends the load; what all clients remember.
+    /// Stops the load, and returns the combined ledger of all clients.
     #[track_caller]
     pub(crate) fn stop(mut self) -> Ledger {
         self.stop.store(true, Ordering::Relaxed);
@@ -212,7 +213,8 @@ impl Client {
         let mut step = 0;
         while !stop.load(Ordering::Relaxed) {
             step += 1;
-            // However short the load is, it has both kinds that the ledger asks for.
+            // Start with a one-time write and an increment, because verification requires both even
+            // in a short run.
             let roll = match step {
                 1 => 0,
                 2 => 7,
@@ -228,7 +230,7 @@ impl Client {
         self.ledger
     }
 
-    /// Sends a command to some node.
+    /// Sends a command to a random node.
     fn call<T: redis::FromRedisValue>(&mut self, words: &[&str]) -> Outcome<T> {
         let link = self.random.below(self.links.len());
         self.links[link].call(words)
@@ -310,7 +312,7 @@ impl Ledger {
         self.lost.extend(other.lost);
     }
 
-    /// A line for whoever reads the run's output.
+    /// Returns a one-line summary for the test's output.
     pub(crate) fn summary(&self) -> String {
         let of = |fate| self.once.iter().filter(|(_, _, found)| *found == fate).count();
         format!(
@@ -329,7 +331,7 @@ impl Ledger {
         )
     }
 
-    /// How many of the single writes whose answer was lost have taken effect after all.
+    /// Counts the one-time writes that had an unknown outcome but took effect.
     #[track_caller]
     pub(crate) fn applied_but_lost(&self, cluster: &Cluster) -> usize {
         let node = cluster.leader();
@@ -337,7 +339,7 @@ impl Ledger {
         unknown.filter(|(key, ..)| cluster.ask::<i64>(node, &["EXISTS", key]) == 1).count()
     }
 
-    /// How many of the acknowledged single writes a node does not have.
+    /// Counts the acknowledged one-time writes that are missing on `node`.
     #[track_caller]
     pub(crate) fn missing(&self, cluster: &Cluster, node: usize) -> usize {
         let acknowledged = self.once.iter().filter(|(_, _, fate)| *fate == Fate::Acknowledged);
@@ -348,7 +350,7 @@ impl Ledger {
             .count()
     }
 
-    /// Every running node must tell what was acknowledged, and must not tell what was refused.
+    /// Asserts that every running node has all acknowledged writes and none of the rejected writes.
     #[track_caller]
     pub(crate) fn verify(&self, cluster: &Cluster) {
         assert!(!self.once.is_empty() && !self.counted.is_empty(), "the load has written nothing");

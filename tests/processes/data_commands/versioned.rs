@@ -39,7 +39,7 @@ fn a_key_has_its_history_also_when_it_is_deleted_or_compacted() {
     ] {
         assert!(refused(&on(&cluster, line)).contains(why), "{line}");
     }
-    // The second has an empty word.
+    // The two spaces in the second command produce an empty argument.
     for line in ["get c/a --db 1", "del  --prefix", "set k v --ttl 1500ms", "keys --largest"] {
         assert_eq!(run(&on(&cluster, line)).code, Some(2), "{line}");
     }

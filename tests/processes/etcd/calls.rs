@@ -161,7 +161,7 @@ fn without_a_majority_a_call_ends_at_its_deadline_or_says_that_nothing_was_appli
     run(async {
         let client = connect(cluster.addr(leader)).await;
         followers.iter().for_each(|node| cluster.pause(*node));
-        // The leader may still have taken it into its log.
+        // The leader may still have appended the first put to its log.
         let first = put(&client, "k", "1").await.unwrap_err();
         assert!(first.is(&Status::TIMED_OUT) || first.is(&Status::NO_LEADER), "{first}");
         let mut hasty = client.clone();

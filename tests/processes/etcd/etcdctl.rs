@@ -6,7 +6,7 @@ use crate::tool::{self, Said};
 pub(super) struct Etcdctl(String);
 
 impl Etcdctl {
-    /// `None` if it is not installed.
+    /// Returns `None` if `etcdctl` is not installed.
     pub(super) fn at(addr: &str) -> Option<Self> {
         tool::is_there(&["etcdctl", "version"]).then(|| Self(format!("--endpoints={addr}")))
     }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::patience::LONG;
 
-/// The status, and the connection at the beginning of the body.
+/// Sends a request. Returns the response status and a reader positioned at the start of the body.
 fn send(addr: &str, request: &str, headers: &str, body: &str) -> (u16, BufReader<TcpStream>) {
     let mut stream = TcpStream::connect(addr).unwrap();
     stream.set_read_timeout(Some(LONG)).unwrap();

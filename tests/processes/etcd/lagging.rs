@@ -33,7 +33,8 @@ fn a_paused_follower_accepts_a_new_user_and_still_answers_logins_without_a_major
     // With an existing user, the follower does not ignore unknown tokens.
     cluster.tell(followers[0], &["ACL", "SETUSER", "bob", "on", ">other", "+get"]);
     cluster.pause(followers[0]);
-    // The follower needs several turns for this value, and reads the logins meanwhile.
+    // The follower needs several event loop iterations for this value, and reads the login requests
+    // in the meantime.
     cluster.tell(leader, &["SET", "backlog", &"v".repeat(1 << 20)]);
     cluster.tell(leader, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "&*", "+@all"]);
     let login = json!({"name": "ann", "password": "pw"}).to_string();

@@ -44,9 +44,10 @@ fn the_largest_value_passes_and_a_larger_message_is_refused_by_its_first_bytes()
     });
 }
 
-/// A transaction with one in its first branch, and so on, as protobuf.
+/// Encodes `levels` transactions as protobuf, each nested in the success branch of the previous
+/// one.
 fn nested(levels: usize) -> Vec<u8> {
-    // Written from its end, because each length depends on all that follows it.
+    // Build the message backwards, because each length prefix depends on the bytes that follow it.
     let mut reversed = Vec::new();
     for tag in [0x22, 0x12].into_iter().cycle().take(2 * (levels - 1)) {
         let length = reversed.len();
@@ -116,7 +117,7 @@ fn a_flood_of_streams_is_refused_at_once_and_costs_other_connections_nothing() {
         let mut watch = Watch::of(&other, watcher("k")).await;
         let revision = put(&other, "k/1", "v").await.unwrap();
         assert_eq!(watch.revisions_until(revision).await, [revision]);
-        // Cancelled calls give their places back.
+        // Cancelled calls no longer count towards the limit on concurrent calls.
         drop(open);
         while let Err(status) = send(&flooder, Method::LeaseKeepAlive, framed(b"")).await {
             assert!(status.is(&Status::TOO_MANY_REQUESTS), "{status}");
@@ -178,7 +179,7 @@ fn a_connection_outlasts_a_pause_in_which_all_its_calls_are_cancelled() {
         cluster.pause(0);
         for _ in 1..ETCD_CONNECTION_CALLS_MAX {
             let call = client.open(Method::Range).await.unwrap();
-            // The connection sends the call meanwhile.
+            // Yield so that the connection task sends the request.
             tokio::task::yield_now().await;
             drop(call);
         }
@@ -202,7 +203,8 @@ fn small_node() -> Cluster {
     Cluster::with_flags(1, &["--max-memory", "480mb"])
 }
 
-/// Announces messages that take what the smallest pool covers for one account, and the overdraft.
+/// Starts calls whose length prefixes reserve one account's entire share of the smallest buffer
+/// pool, and the pool's overdraft.
 async fn occupy_pool(client: &Client) -> Vec<(Sender, Receiver)> {
     let mut calls = Vec::new();
     for length in [COMMAND_BYTES_MAX, 8_300_000, COMMAND_BYTES_MAX] {

@@ -11,7 +11,7 @@ use quorate_etcd::{Client, Method, Receiver, Sender, Status};
 use super::{Watch, assert_refused, bytes, connect, run, watcher};
 use crate::cluster::Cluster;
 
-/// Asks for the lock `job` with a new lease.
+/// Requests the lock `job` with a new lease.
 async fn ask(client: &Client, lease: i64) -> (Sender, Receiver) {
     let grant = LeaseGrantRequest { ttl: 600, id: lease };
     client.call::<Done>(Method::LeaseGrant, &grant).await.unwrap();

@@ -108,7 +108,7 @@ const ALERTS: [(&str, &str); 4] = [
     ),
 ];
 
-/// Checks which of them hold if each minute is like the node's life so far.
+/// Checks which etcd alerts fire if the node's counters grow by their current values every minute.
 #[track_caller]
 fn fire(cluster: &Cluster, page: &str, expected: &[&str]) {
     let samples =
@@ -212,7 +212,7 @@ fn a_node_that_is_cut_off_sends_away_who_needs_a_leader_and_answers_serializable
             .unwrap()
             .json()
     };
-    // As the program `base64` writes the key.
+    // The key ends with a newline, as in the output of the `base64` program.
     let txn = r#"{"success": [{"request_range": {"key": "aw==\n", "serializable": true}}]}"#;
     assert_eq!(post("/v3/kv/txn", txn)["responses"][0]["response_range"]["count"], "1");
     assert_eq!(post("/v3/maintenance/status", "null")["errors"][0], "etcdserver: no leader");

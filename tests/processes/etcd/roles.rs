@@ -22,7 +22,7 @@ const INSTALLER: [&str; 7] = [
     "auth enable",
 ];
 
-/// The error code of the last command; `None` if all succeed.
+/// Runs `lines` until one fails, and returns that command's error code, or `None` if all succeed.
 fn refusal(addr: &str, lines: &[&str]) -> Option<String> {
     let mut connection = client::connect(addr).unwrap();
     let mut send = |line: &&str| command(&Vec::from_iter(line.split(' '))).exec(&mut connection);
@@ -85,7 +85,7 @@ fn root_gets_nothing_beyond_the_versioned_keys_and_can_not_remove_the_password()
     etcdctl.done(&as_root(&backup));
     etcdctl.refused(&format!("--user ann:pw {backup}"), "permission denied");
 
-    // A password that comes after `auth enable` counts, too.
+    // A password that is configured after `auth enable` must also be enforced.
     cluster.recipe_mut(0).set(&["--password-file", file.path().to_str().unwrap()]);
     restart(&mut cluster);
     assert_eq!(refusal(cluster.addr(0), &["GET k"]).as_deref(), Some("NOAUTH"));
@@ -245,7 +245,7 @@ fn restart(cluster: &mut Cluster) {
     wait_until_ready(cluster, 0);
 }
 
-/// Waits without a login, which the cluster's helpers don't have.
+/// Polls `/readyz`, which needs no login. The methods of `Cluster` cannot authenticate.
 fn wait_until_ready(cluster: &Cluster, node: usize) {
     crate::patience::until("it is ready", crate::patience::LONG, || {
         let status = http::get(cluster.addr(node), "/readyz").map_err(|it| it.to_string())?.status;

@@ -90,7 +90,7 @@ fn a_watcher_that_does_not_read_holds_up_nobody_on_its_connection_and_misses_not
         let mut slow = Watch::of(&client, watcher("a")).await;
         let mut fast = Watch::of(&client, watcher("a")).await;
         let mut written = Vec::new();
-        // Far more than the windows and buffers of a stream hold.
+        // Write far more than a stream's flow control windows and buffers can hold.
         for _ in 0..200 {
             let revision = put(&client, "a/1", vec![7; 100_000]).await.unwrap();
             assert_eq!(fast.revisions_until(revision).await, [revision]);
@@ -115,7 +115,7 @@ fn watchers_that_leave_more_unread_than_a_node_keeps_cost_other_clients_nothing(
             assert_eq!(fast.revisions_until(revision).await, [revision]);
             assert_eq!(get(&other, "a/1").await.unwrap().unwrap().len(), 8 << 20);
         }
-        // The others give their memory back when they are cancelled.
+        // Cancelling the other watchers releases their memory.
         let mut last = stalled.pop().unwrap();
         drop(stalled);
         assert_eq!(last.revisions_until(4).await, [2, 3, 4]);

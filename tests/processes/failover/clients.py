@@ -1,4 +1,4 @@
-"""clients.py PACKAGE WAY: the Python clients of trial.py."""
+"""The Python clients for trial.py. Usage: clients.py PACKAGE WAY"""
 
 import itertools
 import os
@@ -19,7 +19,7 @@ Write = Callable[[str, int], object]
 
 
 def say(text: str) -> None:
-    # One write, because a worker prints, too.
+    # Print the line with a single write, because a worker also prints to this output.
     os.write(1, (" ".join(text.split()) + "\n").encode())
 
 
@@ -61,7 +61,7 @@ def celery() -> Write:
     app = Celery(broker=";".join(f"sentinel://{login}{host}:{PORT}" for host in HOSTS))
     timeouts = {"socket_timeout": 5, "socket_connect_timeout": 1, "health_check_interval": 5}
     app.conf.broker_transport_options = {"master_name": "quorate", "sentinel_kwargs": OPTIONS, **timeouts}
-    # Without this, the worker ends at an error such as CLUSTERDOWN.
+    # Without this setting, the worker exits on an error such as CLUSTERDOWN.
     app.conf.broker_channel_error_retry = True
     if CA:
         app.conf.broker_use_ssl = {"ssl_ca_certs": CA, "ssl_cert_reqs": "required"}

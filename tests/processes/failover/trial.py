@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Stock clients on three nodes, while the node that they use fails.
+"""Tests unmodified client libraries against three nodes while the node that they use fails.
 
 Each client in CLIENTS runs with the settings of docs/use/clients.md. It writes the keys NAME:1, NAME:2, ... and prints `ok N` for
 each write that was acknowledged, and `error N TEXT` for the others. A job queue prints `ok N` for a job that it has queued, and its
 worker `done N`. The leader comes first in every list of addresses, and is the node that fails.
 
-A client passes if it goes on, and no acknowledged write is missing. Celery and Sidekiq may drop the job that they are fetching.
-The table shows its longest pause.
+A client passes if it resumes writing and no acknowledged write is missing. Celery and Sidekiq may drop the job that they are fetching. The result
+table shows each client's longest pause.
 
 Needs root: nodes and clients live in network namespaces (../wire.py). The clients must be installed (README.md)."""
 
@@ -37,24 +37,24 @@ PORT = 7400
 NAME = "quorate.test"
 PASSWORD = "a password of the trial"
 SECURITY = ["plain", "password", "tls"]
-# In seconds: until the clients have started, and until they go on after the fault.
+# The timeouts in seconds for the clients to start, and for them to resume after the fault.
 START_PATIENCE, FAULT_PATIENCE = 120, 45
 OUTAGE_SECONDS = 8
-# Writes that a client must get through before the fault, and after it.
+# The number of writes that a client must complete before the fault, and again after it.
 WRITES = 20
 
 
 @dataclasses.dataclass(frozen=True)
 class Client:
-    """`way` is how it finds a node: sentinel, cluster, dns or haproxy."""
+    """A client library. `way` is how the client finds a node: sentinel, cluster, dns or haproxy."""
 
     package: str
     way: str
     program: str
     is_queue: bool = False
-    # Its worker removes a job before it has it, so a node that fails at that moment takes the job along.
+    # The worker dequeues a job before receiving it, so the job is lost if the node fails at that moment.
     may_drop_job: bool = False
-    # The faults after which it stays with its node, as the page says. It is not tried with these.
+    # The faults after which the client is documented not to fail over. The trial skips these faults for this client.
     stays: tuple[str, ...] = ()
 
     @property
@@ -99,7 +99,7 @@ CLIENTS = [
             ("predis", "clients.php"),
             ("perl", "clients.pl"),
         ]
-        # Without TLS, it tries only the first address of a name.
+        # Without TLS, the Perl client tries only the first address of a host name.
         if (package, way) != ("perl", "dns")
     ),
 ]
@@ -127,7 +127,7 @@ listen quorate
 
 
 class Site:
-    """Three nodes and a host for clients. Leaving `stack` ends all that was started."""
+    """Three nodes and a host for clients. Closing `stack` stops all started processes."""
 
     def __init__(self, stack: contextlib.ExitStack, folder: pathlib.Path, security: str) -> None:
         self.stack, self.folder, self.security = stack, folder, security
@@ -162,7 +162,7 @@ class Site:
             assert self.wire.stdout.readline() == "ok\n"
 
     def cli(self, *words: str) -> str:
-        """What redis-cli prints."""
+        """Runs redis-cli on the client host, and returns its output."""
         tls = ["--tls", "--cacert", "ca.pem"] if self.security == "tls" else []
         login = {} if self.security == "plain" else {"REDISCLI_AUTH": PASSWORD}
         command = self.on(CLIENT_HOST, "redis-cli", *tls, *words)
@@ -215,7 +215,7 @@ class Site:
         if client.way == "dns":
             (self.folder / "hosts").write_text("".join(f"{host} {NAME}\n" for host in HOSTS))
             (self.folder / "host.conf").write_text("multi on\n")
-            # The name exists for this process only.
+            # The host name resolves only in this process's mount namespace.
             command = ["unshare", "--mount", "sh", "-c", 'mount --bind hosts /etc/hosts && exec "$@"', "sh", *command]
             variables |= {"NODES": NAME, "RESOLV_HOST_CONF": "host.conf"}
         if client.way == "haproxy":
@@ -256,17 +256,17 @@ def outage(site: Site, _: int) -> None:
 FAULTS: dict[str, Callable[[Site, int], None]] = {
     "kill": lambda site, node: site.nodes[node].kill(),
     "shutdown": lambda site, node: site.nodes[node].terminate(),
-    # Clients still reach it.
+    # The node is cut off from the other nodes, but clients can still reach it.
     "cut": cut_from(len(HOSTS)),
-    # As after a power failure: nobody reaches it, and no connection is reset.
+    # Simulates a power failure: the node is unreachable, and no connection is reset.
     "vanish": cut_from(len(HOSTS) + 1),
-    # For a while no node has a majority, so every node lets go of its clients.
+    # No node has a quorum for a while, so every node disconnects its clients.
     "outage": outage,
 }
 
 
 class Record:
-    """What a client has printed, and when."""
+    """A client's output, with the time of each line."""
 
     def __init__(self, client: Client, process: subprocess.Popen[str]) -> None:
         self.client, self.process = client, process
@@ -294,7 +294,7 @@ class Record:
         return max(after - before for times in later for before, after in itertools.pairwise(times))
 
     def has_dropped_one_job(self, missing: list[int], fault: float) -> bool:
-        """True if all that is missing is the job that the worker was fetching at the fault."""
+        """True if the only missing job is the one that the worker was fetching at the time of the fault."""
         before = [number for number, at in list(self.times["done"].items()) if at < fault] if self.client.may_drop_job else []
         return bool(before) and missing in ([max(before) + 1], [max(before) + 2])
 
@@ -311,7 +311,7 @@ class Record:
 
 
 def try_out(site: Site, binary: str, clients: list[Client], fault: str, within: float) -> Iterator[tuple[bool, str, str]]:
-    """Yields whether each client has passed, its name, and what was seen."""
+    """Runs the clients through a fault. Yields (passed, name, details) for each client."""
     way = clients[0].way
     site.start_nodes(binary, {"cluster": ["--cluster-mode"], "sentinel": []}.get(way, ["--always-primary"]))
     if way == "cluster":
@@ -322,12 +322,12 @@ def try_out(site: Site, binary: str, clients: list[Client], fault: str, within: 
         site.start_haproxy()
     records = [site.start_client(client) for client in clients]
     holds_within(lambda: all(record.is_settled(0) for record in records), START_PATIENCE)
-    # A busy machine may have caused an election. Clients that came through a name or a balancer are still at the first node.
+    # A busy machine may have caused an election. Clients that connect through DNS or a load balancer still use the first node.
     victim = site.leader() if way in ("sentinel", "cluster") else 0
     started = [record for record in records if record.has_worked_since(0)]
     moment = time.monotonic()
     FAULTS[fault](site, victim)
-    # A node that is shut down serves for a moment longer.
+    # A node continues to serve briefly during its shutdown.
     assert fault != "shutdown" or site.nodes[victim].wait(FAULT_PATIENCE) == 0, "the shutdown has failed"
     gone = time.monotonic()
     holds_within(lambda: all(record.is_settled(gone) for record in started), FAULT_PATIENCE)
@@ -380,6 +380,6 @@ def keep_logs(folder: pathlib.Path, target: pathlib.Path) -> None:
 
 
 if __name__ == "__main__":
-    # So that the nodes and clients are ended, too.
+    # Exit normally on SIGTERM, so that the nodes and clients are stopped too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     sys.exit(main())

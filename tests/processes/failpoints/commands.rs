@@ -15,10 +15,11 @@ use crate::quorate::{command, done, run};
 use crate::recovery::survivor;
 use crate::seed::Random;
 
-/// Each death costs seconds: this many points are drawn. With [`ALL`] it dies at every one.
+/// The number of failpoints to sample, because each crash takes seconds. [`ALL`] selects all of
+/// them.
 const DRAWN: usize = 8;
 
-/// At which points it dies, and when: of many arrivals at a point, one is drawn.
+/// Selects the failpoints at which to crash, each with a random hit number.
 fn chosen(counts: BTreeMap<String, u64>, drawn: usize, random: &mut Random) -> Vec<(String, u64)> {
     let mut points: Vec<_> =
         counts.into_iter().map(|(point, count)| (point, 1 + random.next() % count)).collect();
@@ -28,7 +29,7 @@ fn chosen(counts: BTreeMap<String, u64>, drawn: usize, random: &mut Random) -> V
     points
 }
 
-/// Runs `quorate` with `args` and one more variable.
+/// Runs `quorate` with `args` and one additional environment variable.
 fn run_with(args: &[&str], name: &str, value: &str) -> ExitStatus {
     let mut command = command(args);
     command.env(name, value).stdin(Stdio::null());
@@ -47,9 +48,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Has the command that `line` gives for a directory, which `prepare` has made, die at its points,
-/// each time in a directory of its own, and gives it again; `look` looks at what it has made. How
-/// often it died.
+/// Crashes a command at each selected failpoint and then reruns it, using a fresh directory each
+/// time. `prepare` creates the directory, `line` builds the command, and `look` checks the result.
+/// Returns the number of crashes.
 fn walk(
     place: &Path,
     (seed, drawn): (u64, usize),
@@ -84,7 +85,7 @@ fn walk(
         let again = line(dir.to_str().unwrap());
         let again: Vec<_> = again.iter().map(String::as_str).collect();
         let ended = run(&again);
-        // When the identity has its name, it has nothing left to do.
+        // Once the identity file has been renamed into place, the command has no work left.
         let is_last = point.starts_with(". ") || point.starts_with("identity rename");
         let is_done =
             ended.code == Some(0) || (is_last && ended.err.contains("belongs to a node already"));

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use super::scenario::Scenario;
 
-/// Where a node can die before an operation and after it, writes also in the middle.
+/// The disk operations of a single node. Each has failpoints before and after it, and writes also
+/// have one in the middle.
 pub(super) const ALONE: &[&str] = &[
     ". create-dir",
     ". sync-dir",
@@ -44,12 +45,12 @@ pub(super) const ALONE: &[&str] = &[
     "snapshots/snapshot-#-making.tmp sync",
     "snapshots/snapshot-#-making.tmp write",
 ];
-/// The steps of a disk engine that a lone node takes.
+/// The disk engine steps that a single node reaches.
 pub(super) const ENGINE: &[&str] = &["engine compaction", "engine flush", "engine seal"];
-/// Those that a member takes which a snapshot brings up to date.
+/// The disk engine steps that a member reaches when it catches up from a snapshot.
 pub(super) const ENGINE_AMONG_OTHERS: &[&str] =
     &["engine compaction", "engine flush", "engine removal", "engine seal"];
-/// And where only a member of several can.
+/// The disk operations that only a member of a multi-node cluster reaches.
 pub(super) const AMONG_OTHERS: &[&str] = &[
     "log.damaged-# rename",
     "snapshots.damaged-# rename",
@@ -58,22 +59,23 @@ pub(super) const AMONG_OTHERS: &[&str] = &[
     "snapshots/snapshot-#-receiving.tmp write",
 ];
 
-/// An arrival.
+/// The `nth` hit of a failpoint.
 #[derive(Clone, Debug)]
 pub(super) struct Point {
     pub(super) name: String,
     pub(super) nth: u64,
 }
 
-/// Where each scenario passes, and how often.
+/// How often each scenario reaches each failpoint.
 pub(super) type Map = BTreeMap<Scenario, BTreeMap<String, u64>>;
 
-/// A point without its moment.
+/// Returns a failpoint's name without its last word, which is the position within the operation.
 pub(super) fn operation(point: &str) -> &str {
     point.rsplit_once(' ').map_or(point, |(operation, _)| operation)
 }
 
-/// Every listed operation was reached, and every one that was reached is listed.
+/// Asserts that the operations reached, apart from those in `elsewhere`, are exactly those in
+/// `own`.
 #[track_caller]
 pub(super) fn assert_complete(map: &Map, own: &[&str], elsewhere: &[&str]) {
     let reached = map.values().flat_map(BTreeMap::keys).map(|point| operation(point));

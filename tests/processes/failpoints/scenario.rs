@@ -9,37 +9,37 @@ use crate::client::{Link, Outcome};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, say, until};
 
-/// Entries which a log keeps behind a snapshot, and some.
+/// Slightly more entries than the log retains before a snapshot.
 pub(super) const BEHIND: usize = 1_200;
-/// A segment of the log, and some.
+/// Slightly more than the size of a log segment.
 pub(super) const ROLL_BYTES: usize = 66 << 20;
-/// More of a segment than a start writes again (an eighth).
+/// More than the part of a segment that a node rewrites at startup, which is one eighth.
 pub(super) const LARGE_BYTES: usize = 12 << 20;
 pub(super) const HEAVY_BYTES: usize = 6 << 20;
 
-/// What a node goes through; it may die in the middle of it.
+/// A sequence of events during which a node can be killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scenario {
-    /// A new directory, a new cluster.
+    /// The node bootstraps a new cluster in a new directory.
     Bootstrap,
-    /// A directory to which somebody was about to give an identity.
+    /// The directory contains leftovers of an interrupted attempt to write its identity file.
     Leftovers,
     /// A bootstrap that was interrupted.
     HalfBootstrapped,
     /// A start after kill -9.
     Restart,
-    /// As [`Self::Restart`], with more in the log than a start writes again: it goes on in another
-    /// segment.
+    /// Like [`Self::Restart`], but the log holds more than a node rewrites at startup, so the log
+    /// continues in a new segment.
     LargeRestart,
     /// Small writes, and snapshots of them.
     Service,
-    /// Large writes: the log goes on in other segments and is cut.
+    /// Large writes, which make the log roll over to new segments and truncate old ones.
     Rolling,
     /// Writes until the disk engine has flushed often enough for a compaction.
     Flushing,
-    /// A new directory, and a cluster whose log no longer begins at its beginning.
+    /// A node with a new directory joins a cluster whose log has been truncated.
     Joining,
-    /// A member that was away for longer than logs reach back.
+    /// A member returns after the other members have truncated the log entries that it needs.
     LeftBehind,
     /// A flipped bit in the log of one member of three.
     Damage,
@@ -61,7 +61,7 @@ impl Scenario {
                 survived(walk, &[Walk::wait_until_it_serves, |walk| walk.write_some(3)])
             }
             Self::Restart | Self::LargeRestart => {
-                // In the life before the one that is armed.
+                // Write this load in the run before the one in which the failpoint is armed.
                 walk.arm_nothing();
                 walk.restart_now();
                 let bytes = if self == Self::Restart { 0 } else { LARGE_BYTES };
@@ -110,13 +110,13 @@ impl Scenario {
     }
 }
 
-/// One step after the other, until the node is dead.
+/// Runs `steps` in order, and stops early if the node dies.
 pub(super) fn survived(walk: &mut Walk, steps: &[fn(&mut Walk) -> End]) -> End {
     let died = steps.iter().any(|step| step(walk) == End::Died);
     if died { End::Died } else { End::Survived }
 }
 
-/// Two members whose logs no longer begin at the beginning; the third is to come.
+/// Starts two members, truncates their logs, and then adds a third member as the victim.
 pub(super) fn pair(flags: &[&str]) -> Walk {
     let mut cluster = Cluster::with_flags(2, flags);
     say(&format!("again: {}", cluster.again()));
@@ -128,7 +128,7 @@ pub(super) fn pair(flags: &[&str]) -> Walk {
     walk
 }
 
-/// Writes until nobody's log reaches back to where it now ends.
+/// Writes until every running node has truncated its log past the current last entry.
 pub(super) fn leave_behind(cluster: &Cluster) {
     let running = cluster.running();
     let end = cluster.status(running[0]).unwrap().number("/log/last");
@@ -137,7 +137,7 @@ pub(super) fn leave_behind(cluster: &Cluster) {
         let outcome = link.call::<String>(&["SET", "behind", &step.to_string()]);
         assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
     }
-    // A leader keeps its log for a minute if the member was still catching up when it was killed.
+    // A leader retains its log for a minute if the member was still catching up when it was killed.
     until("logs are cut", 4 * LONG, || {
         for &node in &running {
             drop(link.call::<String>(&["SET", "behind", "more"]));
@@ -150,7 +150,7 @@ pub(super) fn leave_behind(cluster: &Cluster) {
     });
 }
 
-/// The member is removed, and another one takes its place.
+/// Removes the victim from the cluster, and joins a new node as its replacement.
 pub(super) fn joining(walk: &mut Walk) -> End {
     let variables = walk.cluster.recipe(walk.victim).variables.clone();
     walk.cluster.kill(&[walk.victim]);
@@ -200,7 +200,7 @@ pub(super) fn damage(walk: &mut Walk) -> End {
     walk.cluster.kill(&[walk.victim]);
     let manifest = walk.cluster.recipe(walk.victim).data_dir.join("log/manifest");
     let bytes = fs::read(&manifest).unwrap();
-    // Both slots, or the other one would be taken.
+    // Corrupt both slots of the manifest, or the node would use the intact slot.
     fs::write(&manifest, bytes.iter().map(|byte| byte ^ 1).collect::<Vec<_>>()).unwrap();
     walk.cluster.restart(walk.victim);
     wait_for_the_vote(walk)

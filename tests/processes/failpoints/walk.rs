@@ -16,12 +16,12 @@ pub(super) const ARMED: &str = "FAILPOINT";
 pub(super) const ARRIVALS: &str = "FAILPOINT_ARRIVALS";
 /// Enough for the log to outgrow the data within a few writes.
 pub(super) const MEDIUM_BYTES: usize = 32 << 10;
-/// A snapshot whenever the log has grown at all.
+/// Flags that trigger a snapshot after almost any growth of the log.
 pub(super) const FLAGS: &[&str] = &["--snapshot-log-size", "1kb"];
-/// More than it takes for a compaction.
+/// More flushes than are needed to trigger a compaction.
 pub(super) const FLUSHES: usize = 18;
 
-/// What the writer knows.
+/// The outcomes of the writes so far.
 #[derive(Default)]
 pub(super) struct Book {
     pub(super) acknowledged: BTreeMap<String, String>,
@@ -30,16 +30,16 @@ pub(super) struct Book {
     pub(super) writes: usize,
 }
 
-/// A node on its way through a scenario.
+/// The state of a failpoint test: the cluster, the node to kill, and the writes to verify.
 pub(super) struct Walk {
     pub(super) cluster: Cluster,
     pub(super) victim: usize,
     pub(super) book: Book,
     pub(super) arrivals: PathBuf,
     pub(super) lives: usize,
-    /// Acknowledged values that were looked for after a death, and found.
+    /// The number of acknowledged values that were verified after a crash.
     pub(super) found: usize,
-    /// The victim's last entry when the load began.
+    /// The victim's applied index when the load began.
     pub(super) began_at: u64,
 }
 
@@ -68,7 +68,8 @@ impl Walk {
         Self { cluster, victim, book: Book::default(), arrivals, lives: 0, found: 0, began_at: 0 }
     }
 
-    /// The next life of the victim ends at `point`, or writes down where it arrives.
+    /// Configures the victim's next run to crash at `point`, or without a `point` to record the
+    /// failpoints that it reaches.
     pub(super) fn arm(&mut self, point: Option<&Point>) {
         drop(fs::remove_file(&self.arrivals));
         let variable = match point {
@@ -95,10 +96,10 @@ impl Walk {
         true
     }
 
-    /// One write through the victim; whether it is still there.
+    /// Sends one write through the victim, and returns true if the victim is still alive.
     pub(super) fn write(&mut self, link: &mut Link, value: String) -> bool {
         self.book.writes += 1;
-        // Heavy values replace each other; all others stay.
+        // Large values overwrite a single key. Every other value gets its own key.
         let key = if value.len() >= MEDIUM_BYTES {
             "heavy".to_owned()
         } else {
@@ -108,7 +109,7 @@ impl Walk {
             Outcome::Done(_) => {
                 self.book.acknowledged.insert(key, value);
             }
-            // May yet be there: either value would do.
+            // The write may still take effect, so either the old or the new value is valid.
             Outcome::Unknown(_) | Outcome::Lost(_) if key == "heavy" => {
                 self.book.acknowledged.remove(&key);
             }
@@ -130,7 +131,7 @@ impl Walk {
         End::Survived
     }
 
-    /// Values of `each` bytes that replace each other, until they are `bytes` in all.
+    /// Overwrites a key with values of `each` bytes until `bytes` bytes have been written.
     pub(super) fn write_heavily(&mut self, bytes: usize, each: usize) -> End {
         self.begin_load();
         let mut link = Link::new(self.cluster.addr(self.victim));
@@ -143,7 +144,8 @@ impl Walk {
         End::Survived
     }
 
-    /// Forgets the heavy value: no snapshot is made while the log is smaller than the data.
+    /// Deletes the large value, because a node takes no snapshot while its log is smaller than its
+    /// data.
     pub(super) fn lighten(&mut self) -> End {
         self.book.acknowledged.remove("heavy");
         let victim = self.victim;
@@ -217,7 +219,7 @@ impl Walk {
         End::Survived
     }
 
-    /// Waits for a snapshot of the last load.
+    /// Waits for a snapshot whose index is past the start of the last load.
     pub(super) fn wait_for_a_snapshot(&mut self) -> End {
         let (victim, began_at) = (self.victim, self.began_at);
         self.wait_for("a snapshot is made", move |cluster| {
@@ -226,7 +228,8 @@ impl Walk {
         })
     }
 
-    /// A disk engine removes in the background the state that a snapshot has replaced.
+    /// Waits until the disk engine has removed, in the background, the state that a snapshot
+    /// replaced.
     pub(super) fn wait_for_the_old_state_to_go(&mut self) -> End {
         let dir = self.cluster.recipe(self.victim).data_dir.join("engine");
         self.wait_for("the old state is removed", |_| {
@@ -238,12 +241,13 @@ impl Walk {
     }
 
     pub(super) fn begin_load(&mut self) {
-        // A dead node is found out by the load.
+        // Ignore the error if the node is dead, because the load will detect that.
         let status = self.cluster.status(self.victim);
         self.began_at = status.map_or(0, |status| status.number("/applied"));
     }
 
-    /// After a death: the node comes back by itself and has every acknowledged write.
+    /// Restarts the victim after a crash, and verifies that it recovers with every acknowledged
+    /// write.
     #[track_caller]
     pub(super) fn come_back(&mut self) {
         self.lives += 1;
@@ -276,7 +280,7 @@ impl Walk {
         }
     }
 
-    /// How often each point was arrived at.
+    /// Returns how often the victim reached each failpoint.
     pub(super) fn arrived(&self) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
         for line in fs::read_to_string(&self.arrivals).unwrap().lines() {
@@ -298,7 +302,8 @@ impl Walk {
         fs::write(self.cluster.recipe(self.victim).data_dir.join(file), "half of it").unwrap();
     }
 
-    /// Dies where the log's first manifest is written, and is then armed for its next life.
+    /// Crashes the victim while it writes the log's first manifest, and arms `next` for the
+    /// following run.
     pub(super) fn bootstrap_half_way(&mut self, next: Option<&Point>) {
         let here = Point { name: "log/manifest.tmp write half".to_owned(), nth: 1 };
         self.arm(Some(&here));
@@ -310,8 +315,8 @@ impl Walk {
         self.arm(next);
     }
 
-    /// Kills it, as it happens in the middle of a snapshot, and starts it again. Whether one was
-    /// under way is a matter of timing, and that a start removes what is left of it must not be.
+    /// Kills and restarts the victim as if it had crashed during a snapshot. The test creates the
+    /// partial snapshot file itself, so that the cleanup at startup does not depend on timing.
     pub(super) fn restart_now(&mut self) {
         self.cluster.kill(&[self.victim]);
         self.leave("snapshots/snapshot-1-making.tmp");

@@ -7,7 +7,7 @@ use super::{Pending, ask, done, problem};
 use crate::cluster::Cluster;
 use crate::http;
 
-/// The most memory that the node has had, in mebibytes.
+/// Returns the node's peak resident memory in mebibytes.
 fn peak(cluster: &mut Cluster) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.process(0).id()));
     let status = status.unwrap();
@@ -20,20 +20,20 @@ fn an_answer_that_is_too_large_is_refused_without_being_built() {
     let mut cluster = Cluster::with_flags(1, &["--engine", "memory"]);
     let addr = &cluster.addr(0).to_owned();
     done(addr, "PUT keys/large", &"v".repeat(2_200_000));
-    // Only in base64 are 128 of these too much.
+    // 128 of these values exceed the limit only when they are encoded in base64.
     done(addr, "PUT keys/plain", &"v".repeat(1_900_000));
     let before = peak(&mut cluster);
     let mut gets = vec![json!({"get": {"key": "large"}}); 128];
     let refused = ask(addr, "POST txn", &[], &json!({ "then": gets }).to_string());
     assert_eq!(problem(&refused), (413, "too-large".to_owned()));
 
-    // "plain"
+    // The key is "plain" in base64.
     let ranges = vec![json!({"request_range": {"key": "cGxhaW4="}}); 128];
     let body = json!({ "success": ranges }).to_string();
     let refused = http::request(addr, "POST /v3/kv/txn", &[], body.as_bytes()).unwrap();
     assert!(refused.status == 429 && refused.text().contains("set a limit"), "{}", refused.status);
     assert!(refused.header("content-security-policy").unwrap().contains("frame-ancestors 'none'"));
-    // Linux reports the larger of a recorded peak and the current size, so the figure can fall.
+    // Linux reports the larger of a recorded peak and the current size, so the value can fall.
     let grown = peak(&mut cluster).saturating_sub(before);
     assert!(grown < 128, "the node has grown by {grown} MiB");
 

@@ -29,7 +29,8 @@ pub(crate) fn tell(cluster: &Cluster, lines: &str) {
     }
 }
 
-/// Sends `command` with the `words` for each of the numbers up to `count`, a thousand at a time.
+/// Sends `command` with the arguments `words(n)` for each `n` from 1 to `count`, in batches of
+/// 1,000.
 pub(crate) fn add(cluster: &Cluster, command: &str, count: usize, words: impl Fn(usize) -> String) {
     for numbers in Vec::from_iter(1..=count).chunks(1000) {
         let words = Vec::from_iter(numbers.iter().map(|number| words(*number)));
@@ -37,7 +38,7 @@ pub(crate) fn add(cluster: &Cluster, command: &str, count: usize, words: impl Fn
     }
 }
 
-/// Makes a list that takes many blocks, with the mark in one after the second.
+/// Creates a list that spans many import blocks, with the marker after the second block.
 fn add_long_list(cluster: &Cluster) {
     let element = |n: usize| if n == 20_000 { MARK.to_owned() } else { n.to_string() };
     add(cluster, "RPUSH long", 60_000, element);
@@ -179,17 +180,17 @@ fn a_wrong_source_key_or_flag_changes_nothing() {
 #[derive(PartialEq)]
 enum Then {
     Pass,
-    /// The node gets the block, and the client gets no answer.
+    /// The proxy forwards the block to the node, but drops the reply.
     LoseAnswer,
 }
 
-/// An import through a proxy, which holds the first block that has [`MARK`].
+/// An import through a proxy that holds back the first block containing [`MARK`].
 struct Held {
     import: Import,
     then: Sender<Then>,
 }
 
-/// Passes the requests of one connection on.
+/// Forwards the requests of one connection to the node.
 fn pass(
     mut client: TcpStream,
     node: &str,
@@ -304,7 +305,7 @@ fn whatever_interrupts_a_large_key_nobody_sees_a_part_of_it_and_nothing_stays() 
     drop(halfway());
     let time_left: i64 = cluster.ask(0, &["TTL", &temporary_keys(&cluster)[0]]);
     assert!((1..=120).contains(&time_left), "{time_left}");
-    // It finds what the killed one has left.
+    // This import finds the leftovers of the killed import.
     halfway().then(Then::LoseAnswer).succeeds();
     is_left_with(60_000);
     assert_eq!(cluster.ask::<i64>(0, &["TTL", "long"]), -1);

@@ -64,7 +64,7 @@ fn writes_during_the_comparison_arrive_with_the_consumers_that_are_not_replicate
         let write = || {
             let number = round.fetch_add(1, Ordering::SeqCst).to_string();
             let mut connection = connect(&redis.addr).unwrap();
-            // During the pause, no write is answered.
+            // The source does not reply to writes during the pause.
             connection.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
             let lines = format!("{writes}{more}; BLPOP nothing 0.01").replace('#', &number);
             let send = |line: &str| {

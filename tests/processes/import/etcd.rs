@@ -13,12 +13,12 @@ use crate::http_versioned::done;
 use crate::patience::{LONG, until};
 use crate::{quorate, tool};
 
-/// A server that ends with its owner.
+/// An etcd server process, which is killed on drop.
 pub(crate) struct Etcd {
     child: Child,
     dir: TempDir,
     pub(crate) addr: String,
-    /// etcdctl's flags for it.
+    /// The flags that etcdctl needs to connect to this server.
     way_in: Vec<String>,
 }
 
@@ -58,7 +58,7 @@ impl Etcd {
         tool::output_of(&self.command(words), input, LONG)
     }
 
-    /// The id of a new lease, in hexadecimal.
+    /// Grants a lease, and returns its ID in hexadecimal.
     pub(crate) fn grant(&self, ttl: &str) -> String {
         self.ask(&["lease", "grant", ttl], "").split(' ').nth(1).unwrap().to_owned()
     }
@@ -99,7 +99,7 @@ fn keys_arrive_with_their_revisions_versions_and_leases() {
         let import = ["import", &source, "--addr", addr];
         assert_eq!(quorate::json(&[&import[..], &["--check"]].concat())["keys"], 831);
         assert_eq!(done(addr, "GET keys", "")["count"], 0);
-        // What an interrupted import has left is discarded.
+        // The import must discard the leftovers of an interrupted import.
         cluster.tell(0, &["VKV.IMPORT", "BEGIN", "9"]);
         cluster.tell(0, &["VKV.IMPORT", "ADD", "9", "KEY", "left", "", "2", "2", "1", "0"]);
         let advice = quorate::run(&["doctor", "--addr", addr]).out;

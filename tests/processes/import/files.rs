@@ -42,7 +42,8 @@ fn an_aof_is_replayed_without_expiry_and_without_its_cut_end() {
             0 => Ok(()),
             _ => Err("it is there".to_owned()),
         });
-        // A base of commands loses pending entries that were deleted, also for Redis.
+        // An AOF base file that consists of commands omits deleted pending entries, even when Redis
+        // loads it.
         redis.tell("DEBUG LOADAOF");
         let last = redis.path("appendonlydir/appendonly.aof.2.incr.aof");
         let open = b"*1\r\n$5\r\nMULTI\r\n*2\r\n$3\r\nDEL\r\n$1\r\nn\r\n*1\r\n$4\r\nEX";

@@ -57,7 +57,7 @@ fn every_kind_of_source_arrives_beside_the_others_under_its_prefix() {
         let mut restore = command(&["RESTORE", "restored", "0"]);
         restore.arg(dump).arg("REPLACE").exec(&mut connect(&redis.addr).unwrap()).unwrap();
     };
-    // Only the first one finds the cluster empty, and replays commands.
+    // Only the first import finds the cluster empty, so only that import replays commands.
     for (prefix, how) in [("replayed:", &[][..]), ("[shared]:", &[]), ("scanned:", &["--scan"])] {
         let args = [&["--follow"], how].concat();
         let mut import = start(&redis.url, prefix, &args).caught_up();
@@ -81,7 +81,8 @@ fn every_kind_of_source_arrives_beside_the_others_under_its_prefix() {
     assert_eq!(count(&cluster, "SELECT 15; DBSIZE"), 0);
     assert_finished(&cluster);
 
-    // It has the commands since the start, whose consumer groups a replica knows less exactly.
+    // The AOF contains all commands since startup, and replaying them does not reproduce the
+    // stream's consumer groups exactly.
     redis.tell("DEL stream");
     let aof = text(&redis.path("appendonlydir"));
     start(&aof, "aof:", &[]).fails_with(&["the cluster has keys", "import an RDB file"]);
@@ -141,7 +142,7 @@ fn the_url_of_an_application_is_followed_into_a_cluster_with_a_key_as_the_advice
         assert!(said.contains(part) && !said.contains("word"), "{said}");
     }
     let import = Import::start(&cluster, &[&url, "--follow", "--merge"]).caught_up();
-    // The cluster lets it expire before it hears of the renewal.
+    // Simulate the key expiring in the cluster before its renewal arrives.
     redis.tell("SET renewed 1 PX 99999");
     await_count(&cluster, "DEL renewed", 1);
     redis.tell("PERSIST renewed");

@@ -13,8 +13,8 @@ use crate::client::{command, connect};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
 
-/// Writes that would show if one were lost or repeated, and those that a server sends to its
-/// replicas as other commands. Each version refuses some.
+/// Writes whose loss or repetition is detectable, and writes that a server replicates as different
+/// commands. Every server version rejects some of them.
 pub(super) const WRITES: &str = "INCR count; RPUSH queue x; APPEND log x; INCRBYFLOAT float 0.1
     ZINCRBY zset 1 a; SADD pool 1 2 3 4 5 6; SPOP pool 2
     SETEX lease 9999 v; GETEX text EX 8888; PFADD sketch d e; PFCOUNT sketch; PUBLISH channel m
@@ -27,7 +27,7 @@ pub(super) const WRITES: &str = "INCR count; RPUSH queue x; APPEND log x; INCRBY
     XNACK stream workers FAIL IDS 1 3-1; XCLAIM stream workers ann 0 3-1; XDELEX stream IDS 1 4-1
     MULTI; INCR left; SELECT 7; DECR right; EXEC; SWAPDB 8 9; SELECT 8; INCR swapped";
 
-/// Runs `work` while `redis` is written.
+/// Runs `work` while writing continuously to `redis`.
 fn while_written<T>(redis: &Redis, work: impl FnOnce() -> T) -> T {
     let write = || {
         redis.offer(WRITES);
@@ -37,7 +37,7 @@ fn while_written<T>(redis: &Redis, work: impl FnOnce() -> T) -> T {
     while_doing(write, work)
 }
 
-/// Runs `work`, and `write` again and again beside it.
+/// Runs `work` while another thread calls `write` repeatedly.
 pub(crate) fn while_doing<T>(write: impl Fn() + Sync, work: impl FnOnce() -> T) -> T {
     struct Done<'a>(&'a AtomicBool);
     impl Drop for Done<'_> {
@@ -63,7 +63,7 @@ fn is_paused(redis: &Redis) -> bool {
     command(&["PUBLISH", "c", "m"]).exec(&mut connection).is_err_and(|error| error.is_timeout())
 }
 
-/// Waits until the cluster has a write that the source makes now.
+/// Writes `key` on the source, and waits until that write arrives in the cluster.
 pub(crate) fn await_mark(redis: &Redis, cluster: &Cluster, key: &str) {
     let mark: i64 = redis.ask(&format!("INCR {key}"));
     until("a new write to arrive", LONG, || {
@@ -168,7 +168,7 @@ fn writes_that_are_lost_or_refused_end_the_import_for_good() {
     let (redis, cluster) = (Redis::start(&program, &["--repl-backlog-size", "1"]), Cluster::of(1));
     let args = [redis.url.as_str(), "--follow", "--restart"];
     drop(Import::start(&cluster, &args).caught_up());
-    // A wrong address does no harm.
+    // Resuming from the wrong server must fail without harming the import.
     let other = Redis::start(&program, &[]);
     Import::start(&cluster, &[&other.url, "--follow"]).fails_with(&["a different server"]);
     let import = Import::start(&cluster, &args[..2]).caught_up();
@@ -200,7 +200,7 @@ fn a_replica_with_tls_and_a_user_is_followed_and_its_primary_is_paused() {
     let (primary, port) = start(&[]);
     let (replica, port) = start(&["--replicaof", "127.0.0.1", &port, "--tls-replication", "yes"]);
     replica.await_info("INFO replication", "master_link_status:up");
-    // The primary does not say again which database is selected.
+    // The primary does not repeat the SELECT in its replication stream.
     primary.tell("SELECT 5; SET before 1; WAIT 1 0");
     let cluster = Cluster::of(1);
     let url = |password: &str| format!("rediss://mover:{password}@127.0.0.1:{port}");
@@ -235,7 +235,7 @@ fn a_redis_cluster_is_followed_until_one_of_its_shards_is_flushed() {
     let Some(program) = servers::newest() else { return };
     let shards = redis_cluster(&program);
     let [first, second] = &shards;
-    // Each takes the keys of its own slots.
+    // Each shard accepts only the keys in its own slots.
     let writes = Vec::from_iter((0..200).map(|n| format!("RPUSH list:{n} x"))).join(";");
     let write = || [first, second].map(|shard| shard.offer(&writes));
     let (cluster, sources) = (Cluster::of(1), [first.addr.as_str(), &second.addr]);
@@ -292,7 +292,7 @@ fn a_server_that_allows_little_more_than_scan_and_dump_is_copied_and_followed() 
 
     let import = Import::start(&cluster, &args).caught_up();
     redis.tell("INCR number; DEL set; RENAME hash renamed; XADD stream * f v; SELECT 2; SET k v");
-    // These have no events.
+    // These commands emit no keyspace events.
     await_mark(&redis, &cluster, "mark");
     redis.tell("XREADGROUP GROUP workers bob STREAMS stream >; XACK stream workers 3-1");
     import.cut_over().succeeds();
@@ -372,7 +372,7 @@ fn a_failover_of_the_source_does_not_choose_the_import() {
     let import = Import::start(&cluster, &[&primary.url, "--follow"]).caught_up();
     let replica = replica_of(&primary, &program, &[]);
     await_mark(&primary, &cluster, "mark");
-    // Until then only the import could have the last write.
+    // During this pause, the import is the only replica that can have the last write.
     replica.tell("CLIENT PAUSE 2000 WRITE");
     primary.tell("SET k 1; FAILOVER");
     replica.await_info("INFO replication", "role:master");
@@ -388,7 +388,7 @@ fn a_cut_over_outlives_its_terminal() {
     let (redis, mut cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
     await_mark(&redis, &cluster, "mark");
-    // So that it can't end before the signal.
+    // Pause the node so that the cut-over cannot finish before the signal arrives.
     cluster.pause(0);
     let import = import.cut_over();
     until("the cut-over to begin", LONG, || {

@@ -31,7 +31,7 @@ pub(crate) fn free_port() -> String {
     free_addr().rsplit(':').next().unwrap().to_owned()
 }
 
-/// A server that ends with its owner.
+/// A Redis or Valkey server process, which is killed on drop.
 pub(crate) struct Redis {
     child: Child,
     dir: TempDir,
@@ -90,7 +90,7 @@ impl Redis {
         lines.split([';', '\n']).for_each(|line| drop(ask::<Value>(&mut connection, line)));
     }
 
-    /// As [`Redis::tell`], for commands that only some versions have.
+    /// Like [`Redis::tell`], but ignores errors, for commands that only some versions support.
     pub(crate) fn offer(&self, lines: &str) {
         let mut connection = connect(&self.addr).unwrap();
         for line in lines.split([';', '\n']) {
@@ -102,7 +102,7 @@ impl Redis {
         command(&["EVAL", script, "0"]).exec(&mut connect(&self.addr).unwrap()).unwrap();
     }
 
-    /// Writes its RDB file; returns the path.
+    /// Saves an RDB file, and returns its path.
     pub(crate) fn save(&self) -> String {
         self.tell("SAVE");
         text(&self.path("dump.rdb"))
@@ -115,7 +115,7 @@ impl Redis {
         });
     }
 
-    /// Keys of every type and encoding, in two databases, and a library.
+    /// Creates keys of every type and encoding in two databases, and a function library.
     pub(crate) fn fill(&self) {
         self.tell(
             "SET text hello; SET number -12345; SET expiring v EX 9999; SETRANGE zeros 100000 x
@@ -144,7 +144,7 @@ impl Redis {
 
 impl Drop for Redis {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The server may have exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
@@ -215,13 +215,14 @@ fn value(connection: &mut Connection, key: &[u8]) -> String {
     format!("{:?} {content}", read(&["PEXPIRETIME"], &[]))
 }
 
-/// Asserts that the node at `addr` has what the servers at `sources` have together.
+/// Asserts that the node at `addr` holds exactly the combined data of the servers at `sources`.
 #[track_caller]
 pub(crate) fn assert_equal(sources: &[&str], addr: &str) {
     assert_mapped(sources, addr, "", |db, _| Some(db));
 }
 
-/// The same for its keys with `prefix`. `database` tells where a key of the sources goes.
+/// Asserts that the node's keys under `prefix` match the sources' keys. `database` returns the
+/// target database of a source key, or `None` if the key is not imported.
 #[track_caller]
 pub(crate) fn assert_mapped(
     sources: &[&str],

@@ -17,7 +17,7 @@ fn write_as(redis: &Redis, line: &str) {
     redis.tell(&format!("MULTI; DEBUG REPLICATE {line}; COPY k copy; INCR n; EXEC"));
 }
 
-/// Makes writes that would show if one were lost or repeated.
+/// Executes writes whose loss or repetition is detectable.
 fn write_more(redis: &Redis) {
     redis.tell("INCR k; INCR n; RPUSH list x; SELECT 3; INCR n; BLPOP nothing 0.01");
 }
@@ -58,7 +58,7 @@ fn an_import_resumes_after_the_cluster_has_rejected_an_option_or_a_subcommand() 
     for line in [UNKNOWN_OPTION, "XGROUP NEWSUBCOMMAND k"] {
         let redis = Redis::start(&program, &[]);
         redis.tell("MSET k 1 n 1");
-        // Nothing is copied at such a cut-over, so the keys must be equal before.
+        // This cut-over copies no keys, so the keys must already be equal.
         let args = [redis.url.as_str(), "--follow", "--compare", "0"];
         let import = Import::start(&cluster, &args).caught_up();
         await_mark(&redis, &cluster, "mark");

@@ -45,7 +45,7 @@ fn the_users_of_each_server_and_of_its_file_keep_their_passwords_and_follow_the_
         }
         assert!(!may(&cluster, ["app", "guess"], "GET a:cache:1"));
         assert!(!may(&cluster, ["former", "secret"], "PING"));
-        // A second time finds them as they are.
+        // A repeated import succeeds, because the existing users are identical.
         Import::start(&cluster, &args).succeeds();
         cluster.ask::<i64>(0, &["ACL", "DELUSER", "app", "former"]);
         cluster.tell(0, &["FLUSHALL"]);

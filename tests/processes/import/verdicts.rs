@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
 use crate::redis_differential::reference::Reference;
 
-/// Settings that change how a server keeps and writes its values.
+/// Settings that change how a server encodes and saves its values.
 const UNUSUAL: &str = "--stream-node-max-entries 2 --hll-sparse-max-bytes 30 --rdbchecksum no \
     --hash-max-listpack-entries 0 --zset-max-listpack-entries 0 --set-max-intset-entries 0 \
     --list-max-listpack-size 1 --list-compress-depth 1 --maxmemory-policy allkeys-lfu --databases 20";

@@ -22,7 +22,8 @@ use crate::schedule::{names, shown};
 use crate::seed::Random;
 
 const SCHEDULE: [&str; 6] = ["--backup-every", "4s", "--backup-keep", "4", "--archive-every", "1s"];
-/// With that schedule, a backup stays at least until another is this much newer.
+/// Under the test's schedule, a backup is retained at least until another backup is this much
+/// newer.
 const KEPT_MS: u64 = 12_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +77,7 @@ struct Operator {
     place: String,
     key_file: String,
     has_shards: bool,
-    /// The nodes without backup settings. Only they excuse an alarm.
+    /// The nodes without backup settings. An alarm is acceptable only while such nodes exist.
     unconfigured: Vec<usize>,
     /// Every scheduled backup that the location has contained.
     seen: BTreeSet<Name>,
@@ -184,7 +185,7 @@ impl Operator {
     }
 
     fn rotate_key(&mut self) {
-        // SIGHUP would end a process that has only just started.
+        // SIGHUP would terminate a process that has only just started.
         self.cluster.wait_until_ready();
         let keys = fs::read_to_string(&self.key_file).unwrap() + &done(&["backup", "keygen", "-"]);
         let temporary = self.cluster.dir().join("new-key");
@@ -206,7 +207,7 @@ impl Operator {
         }
     }
 
-    /// Follows the advice of the alarm, after checking what the missing settings have caused.
+    /// Checks the effect of the missing backup settings, and then adds them as the alarm advises.
     fn configure_all(&mut self) {
         if !self.unconfigured.is_empty() {
             self.check_restore();

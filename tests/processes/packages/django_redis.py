@@ -1,4 +1,4 @@
-"""Django with django-redis: a cache on one node and one on another are the same cache."""
+"""Tests that django-redis clients on different nodes share the same cache."""
 
 import sys
 
@@ -27,7 +27,7 @@ def values(near, far):
 
 
 def locks(near, far):
-    """INCR above and the lock are scripts."""
+    """Tests the lock, which like INCR above is implemented with scripts."""
     lock = near.lock("lock", timeout=60)
     check(lock.acquire(blocking=False), True)
     check(far.lock("lock", timeout=60).acquire(blocking=False), False)

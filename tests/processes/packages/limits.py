@@ -1,4 +1,4 @@
-"""A limit of limits, in each of its ways to count, holds over two nodes together."""
+"""Tests that each rate limiting strategy of the `limits` package enforces one shared limit across two nodes."""
 
 import sys
 from concurrent.futures import ThreadPoolExecutor

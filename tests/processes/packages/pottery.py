@@ -4,7 +4,7 @@ import os
 import sys
 import warnings
 
-# Where it goes for containers that are given no client.
+# pottery connects to this URL for containers that are created without a client.
 os.environ["REDIS_URL"] = f"redis://{sys.argv[1]}"
 
 import pottery
@@ -62,7 +62,7 @@ def numbers(near, far):
 
 
 def main():
-    # It warns of every command that is O(N).
+    # pottery warns about every O(N) command.
     warnings.simplefilter("ignore")
     near, far = (redis.Redis.from_url(f"redis://{addr}") for addr in sys.argv[1:])
     near.flushdb()

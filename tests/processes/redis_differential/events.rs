@@ -2,7 +2,7 @@
 
 use super::{Client, Reply};
 
-/// Hears all events of one server.
+/// Subscribes to all keyspace events of one server.
 pub(super) struct Listener {
     subscriber: Client,
     other: Client,

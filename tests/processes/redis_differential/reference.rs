@@ -8,14 +8,13 @@ use std::time::Duration;
 use crate::patience::until;
 use crate::tool;
 
-/// Which server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reference {
     Redis,
     Valkey,
 }
 
-/// A server that keeps nothing and ends with its owner.
+/// A reference server process without persistence, which is killed on drop.
 pub(crate) struct Server {
     child: Child,
     pub(crate) reference: Reference,
@@ -23,7 +22,8 @@ pub(crate) struct Server {
 }
 
 impl Reference {
-    /// The variable that names its program, the program without it, and the oldest version.
+    /// Returns the environment variable that names the executable, the default executable, and the
+    /// minimum version.
     fn facts(self) -> (&'static str, &'static str, [u32; 2]) {
         match self {
             Self::Redis => ("QUORATE_TEST_REDIS_SERVER", "redis-server", [8, 8]),
@@ -31,7 +31,8 @@ impl Reference {
         }
     }
 
-    /// Its program; `None` if that is missing or too old, which skips the test.
+    /// Returns the server's executable, or `None` to skip the test if the executable is missing or
+    /// too old.
     pub(crate) fn program(self) -> Option<String> {
         let (variable, program, oldest) = self.facts();
         let program = std::env::var(variable).unwrap_or_else(|_| program.to_owned());
@@ -45,7 +46,7 @@ impl Reference {
         Some(program)
     }
 
-    /// Starts it, if there is its [program](Reference::program).
+    /// Starts the server if its [program](Reference::program) is available.
     pub(crate) fn start(self) -> Option<Server> {
         let program = self.program()?;
         let free = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -65,12 +66,12 @@ impl Reference {
     }
 }
 
-/// Starts those of both that are there.
+/// Starts every reference server that is available.
 pub(crate) fn servers() -> Vec<Server> {
     [Reference::Redis, Reference::Valkey].into_iter().filter_map(Reference::start).collect()
 }
 
-/// The first two numbers of the version that `program` says it has.
+/// Returns the major and minor version that `program --version` reports.
 fn version_of(program: &str) -> Option<[u32; 2]> {
     let said =
         String::from_utf8(Command::new(program).arg("--version").output().ok()?.stdout).ok()?;
@@ -80,7 +81,7 @@ fn version_of(program: &str) -> Option<[u32; 2]> {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The server may have exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }

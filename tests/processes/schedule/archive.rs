@@ -14,12 +14,12 @@ use crate::patience::{LONG, until};
 use crate::writer::Load;
 use crate::{http, quorate};
 
-/// One backup at the start, and a file each second.
+/// Flags for one backup at startup and one archive file per second.
 pub(super) fn flags(place: &str) -> [&str; 6] {
     ["--backup-to", place, "--backup-every", "999999d", "--archive-every", "1s"]
 }
 
-/// Waits until all that was written before this call can be restored. Returns the archive's status.
+/// Waits until all writes made before this call are restorable. Returns the archive's status.
 #[track_caller]
 pub(super) fn archived(cluster: &Cluster, node: usize) -> Value {
     cluster.tell(node, &["DEL", "no such key"]);
@@ -43,7 +43,7 @@ fn writes(place: &str, filter: &[&str]) -> Vec<String> {
     log(&[place], filter).into_iter().map(|[.., writes]| writes).collect()
 }
 
-/// What a restore complains of. It must leave nothing behind.
+/// Runs a restore that must fail and leave no files, and returns its error output.
 #[track_caller]
 fn refused(place: &str, target: &[&str]) -> String {
     let dir = tempfile::tempdir().unwrap();
@@ -114,7 +114,7 @@ fn in_s3_a_flush_is_undone_although_the_uploader_was_killed_before_its_file_had_
     cluster.add(JoinMode::Join);
     cluster.wait_for_voters(3);
     undo_a_flush(&mut cluster, &[&[PREFIX], &s3[..]].concat(), ON_DISK, |cluster, node| {
-        // The request that copies a file to its name.
+        // Hold the request that copies an uploaded file to its final name.
         proxy.hold(".qar?");
         until("an upload stalls before its file has a name", LONG, || {
             let names = names(&server.objects());
@@ -133,7 +133,7 @@ fn the_log_finds_writes_of_every_protocol_and_shows_no_secret() {
     let cluster = Cluster::with_flags(1, &flags(place));
     let request =
         |line, body: &str| http::request(cluster.addr(0), line, &[], body.as_bytes()).unwrap();
-    // The files before the first backup are removed.
+    // Wait for the first backup, because archive files from before it are removed.
     shown(&cluster, 0, "a backup", |it| it["last"].is_object());
     cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">hunter2"]);
     cluster.tell(0, &["SET", "user:\x1b[2J", "hunter2"]);
@@ -183,7 +183,8 @@ fn the_log_finds_writes_of_every_protocol_and_shows_no_secret() {
     assert!(plain.code == Some(1) && plain.err.contains("Choose a state"), "{plain:?}");
 }
 
-/// A file that is damaged, missing or foreign. `before` is a target that needs it.
+/// Checks how a corrupt, missing or foreign archive `file` is reported. `before` is a restore
+/// target that needs the file.
 fn check_bad_files(place: &str, file: &Path, before: &str) {
     let (name, good) = (file.to_str().unwrap(), fs::read(file).unwrap());
     let mut flipped = good.clone();
@@ -256,7 +257,8 @@ fn a_bad_file_or_target_is_named_and_changes_nothing() {
     assert_eq!(get(&restored(&[place, "--until", at], &[])), "2");
     assert_eq!(get(&restored(&[place], &[])), "3", "a location includes its archive");
 
-    // The restored cluster uses the same place, and a second restore must get beyond it.
+    // The restored cluster archives to the same location, and a second restore must start at a
+    // higher index than that cluster has reached.
     let new = restored(
         &[place, "--until", "end"],
         &[&["--engine", "memory"], &flags(place)[..]].concat(),

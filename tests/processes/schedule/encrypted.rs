@@ -20,7 +20,7 @@ use crate::{http, quorate, tool};
 
 const KEY: &str = "--backup-key-file";
 
-/// Makes a file with a key, and returns its name and the key's id.
+/// Generates a key file, and returns its path and the key's ID.
 fn keygen(dir: &Path, name: &str) -> (String, String) {
     let file = text(&dir.join(name));
     quorate::done(&["backup", "keygen", &file]);
@@ -89,7 +89,7 @@ fn the_program_age_decrypts_a_backup_and_makes_keys_but_no_backups() {
     };
     let path = |name: &str| text(&cluster.dir().join(name));
     run("age-keygen", &["-o", &path("theirs")]);
-    // The second key is appended to a line without an end.
+    // Append the second key to a file that has no trailing newline.
     let [first, second] = [(); 2].map(|()| quorate::done(&["backup", "keygen", "-"]));
     fs::write(path("both"), first.trim_end().to_owned() + &second).unwrap();
     for key in [keygen(cluster.dir(), "ours").0, path("theirs"), path("both")] {
@@ -191,7 +191,7 @@ fn in_s3_backups_of_several_parts_are_encrypted_counted_removed_and_imported() {
     let s3 = ["--s3-endpoint", &endpoint, "--s3-credentials-file", &credentials, KEY, &key];
     let mut cluster = Cluster::with_flags(1, &s3);
     fill(&cluster, 0, 9);
-    // A name that retention takes for its own.
+    // Use a name that retention treats as one of the schedule's own backups.
     let id = cluster.status(0).unwrap().text("/cluster");
     let old = format!("{PREFIX}/quorate-{id}-20240101T000000Z-1.qbk");
     quorate::done(&[&["backup", "create", &old, "--addr", cluster.addr(0)], &s3[..]].concat());

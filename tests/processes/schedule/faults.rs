@@ -14,7 +14,7 @@ use crate::patience::{LONG, until};
 use crate::wall_clock::{self, WallClock};
 use crate::{http, quorate};
 
-/// One backup at once, and none after it.
+/// A schedule that makes one backup immediately and no further backups.
 const ONCE: [&str; 2] = ["--backup-every", "999999d"];
 
 fn text(path: &Path) -> &str {
@@ -107,7 +107,8 @@ fn a_new_destination_gets_a_backup_at_once_and_members_that_differ_make_no_more(
     change(&mut cluster, 1, "--backup-to", text(&new));
     let second = backup_in(&cluster, 1, &new);
     doctor_says(&cluster, "differ in backup-to");
-    // A member that starts makes one for its own place. The other one does not answer that.
+    // A restarting member makes a backup in its own location, which must not trigger another backup
+    // in the other location.
     cluster.restart_after_kill(2);
     backup_in(&cluster, 1, &old);
     for node in [0, 2] {

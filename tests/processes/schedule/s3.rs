@@ -24,7 +24,7 @@ pub(super) fn certificate(name: &str) -> String {
     format!("{}/../../crates/tls/tests/data/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// `rclone serve s3` over a directory. It connects to nothing.
+/// An `rclone serve s3` process that serves a local directory and makes no outgoing connections.
 pub(super) struct Server {
     pub(super) addr: String,
     _process: Killed,
@@ -32,10 +32,10 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// `None` if the test is skipped.
+    /// Starts the server, or returns `None` if the test must be skipped.
     pub(super) fn start(flags: &[&str]) -> Option<Self> {
         let program = std::env::var("QUORATE_TEST_RCLONE").unwrap_or_else(|_| "rclone".to_owned());
-        // Debian's is too old for this command.
+        // Debian's rclone is too old for this command.
         if !tool::is_there(&[&program, "serve", "s3", "--help", "--auth-key", "a,b"]) {
             return None;
         }
@@ -53,7 +53,7 @@ impl Server {
         Some(server)
     }
 
-    /// Where the objects of [`PREFIX`] are.
+    /// The directory that stores the objects under [`PREFIX`].
     pub(super) fn objects(&self) -> PathBuf {
         self.dir.path().join("root").join(PREFIX.trim_start_matches("s3://"))
     }
@@ -62,7 +62,7 @@ impl Server {
         self.dir.path().join("credentials").display().to_string()
     }
 
-    /// Replaces the file of credentials in one step, as Kubernetes does.
+    /// Atomically replaces the credentials file, as Kubernetes does.
     pub(super) fn give_secret(&self, secret: &str) {
         let text =
             format!("[default]\naws_access_key_id = {KEY}\naws_secret_access_key = {secret}");
@@ -73,7 +73,7 @@ impl Server {
 
 #[derive(Default)]
 struct Seen {
-    /// The first line of each request that was passed on.
+    /// The first line of each forwarded request.
     passed: Vec<String>,
     holds: Option<&'static str>,
     held: Vec<(String, TcpStream)>,
@@ -86,7 +86,7 @@ pub(super) struct Proxy {
 }
 
 impl Proxy {
-    /// It never answers requests with `holds` in their first line.
+    /// Starts a proxy that stalls every request whose first line contains `holds`.
     pub(super) fn to(server: &Server, holds: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
@@ -107,12 +107,12 @@ impl Proxy {
         self.seen.lock().unwrap().holds = Some(word);
     }
 
-    /// The first line of the first request that it holds.
+    /// Returns the first line of the first stalled request.
     pub(super) fn held(&self) -> Option<String> {
         self.seen.lock().unwrap().held.first().map(|(line, _)| line.clone())
     }
 
-    /// Closes the connections that it holds, and holds no more.
+    /// Closes the stalled connections, and stops stalling requests.
     pub(super) fn let_go(&self) {
         let mut seen = self.seen.lock().unwrap();
         (seen.holds, seen.held) = (None, Vec::new());

@@ -23,17 +23,17 @@ use crate::tool::Killed;
 enum Fault {
     Refusal(u16, &'static str),
     DamagedRequest,
-    /// The server takes the request, and then its disk changes a byte.
+    /// The server accepts the request, and then one byte of the stored object is corrupted.
     DamagedObject,
     DamagedAnswer,
     LostAnswer,
     HalfAnswer,
 }
 
-/// Each fault strikes the next request whose head has its words, once.
+/// Each fault is injected once, into the next request whose head contains the fault's text.
 type Faults = Arc<Mutex<Vec<(&'static str, Fault)>>>;
 
-/// The endpoint of a proxy, and the faults that have not struck yet.
+/// Starts a faulty proxy. Returns its endpoint and the faults that are still pending.
 fn faulty(server: &Server, faults: &[(&'static str, Fault)]) -> (String, Faults) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
@@ -82,7 +82,7 @@ fn pass(mut client: TcpStream, addr: &str, faults: &Faults) -> io::Result<Option
     client.write_all(&answer).map(|()| fault)
 }
 
-/// A home with a profile for `endpoint`, as `aws configure` writes it.
+/// Creates a home directory with a profile for `endpoint`, as `aws configure` writes it.
 fn home(endpoint: &str) -> TempDir {
     let home = TempDir::new().unwrap();
     let write = |name, text: String| fs::write(home.path().join(".aws").join(name), text).unwrap();
@@ -95,8 +95,8 @@ fn home(endpoint: &str) -> TempDir {
     home
 }
 
-/// `quorate backup VERB` for the object `a`. It knows only `home`, but for the endpoint, without
-/// which a fault in reading the profile would send requests to Amazon.
+/// Builds `quorate backup VERB` for the object `a`, with the AWS profile in `home`. The endpoint is
+/// also set explicitly, so that a bug in reading the profile cannot send requests to Amazon.
 fn backup(verb: &str, home: &TempDir, endpoint: &str) -> Command {
     let mut command = quorate::command(&["backup", verb, &format!("{PREFIX}/a")]);
     command.env_clear().env("HOME", home.path()).env("AWS_PROFILE", "ours");
@@ -163,7 +163,8 @@ fn an_object_that_reads_back_damaged_is_removed_and_whoever_may_not_read_is_told
     }
 }
 
-/// An address for the node, and a thread that ends when a backup was fetched there to its end.
+/// Starts a relay to the node. Returns its address, and a thread that finishes once a complete
+/// backup has been fetched through it.
 fn relay(node: &str) -> (String, JoinHandle<()>) {
     let (listener, node) = (TcpListener::bind("127.0.0.1:0").unwrap(), node.to_owned());
     let addr = listener.local_addr().unwrap().to_string();

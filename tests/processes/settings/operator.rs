@@ -193,8 +193,8 @@ impl Operator {
         }
     }
 
-    /// Loses all members except one. The survivor must have every acknowledged write, so it is the
-    /// member that still leads after the other members have been killed.
+    /// Kills all members except one, which takes over. The survivor must have every acknowledged
+    /// write, so it is the member that is still leader after the other members have been killed.
     fn take_over(&mut self) {
         self.check_settings();
         let survivor = until("the leader is the only survivor", LONG, || {

@@ -49,7 +49,7 @@ fn wait_for_function(cluster: &Cluster, node: usize, number: u8) {
     });
 }
 
-/// What a restore complains of. It must leave nothing behind.
+/// Runs a restore that must fail and leave no files, and returns its error output.
 #[track_caller]
 fn not_restored(source: &[&str]) -> String {
     let dir = tempfile::tempdir().unwrap();
@@ -60,7 +60,7 @@ fn not_restored(source: &[&str]) -> String {
     said
 }
 
-/// The start of a backup and its parts.
+/// Splits a backup file into its leading section and its parts.
 fn parts(file: &[u8]) -> Vec<&[u8]> {
     let mut starts =
         Vec::from_iter((0..file.len()).filter(|at| file[*at..].starts_with(b"QUORBKUP")));
@@ -96,7 +96,7 @@ fn a_backup_is_one_file_with_all_shards_and_other_machines_join_its_restore() {
         old.add_with_flags(JoinMode::Bootstrap, &["--shards", "4"]);
         wait_for_members(&old, "n1");
         set_all(&old, 0, "v");
-        // Its part has several blocks.
+        // Make this shard's part of the backup span several blocks.
         old.tell(0, &["SETRANGE", "foo", "1500000", "v"]);
         old.tell(0, &["VKV.PUT", "versioned", "v"]);
         old.tell(0, &["ACL", "SETUSER", "ann", "on", ">secret", "+get", "~*"]);
@@ -130,7 +130,7 @@ fn a_backup_is_one_file_with_all_shards_and_other_machines_join_its_restore() {
     }
 }
 
-/// Waits until all that was written before this call can be restored, in every shard.
+/// Waits until all writes made before this call are restorable in every shard.
 #[track_caller]
 pub(crate) fn wait_until_archived(cluster: &Cluster, node: usize) {
     let now_ms = quorate::env::real::env().clock.wall_ms();
@@ -151,7 +151,8 @@ fn log(source: &[&str], filter: &[&str]) -> Vec<[String; 2]> {
     out.lines().map(|line| words(line).try_into().unwrap()).collect()
 }
 
-/// Without the files of one shard, or without the ends, no restore ends early.
+/// Asserts that a restore fails, instead of silently stopping early, if a shard's archive file or
+/// the `.ends` file is missing.
 fn check_missing_files(place: &Path, source: &[&str], time: &str) {
     let verified = json(&[&["backup", "verify", "--replay"], source].concat());
     let (root, shard) = (verified["cluster"].as_str().unwrap(), &verified["shards"][2]);
@@ -210,7 +211,7 @@ fn a_flush_and_a_deletion_are_undone_in_all_shards_although_most_of_them_are_idl
     let deletion = &log(&source, &["--key", "foo", "--command", "del"])[0];
     assert!(flushes.len() >= 4 && flushes.is_sorted_by_key(|[_, time]| time), "{flushes:?}");
     assert!(deletion[0].starts_with("3:"), "{deletion:?}");
-    // A flush whose outcome was unknown has been repeated.
+    // Additional entries mean that a flush with an unknown outcome was retried.
     let flush = if flushes.len() == 4 { &flushes[3] } else { &flushes[0] };
     for (target, engine, expected) in [
         (["--before", &flush[0]], ON_DISK, ["3", "3", "3", "3"]),
@@ -263,7 +264,7 @@ fn retention_leaves_each_shard_the_entries_after_the_oldest_backup_and_a_shutdow
     until("the first files of the shards are removed", 2 * LONG, || {
         set_all(&cluster, 0, "2");
         let left = Vec::from_iter(first.iter().filter(|name| dir.path().join(name).exists()));
-        // The root is idle, and its last file stays.
+        // The root group is idle, so its last archive file remains.
         if left.len() <= 1 { Ok(()) } else { Err(format!("{left:?}")) }
     });
     set_all(&cluster, 0, "3");
@@ -301,7 +302,7 @@ fn backups_are_replayed_in_the_order_of_each_shard_and_a_flush_that_one_lacks_ge
     wait_until_archived(&cluster, 0);
     cluster.kill(&[0]);
 
-    // The root is idle, so only the times in their names order the two.
+    // The root group is idle, so only the times in their file names order the two backups.
     let first = Path::new(first.as_str().unwrap());
     let mut words = Vec::from_iter(first.file_name().unwrap().to_str().unwrap().split('-'));
     words[2] = "20990101T000000Z";

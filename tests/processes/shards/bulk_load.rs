@@ -118,7 +118,7 @@ fn split_under_load(cluster: &Cluster) {
         wait_for(ROUNDS_PER_PHASE);
         let is_by_prefix = random.below(3) > 0;
         if !is_by_prefix {
-            // Only a shard can give a slot to another shard.
+            // A slot can only be split off an existing shard, so create the first shard beforehand.
             done(&["shard", "grow", "1", "--watch", "1ms", "--addr", &addrs[0]]);
         }
         let first = random.below(LOADERS);

@@ -19,7 +19,7 @@ const KEYS: [&str; 4] = ["b", "c", "d", "a"];
 fn commands_scripts_users_messages_and_http_work_over_all_shards() {
     for (near, engine) in ENGINES.into_iter().enumerate() {
         let cluster = three_machines(engine);
-        // During a hand-over, SCRIPT KILL can't tell that no script runs.
+        // During a leadership transfer, SCRIPT KILL cannot determine that no script is running.
         wait_until_all_lead(&cluster);
         let scripts =
             [include_str!("keys.txt"), include_str!("scripts.txt"), include_str!("messages.txt")];
@@ -37,7 +37,7 @@ fn info(cluster: &Cluster, field: &str) -> String {
     value.unwrap_or_default().to_owned()
 }
 
-/// Sends a SET for each of `keys`, in one pipeline. Only a full memory is not worth another try.
+/// Sends a SET for each of `keys` in one pipeline. Retries on every error except OOM.
 fn fill(cluster: &Cluster, keys: &BTreeSet<String>, value: &str) {
     let mut pipeline = redis::pipe();
     keys.iter().for_each(|key| _ = pipeline.set(key, value).ignore());
@@ -118,7 +118,8 @@ fn every_shard_evicts_by_the_policy_that_was_set_in_the_root() {
     let cluster = three_machines(&["--max-memory", "40mb"]);
     assert_eq!(info(&cluster, "maxmemory"), (40 << 20).to_string());
     cluster.tell(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
-    // Few at a time: a starved machine can't confirm megabytes in time.
+    // Write a few keys at a time, because an overloaded machine cannot commit megabytes before the
+    // timeout.
     for round in 0..150 {
         let keys = BTreeSet::from_iter((0..4).map(|number| format!("{round}:{number}")));
         fill(&cluster, &keys, &"v".repeat(100_000));
@@ -154,14 +155,15 @@ fn a_script_in_one_shard_holds_up_no_other_counts_subscribers_and_can_be_killed(
         let is_early = |code: &str| matches!(code, "TRYAGAIN" | "CLUSTERDOWN" | "OVERLOADED");
         errors.find(|error| !error.code().is_some_and(is_early)).unwrap().to_string()
     });
-    // A write in the script's own entry waits for its end, and would hold up its connection.
+    // A write in the same log entry as the script waits for the script to end, and would block its
+    // connection.
     let send = |commands: &[&[&str]]| {
         let mut connection = connect(cluster.addr(1)).unwrap();
         connection.set_read_timeout(Some(LONG / 2)).unwrap();
         let sent = commands.iter().try_for_each(|words| command(words).exec(&mut connection));
         sent.map_err(|error| error.to_string())
     };
-    // If the lead of its shard moves, the script begins again, and writes get through in between.
+    // If the shard's leader changes, the script restarts and writes can succeed in between.
     let mut round = 0;
     until("one shard is busy, and lacks a change", 2 * LONG, || {
         let refuses = |words: &[&str], text| match send(&[words]) {
@@ -185,7 +187,8 @@ fn a_script_in_one_shard_holds_up_no_other_counts_subscribers_and_can_be_killed(
     assert!(["killed", "BUSY", "UNKNOWN"].iter().any(|it| error.contains(it)), "{error}");
 }
 
-/// Nothing is popped for a client that has gone. One whose machine is cut off is sent away.
+/// Asserts that nothing is popped for a disconnected client, and that a blocked client is released
+/// when its node loses the quorum.
 fn waits_end_with_their_clients_and_with_the_majority(mut cluster: Cluster) {
     let mut waiting = connect(cluster.addr(0)).unwrap();
     let words = ["XREAD", "BLOCK", "0", "STREAMS", "d", "$"];
@@ -208,7 +211,7 @@ fn waits_end_with_their_clients_and_with_the_majority(mut cluster: Cluster) {
     assert!(waiting.recv_response().is_err_and(|error| !error.is_timeout()));
 }
 
-/// The addresses of each range of slots, as `node` tells them. The master's is the first.
+/// Returns the addresses for each slot range as `node` reports them, with the master first.
 fn servers(cluster: &Cluster, node: usize) -> Result<Vec<Vec<String>>, String> {
     let addr = |value: &Value| {
         let Value::Array(fields) = value else { panic!("{value:?}") };

@@ -23,7 +23,7 @@ fn with_shards(flags: &[&str]) -> Cluster {
     alone(&[&["--shards", "4"], flags].concat())
 }
 
-/// Asserts that no shard has an import, and that each lets keys expire.
+/// Asserts that no shard has an import in progress, and that keys expire in every shard.
 #[track_caller]
 fn assert_finished_in_all_shards(cluster: &Cluster) {
     assert_finished(cluster);
@@ -80,7 +80,7 @@ fn an_append_only_file_goes_on_after_one_shard_was_full_and_runs_no_command_twic
     let cluster = with_shards(&["--max-memory", "8mb"]);
     let redis = Redis::start(&program, &["--appendonly", "yes", "--appendfsync", "always"]);
     redis.tell("MSET a 1 b 1 c 1; FLUSHALL; MSET a 1 b 1 c 1 e 1; DEL e b");
-    // The other shards take their parts of the block that shard 3 refuses.
+    // The other shards apply their parts of the block that shard 3 rejects.
     for _ in 0..100 {
         redis.eval(
             "redis.call('RPUSH', 'd', string.rep('x', 100000))
@@ -89,14 +89,15 @@ fn an_append_only_file_goes_on_after_one_shard_was_full_and_runs_no_command_twic
         );
     }
     let (aof, addr) = (text(&redis.path("appendonlydir")), cluster.addr(0));
-    // What has filled the cluster is removed by the next one, in each of the three ways.
+    // Each import must remove the data with which the previous one filled the cluster, whether that
+    // data is under a prefix, in one database or everywhere.
     let places = [&["--add-prefix", "p:"][..], &["--db", "0"], &[], &[]];
     for (place, source) in places.into_iter().zip([&redis.save(), &aof, &aof, &aof]) {
         let args = [&[source.as_str(), "--restart"], place].concat();
         Import::start(&cluster, &args).fails_with(&["config set max-memory", "the same command"]);
     }
     cluster.tell(0, &["CONFIG", "SET", "maxmemory", "1gb"]);
-    // Both halves of the largest shard go on from where that shard was.
+    // Both halves of the largest shard must resume from that shard's import position.
     until("the shard is split", LONG, || {
         let ended = quorate::run(&["shard", "grow", "5", "--force", "--addr", addr]);
         if super::shards(&cluster, 0)?.len() == 5 { Ok(()) } else { Err(ended.err) }
@@ -120,7 +121,7 @@ fn a_redis_cluster_is_followed_through_the_death_of_a_machine_and_of_the_import(
     let Some(program) = servers::newest() else { return };
     let [first, second] = redis_cluster(&program);
     let mut cluster = three_machines(&["--cluster-mode", "--cluster-direct-routing"]);
-    // Each server takes the keys of its own slots.
+    // Each server accepts only the keys in its own slots.
     let writes = Vec::from_iter((0..20).map(|n| format!("INCR n:{n}; RPUSH list:{n} x"))).join(";");
     let write = || {
         first.offer(&writes);

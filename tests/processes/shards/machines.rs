@@ -11,7 +11,7 @@ use crate::patience::{LONG, until};
 use crate::quorate::{done, run};
 use crate::writer::Load;
 
-/// Ends the load, and checks that all it wrote is there, in all shards.
+/// Stops the load, and checks that all of its writes are present in all shards.
 #[track_caller]
 fn prove(load: Load, cluster: &Cluster) {
     load.go_on(60);
@@ -68,7 +68,7 @@ fn machines_that_are_killed_while_they_bootstrap_make_each_shard_once() {
     let mut cluster = planned(&[]);
     (0..3).for_each(|node| cluster.restart(node));
     for (node, moment) in ["agreeing to bootstrap", "bootstrapped a cluster"].iter().enumerate() {
-        // A machine may be added by the others before it gets so far itself.
+        // The other nodes may add a node before that node reaches this step itself.
         until(moment, LONG, || {
             let log = cluster.log_text(node);
             let is_there = log.contains(moment) || log.contains("added to the cluster");
@@ -91,7 +91,7 @@ fn machines_join_and_leave_until_none_of_the_first_is_left() {
         load.go_on(60);
         cluster.restart(second);
         wait_for_members(&cluster, "n1 n2");
-        // Of two voters, the one that stays needs the other's vote to be alone.
+        // With two voters, removing one requires the vote of both.
         done(&["member", "remove", "n1", "--addr", cluster.addr(second)]);
         assert_eq!(cluster.wait_for_end(0, LONG).code(), Some(3));
         wait_for_members(&cluster, "n2");
@@ -140,7 +140,7 @@ fn the_only_machine_does_not_begin_a_lost_shard_anew() {
     );
     assert!(done(&["shard", "list", "--addr", cluster.addr(0)]).contains("n1 is not in shard 2"));
 
-    // Damage that no other machine can heal ends the whole process.
+    // Corruption that no other node can repair stops the whole process.
     cluster.kill(&[0]);
     fs::remove_dir_all(cluster.recipe(0).data_dir.join("shards/1/log")).unwrap();
     cluster.restart(0);
@@ -199,7 +199,7 @@ fn the_members_of_shards_encrypt_what_they_send() {
     assert!(gate.has_heard(b"QUORATE") && !gate.has_heard(b"what nobody else must know"));
 }
 
-/// True if `words` are carried out, and false if they are refused for lack of memory.
+/// Returns true if the command succeeds, and false if it is rejected with OOM.
 fn is_taken(addr: &str, words: &[&str]) -> bool {
     let mut connection = crate::client::connect(addr).unwrap();
     let outcome = crate::client::command(words).exec(&mut connection);
@@ -209,7 +209,8 @@ fn is_taken(addr: &str, words: &[&str]) -> bool {
 #[test]
 fn one_shard_may_fill_the_memory_of_the_machine_and_all_together_no_more() {
     let cluster = alone(&["--shards", "4", "--max-memory", "40mb"]);
-    // With its key, the allocator rounds this up to 256 KiB. So the limit holds nearly 160.
+    // The allocator rounds each value and its key up to 256 KiB, so nearly 160 values fit in the
+    // limit.
     let (addr, bytes) = (cluster.addr(0), 260_000);
     let script = format!(
         "for i = 1, 120 do redis.call('SET', '{{one}}' .. i, string.rep('x', {bytes})) end"
@@ -226,7 +227,7 @@ fn one_shard_may_fill_the_memory_of_the_machine_and_all_together_no_more() {
         let clients = [0, 1, 2, 3].map(|client| scope.spawn(move || fill(client)));
         clients.into_iter().map(|client| client.join().unwrap()).sum()
     });
-    // Each client may have begun one write below the limit.
+    // Each client may have started one more write while the usage was still below the limit.
     assert!((159..=163).contains(&(120 + written)), "{written} more values");
     cluster.wait_for_log(0, "the data has reached the lowest max-memory, 40 MiB");
     cluster.tell(0, &["DEL", "{one}1", "{one}2", "{one}3", "{one}4", "{one}5", "{one}6"]);
@@ -307,7 +308,7 @@ fn the_library_opens_no_directory_of_a_cluster_with_shards() {
 #[test]
 fn the_most_shards_run_on_few_threads_and_one_more_is_refused() {
     let mut cluster = alone(&["--shards", "64", "--engine", "disk", "--snapshot-log-size", "32kb"]);
-    // So much makes most shards flush, and a script of this length leaves the loop.
+    // This much data makes most shards flush, and a script this long runs outside the event loop.
     let script = "for i = 1, 5e5 do end return redis.call('SET', KEYS[1], string.rep('x', 50000))";
     (0..64).for_each(|key| cluster.tell(0, &["EVAL", script, "1", &key.to_string()]));
     let threads = fs::read_dir(format!("/proc/{}/task", cluster.process(0).id())).unwrap().count();

@@ -22,7 +22,7 @@ fn sees(parts: &[&str], look: impl Fn() -> String) {
     });
 }
 
-/// The exit code and all output of a command of `quorate`, with single blanks.
+/// Returns the exit code and all output of a `quorate` command, with whitespace collapsed.
 fn said(addr: &str, args: &[&str]) -> String {
     let ended = run(&[args, &["--addr", addr]].concat());
     let text = format!("exit {:?} {} {}", ended.code, ended.out, ended.err);
@@ -33,7 +33,8 @@ fn page(addr: &str, path: &str) -> String {
     http::get(addr, path).map_or_else(|error| error.to_string(), |answer| answer.text())
 }
 
-/// The alarm of `kind` on the node at `addr`, as soon as `fits` holds.
+/// Waits until the node at `addr` has exactly one alarm of `kind` that satisfies `fits`, and
+/// returns the alarm.
 #[track_caller]
 fn alarm(addr: &str, kind: &str, fits: impl Fn(&Value) -> bool) -> Value {
     until(&format!("there is one alarm {kind}"), LONG, || {
@@ -50,7 +51,7 @@ fn alarm(addr: &str, kind: &str, fits: impl Fn(&Value) -> bool) -> Value {
 fn sums_and_the_troubles_of_one_shard_are_seen_on_every_machine() {
     let mut cluster = three_machines(&[]);
     let addr = cluster.addr(2).to_owned();
-    // They are in the shards 1, 2, 2, 3 and 4.
+    // These keys belong to shards 1, 2, 2, 3 and 4.
     for key in ["b", "c", "{c}2", "d", "a"] {
         cluster.tell(0, &["SET", key, "v"]);
     }
@@ -76,7 +77,7 @@ fn sums_and_the_troubles_of_one_shard_are_seen_on_every_machine() {
 
     a_busy_script_is_an_alarm_of_its_shard(&cluster);
 
-    // The root and three shards come back, and shard 2 has lost its majority.
+    // The root group and three shards recover, but shard 2 loses its majority.
     cluster.kill(&[0, 1]);
     for node in [0, 1] {
         fs::remove_dir_all(cluster.recipe(node).data_dir.join("shards/2")).unwrap();
@@ -132,7 +133,8 @@ fn a_full_machine_has_one_alarm_whose_advice_ends_it_and_a_flush_is_told_with_it
         cluster.tell(0, &["SETRANGE", key, "4000000", "v"]);
     }
     cluster.tell(0, &["CONFIG", "SET", "maxmemory", "5mb"]);
-    // The advice is for 16 MB, not for one shard's 4, once the members have heard of each other.
+    // Once the members have exchanged reports, the advice is based on the total of 16 MB and not on
+    // one shard's 4 MB.
     let full = alarm(&addr, "memory-full", |it| {
         it["shards"] == json!([0, 1, 2, 3, 4]) && it["advice"].to_string().contains(" 20mb`")
     });
@@ -144,7 +146,7 @@ fn a_full_machine_has_one_alarm_whose_advice_ends_it_and_a_flush_is_told_with_it
     sees(&[r#""alarms":[]"#], || page(&addr, "/v1/node"));
     cluster.tell(0, &["SET", "{a}2", "v"]);
 
-    // It may fall into two of the moments in which events are collected.
+    // The flush may be reported in two events if it spans two collection intervals.
     cluster.tell(0, &["FLUSHALL"]);
     let removed = |line: &str| {
         let (_, rest) = line.split_once(r#""flushed""#)?.1.split_once("FLUSHALL has removed ")?;
@@ -202,7 +204,7 @@ fn a_machine_that_lacks_a_shard_shows_it_and_when_it_has_no_leader() {
     assert!(!page(&lacking, "/metrics").contains("quorate_shard_keys{shard=\"5\"}"));
     assert!(!page(&lacking, "/v1/cluster/shards?own=true").contains(r#""shard":5"#));
 
-    // All five vote in the root, so that keeps its majority.
+    // All five nodes vote in the root group, so the root group keeps its majority.
     cluster.kill(&voters[..2]);
     sees(&["quorate_has_leader{shard=\"5\"} 0\n"], || page(&lacking, "/metrics"));
     sees(&["exit Some(1)", " 5 7-7 none"], || said(&lacking, &["status"]));

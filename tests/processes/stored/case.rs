@@ -14,8 +14,8 @@ use crate::tool;
 
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data");
 const UNPACKING: Duration = Duration::from_secs(60);
-/// What `inspect` says of files, which may be laid out differently, and of what a disk engine only
-/// estimates.
+/// Fields of `inspect` that are not compared, because they depend on the file layout or are
+/// estimates of the disk engine.
 const OF_FILES: [&str; 3] = ["file", "bytes", "segments"];
 const ESTIMATED: [&str; 2] = ["records", "payload_bytes"];
 
@@ -26,7 +26,7 @@ pub(super) struct Case {
     facts: Value,
 }
 
-/// A node whose directory is kept.
+/// A node whose data directory is in the archive.
 pub(super) struct Kept {
     pub(super) name: String,
     pub(super) engine: String,
@@ -41,11 +41,12 @@ impl fmt::Display for Case {
 }
 
 impl Case {
-    /// Those of every release whose name is `kind`, in which `*` is any engine.
+    /// Returns the cases of all releases whose name matches `kind`, in which `*` stands for any
+    /// engine.
     pub(super) fn all(kind: &str) -> Vec<Self> {
         let mut cases = Vec::new();
         let all = fs::read_dir(DATA).unwrap().map(|entry| entry.unwrap().path());
-        // `tests/release/check_stored.py` replays those.
+        // Skip `archives`, which `tests/release/check_stored.py` replays.
         for release in all.filter(|path| !path.ends_with("archives")) {
             let manifest = fs::read(release.join("manifest.json")).unwrap();
             let mut manifest: Value = serde_json::from_slice(&manifest).unwrap();
@@ -84,7 +85,7 @@ impl Case {
         nodes.map(|it| self.kept(&it["name"], &it["engine"], it["inspect"].clone())).collect()
     }
 
-    /// Nodes that their cluster has removed for good.
+    /// The nodes that were permanently removed from their cluster.
     pub(super) fn removed(&self) -> Vec<Kept> {
         let removed = self.facts["refused"].as_array().unwrap().iter();
         removed.map(|it| self.kept(&it[0], &it[1], Value::Null)).collect()
@@ -94,28 +95,28 @@ impl Case {
         Contents::parse(&self.facts["rows"], &self.facts["tail"])
     }
 
-    /// A backup that was made at that time, and what it holds.
+    /// Returns the path and the expected contents of the backup that the old release made, if any.
     pub(super) fn backup(&self) -> Option<(String, Contents)> {
         let (file, rows) = self.facts["backups"].as_object()?.iter().next()?;
         let path = self.dir().join(file).to_str().unwrap().to_owned();
         Some((path, Contents::parse(rows, &Value::Null)))
     }
 
-    /// Each with its request (method, path, body, headers) and the answer that it got (status,
-    /// ETag, body).
+    /// The recorded requests (method, path, body, headers), each with its response (status, ETag,
+    /// body).
     pub(super) fn requests(&self) -> &[Value] {
         self.facts["requests"].as_array().unwrap()
     }
 
-    /// Each member's name, whether it has a vote, and its desired role.
+    /// Each member's name, voter status and desired role.
     pub(super) fn members(&self) -> &Value {
         &self.facts["members"]
     }
 }
 
 impl Kept {
-    /// What of `found`, which `quorate inspect` says of a part of the directory, is not as it was.
-    /// More is no difference.
+    /// Compares `found`, the output of `quorate inspect` for `part`, with the recorded output.
+    /// Additional fields are not differences.
     pub(super) fn differences(&self, part: &str, found: &Value) -> Vec<String> {
         let old = &self.inspect[part];
         let leaves_out = |key: &str| {
@@ -127,7 +128,7 @@ impl Kept {
     }
 }
 
-/// Whether everything in `old` is still there; a later version may say more.
+/// Returns true if `new` contains everything in `old`. A later version may add fields.
 pub(super) fn is_in(old: &Value, new: &Value) -> bool {
     match (old, new) {
         (Value::Object(old), Value::Object(_)) => {

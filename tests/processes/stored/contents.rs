@@ -13,27 +13,27 @@ use crate::http;
 use crate::patience::{LONG, until};
 
 const DATABASES: u8 = 16;
-/// Keys whose values are asked for at once: some have a mebibyte.
+/// The number of keys to read per pipeline. Some values are a mebibyte in size.
 const KEYS_AT_ONCE: usize = 30;
-/// Longer keys are called by their hash.
+/// Longer keys are identified by their hash.
 const NAME_BYTES_MAX: usize = 300;
 /// How many differences a failure shows.
 const SHOWN_MAX: usize = 20;
-/// A writer numbered these keys from 1 on until its cluster was killed.
+/// The prefix of the keys that a writer numbered from 1 until its cluster was killed.
 const TAIL: &str = "tail%3Ax";
 
-/// What is known of a key.
+/// The recorded properties of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Held {
     bytes: u64,
     sha256: String,
     encoding: String,
     deadline_ms: i64,
-    /// Only HTTP tells it, and of database 0 alone.
+    /// The revision is available only over HTTP, and only for database 0.
     revision: Option<String>,
 }
 
-/// By database and name.
+/// The keys of a node, by database and name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contents {
     keys: BTreeMap<(u8, String), Held>,
@@ -45,7 +45,7 @@ fn hash(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().take(12).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A key as in a URL.
+/// Percent-encodes a key as in a URL.
 fn name_of(key: &[u8]) -> String {
     if key.len() > NAME_BYTES_MAX {
         return format!("{} bytes, sha256 {}", key.len(), hash(key));
@@ -60,7 +60,7 @@ fn name_of(key: &[u8]) -> String {
 }
 
 impl Contents {
-    /// As a manifest has them.
+    /// Parses the contents from a manifest's rows.
     pub(super) fn parse(rows: &Value, tail: &Value) -> Self {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let keys = rows.as_array().unwrap().iter().map(|row| {
@@ -76,7 +76,7 @@ impl Contents {
         Self { keys: keys.collect(), tail: tail.as_u64().unwrap_or(0) }
     }
 
-    /// What a node answers.
+    /// Reads the contents of the node at `addr`.
     pub(super) fn of(addr: &str) -> Self {
         let mut found = Self::default();
         for database in 0..DATABASES {
@@ -105,7 +105,7 @@ impl Contents {
             pipe.cmd("GET").arg(key).cmd("PEXPIRETIME").arg(key);
             pipe.cmd("OBJECT").arg("ENCODING").arg(key);
         }
-        // An answer to each command, flat.
+        // The replies arrive as a flat list, with three for each key.
         let answers: Vec<(Vec<u8>, i64, String)> =
             until("a read", LONG, || pipe.query(connection).map_err(|error| error.to_string()));
         assert_eq!(answers.len(), keys.len());
@@ -116,7 +116,7 @@ impl Contents {
         }
     }
 
-    /// What of `found` is not as it is here.
+    /// Describes how `found` differs from these contents.
     pub(super) fn differences(&self, found: &Self) -> Vec<String> {
         let mut wrong = Vec::new();
         let is_tail = |name: &str| self.tail > 0 && name.starts_with(TAIL);
@@ -147,7 +147,7 @@ impl Contents {
         wrong
     }
 
-    /// A node must hold exactly this.
+    /// Asserts that `node` holds exactly these contents.
     #[track_caller]
     pub(super) fn assert_in(&self, cluster: &Cluster, node: usize, place: &str) {
         let wrong = self.differences(&Self::of(cluster.addr(node)));
@@ -163,7 +163,7 @@ impl Held {
     }
 }
 
-/// All keys of the selected database, when none waits to be removed.
+/// Returns all keys of the selected database. Fails while expired keys are still awaiting removal.
 fn keys_of(connection: &mut Connection) -> Result<Vec<Vec<u8>>, String> {
     let mut keys = Vec::new();
     let mut cursor = "0".to_owned();

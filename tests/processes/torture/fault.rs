@@ -1,22 +1,22 @@
 //! Defines the faults that the torture test injects, and the actions that end them.
 
-/// What happens.
+/// A kind of fault or membership operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
     Kill,
     KillAll,
     Pause,
-    /// One node from all others, both ways.
+    /// Cuts one node off from all other nodes in both directions.
     Isolate,
-    /// One node hears the others no more.
+    /// Drops the packets from the other nodes to one node.
     Deafen,
-    /// The others hear one node no more.
+    /// Drops the packets from one node to the other nodes.
     Mute,
-    /// Two halves.
+    /// Partitions the nodes into two halves.
     Split,
-    /// Each hears its neighbours only.
+    /// Lets each node communicate only with its two neighbours.
     Ring,
-    /// Clients' requests arrive, replies don't.
+    /// Delivers the clients' requests to one node, but drops its replies.
     LoseReplies,
     BadWires,
     ClockJump,
@@ -25,7 +25,7 @@ pub(super) enum Fault {
     FailSync,
     AddNode,
     RemoveNode,
-    /// A newcomer takes a voter's place in one step.
+    /// A new node replaces a voter in one step.
     ReplaceNode,
     DemoteNode,
     PromoteNode,
@@ -45,7 +45,8 @@ pub(super) const ON_WIRES: &[Fault] = &[
 ];
 pub(super) const OF_CLOCKS: &[Fault] = &[Fault::ClockJump, Fault::ClockDrift];
 pub(super) const OF_DISKS: &[Fault] = &[Fault::SlowSync, Fault::FailSync];
-/// Orders to an operator, who does one thing after the other: most draws find him at work.
+/// The membership operations. An operator runs one at a time, so most draws find the operators
+/// busy.
 pub(super) const OF_MEMBERS: &[Fault] = &[
     Fault::AddNode,
     Fault::RemoveNode,
@@ -59,14 +60,14 @@ pub(super) const OF_MEMBERS: &[Fault] = &[
     Fault::Transfer,
 ];
 
-/// What ends a fault.
+/// A scheduled action that ends a fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Act {
     Start(usize),
     Resume(usize),
-    /// The wires, unless another picture than this one has been drawn since.
+    /// Heals the network, unless a newer network fault has replaced the one with this number.
     Heal(u64),
     SetClock(usize, i64),
-    /// Its syncs, unless they were hurt another time since.
+    /// Ends a node's sync fault, unless a newer sync fault has replaced the one with this number.
     LetSync(usize, u64),
 }

@@ -6,12 +6,12 @@ use crate::cluster::Cluster;
 
 const KEYS: usize = 20;
 const TTL_MS: u64 = 7_200_000;
-/// By so much may the clocks of members disagree among whom a leader is elected.
+/// The maximum clock skew among the members that elect a leader.
 const CLOCK_BOUND_MS: u64 = 5_000;
-/// Timestamps run faster than time by so much at most.
+/// How much faster than real time the log's timestamps can advance.
 const SLEW_PERCENT: u64 = 10;
 
-/// The keys, and when they were set.
+/// The time at which the long-lived keys were set.
 pub(super) struct Kept(Instant);
 
 impl Kept {
@@ -24,7 +24,8 @@ impl Kept {
         Self(Instant::now())
     }
 
-    /// They are all there, and no clock has taken more of their time than has passed.
+    /// Reports keys that are missing, or whose TTL has decreased by more than the elapsed time
+    /// allows.
     pub(super) fn violations(&self, cluster: &Cluster) -> Vec<String> {
         let passed = u64::try_from(self.0.elapsed().as_millis()).unwrap();
         let least = TTL_MS - passed - passed * SLEW_PERCENT / 100 - CLOCK_BOUND_MS - 1_000;

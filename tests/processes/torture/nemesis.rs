@@ -18,42 +18,43 @@ use crate::strace::{
 use crate::wall_clock::WallClock;
 use crate::wire::{Rule, Wire};
 
-/// Nodes that may come in during a storm.
+/// The number of spare nodes that can join during a storm.
 pub(super) const SPARES: usize = 6;
 /// The cluster may grow by this many nodes.
 const GROWTH_MAX: usize = 2;
 /// A cluster is not shrunk below this many voters.
 const VOTERS_MIN: usize = 2;
-/// They do not know of each other; but no two of them are told something about the same node.
+/// The number of independent operators. No two of them work on the same node at the same time.
 const OPERATORS: u64 = 2;
-/// Between two looks at what is due.
+/// The interval between checks for scheduled actions.
 const LOOK: Duration = Duration::from_millis(10);
-/// Snapshots all the time.
+/// Flags that cause frequent snapshots.
 const FLAGS: &[&str] = &["--snapshot-log-size", "64kb"];
-/// How a node ends whose fsync has failed.
+/// The exit message of a node whose fsync has failed.
 const SYNC_FAILED: &str = "Input/output error";
-/// Whose syncs are slow, or fail: the log's writer's above all. Not every node has all of them.
+/// The threads whose syncs can be delayed or failed. The log writer has double weight, and not
+/// every node has all of these threads.
 const SYNCING: &[&str] =
     &[LOG_WRITER, LOG_WRITER, LOG_KEEPER, SNAPSHOT_MAKER, SNAPSHOT_RECEIVER, FLUSHER, COMPACTER];
-/// Within this time a node ends whose fsync has failed, if it is one that it can't do without: it
-/// may be stopped meanwhile.
+/// The time within which a node exits after an essential fsync has failed. It allows for the node
+/// being paused in between.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
-/// How a node ends that is no longer a member.
+/// The exit message of a node that has been removed.
 const REMOVED: &str = "was removed from the cluster";
-/// And with which code: nobody should start it again.
+/// The exit code of a removed node, which tells a supervisor not to restart it.
 const REMOVED_CODE: i32 = 3;
-/// How a node ends that comes with the name of a former one.
+/// The exit message of a node that tries to join with a former member's name.
 const NAME_USED: &str = "names are never given twice";
 
-/// One node, as the nemesis sees it.
+/// The faults that currently affect one node.
 #[derive(Default)]
 struct Patient {
     clock: Option<WallClock>,
     wrong_clock: bool,
     paused: bool,
-    /// What is done to its syncs, and a number for it.
+    /// The active sync fault, its strace process and its sequence number.
     hurt: Option<(Fault, Strace, u64)>,
-    /// An fsync has failed: until then it may end by itself.
+    /// After a failed fsync, the time until which the node is allowed to exit.
     may_end_until: Option<Instant>,
 }
 
@@ -67,16 +68,16 @@ pub(super) struct Nemesis<'a> {
     kinds: Vec<Fault>,
     agenda: BTreeMap<(Instant, u64), Act>,
     orders: u64,
-    /// Pictures of cut wires drawn so far.
+    /// The number of network faults so far, which identifies the current one.
     pictures: u64,
-    /// How often syncs were hurt.
+    /// The number of sync faults so far.
     hurts: u64,
     members_max: usize,
-    /// What happened, and how often.
+    /// How often each fault has occurred.
     pub(super) tally: BTreeMap<Fault, u64>,
-    /// What came of orders.
+    /// How often each outcome of a membership operation has occurred.
     pub(super) verdicts: BTreeMap<String, u64>,
-    /// What a node did that it may not do.
+    /// Descriptions of unexpected node behaviour.
     surprises: Vec<String>,
 }
 
@@ -145,8 +146,8 @@ impl<'a> Nemesis<'a> {
         self.cluster.running().contains(&node)
     }
 
-    /// A storm of `storm`, or longer where `enough` is not yet seen then, but not longer than
-    /// `at_most`.
+    /// Injects faults for the duration `storm`. Continues until `enough` returns true, but for no
+    /// longer than `at_most` in total.
     pub(super) fn rage(&mut self, storm: Duration, at_most: Duration, enough: impl Fn() -> bool) {
         let began = Instant::now();
         let mut next = began;
@@ -154,7 +155,7 @@ impl<'a> Nemesis<'a> {
             self.look_around();
             if Instant::now() >= next {
                 let fault = match self.kinds[self.random.below(self.kinds.len())] {
-                    // Of three, each is the others' neighbour: nothing would be cut.
+                    // In a ring of three, all nodes are neighbours, so no link would be cut.
                     Fault::Ring if self.roster.live().len() < 4 => Fault::Split,
                     fault => fault,
                 };
@@ -167,7 +168,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// What is due, who has ended, what the operator has heard.
+    /// Runs the actions that are due, handles exited nodes, and collects the operators' results.
     fn look_around(&mut self) {
         while let Some(entry) = self.agenda.first_entry() {
             if entry.key().0 > Instant::now() {
@@ -212,7 +213,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Its syncs are as they should be. What was done to them counts if any call was met.
+    /// Ends a node's sync fault. The fault is counted only if it affected at least one call.
     fn let_sync(&mut self, node: usize) {
         let patient = &mut self.patients[node];
         let Some((fault, strace, _)) = patient.hurt.take() else { return };
@@ -225,8 +226,8 @@ impl<'a> Nemesis<'a> {
         *self.tally.entry(fault).or_default() += 1;
     }
 
-    /// Nodes that have ended by themselves: those that may are started again, as a supervisor
-    /// would, but for those that were removed.
+    /// Handles nodes that have exited on their own. Records unexpected exits, and like a supervisor
+    /// restarts every node that was not removed.
     pub(super) fn look_after_the_dead(&mut self) {
         for node in 0..self.patients.len() {
             let Some(status) = self.cluster.ended(node) else { continue };
@@ -254,8 +255,8 @@ impl<'a> Nemesis<'a> {
             let word = format!("{order:?}");
             let word = word.split(['(', ' ']).next().unwrap_or_default();
             *self.verdicts.entry(format!("{word} {verdict:?}")).or_default() += 1;
-            // Who was removed, as its operator was told, is not needed any more, whether it knows
-            // so or not.
+            // Once its removal is acknowledged, a node must be dispensable, even if it has not
+            // learned of the removal.
             if let (Order::Remove(node), Verdict::Done) = (order, verdict)
                 && self.random.below(2) == 0
             {
@@ -279,7 +280,8 @@ impl<'a> Nemesis<'a> {
         nodes.iter().map(|&node| self.cluster.addr(node).to_owned()).collect()
     }
 
-    /// False when there is nothing to do it to, or when it is counted later.
+    /// Injects a fault. Returns false if there is no suitable target, or if the fault is counted
+    /// later.
     fn inject(&mut self, fault: Fault) -> bool {
         if OF_MEMBERS.contains(&fault) {
             return self.order(fault);
@@ -325,13 +327,13 @@ impl<'a> Nemesis<'a> {
         true
     }
 
-    /// Gives an operator an order, unless all are busy.
+    /// Assigns a membership operation to an idle operator, if there is one.
     fn order(&mut self, fault: Fault) -> bool {
         let idle = self.operators.iter().position(|operator| operator.current().is_none());
         let Some(idle) = idle else { return false };
         let (members, voters) = (self.roster.at_rest(), self.roster.voters());
         let wrong = self.wrong_clocks();
-        // Invariant: the clocks of a majority are right, also of those who stay.
+        // Invariant: a majority of the voters have correct clocks, even after one voter leaves.
         let dispensable = voters.len() > VOTERS_MIN && 2 * wrong < voters.len() - 1;
         let order = match fault {
             Fault::AddNode if self.roster.crowd() < self.members_max => {
@@ -354,14 +356,15 @@ impl<'a> Nemesis<'a> {
         };
         if let Some(order) = order {
             self.roster.ordered(order);
-            // Order matters: a newcomer may have another address than it was planned with.
+            // Order matters: update the addresses first, because a new node's address may differ
+            // from the planned one.
             self.brief_operators();
             self.operators[idle].order(order);
         }
         order.is_some()
     }
 
-    /// Starts a spare node: half of the time at the address of one that is gone.
+    /// Starts a spare node. In half of the cases, the node reuses the address of a removed node.
     fn enlist(&mut self, entrance: JoinMode) -> Option<usize> {
         let node = self.roster.spare()?;
         let vacancy = self.roster.vacancy().filter(|&old| !self.runs(old));
@@ -384,7 +387,8 @@ impl<'a> Nemesis<'a> {
         self.patients.iter().filter(|patient| patient.wrong_clock).count()
     }
 
-    /// Invariant: the clocks of a majority are right, or nobody could say what time it is.
+    /// Invariant: a majority of the voters have correct clocks, or the cluster could not determine
+    /// the time.
     fn move_clock(&mut self, node: usize, fault: Fault) -> bool {
         let wrong = self.wrong_clocks();
         if self.patients[node].wrong_clock || 2 * (wrong + 1) >= self.roster.voters().len() {
@@ -393,12 +397,12 @@ impl<'a> Nemesis<'a> {
         let sign = if self.random.below(2) == 0 { 1 } else { -1 };
         let lasts = self.within_ms(500, 5_000);
         if fault == Fault::ClockJump {
-            // Seconds or hours.
+            // Jump by seconds or by hours.
             let most_s = if self.random.below(2) == 0 { 20 } else { 24 * 3600 };
             let ahead = i64::try_from(self.random.below(most_s * 1000)).unwrap() + 1;
             self.carry_out(Act::SetClock(node, sign * ahead));
         } else {
-            // As fast again as it should be, or standing still, in steps of 20 ms.
+            // Run the clock at double speed or stop it, in steps of 20 ms.
             let steps = i64::try_from(lasts.as_millis() / 20).unwrap();
             for step in 1..=steps {
                 let after = Duration::from_millis(u64::try_from(step * 20).unwrap());
@@ -410,7 +414,7 @@ impl<'a> Nemesis<'a> {
         true
     }
 
-    /// Whether any sync was met is known, and counted, when it is over.
+    /// Delays or fails a node's syncs. The fault is counted when it ends, if it affected any sync.
     fn hurt_syncs(&mut self, node: usize, fault: Fault) {
         let patient = &self.patients[node];
         if !self.runs(node) || patient.paused || patient.hurt.is_some() {
@@ -445,7 +449,7 @@ impl<'a> Nemesis<'a> {
         let lasts = self.within_ms(300, 4_000);
         let victim = self.roster.host(node);
         let Some(wire) = &mut self.wire else { return };
-        // A new picture replaces the old one.
+        // A new network fault replaces the previous one.
         wire.set_all(if fault == Fault::BadWires { bad } else { Rule::default() });
         let clients = wire.clients();
         if fault == Fault::LoseReplies {
@@ -470,8 +474,8 @@ impl<'a> Nemesis<'a> {
         self.later(lasts, Act::Heal(self.pictures));
     }
 
-    /// All faults end; what a failed fsync has begun takes its course, and operators finish what
-    /// they were told.
+    /// Ends all faults. Waits until the operators have finished, all members are ready, and removed
+    /// nodes have stopped. A node may still exit because of an earlier failed fsync.
     pub(super) fn make_peace(&mut self) {
         self.agenda.clear();
         self.carry_out(Act::Heal(self.pictures));
@@ -509,7 +513,8 @@ impl<'a> Nemesis<'a> {
         });
     }
 
-    /// The voters as a member names them, which is ready and says what was acknowledged.
+    /// Checks that a member is ready and that its membership matches the acknowledged operations.
+    /// Returns the voters that the member reports.
     fn is_well(&self, node: usize) -> Result<Vec<String>, String> {
         let name = format!("n{}", node + 1);
         if !self.runs(node) {
@@ -525,13 +530,12 @@ impl<'a> Nemesis<'a> {
         Ok(status.voters())
     }
 
-    /// Where the members are.
     pub(super) fn member_addrs(&self) -> Vec<String> {
         self.addrs(&self.roster.members())
     }
 
-    /// Who was a member does not come back: neither with what it has, nor, under its name, with
-    /// nothing.
+    /// Asserts that a former member cannot rejoin, either with its old data or with an empty
+    /// directory under its old name.
     pub(super) fn prove_that_who_is_gone_stays_away(&mut self) {
         let seeds = self.member_addrs().join(",");
         for node in self.roster.former() {
@@ -558,7 +562,7 @@ impl<'a> Nemesis<'a> {
         assert!(status.code() == Some(code) && last.contains(why), "{status}: {last}");
     }
 
-    /// What nodes did or said that they may not.
+    /// Returns descriptions of all unexpected node behaviour and responses.
     pub(super) fn violations(&self) -> Vec<String> {
         let mut wrong = self.surprises.clone();
         wrong.extend(self.operators.iter().flat_map(Operator::surprises));

@@ -17,25 +17,25 @@ use serde_json::{Value, json};
 use crate::http;
 use crate::seed::Random;
 
-/// Between two attempts.
+/// The delay between two attempts.
 const RETRY: Duration = Duration::from_millis(200);
-/// So often a refusal is heard, at one member or the other, before it is believed: a leader that is
-/// none any more refuses by what it knew.
+/// The number of rejections after which the operator accepts a rejection as final. A deposed leader
+/// may reject a request based on stale state.
 const REFUSALS: u32 = 8;
 
-/// What a member says of a name that it does not know.
+/// The error message for an unknown member name.
 const NO_MEMBER: &str = "no member has the name";
-/// What it says when there is no vote that a newcomer could take over.
+/// The error message when the member to be replaced is not a voter.
 const NO_VOTE: &str = "is not a voter, so it can't be replaced";
 
-/// What is to be done; nodes by number.
+/// A membership operation. Nodes are identified by their index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
-    /// Look until a node that asks by itself has come in.
+    /// Waits until a node that was started with `--join` has joined.
     Await(usize),
-    /// Add a node that waits.
+    /// Adds a waiting node.
     Add(usize),
-    /// Have a node that waits take a voter's place in one step.
+    /// Replaces a voter with a waiting node in one step.
     Replace {
         old: usize,
         new: usize,
@@ -43,37 +43,37 @@ pub(super) enum Order {
     Remove(usize),
     Demote(usize),
     Promote(usize),
-    /// Hand leadership over: to this member, or to whoever is fit. Asked once.
+    /// Transfers leadership to this member, or to any suitable member. The request is not retried.
     Transfer(Option<usize>),
 }
 
-/// What came of an order.
+/// The outcome of a membership operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Done,
     /// Nothing has changed.
     Refused,
-    /// The newcomer has come in beside whom it was to replace.
+    /// The new node was added, but did not replace the old member.
     Beside,
-    /// Nobody knows, and it may still take effect.
+    /// The outcome is unknown, and the operation may still take effect.
     InDoubt,
 }
 
-/// How the nodes can be reached, and what was seen of them.
+/// The state shared with the operator's thread: the node addresses and the operator's observations.
 #[derive(Debug, Default)]
 struct Desk {
     /// Name and address of each node.
     nodes: Vec<(String, String)>,
-    /// Where orders are taken.
+    /// The addresses to which the operator sends requests.
     through: Vec<String>,
-    /// Who has had which number.
+    /// The member name that each node ID has been seen with.
     numbers: BTreeMap<u64, String>,
-    /// What was asked last, and what was answered.
+    /// The last request and its response.
     last: String,
     surprises: Vec<String>,
 }
 
-/// The operator at work.
+/// A handle to a running operator thread.
 pub(super) struct Operator {
     orders: mpsc::Sender<Order>,
     verdicts: mpsc::Receiver<(Order, Verdict)>,
@@ -82,7 +82,7 @@ pub(super) struct Operator {
     stop: Arc<AtomicBool>,
 }
 
-/// What a member answers.
+/// A member's response to a membership request.
 #[derive(Debug)]
 enum Answer {
     Done(Value),
@@ -97,7 +97,7 @@ struct Shift {
     stop: Arc<AtomicBool>,
 }
 
-/// A member, as the leader shows it.
+/// A member's entry in the leader's member list.
 #[derive(Clone, Debug)]
 struct Row {
     votes: bool,
@@ -105,7 +105,7 @@ struct Row {
 }
 
 impl Operator {
-    /// Starts one, on the caller's network.
+    /// Starts an operator in the caller's network namespace.
     pub(super) fn start(seed: u64) -> Self {
         let (orders, taken) = mpsc::channel();
         let (given, verdicts) = mpsc::channel();
@@ -115,7 +115,7 @@ impl Operator {
         thread::spawn(move || {
             for order in taken {
                 let verdict = shift.carry_out(order);
-                // Nobody may be listening any more.
+                // The receiver may have been dropped.
                 if verdict.is_none_or(|verdict| given.send((order, verdict)).is_err()) {
                     return;
                 }
@@ -124,18 +124,19 @@ impl Operator {
         Self { orders, verdicts, desk, current: None, stop }
     }
 
-    /// Says who is where, and through whom orders go from now on.
+    /// Updates the names and addresses of the nodes, and the addresses to which the operator sends
+    /// requests.
     pub(super) fn brief(&self, nodes: Vec<(String, String)>, through: Vec<String>) {
         let mut desk = self.desk.lock().unwrap();
         (desk.nodes, desk.through) = (nodes, through);
     }
 
-    /// The order under way.
+    /// The operation in progress, if any.
     pub(super) fn current(&self) -> Option<Order> {
         self.current
     }
 
-    /// What was asked last, and what was answered: why an order takes its time.
+    /// Returns the last request and its response, which explain a slow operation.
     pub(super) fn last(&self) -> String {
         self.desk.lock().unwrap().last.clone()
     }
@@ -145,14 +146,14 @@ impl Operator {
         self.orders.send(order).unwrap();
     }
 
-    /// What came of the order under way, once that is known.
+    /// Returns the outcome of the current operation once it has finished.
     pub(super) fn verdict(&mut self) -> Option<(Order, Verdict)> {
         let heard = self.verdicts.try_recv().ok()?;
         self.current = None;
         Some(heard)
     }
 
-    /// What members have said that they may not say.
+    /// Returns descriptions of the unexpected responses from members.
     pub(super) fn surprises(&self) -> Vec<String> {
         self.desk.lock().unwrap().surprises.clone()
     }
@@ -165,7 +166,7 @@ impl Drop for Operator {
 }
 
 impl Shift {
-    /// `None`: the shift is over.
+    /// Runs an operation. Returns `None` if the operator has been stopped.
     fn carry_out(&mut self, order: Order) -> Option<Verdict> {
         match order {
             Order::Await(node) => self.see(node),
@@ -186,13 +187,13 @@ impl Shift {
         self.desk.lock().unwrap().nodes[node].0.clone()
     }
 
-    /// How a node that waits is named in an order.
+    /// Builds the request body that identifies a waiting node.
     fn newcomer(&self, node: usize) -> Value {
         let (name, addr) = self.desk.lock().unwrap().nodes[node].clone();
         json!({ "addr": addr, "id": name })
     }
 
-    /// Waits for the next attempt; `None`: the shift is over.
+    /// Waits before the next attempt. Returns `None` if the operator has been stopped.
     fn pause(&self) -> Option<()> {
         thread::sleep(RETRY);
         (!self.stop.load(Ordering::Relaxed)).then_some(())
@@ -208,7 +209,7 @@ impl Shift {
 
     fn add(&mut self, node: usize) -> Option<Verdict> {
         let body = self.newcomer(node);
-        // Refused while it can't be reached.
+        // The request is rejected while the new node is unreachable.
         while !matches!(self.ask("POST /v1/cluster/members", Some(&body)), Answer::Done(_)) {
             self.pause()?;
         }
@@ -220,7 +221,8 @@ impl Shift {
         let line = format!("POST /v1/cluster/members/{gone}/replace");
         let mut refused = 0;
         loop {
-            // There may be no vote to take over any more: then it comes in beside the old one.
+            // If the old member has stopped being a voter, add the new node without replacing the
+            // old one.
             let line = if refused < REFUSALS { &line } else { "POST /v1/cluster/members" };
             match self.ask(line, Some(&body)) {
                 Answer::Done(_) => break,
@@ -244,8 +246,8 @@ impl Shift {
 
     fn remove(&mut self, node: usize) -> Option<Verdict> {
         let line = format!("DELETE /v1/cluster/members/{}", self.name(node));
-        // Once in doubt, a refusal says nothing of what an earlier attempt has done or may yet do;
-        // but who is no member for all of them is gone.
+        // After an unknown outcome, a rejection says nothing about the earlier attempt. Repeated
+        // replies that the member does not exist confirm its removal.
         let (mut in_doubt, mut refused, mut absent) = (false, 0, 0);
         while absent < REFUSALS {
             match self.ask(&line, None) {
@@ -282,7 +284,7 @@ impl Shift {
         }
     }
 
-    /// The members by name, as somebody who leads or has led shows them.
+    /// Returns the members by name, as a current or former leader reports them.
     fn members(&mut self) -> Option<BTreeMap<String, Row>> {
         let Answer::Done(view) = self.ask("GET /v1/cluster/members", None) else { return None };
         let mut desk = self.desk.lock().unwrap();
@@ -316,7 +318,7 @@ impl Shift {
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
                 return Answer::NotApplied;
             }
-            // It may have been heard.
+            // The member may have received the request.
             Err(_) => return Answer::Unknown,
             Ok(answer) => answer,
         };

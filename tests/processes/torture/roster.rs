@@ -4,29 +4,29 @@
 use super::operator::{Order, Verdict};
 use crate::cluster::Status;
 
-/// What a node is to the cluster.
+/// A node's membership state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
-    /// Nothing yet.
+    /// Not started yet.
     Spare,
-    /// Started, to come in.
+    /// Started, and about to join.
     Enlisted,
     Member,
-    /// Somebody was told to remove it, or to have another one take its place.
+    /// An operator is removing or replacing the node.
     Leaving,
-    /// Another one has its place. Its vote may be needed until everybody knows so: it goes on until
-    /// it is told.
+    /// The node has been replaced. Its vote may be needed until all members know that, so it keeps
+    /// running until it learns of its removal.
     Succeeded,
-    /// It was removed, and nobody needs it any more.
+    /// The node has been removed, and the cluster does not depend on it.
     Gone,
 }
 
-/// Where a member's vote is.
+/// Whether a member is a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Vote {
     Given,
     Taken,
-    /// An order was in doubt, and may take effect at any time.
+    /// An operation had an unknown outcome, and may take effect at any time.
     InDoubt,
 }
 
@@ -35,17 +35,17 @@ struct Entry {
     name: String,
     part: Part,
     vote: Vote,
-    /// Somebody was told to move its vote.
+    /// An operator is promoting or demoting the node.
     moving: bool,
-    /// Its host on the wire.
+    /// The node's host in the virtual network.
     host: usize,
-    /// It has ended and said that it was removed.
+    /// The node has exited and reported its removal.
     knows: bool,
-    /// Another node has its address.
+    /// Another node has taken over this node's address.
     evicted: bool,
 }
 
-/// The nodes by number.
+/// The expected state of every node, by index.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Roster(Vec<Entry>);
 
@@ -68,55 +68,55 @@ impl Roster {
         self.with(|entry| entry.part == Part::Spare).first().copied()
     }
 
-    /// Those that are to be members, and no order is under way to change that.
+    /// The members that no operator is removing or replacing.
     pub(super) fn members(&self) -> Vec<usize> {
         self.with(|entry| entry.part == Part::Member)
     }
 
-    /// Members about which no order is under way.
+    /// The members that no operation in progress affects.
     pub(super) fn at_rest(&self) -> Vec<usize> {
         self.with(|entry| entry.part == Part::Member && !entry.moving)
     }
 
-    /// Members, and those that may be some soon, or still are.
+    /// Counts the members, including nodes that are joining or leaving.
     pub(super) fn crowd(&self) -> usize {
         self.with(|entry| matches!(entry.part, Part::Enlisted | Part::Member | Part::Leaving)).len()
     }
 
-    /// Those that are to run: what is done to processes and wires is done to them.
+    /// The nodes that should be running, which are the targets of process and network faults.
     pub(super) fn live(&self) -> Vec<usize> {
         self.with(|entry| !matches!(entry.part, Part::Spare | Part::Gone) && !entry.knows)
     }
 
-    /// Those whose word counts in an operator's ear.
+    /// The nodes to which operators may send requests.
     pub(super) fn staff(&self) -> Vec<usize> {
         self.with(|entry| matches!(entry.part, Part::Member | Part::Leaving))
     }
 
-    /// Members that certainly have a vote, and keep it for now.
+    /// The members that are certainly voters, and that no operation in progress affects.
     pub(super) fn voters(&self) -> Vec<usize> {
         let votes = |entry: &Entry| entry.vote == Vote::Given && !entry.moving;
         self.with(|entry| entry.part == Part::Member && votes(entry))
     }
 
-    /// Members at rest that perhaps have none.
+    /// The members that may be learners, and that no operation in progress affects.
     pub(super) fn learners(&self) -> Vec<usize> {
         let perhaps = |entry: &Entry| entry.vote != Vote::Given && !entry.moving;
         self.with(|entry| entry.part == Part::Member && perhaps(entry))
     }
 
-    /// Those that were members, and whose address nobody else has.
+    /// The former members whose address has not been reused.
     pub(super) fn former(&self) -> Vec<usize> {
         let former = |entry: &Entry| matches!(entry.part, Part::Succeeded | Part::Gone);
         self.with(|entry| former(entry) && !entry.evicted)
     }
 
-    /// Those that must not run in the end.
+    /// The nodes that must not be running at the end of the test.
     pub(super) fn outsiders(&self) -> Vec<usize> {
         self.with(|entry| matches!(entry.part, Part::Succeeded | Part::Gone))
     }
 
-    /// A node that has stopped for good, whose address is free.
+    /// Returns a permanently stopped node whose address can be reused.
     pub(super) fn vacancy(&self) -> Option<usize> {
         let is_free = |entry: &Entry| {
             let stopped = entry.part == Part::Gone || entry.part == Part::Succeeded && entry.knows;
@@ -129,13 +129,14 @@ impl Roster {
         self.0[node].part = Part::Enlisted;
     }
 
-    /// `node` has the address that `old` had.
+    /// Records that `node` has taken over the address of `old`.
     pub(super) fn evict(&mut self, old: usize, node: usize) {
         self.0[old].evicted = true;
         self.0[node].host = self.0[old].host;
     }
 
-    /// An order is given; until its end is known, what it is about is uncertain.
+    /// Records the start of an operation. The affected node's state is uncertain until the
+    /// operation ends.
     pub(super) fn ordered(&mut self, order: Order) {
         match order {
             Order::Remove(node) | Order::Replace { old: node, .. } => {
@@ -146,7 +147,7 @@ impl Roster {
         }
     }
 
-    /// What came of an order.
+    /// Records the outcome of an operation.
     pub(super) fn learn(&mut self, order: Order, verdict: Verdict) {
         let came_about = verdict == Verdict::Done;
         match order {
@@ -155,7 +156,8 @@ impl Roster {
                 self.0[new].part = Part::Member;
                 self.0[old].part = if came_about { Part::Succeeded } else { Part::Member };
                 if !came_about {
-                    // It had none any more, or the newcomer has got one beside it.
+                    // The old member was not a voter, or the new node has become an additional
+                    // voter.
                     (self.0[old].vote, self.0[new].vote) = (Vote::InDoubt, Vote::InDoubt);
                 }
             }
@@ -173,13 +175,14 @@ impl Roster {
         let now = &mut self.0[node].vote;
         match verdict {
             Verdict::InDoubt => *now = Vote::InDoubt,
-            // What was in doubt once may still take effect.
+            // An earlier operation with an unknown outcome may still take effect.
             Verdict::Done if *now != Vote::InDoubt => *now = vote,
             Verdict::Done | Verdict::Refused | Verdict::Beside => {}
         }
     }
 
-    /// A node has ended and said that it was removed; why it may not, if so.
+    /// Records that a node has exited and reported its removal. Returns a violation if no operator
+    /// removed the node.
     pub(super) fn was_told(&mut self, node: usize) -> Option<String> {
         let entry = &mut self.0[node];
         entry.knows = true;
@@ -188,7 +191,7 @@ impl Roster {
             .then(|| format!("{} was not removed and says so: it is {:?}", entry.name, entry.part))
     }
 
-    /// Members that have said that they were removed.
+    /// Returns a violation for each current member that has reported its own removal.
     pub(super) fn violations(&self) -> Vec<String> {
         let wrong = |entry: &&Entry| entry.knows && entry.part == Part::Member;
         let tell =
@@ -196,7 +199,7 @@ impl Roster {
         self.0.iter().filter(wrong).map(tell).collect()
     }
 
-    /// Whether what a member says of all members is what it must be in the end.
+    /// Checks that the member list in `status` matches the expected final membership.
     pub(super) fn check(&self, status: &Status) -> Result<(), String> {
         let of = |nodes: Vec<usize>| -> Vec<&str> {
             nodes.into_iter().map(|node| self.0[node].name.as_str()).collect()
@@ -231,7 +234,7 @@ mod tests {
         roster
     }
 
-    /// What a member says: names, and whether they have a vote.
+    /// Builds a status from member names and their voter flags.
     fn said(members: &[(&str, bool)]) -> Status {
         let rows = members.iter().map(|(name, voter)| json!({ "id": name, "voter": voter }));
         json!({ "members": rows.collect::<Vec<_>>() }).into()
@@ -274,7 +277,7 @@ mod tests {
         assert_eq!(roster.was_told(0), None);
         assert!(roster.violations().is_empty());
         assert!(roster.was_told(1).is_some());
-        // The order was refused after all.
+        // The removal turns out to have been rejected.
         roster.learn(Order::Remove(0), Verdict::Refused);
         assert_eq!(roster.violations().len(), 2);
     }

@@ -1,4 +1,4 @@
-"""The cache of redis-py on one node, while another node takes the writes."""
+"""Tests redis-py's client-side cache on one node while another node receives the writes."""
 
 import sys
 import time

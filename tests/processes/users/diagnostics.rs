@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::http;
 use crate::patience::{LONG, until};
 
-/// The rights that show something, and the text that they show.
+/// Pairs of permissions and the secret text that those permissions reveal.
 const SECRETS: [(&str, &str); 8] = [
     ("%R~*", "hidden-key"),
     ("%R~*", "hidden-argument"),
@@ -34,10 +34,11 @@ const ROUTES: [&str; 6] =
     ["/metrics", "/v1/node", "/v1/cluster", "/v1/history", "/v1/doctor", "/v1/log"];
 const WATCHER: &str = "ACL SETUSER watcher reset on >p +slowlog +hotkeys +acl|log +function|stats \
                        +info +memory +latency +monitor";
-/// `watcher:p`.
+/// The credentials `watcher:p`.
 const BASIC: &str = "Basic d2F0Y2hlcjpw";
 
-/// Uses all the secrets. Its connection is left in a function that never ends.
+/// Runs commands that contain all the secrets. Returns a connection that is left running an endless
+/// function.
 fn work(cluster: &Cluster) -> Connection {
     let mut user = log_in(cluster, 0, "hidden-user", "p");
     for line in [

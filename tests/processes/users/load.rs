@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
 use crate::{quorate, tool};
 
-/// A name that needs protection from the flag parser, the shell and the syntax of INFO.
+/// A user name that needs escaping for the flag parser, the shell and the syntax of INFO.
 const NAME: &str = "-a,b='`$c";
 
 #[test]

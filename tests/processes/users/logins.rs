@@ -107,7 +107,7 @@ fn all_three_protocols_let_the_same_users_in() {
     assert_logins(&addr, &users);
     assert_bearers(&addr, &[("file", Some("default")), ("a", Some("ann")), ("g", None)]);
 
-    // The one difference: outside of the Redis protocol, a name that no user has means `default`.
+    // The only difference is that HTTP and etcd treat an unknown user name as `default`.
     assert_eq!(over_resp(&addr, "root", "file"), None);
     assert_eq!(over_http(&addr, &format!("Basic {}", base64("root:file"))).unwrap(), "default");
     assert_eq!(over_etcd(&addr, "root", "file").unwrap(), "default");

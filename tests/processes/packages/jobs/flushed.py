@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""flushed.py BINARY [--engine E] [--jobs N]: BullMQ is under load at a FLUSHALL. Its jobs come back from an encrypted archive, both ways.
+"""flushed.py BINARY [--engine E] [--jobs N]: runs FLUSHALL while BullMQ is under load, and restores the lost jobs from an encrypted archive in two
+ways.
 
-The producer of the queue `calm` ends just before the flush, and its worker before the import, so its keys can come back under their own
-names. The clients of `busy` never stop, and begin the queue anew, so the old one comes back under a prefix."""
+The producer of the queue `calm` stops just before the flush, and its worker stops before the import, so its keys can be restored under their
+original names. The clients of `busy` keep running and recreate the queue, so the old queue is restored under a prefix."""
 
 import argparse
 import json
@@ -57,7 +58,7 @@ class Trial:
         until(f"all {len(jobs)} jobs are done in {record}", lambda: jobs <= self.jobs("done", record), 2 * PATIENCE)
 
     def mistake(self):
-        """Returns the index of the FLUSHALL, the jobs that it has cost each queue, and the producer that goes on."""
+        """Runs FLUSHALL under load. Returns its log index, the jobs that each queue has lost, and the producer that is still running."""
         calm, busy = (self.program("produce", node, queue, f"bull:{queue}") for node, queue in zip(self.nodes[:2], QUEUES, strict=True))
         worker, _ = (self.program("work", self.nodes[2], queue, f"bull:{queue}") for queue in QUEUES)
 
@@ -68,13 +69,13 @@ class Trial:
         until("both queues are long", lambda: min(map(backlog, QUEUES)) >= self.backlog, 5 * PATIENCE)
         calm.kill()
         calm.wait()
-        # What it has sent last must not arrive after the flush.
+        # The stopped producer's last commands must not arrive after the flush.
         until("its connection is closed", self.is_still)
         acknowledged = {queue: self.jobs("sent", queue) for queue in QUEUES}
         self.nodes[1].resp().must("FLUSHALL")
         [line] = until("the archive has it", lambda: self.flushes())
         until("the other producer has gone on", lambda: len(self.jobs("sent", "busy")) > len(acknowledged["busy"]) + 200)
-        # It would move restored jobs, and so create keys of the queue before the import does.
+        # Stop the worker, which would move restored jobs and so create the queue's keys before the import does.
         worker.kill()
         worker.wait()
         lost = {queue: acknowledged[queue] - self.jobs("done", queue) for queue in QUEUES}

@@ -1,4 +1,5 @@
-"""What the Python programs share: their arguments, their loops, and the record that `verdict.py` reads."""
+"""Shared code of the Python programs: argument parsing, producer and worker loops, and the record that `verdict.py`
+reads."""
 
 import random
 import sys
@@ -12,7 +13,7 @@ URL = f"redis://{ADDR}"
 
 
 def note(event, job, why=""):
-    """One write for each line, so that those of several programs never mix."""
+    """Appends an event to the record with a single write, so that lines from different programs never interleave."""
     with open(RECORD, "ab", buffering=0) as record:
         record.write(f"{event} {job} {' '.join(str(why).split())}\n".encode())
 
@@ -34,7 +35,7 @@ def produce(send, pause=1):
 
 
 def work(step):
-    """The loop of a worker, for packages that bring none."""
+    """Runs a worker loop for packages that do not provide one."""
     while True:
         try:
             step()

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """trial.py BINARY [--minutes M] [--only NAME,...] [--shards N]: job queues on three nodes whose leader is killed every 30 seconds.
 
-Each package has a program here, which runs as a producer and as workers. All of them know a single address, that of a balancer in
-front of the nodes. They record what they send and do, and `verdict.py` compares that with what the package promises.
+Each package has a program here, which runs as a producer and as workers. All programs connect to a load balancer in front of the nodes. They
+record the jobs that they send and run, and `verdict.py` checks that record against the package's delivery guarantees.
 
 The packages are installed from their registries into `target/packages`, which needs Python 3.11, Node.js 20 and Cargo.
 RELEASED_KEEP=1 keeps the records and the logs even after a success."""
@@ -27,15 +27,15 @@ from verdict import PROMISES, Record
 HERE = pathlib.Path(__file__).resolve().parent
 NAMES = sorted(path.stem.removeprefix("with_") for path in HERE.glob("with_*"))
 
-# In seconds: between two kills, and until the killed node is started again.
+# The seconds between two kills, and the seconds until a killed node is restarted.
 KILL_INTERVAL = 30
 DOWNTIME = 8
-# The longest wait for jobs that must be done. Packages take a job for abandoned after 5 to 60 seconds.
+# The longest wait for jobs that must complete. Packages consider a job abandoned after 5 to 60 seconds.
 PATIENCE = 120
 
 
 def install(name):
-    """Returns the command of a package's program."""
+    """Installs a package, and returns the command that runs its program."""
     program = HERE / f"with_{name}"
     if program.is_dir():
         run_once("cargo", "build", "-q", "--locked", "--manifest-path", program / "Cargo.toml", "--target-dir", INSTALLED / "rust")
@@ -49,11 +49,11 @@ def install(name):
 
 
 class Program:
-    """A process, started again whenever it ends, as by any supervisor."""
+    """A process that is restarted whenever it exits, as under a supervisor."""
 
     def __init__(self, command, name, role, addr, folder):
         self.name, self.role, self.folder = name, role, folder
-        # The same priority as the nodes have: dozens of programs that start at once would starve them.
+        # Use the same priority as the nodes, which dozens of programs starting at once would otherwise starve.
         self.command = ["nice", "-n", "10", *command, role, addr, folder / name]
         self.exits = 0
         self.start()
@@ -80,7 +80,7 @@ def now_ms():
 
 
 def kill_leaders(cluster, programs, seconds):
-    """Returns the times of the kills, in milliseconds."""
+    """Kills the leader repeatedly, and returns the times of the kills in milliseconds."""
     nodes = cluster.members
     kills, end = [], time.time() + seconds
     while not kills or time.time() < end:
@@ -144,16 +144,16 @@ def run(cluster, programs, names, folder, seconds):
     def records(end):
         return {name: Record(folder / name, end) for name in names}
 
-    # A kill tests a package only when its programs are at work.
+    # A kill tests a package only if its programs are already processing jobs.
     wait(programs, PATIENCE, lambda: all(it.has_caught_up for it in records(0).values()))
     kills = kill_leaders(cluster, programs, seconds)
     end = now_ms()
-    # Dramatiq leaves a job to its worker for as long as that lives, even if the job never arrived.
+    # Restart Dramatiq's workers, because a job stays assigned to a live worker even if that worker never received it.
     for program in programs:
         if (program.name, program.role) == ("dramatiq", "work"):
             program.end()
             program.start()
-    # Producers go on: some packages look for abandoned jobs only when a new one comes.
+    # Keep the producers running, because some packages look for abandoned jobs only when a new job arrives.
     wait(programs, PATIENCE, lambda: all(it.is_settled(kills) for it in records(end).values()))
     return report(records(end), programs, kills)
 

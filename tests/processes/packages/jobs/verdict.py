@@ -1,4 +1,4 @@
-"""What each package promises when connections break, and whether its record keeps to that.
+"""Defines each package's delivery guarantees when connections break, and checks its record against them.
 
 A record has a line for each event. The number of a job is the time at which it was sent, in milliseconds.
 
@@ -12,9 +12,9 @@ import typing
 
 
 class Promise(typing.NamedTuple):
-    """What one kill may cost: the jobs that are in flight at that moment."""
+    """The number of in-flight jobs that one kill may lose or repeat."""
 
-    # Jobs that a worker has taken out of the queue, of which the store has no copy.
+    # Jobs that a worker has removed from the queue without leaving a copy in the store.
     popped: int = 0
     # Jobs that a worker holds and has not acknowledged: the package delivers them again.
     unacknowledged: int = 0
@@ -38,17 +38,17 @@ PROMISES = {
     "bee_queue": Promise(unacknowledged=1),
     "bullmq": Promise(unacknowledged=1, resent=1),
     "bullmq_queues": Promise(unacknowledged=1, resent=1),
-    # It stores its copy of a job only after BRPOP.
+    # Celery stores its copy of a job only after BRPOP.
     "celery": Promise(popped=1, unacknowledged=2, resent=1),
-    # The same after BZPOPMIN. A second receiver would put the first one's copy back, even without a failure.
+    # channels_redis stores its copy only after BZPOPMIN. A second receiver would requeue the first one's copy even without a failure.
     "channels_redis": Promise(popped=1, unacknowledged=1, workers=1),
     "dramatiq": Promise(unacknowledged=2),
     "huey": Promise(popped=1),
     "pottery": Promise(popped=1),
     "redis_lock": Promise(unacknowledged=1),
-    # It lists such a job as failed, and does not run it.
+    # RQ lists a job that was lost in flight as failed, and does not run it.
     "rq": Promise(popped=1),
-    # Every receiver gets every broadcast, so there is only one.
+    # Every receiver gets every broadcast, so the test uses only one worker.
     "socket_io": Promise(resent=1, workers=1),
     "taskiq": Promise(unacknowledged=2),
     "walrus": Promise(unacknowledged=1),
@@ -68,11 +68,11 @@ class Record:
         self.sent, self.doubt, done = ({job for job in jobs if job < end} for jobs in events.values())
         self.lost = sorted(self.sent - done)
         self.repeated = [job for job in sorted(done) for _ in range(events["done"][job] - 1)]
-        # Queues keep their order, so a later job shows that the earlier ones have had their turn.
+        # Queues preserve order, so a completed later job shows that the earlier jobs have been dispatched.
         self.has_caught_up = any(job >= end for job in events["done"])
 
     def is_settled(self, kills):
-        """Whether no job is outstanding that the package must still do."""
+        """True if the package has completed every job that it guarantees to run."""
         return self.has_caught_up and not excess(self.lost, kills, self.promise.lost_max)
 
     def faults(self, kills):
@@ -87,7 +87,7 @@ class Record:
 
 
 def excess(jobs, kills, limit):
-    """Groups jobs by the kill nearest in time, so that harmless kills excuse no other, and returns the groups over the limit."""
+    """Groups jobs by the nearest kill, and returns the groups that exceed the limit. One kill's unused allowance does not cover another kill."""
     groups = collections.defaultdict(list)
     for job in jobs:
         groups[min(kills, key=lambda kill: abs(kill - job))].append(job)

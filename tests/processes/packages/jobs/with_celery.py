@@ -1,4 +1,4 @@
-"""Celery: a task is acknowledged when it is done, and comes again after a minute without."""
+"""Celery: a task is acknowledged when it completes, and is redelivered after a minute without an acknowledgement."""
 
 import os
 

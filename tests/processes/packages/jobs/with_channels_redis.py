@@ -1,4 +1,4 @@
-"""channels_redis: a message to a group reaches the channel that is in it."""
+"""channels_redis: a message to a group reaches the channel that belongs to the group."""
 
 import asyncio
 

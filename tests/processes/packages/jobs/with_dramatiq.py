@@ -1,4 +1,4 @@
-"""Dramatiq: what a dead worker had begun goes back into the queue after 20 seconds."""
+"""Dramatiq: the unfinished jobs of a dead worker are requeued after 20 seconds."""
 
 import time
 
@@ -7,7 +7,7 @@ from dramatiq.brokers.redis import RedisBroker
 
 from record import ROLE, URL, done, produce
 
-# Of a million fetches, this many look for dead workers.
+# `maintenance_chance` is the number of fetches per million that check for dead workers.
 broker = RedisBroker(url=f"{URL}/2", heartbeat_timeout=20_000, maintenance_chance=100_000)
 dramatiq.set_broker(broker)
 job = dramatiq.actor(done)

@@ -1,4 +1,4 @@
-"""Huey: a task is out of the queue when a worker has asked for it."""
+"""Huey: a task is removed from the queue as soon as a worker fetches it."""
 
 import huey
 

@@ -1,4 +1,4 @@
-"""taskiq on a stream: what a worker has not acknowledged goes to another one after 10 seconds."""
+"""taskiq on a stream: unacknowledged jobs are redelivered to another worker after 10 seconds."""
 
 import asyncio
 

@@ -56,7 +56,8 @@ fn retention_keeps_the_backup_before_a_refilled_flush_of_a_namespace_but_not_of_
     set_all(&cluster, 0, "1");
     tell(&cluster, "SELECT 3; SET order old; SELECT 5; MSET a v b v c v d v e v f v g v h v");
     let oldest_after_retention = || {
-        // A backup can begin before this call, and retention follows the backup that it counts.
+        // A backup may have started before this call, and retention runs only after a backup
+        // completes.
         for _ in 0..3 {
             next_backup(&cluster, 0);
         }

@@ -16,10 +16,10 @@ use crate::schedule::{names, restored, shown};
 use crate::shards::machines::alone;
 use crate::shards::{shards, three_machines, wait_for_members};
 
-/// Gives an order about the shards, and waits for its end.
+/// Runs a `quorate shard` operation, and waits for it to finish.
 #[track_caller]
 pub(super) fn order(cluster: &Cluster, words: &[&str]) {
-    // A node that has just started may not know yet how much room it has.
+    // A node that has just started may not yet know its free capacity.
     until("the order is accepted", LONG, || {
         let ended = run(&[&["shard"], words, &["--addr", cluster.addr(0)]].concat());
         assert!(ended.code == Some(0) || ended.err.contains("Nothing was changed"), "{ended:?}");
@@ -38,7 +38,8 @@ pub(super) fn assert_has(cluster: &Cluster, node: usize, value: &str) {
     assert_eq!(cluster.ask::<Vec<String>>(node, &["KEYS", "*"]).len(), KEYS.len());
 }
 
-/// Writes `value`, and returns a time at which the archive has it, and nothing later.
+/// Writes `value` to all keys, and returns a restore time that includes these writes but no later
+/// ones.
 #[track_caller]
 pub(super) fn archived(cluster: &Cluster, value: &str) -> String {
     set_all(cluster, 0, value);
@@ -69,7 +70,7 @@ fn the_backup_from_before_the_first_split_leads_to_every_later_moment() {
     let made = json(&["backup", "create", &later, "--addr", cluster.addr(0)]);
     cluster.kill(&[0]);
 
-    // An entry from before a fork is only the parent's.
+    // An entry from before a split must be listed only for the parent shard.
     assert_eq!(log(&[place], &["--key", "foo", "--command", "set"]).len(), 4);
     let [flush, _] = &log(&[place], &["--command", "flushall"])[0];
     let spans = json(&["backup", "list", place])["spans"].take();
@@ -112,7 +113,7 @@ fn backups_that_meet_splits_have_each_key_once() {
         fs::remove_file(&file).unwrap_or_default();
         let made = run(&["backup", "create", &file, "--addr", addr]);
         assert!(!made.err.contains("LOADING"), "{}", made.err);
-        // A node that is slow may take too long for the end of a split.
+        // The backup may fail if a slow node takes too long to finish a split.
         if made.code != Some(0) {
             return Err(made.err);
         }
@@ -169,7 +170,7 @@ fn directories_from_before_and_after_a_split_are_recovered_together() {
     }
 }
 
-/// Four machines, each of which lacks one of four shards.
+/// Starts four nodes and four shards, so that each node stores only three of the shards.
 fn spread(flags: &[&str]) -> Cluster {
     let mut cluster = three_machines(flags);
     set_all(&cluster, 0, "1");
@@ -192,9 +193,9 @@ fn no_machine_needs_all_shards_for_a_backup_an_export_the_archive_or_a_recovery(
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let mut cluster = spread(&with_archive(place));
-    // A move may have failed the first attempt.
+    // A shard move may have caused the first backup attempt to fail.
     shown(&cluster, 0, "a backup", |it| it["last"].is_object());
-    // Its part has several blocks.
+    // Make each shard's part of the backup span several blocks.
     KEYS.iter().for_each(|key| cluster.tell(3, &["SETRANGE", key, "3000000", "v"]));
     let [file, rdb] = ["all.qbk", "all.rdb"].map(|it| cluster.dir().join(it).display().to_string());
     done(&["backup", "create", &file, "--addr", cluster.addr(3)]);
@@ -214,7 +215,8 @@ fn no_machine_needs_all_shards_for_a_backup_an_export_the_archive_or_a_recovery(
     assert!(missing[1].is_null() && refused(&recover).contains("its voters were n"), "{missing}");
     let shard = format!("shards/{}", missing[0]["shard"]);
     let of_shard = |node: usize| cluster.recipe(node).data_dir.join(&shard);
-    // Two of its three voters have each write.
+    // Only two of the shard's three voters are guaranteed to have each write, so copy the longest
+    // log.
     let last = |node: &usize| {
         let dir = of_shard(*node).display().to_string();
         json(&["inspect", "log", "--data-dir", &dir])["last"].as_u64().unwrap()
@@ -231,7 +233,8 @@ fn no_machine_needs_all_shards_for_a_backup_an_export_the_archive_or_a_recovery(
 fn a_shard_that_has_lost_its_majority_is_recovered_while_the_others_go_on() {
     let mut cluster = spread(&[]);
     let has = |node: usize| names(&cluster.on_disk(node, "shards"));
-    // The root keeps two voters, and so do the shards that lack one of these machines.
+    // The root group keeps two voters, and so does every shard that is stored on only one of the
+    // lost nodes.
     let voters = cluster.status(0).unwrap().voters();
     let spare = (0..4).find(|node| !voters.contains(&format!("n{}", node + 1))).unwrap();
     let [one, other, lost] = Vec::from_iter((0..4).filter(|it| *it != spare)).try_into().unwrap();

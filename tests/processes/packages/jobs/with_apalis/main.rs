@@ -10,7 +10,8 @@ use apalis::prelude::*;
 use apalis_redis::{Config, RedisStorage};
 use redis::aio::ConnectionManagerConfig;
 
-/// One write for each line, so that those of several programs never mix.
+/// Appends a line to the record with a single write, so that lines from different programs never
+/// interleave.
 fn note(record: &str, line: &str) -> io::Result<()> {
     let line = line.replace('\n', " ") + "\n";
     File::options().append(true).create(true).open(record)?.write_all(line.as_bytes())
