@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::process::{Directory, Ended, quorate, run_command};
 
-/// `serve --print-config` with this file, these variables and these flags.
+/// Runs `serve --print-config` with the given configuration file, environment variables and flags.
 fn printed(file: &str, variables: &[(&str, &str)], flags: &[&str]) -> Ended {
     let dir = Directory::new();
     let path = dir.path().join("q.toml");

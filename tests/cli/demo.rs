@@ -13,7 +13,7 @@ pub(crate) fn start(dir: &Path, port: u16, log: &str) -> Process {
     Process::start(&mut command, dir.join(log))
 }
 
-/// The process that the invitation names as the leader's.
+/// Returns the leader's process ID, which the demo prints in its `kill -9` suggestion.
 fn leader(text: &str) -> Pid {
     let pid = text.split("kill -9 ").nth(1).and_then(|rest| rest.split_whitespace().next());
     Pid::from_raw(pid.unwrap().parse().unwrap()).unwrap()
@@ -31,7 +31,7 @@ fn a_demo_starts_sees_a_node_come_and_go_survives_its_leader_and_resumes() {
     }
     let addr = |at: u16| format!("127.0.0.1:{}", port + at);
     until("a write", || ask(&addr(0), "SET k v").filter(|reply| reply == "+OK"));
-    // As the README's tour has it.
+    // Add a node as the README's tour describes.
     let mut join = quorate();
     join.args(["serve", "--id", "n4", "--listen", &addr(3), "--join", &addr(1), "--data-dir"]);
     let mut n4 = Process::start(join.arg(dir.path().join("demo/n4")), dir.path().join("n4.log"));
@@ -57,7 +57,7 @@ fn a_demo_starts_sees_a_node_come_and_go_survives_its_leader_and_resumes() {
     assert!(text.contains("Resuming "), "{text}");
     assert!(!text.contains("n4  127"), "one that was removed is left out: {text}");
     until("the read", || ask(&addr(2), "GET k").filter(|reply| reply == "v"));
-    // Killed, it can't stop its nodes; they see it and end by themselves.
+    // A killed demo cannot stop its nodes, so the nodes must notice its death and exit.
     demo.signal(Signal::KILL);
     demo.wait();
     until("the nodes end", || (0..3).all(|at| is_free(port + at)).then_some(()));

@@ -20,7 +20,7 @@ fn content(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     files
 }
 
-/// Starts a node that must not start.
+/// Starts a node that must refuse to start with exit code 1.
 fn refused(id: &str, addr: &str, dir: &Path) -> Ended {
     let mut command = quorate();
     command.args(["serve", "--bootstrap", "--id", id, "--listen", addr, "--data-dir"]).arg(dir);
@@ -128,12 +128,12 @@ fn a_second_start_resumes() {
     let mut node = Node::start(&data, &["--bootstrap"]);
     assert_eq!(node.ask("SET k v"), "+OK");
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
-    // How a node comes in does not matter any more.
+    // A node that is already a member ignores --join.
     let node = Node::start(&data, &["--join", "127.0.0.1:1"]);
     assert_eq!(node.ask("GET k"), "v");
 }
 
-/// systemd starts a node again after exit code 1, but not after 2.
+/// systemd restarts a node after exit code 1, but not after exit code 2.
 #[test]
 fn settings_that_contradict_the_files_end_with_the_code_for_wrong_settings() {
     let dir = Directory::new();

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::demo::{free_ports, is_free, start};
 use crate::process::{Directory, Node, Process, ask, quorate, run, until};
 
-/// The status and the whole text of the answer to `line`, such as `GET /`.
+/// Sends the request `line`, such as `GET /`, and returns the status and the full response text.
 fn request(addr: &str, line: &str, headers: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(addr).unwrap();
     let host = if headers.contains("Host:") { String::new() } else { format!("Host: {addr}\r\n") };
@@ -24,7 +24,7 @@ fn request(addr: &str, line: &str, headers: &str) -> (u16, String) {
 struct Demo {
     process: Process,
     port: u16,
-    /// The address of its page.
+    /// The address of the demo's web page.
     page: String,
     dir: Directory,
 }
@@ -52,7 +52,7 @@ impl Demo {
         text
     }
 
-    /// Watches like a page until the state meets `condition`.
+    /// Polls the demo's state as the web page does, until the state meets `condition`.
     fn watch(&self, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
         until(what, || {
             let (_, text) = request(&self.page, "POST /drill/watch/0", "");
@@ -68,7 +68,8 @@ impl Demo {
 
 #[test]
 fn other_sites_can_neither_read_nor_act_and_a_paused_node_ends_with_the_demo() {
-    // The system wakes a stopped process whose parent dies, but not if this process adopts it.
+    // The kernel resumes a stopped process whose parent dies, unless a subreaper such as this
+    // process adopts it.
     #[cfg(target_os = "linux")]
     rustix::process::set_child_subreaper(Some(rustix::process::getpid())).unwrap();
     let mut demo = Demo::start();
@@ -173,7 +174,7 @@ fn only_a_node_that_stops_alone_waits_for_the_others() {
     let second = leader(&state).unwrap();
     assert_eq!(demo.process.terminate(), Some(0));
 
-    // A node that waits goes on with Raft, and so logs that it has lost its role.
+    // A node that waits for the others keeps running Raft, and so logs that it has lost its role.
     let after_the_signal = |node| log(node).split_once("SIGTERM").unwrap().1.to_owned();
     let (alone, together) = (after_the_signal(&first), after_the_signal(&second));
     assert!(alone.contains("role=Follower"), "{alone}");

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use crate::process::{Directory, Node, Process, quorate, run_command, until};
 
-/// `quorate serve` on a free port, in the folder `dir` and at home there, with nothing said but
-/// `args`.
+/// Builds `quorate serve` with only `args` and a free port. The working and home directories are in
+/// `dir`.
 fn serve(dir: &Path, args: &[&str]) -> Command {
     let mut command = quorate();
     command.args(["serve", "--listen", "127.0.0.1:0"]).args(args);
@@ -37,7 +37,7 @@ fn serve_alone_bootstraps_a_node_and_the_next_one_resumes_it() {
 #[test]
 fn a_node_that_was_meant_to_join_never_bootstraps_a_cluster() {
     let dir = Directory::new();
-    // Nobody is there to join. Somebody tries again, and leaves out what did not help.
+    // The join target is unreachable, so the user retries without the --join flag.
     let mut node = start(dir.path(), &["--id", "n4", "--join", "127.0.0.1:1"]);
     assert_eq!(node.process.terminate(), Some(0));
     for args in [&[][..], &["--data-dir", "elsewhere"]] {
@@ -72,7 +72,7 @@ fn data_stay_where_older_versions_have_put_them() {
         let mut node = start(dir.path(), &["--bootstrap", "--data-dir", literal]);
         assert_eq!(node.ask("SET k v"), "+OK");
         assert_eq!(node.process.terminate(), Some(0));
-        // From the folder in which the node is started, not from that of the file.
+        // The path is relative to the node's working directory, not to the configuration file.
         std::fs::write(config.join("q.toml"), format!("data-dir = \"{setting}\"\n")).unwrap();
         assert_eq!(start(dir.path(), &["--config", "etc/q.toml"]).ask("GET k"), "v", "{setting}");
     }
@@ -96,14 +96,15 @@ fn members_share_a_secret_though_an_editor_has_marked_one_of_the_files() {
         let seen = first.ask("INFO raft");
         (seen.matches("voter=1").count() == 2 && seen.matches("alive=1").count() == 2).then_some(())
     });
-    // Each side calls the other: a write goes one way, and its entry the other.
+    // This exercises both directions: the write is forwarded to the leader, and its entry is
+    // replicated back.
     assert_eq!(second.ask("SET k v"), "+OK");
 }
 
 #[test]
 fn what_no_node_can_be_joined_at_is_told_soon() {
     let dir = Directory::new();
-    // It takes connections, and waits for more, as a redis-server does.
+    // Like a redis-server, this listener accepts the connection and waits for more input.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = other.local_addr().unwrap().to_string();
     let mut process =

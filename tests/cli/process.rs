@@ -11,7 +11,8 @@ use rustix::process::Signal;
 use crate::launcher;
 pub(crate) use crate::launcher::{Directory, Ended};
 
-/// Only ends a test that hangs. It is far longer than any step needs, even on a busy machine.
+/// A deadline that only ends hanging tests. It is far longer than any step needs, even on a busy
+/// machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(180);
 
 /// The binary, without settings that the developer's environment may have.
@@ -21,12 +22,12 @@ pub(crate) fn quorate() -> Command {
     command
 }
 
-/// Runs the binary with these arguments to its end.
+/// Runs the binary with `args` to completion.
 pub(crate) fn run(args: &[&str]) -> Ended {
     run_command(quorate().args(args))
 }
 
-/// Runs `command` to its end.
+/// Runs `command` to completion.
 pub(crate) fn run_command(command: &mut Command) -> Ended {
     launcher::run(command, DEADLINE)
 }
@@ -99,14 +100,15 @@ impl Node {
         Self::start_command(command.args(args), dir)
     }
 
-    /// Starts `command`, which serves; what it says goes beside `dir`.
+    /// Starts `command`, which runs a node, and writes its output to a log file next to `dir`.
     pub(crate) fn start_command(command: &mut Command, dir: &Path) -> Self {
         let mut process = Process::start(command, dir.with_extension("log"));
         let addr = process.0.wait_until_listening(DEADLINE);
         Self { process, addr }
     }
 
-    /// The reply's first line to an inline command; waits for a leader.
+    /// Sends an inline command, retrying until there is a leader, and returns the first line of the
+    /// reply.
     pub(crate) fn ask(&self, command: &str) -> String {
         until(command, || {
             let reply = ask(&self.addr, command)?;

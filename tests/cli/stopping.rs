@@ -53,7 +53,7 @@ fn a_second_signal_ends_a_node_at_once() {
     let dir = Directory::new();
     let mut node = Node::start(&dir.path().join("n1"), &["--bootstrap"]);
     assert_eq!(node.ask("SET k v"), "+OK");
-    // For replicas that never come: a client that keeps a shutdown waiting.
+    // WAIT blocks for replicas that do not exist, so this client delays the shutdown.
     let mut client = std::net::TcpStream::connect(&node.addr).unwrap();
     client.write_all(b"PING\r\nWAIT 5 0\r\n").unwrap();
     let mut pong = [0; 7];
@@ -79,7 +79,8 @@ fn sighup_puts_the_log_level_of_the_file_into_force() {
     node.process.says("SIGHUP: log-level is now \"info,quorate=debug\"");
     std::fs::write(&config, "log-level = \"error\"\n").unwrap();
     node.process.signal(Signal::HUP);
-    // It is in force before it could be told of: the end of the node is not told either.
+    // The new log level applies before the reload is logged, so neither the reload nor the shutdown
+    // appears in the log.
     assert_eq!(node.ask("SET k v"), "+OK");
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
 }

@@ -7,7 +7,8 @@ use std::process::Command;
 
 use crate::process::{Directory, Node, quorate, run, run_command, until};
 
-/// Runs `quorate serve` with what is always needed, and these.
+/// Runs `quorate serve` with the required flags and `args`. Expects a usage error, and returns the
+/// error output.
 fn refused(args: &[&str]) -> String {
     let ended = run(&[&["serve", "--id", "n1", "--data-dir", "never-made"], args].concat());
     assert_eq!(ended.code, Some(2), "{ended:?}");
@@ -175,11 +176,11 @@ fn what_is_for_programs_is_json_also_when_it_fails() {
         assert!(!ended.err.is_empty(), "people are told, too: {args:?}");
         let value: serde_json::Value =
             serde_json::from_str(&ended.out).unwrap_or_else(|_| panic!("{args:?}: {ended:?}"));
-        // The doctor's findings say it already.
+        // The doctor reports the failure in its findings instead of an `error` field.
         let is_said = value["error"].is_string() || value["findings"].is_array();
         assert!(is_said, "{args:?}: {value}");
     }
-    // A backup on standard output is not mixed with anything.
+    // When the backup goes to standard output, no JSON error may be written there.
     let ended = run(&["backup", "create", "-", "--addr", nobody, "--output", "json"]);
     assert_eq!((ended.code, ended.out.as_str()), (Some(1), ""), "{ended:?}");
 }

@@ -26,7 +26,7 @@ from kit.process import ETCD_VARIABLES
 
 PORT = 2379
 SUITE_SECONDS = 900
-# Tests that depend on etcd's insides, by a part of their names, and on what.
+# Tests that depend on etcd's internals. Maps a pattern for the test's name to the reason.
 LEFT: dict[str, dict[str, str]] = {
     "aetcd": {"test_snapshot$": "`etcdctl snapshot status` reads etcd's own database"},
     "etcd3": {},
@@ -70,7 +70,7 @@ SUITES: dict[str, Callable[[Path, Path, str | None], None]] = {"etcd3": etcd3, "
 
 
 def results(folder: Path, name: str, server: str) -> dict[str, str | None]:
-    """Each test that has run, with its error."""
+    """Runs a suite against `server`, and returns each test's error, or None if the test passed."""
     work = home()
     again = [sys.executable, "-B", __file__, str(folder), "--inside", name, server, work]
     done = run_isolated(again, capture_output=True, text=True)
@@ -79,7 +79,7 @@ def results(folder: Path, name: str, server: str) -> dict[str, str | None]:
     found = dict[str, str | None]()
     for case in ElementTree.parse(report).iter("testcase"):
         title = f"{case.get('classname')} {case.get('name')}".removeprefix("tests.integration.")
-        # A name may stand twice, and a test whose cleanup fails is listed again.
+        # A name may occur twice, and a test whose cleanup fails is listed again.
         while title in found:
             title += " (again)"
         if case.find("skipped") is None:
@@ -89,7 +89,7 @@ def results(folder: Path, name: str, server: str) -> dict[str, str | None]:
 
 
 def score(folder: Path, name: str) -> bool:
-    """Prints the table of one suite. False if a test fails without a known reason, or does not run, where etcd passes it."""
+    """Prints the results of one suite. Returns False if a test that etcd passes does not run, or fails without a known reason."""
     ours, theirs = results(folder, name, "quorate"), results(folder, name, "etcd")
     print(f"{name}: " + ", ".join(f"{sum(error is None for error in found.values())} of {len(found)} pass on {server}"
                                   for server, found in (("Quorate", ours), ("etcd", theirs))))

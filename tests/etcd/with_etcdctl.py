@@ -1,4 +1,4 @@
-"""etcdctl: its commands, and a watch, a lock and an election that go on through the faults."""
+"""Tests etcdctl's commands, and that a watch, a lock and an election survive the faults."""
 
 import itertools
 import json
@@ -11,7 +11,7 @@ from kit.http import b64
 from kit.polling import eventually
 from kit.process import Process, spawn
 
-# Longer than any outage here: etcdctl gives a lease up if it can't renew it within its TTL.
+# Longer than any outage in this test, because etcdctl abandons a lease that it cannot renew within its TTL.
 LOCK_TTL = "--ttl=60"
 
 
@@ -70,7 +70,7 @@ def leases(etcdctl: Etcdctl) -> None:
 
 
 def queue_up(cluster: EtcdCluster, etcdctl: Etcdctl, name: str, first: list[str], second: list[str]) -> tuple[Process, Process]:
-    """Returns the process that has got what both want, and the one that waits."""
+    """Starts two processes that compete for the lock or election `name`. Returns the holder and the waiter."""
     holder = etcdctl.spawn(f"{name}-1", *first)
     eventually(f"the first has {name}", lambda: f"{name}/" in holder.said())
     waiter = etcdctl.spawn(f"{name}-2", *second)
@@ -91,7 +91,7 @@ def run(cluster: EtcdCluster) -> str:
 
     def write() -> None:
         for number in itertools.islice(numbers, 3):
-            # With the condition, a repetition after an unknown outcome writes nothing.
+            # The condition makes a retry after an unknown outcome write nothing.
             once = f'version("w/{number:03}") = "0"\n\nput w/{number:03} {number}\n\n\n'
             eventually("a write succeeds", lambda: etcdctl.attempt("txn", typed=once).returncode == 0)
 
@@ -110,6 +110,6 @@ def run(cluster: EtcdCluster) -> str:
     holder, waiter = queue_up(cluster, etcdctl, "brief", ["lock", "--ttl=5", "brief"], ["lock", LOCK_TTL, "brief", "echo", "inside"])
     holder.kill()
     cluster.kill_leader(lambda: eventually("the command runs", lambda: "inside" in waiter.said()))
-    # It writes 10,000 keys, and reads the memory of the process from /metrics.
+    # This check writes 10,000 keys, and reads the process's memory usage from /metrics.
     assert "PASS:" in etcdctl("check", "datascale", "--auto-compact", "--auto-defrag")
     return f"the watch saw {len(expected) // 3} writes once and in order; lock and election had one holder"

@@ -1,4 +1,4 @@
-"""kube-apiserver with a client certificate, and kube-controller-manager."""
+"""Tests kube-apiserver with a client certificate, and kube-controller-manager."""
 
 import itertools
 import json
@@ -61,7 +61,7 @@ class Kubernetes:
             try:
                 return bool(self("POST", path, body))
             except Refused as refusal:
-                # An earlier attempt, whose outcome was unknown, has made it.
+                # An earlier attempt with an unknown outcome has already created the object.
                 if refusal.status == 409:
                     return True
                 raise
@@ -88,7 +88,7 @@ def widget(name: str) -> object:
 
 
 def check_pages(kube: Kubernetes, expected: list[str]) -> None:
-    """The pages are one state with exact counts, though a widget comes and goes between them."""
+    """Checks that a paginated list is a consistent snapshot with exact counts, although a widget is created between the pages."""
     found, token = list[str](), ""
     while True:
         page = kube("GET", f"{WIDGETS}?limit={PAGE}&continue={token}")

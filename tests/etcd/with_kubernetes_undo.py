@@ -1,4 +1,4 @@
-"""Somebody deletes a namespace. The archive shows when, and a restore brings back the moment before it."""
+"""Deletes a Kubernetes namespace, finds the deletion in the archive, and restores the state before it."""
 
 import shutil
 import subprocess
@@ -17,7 +17,7 @@ KINDS = [f"{CORE}/configmaps", f"{CORE}/secrets", f"{CORE}/pods", f"{APPS}/deplo
 
 
 def objects(kube: Kubernetes) -> dict[str, Any]:
-    """What the namespace has, by the ids of the objects. Controllers may still write their status."""
+    """Returns the namespace's objects by UID, without their status, which controllers may still update."""
     return {it["metadata"]["uid"]: [it["metadata"]["name"], it.get("data"), it.get("spec")] for path in KINDS for it in kube("GET", path)["items"]}
 
 
@@ -51,7 +51,7 @@ def run(cluster: EtcdCluster) -> str:
     assert not objects(kube)
     last_version = int(kube("POST", f"{NAMESPACES}/default/configmaps", {"metadata": {"name": "late"}})["metadata"]["resourceVersion"])
 
-    # The mistake is the write that marks the namespace, right after the one that made it. Its key goes last, when it is empty.
+    # The mistake is the namespace's second write, which marks it for deletion. Its key is deleted last, once the namespace is empty.
     eventually("the archive has its end", lambda: any("VKV.DEL" in line for line in writes_to_the_namespace()))
     mistake = writes_to_the_namespace()[1].split()[0]
     for process in (kube.controllers, kube.apiserver, *cluster.members):

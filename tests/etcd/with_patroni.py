@@ -1,4 +1,4 @@
-"""Patroni with two PostgreSQLs: never two primaries, whatever happens to the store or to the primary."""
+"""Tests that Patroni with two PostgreSQL servers never has two primaries, whatever happens to the store or to the primary."""
 
 import glob
 import itertools
@@ -57,7 +57,7 @@ def run(cluster: EtcdCluster) -> str:
 
     def observe() -> None:
         while not is_over.wait(0.2):
-            # The first may have been demoted between the two questions, so it is asked again.
+            # The first server may have been demoted between the two queries, so check again.
             both = len(primaries()) == 2 and len(primaries()) == 2
             samples.append(2 if both else 1)
 
@@ -78,7 +78,7 @@ def run(cluster: EtcdCluster) -> str:
         return number in written
 
     def is_replicated() -> bool:
-        # Right after an outage the roles in the store are old, so PostgreSQL is asked, too.
+        # Right after an outage, the roles in the store are stale, so query PostgreSQL too.
         found = roles()
         return (found.keys() == {"leader", "sync_standby"} and sql(found["leader"], "SELECT sync_state FROM pg_stat_replication") == "sync"
                 and sql(found["sync_standby"], "SELECT max(number) FROM rows") == str(written[-1]))
@@ -91,11 +91,11 @@ def run(cluster: EtcdCluster) -> str:
     observer.start()
     progress()
     cluster.disturb(progress)
-    # Without the store, the primary must give up before its lease could end.
+    # Without the store, the primary must demote itself before its lease could expire.
     cluster.kill_all(lambda: eventually("there is no primary", lambda: not primaries()))
     progress()
 
-    # The machine of the primary dies, and the store's leader with it.
+    # Simulate the failure of a host that runs both the primary and the store's leader.
     primary = roles()["leader"]
     patronis[primary].kill()
     os.kill(int((cluster.work / primary / "postmaster.pid").read_text().split()[0]), signal.SIGQUIT)

@@ -56,7 +56,7 @@ def run(cluster: EtcdCluster) -> str:
     runs: list[Process] = []
 
     def use() -> None:
-        # These clients know one address and repeat nothing, so they get a member that has a leader.
+        # These clients use one address and never retry, so give them a member that has a leader.
         member = next(at for at, it in enumerate(cluster.members) if it.process.poll() is None)
         eventually("a write succeeds", lambda: cluster.post("kv/put", {"key": "AA=="}, member))
         command = ["env", f"PYTHONPATH={TESTS}", PYTHON, "-B", __file__, str(cluster.ports[member]), str(len(runs))]

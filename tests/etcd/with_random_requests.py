@@ -1,4 +1,4 @@
-"""The same random requests to Quorate and to a real etcd, through their JSON gateways. Answers and events must be equal.
+"""Sends the same random requests to the JSON gateways of Quorate and a real etcd, and compares the responses and events.
 
 QUORATE_TEST_SEED repeats a run, and QUORATE_TEST_REQUESTS makes it longer."""
 
@@ -18,7 +18,7 @@ Json = dict[str, Any]
 FOLDERS = "ab"
 KEYS = [f"{folder}/{name}" for folder in FOLDERS for name in ["", "1", "1\0", "2", "3"]]
 LAST_KEY = "z"
-# Keys with equal revisions are in no defined order. etcd's sort keeps the order of their names, as ours does, only up to this many.
+# Keys with equal revisions have no defined order. etcd's sort keeps them in key order, as Quorate does, only for up to this many keys.
 STABLY_SORTED_MAX = 12
 assert len([*KEYS, LAST_KEY]) <= STABLY_SORTED_MAX
 LEASES = [1, 2, 3, 1 << 62]
@@ -26,7 +26,7 @@ ROUND = 100
 
 
 def operations(txn: Json, kind: str) -> Iterator[Json]:
-    """Those of both branches, and of nested transactions."""
+    """Yields the operations of type `kind` from both branches of `txn`, including nested transactions."""
     for operation in txn["success"] + txn["failure"]:
         if kind in operation:
             yield operation[kind]
@@ -35,7 +35,7 @@ def operations(txn: Json, kind: str) -> Iterator[Json]:
 
 
 def may_crash_etcd(txn: Json) -> bool:
-    """etcd does not notice every overlap of a deletion with a put, and panics if that put is to keep the deleted key's value or lease."""
+    """etcd misses some overlaps between a delete and a put, and panics if that put uses ignore_value or ignore_lease."""
     keeps = any("ignore_value" in put or "ignore_lease" in put for put in operations(txn, "request_put"))
     return keeps and any(operations(txn, "request_delete_range"))
 
@@ -45,7 +45,7 @@ class Requests:
         self.random, self.revision = random.Random(seed), 1
 
     def some(self, chance: float, **fields: Any) -> Json:
-        """Each field with that chance."""
+        """Returns a random subset of `fields`, including each field with probability `chance`."""
         return {name: value for name, value in fields.items() if self.random.random() < chance}
 
     def past(self) -> int:
@@ -101,7 +101,7 @@ class Requests:
 
 
 def comparable(value: Any) -> Any:
-    """Leaves out who has answered and the time that is left, and sorts what etcd keeps in maps."""
+    """Normalizes a response by removing the member's identity and the remaining TTL, and by sorting lists that etcd builds from maps."""
     if isinstance(value, list):
         return [comparable(it) for it in value]
     if not isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""Splits and moves of real machines, as their clients see them."""
+"""Tests shard splits and moves on real nodes from the clients' point of view."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Three machines without shards grow to nine and back, while clients work. With --waits, it measures how long commands wait instead."""
+"""Grows three unsharded nodes to nine nodes and shrinks them again under client load. With --waits, measures command latency instead."""
 
 import argparse
 import os

@@ -20,7 +20,7 @@ from .split_steps import STEPS, kill_in_step
 
 RAILS_DATABASE = 3
 MAX_MEMORY = "32mb"
-# At least as many of Django's pages as fit into that memory.
+# An upper bound for the number of Django pages that fit within the memory limit.
 PAGES_MAX = 4200
 ANY_ERROR = re.compile("ERROR|Error|Traceback|CROSSSLOT")
 ERROR_DESPITE_KILLS = re.compile("CROSSSLOT|CrossSlot|OOM|OutOfMemory|AssertionError")
@@ -118,7 +118,7 @@ class Trial:
 
         with ThreadPoolExecutor(1) as pool:
             command = pool.submit(self.quorate, *words)
-            # A kill can end the command, while the splits continue.
+            # A kill can make the command fail, although the splits continue.
             finished = pool.submit(until, "the splits finish", self.is_idle, JOB_SECONDS_MAX)
             while self.steps_to_kill and not finished.done():
                 if step := kill_in_step(self.machines, self.steps_to_kill, finished.done, self.deaths):
@@ -126,7 +126,7 @@ class Trial:
         if processes == [node.process for node in self.machines.members]:
             command.result()
         elif command.exception():
-            # The cluster must finish an accepted order by itself, which `check_layout` verifies.
+            # The cluster must finish an accepted operation automatically, which `check_layout` verifies.
             print(f"    {command.exception()}")
         finished.result()
 

@@ -1,4 +1,4 @@
-"""From three machines without shards to nine and back. Without kills, no client may see an error. Nothing acknowledged may ever be lost."""
+"""Grows three unsharded nodes to nine and back. No acknowledged write may be lost, and without kills no client may see an error."""
 
 import contextlib
 import hashlib
@@ -19,9 +19,9 @@ from .users import KINDS, Book, User
 MIB = 1 << 20
 MAX_MEMORY = 32 * MIB
 VALUE_BYTES = 8000
-# What is there from the start, and stays.
+# The amount of data that is written at the start and kept throughout.
 FIRST_BYTES = 6 * MIB
-# Eight equal shards, and that of the hot queue.
+# Eight equal shards, and one shard for the hot queue.
 SHARDS, MACHINES = 9, 9
 DOWNTIME_SECONDS = 2
 # The exit code of a node that was removed.
@@ -34,7 +34,7 @@ def value_of(key: str) -> bytes:
 
 
 def bulk(name: str, size: int) -> list[list[str]]:
-    """The keys for so many bytes, in batches."""
+    """Returns batches of key names for `size` bytes of data."""
     keys = [f"{name}:{at}" for at in range(size // VALUE_BYTES)]
     return [keys[at:at + 64] for at in range(0, len(keys), 64)]
 
@@ -43,7 +43,7 @@ class Journey:
     def __init__(self, machines: Cluster, chance: random.Random, book: Book) -> None:
         self.machines, self.chance, self.book = machines, chance, book
         self.users: list[User] = []
-        # BullMQ's plain clients have its address, so it is never removed.
+        # BullMQ's non-cluster clients connect to this node, so it is never removed.
         self.anchor = chance.choice(machines.members)
         self.anchor.resp().must("CONFIG", "SET", "notify-keyspace-events", "K$")
         self.store(bulk("first", FIRST_BYTES))
@@ -57,7 +57,7 @@ class Journey:
         while len(self.machines.members) < MACHINES:
             with self.step(f"n{self.machines.made + 1} joins"):
                 self.join()
-        # Most machines reach the shards of these splits only through links.
+        # Most nodes have no replica of the shards that split here, and reach them over the network.
         self.orders("shard balance", f"shard grow {SHARDS}", "shard balance")
         with self.step(f"{2 * MAX_MEMORY // MIB} MiB on machines with {MAX_MEMORY // MIB} MiB, read through each"):
             self.overfill()
@@ -83,7 +83,7 @@ class Journey:
             self.users[-1].start()
 
     def strike(self, *more: Node) -> Node:
-        """Kills the root's leader, one of `more`, or any machine, within the next moments."""
+        """After a short random delay, kills the root group's leader, one of `more`, or a random node."""
         victim = self.chance.choice([self.machines.leader(), self.chance.choice(self.machines.staying()), *more])
         time.sleep(self.chance.uniform(0, 1))
         victim.kill()
@@ -104,7 +104,7 @@ class Journey:
             command.kill()
             is_done = command.wait() == 0
             if command.returncode > 0:
-                # An order may be refused while a machine that it needs is dead.
+                # An operation may be rejected while a node that it needs is down.
                 print(f"    {command.communicate()[1].strip()}")
             victim.start()
             self.machines.wait()
@@ -158,7 +158,7 @@ class Journey:
         link = self.anchor.resp()
         for keys in more:
             link.must("DEL", *keys)
-        # With the disk engine, that memory is caches: they stay, and no limit counts them.
+        # The disk engine uses that memory for caches, which are not freed and do not count towards any limit.
         if "disk" not in self.machines.flags:
             until("the machines have room again", lambda: max(self.memory()) < MAX_MEMORY / 3)
 

@@ -1,4 +1,4 @@
-"""Runs `queues.js`, and judges what it says."""
+"""Runs `queues.js`, and checks its output."""
 
 import collections
 import json
@@ -15,7 +15,7 @@ from .users import Book
 
 HOT = "{mail}"
 NAMES = [HOT, "{a}", "{b}", "{c}"]
-# A job whose worker has lost its connection is taken up again when its lock has run out.
+# If a worker loses its connection, its job is retried only after the job's lock expires.
 JOB_SECONDS_MAX = 120
 
 
@@ -43,7 +43,7 @@ class Queues:
                     self.book.error(who, f"ioredis: {what}")
 
     def wait(self) -> None:
-        """Until each queue has done one more job."""
+        """Waits until each queue has completed one more job."""
         before = set(self.done)
         until("each queue does a job", lambda: {job.split()[0] for job in set(self.done) - before} == set(NAMES), JOB_SECONDS_MAX)
 

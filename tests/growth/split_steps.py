@@ -11,7 +11,7 @@ from kit.node import Node
 from kit.process import clock
 
 BEGINS = r"the split of .* begins"
-# What the parent's leader logs in each step, and a later line that shows that a kill came too late.
+# For each step, the line that the parent's leader logs, and a later line that shows that a kill came too late.
 STEPS = {
     "planned": (BEGINS, "the slots of the split are served here no more"),
     "copying": ("the new shard is copying", "the new shard is forking"),

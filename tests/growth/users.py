@@ -1,4 +1,4 @@
-"""The plain clients of one machine. None repeats a request by itself, so each error is seen."""
+"""The non-cluster clients of one node. They never retry automatically, so every error is visible."""
 
 import collections
 import http.client
@@ -24,29 +24,30 @@ from redis.exceptions import BusyLoadingError, ClusterDownError, TryAgainError
 from redis.retry import Retry
 
 
-# The pause of each user is this for each machine, so the load stays the same while the cluster grows.
+# Each client pauses this long per node in the cluster, so the total load stays constant as the cluster grows.
 PAUSE_SECONDS = 0.1
 # How long a message, an event or an invalidation may take.
 DELIVERY_SECONDS = 20
-# A machine that is removed ends within this time after it has stopped to serve.
+# A removed node exits within this time after it has stopped serving.
 ENDING_SECONDS = 10
-# What a client may be told while a node is dead. BullMQ repeats the end of a job that it has ended already, and then misses the job.
+# The errors that are acceptable while a node is down. BullMQ retries completing a job that it has already completed, and then reports the job as
+# missing.
 EXCUSABLE = re.compile("|".join([*NOT_APPLIED, "UNKNOWN|ClusterDown|TryAgain|Loading|HTTP 503", "Connection|ECONN|EPIPE|RemoteDisconnected",
                                  "Missing (key|lock) for job"]))
 APPEND = "return redis.call('RPUSH', KEYS[1], ARGV[1])"
 
 
 class Book:
-    """What all clients were told."""
+    """The replies and errors that all clients have received."""
 
     def __init__(self, kills: bool) -> None:
         self.kills, self.lock = kills, threading.Lock()
         self.faults: list[str] = []
         self.errors: collections.Counter[str] = collections.Counter()
         self.rounds: collections.Counter[str] = collections.Counter()
-        # None for a write that was not applied.
+        # The expected value of each key, or None for a write that was not applied.
         self.values: dict[str, bytes | None] = {}
-        # For each list, the numbers that were sent to it, and whether they must be there. None is unknown.
+        # For each list, the numbers that were appended and whether each append was applied. None means an unknown outcome.
         self.lists: dict[str, dict[int, bool | None]] = collections.defaultdict(dict)
 
     def fault(self, who: str, what: str) -> None:
@@ -66,7 +67,7 @@ def connect(node: Node, **options: Any) -> Any:
 
 
 def is_applied(reply: object) -> bool | None:
-    """None if nobody knows."""
+    """Returns whether a write was applied, or None if the outcome is unknown."""
     if not isinstance(reply, Exception):
         return True
     is_refused = isinstance(reply, BusyLoadingError | ClusterDownError | TryAgainError) or str(reply).startswith(NOT_APPLIED)
@@ -83,7 +84,7 @@ def is_soon(is_true: Callable[[], object]) -> bool:
 
 
 class User(threading.Thread):
-    """Keeps its connections to `home` until something fails. What it expects to hear is caused through any machine."""
+    """A client that stays connected to `home` until an error occurs. It triggers the notifications that it expects through any node."""
 
     def __init__(self, machines: Cluster, home: Node, book: Book, seed: int) -> None:
         super().__init__(daemon=True, name=f"{type(self).__name__.lower()}:{home.name}")
@@ -92,7 +93,7 @@ class User(threading.Thread):
         self.others: dict[Node, Any] = {}
 
     def open(self) -> None:
-        """Makes its connections, at first and after an error."""
+        """Opens the client's connections, at the start and after an error."""
 
     def work(self) -> None:
         raise NotImplementedError
@@ -128,7 +129,7 @@ class User(threading.Thread):
                 raise
 
     def has_lost_its_home(self) -> bool:
-        """Users stay while their machine is emptied, until it stops."""
+        """Returns True once the home node has been removed and has exited. Clients stay connected while the node is drained."""
         if self.home in self.machines.staying():
             return False
         try:
@@ -139,7 +140,7 @@ class User(threading.Thread):
 
 
 class Writer(User):
-    """A pipeline of new keys in any slots, reads across slots, and appends by a command, a transaction and a script."""
+    """Pipelines new keys in random slots, reads across slots, and appends with a command, a transaction and a script."""
 
     def open(self) -> None:
         self.client, self.second = connect(self.home), connect(self.home, db=1)
@@ -176,7 +177,7 @@ class Writer(User):
 
 
 class Blocked(User):
-    """Many connections wait for lists and streams, and one of them is served in each round."""
+    """Blocks many connections on lists and streams, and unblocks one of them in each round."""
 
     def open(self) -> None:
         self.waiting = collections.deque(self.block(redis.Connection(host="127.0.0.1", port=self.home.port, protocol=2, socket_timeout=PATIENCE), at)
@@ -201,7 +202,7 @@ class Blocked(User):
 
 
 class Subscriber(User):
-    """Hears each message and each keyspace event once."""
+    """Checks that each message and each keyspace event is received exactly once."""
 
     def open(self) -> None:
         self.heard: collections.Counter[str] = collections.Counter()
@@ -223,14 +224,14 @@ class Subscriber(User):
         other.set(key, "v")
         if not is_soon(lambda: self.has_heard(f"__keyspace@0__:{key}")):
             self.book.fault(self.name, f"has missed the event of {key}")
-        # Nothing keeps a message for a machine that is not connected.
+        # Messages are not buffered for a disconnected node.
         if other.publish(self.name, text) or not self.book.kills:
             if not is_soon(lambda: self.has_heard(text)):
                 raise ConnectionError(f"{text} was lost")
 
 
 class Cache(User):
-    """That of redis-py, with CLIENT TRACKING. A key is changed many rounds after it was cached."""
+    """Checks redis-py's client-side cache, which uses CLIENT TRACKING. A key is changed many rounds after it was cached."""
 
     def open(self) -> None:
         self.client = connect(self.home, protocol=3, cache_config=CacheConfig())
@@ -264,7 +265,7 @@ class Repeater(User):
         key = f"{self.name}:{self.number}"
         self.etags[key] = None
         self.put(self.home, key)
-        # The cluster remembers them for 15 minutes.
+        # The cluster remembers idempotency keys for 15 minutes.
         self.put(self.chance.choice(self.machines.staying()), self.chance.choice(list(self.etags)[-500:]))
 
 

@@ -1,4 +1,4 @@
-"""How long commands wait in splits and moves under a load of writes, and in an equal time without a change."""
+"""Measures command latency under write load during splits and moves, and during an equally long period without changes."""
 
 import itertools
 import random
@@ -16,20 +16,20 @@ from . import FLAGS
 
 KEYS, VALUE_BYTES, BATCH = 100_000, 100, 100
 PROBE_PAUSE_SECONDS = 0.01
-# What follows a change, such as the hand-over of a lead, counts as a part of it.
+# The time after a change that counts as part of it, to include effects such as a leadership transfer.
 AFTERMATH_SECONDS = 1
-# The slots of the shards 1, 2 and 3 in the end.
+# The final slot ranges of shards 1, 2 and 3.
 PARTS = [range(0, 5461), range(5461, 10922), range(10922, 16384)]
 OK = b"+OK\r\n"
 
 
 class Sender(threading.Thread):
-    """Sends its requests in turn, one in each `period` or as fast as they are answered. Each has `writes` commands."""
+    """Sends `requests` in rotation, one per `period` or as fast as the replies arrive. Each request contains `writes` commands."""
 
     def __init__(self, node: Node, requests: list[bytes], writes: int, period: float) -> None:
         super().__init__(daemon=True)
         self.node, self.requests, self.writes, self.period = node, requests, writes, period
-        # When each was sent, and how long it took.
+        # The send time and latency of each request.
         self.waits: list[tuple[float, float]] = []
         self.error: str | None = None
         self.is_over = False
@@ -46,7 +46,7 @@ class Sender(threading.Thread):
                 self.waits.append((began, time.time() - began))
                 if self.is_over:
                     return
-                # It makes up for a short delay only: a burst after a long one would be another load.
+                # Catch up only after short delays, because a burst after a long delay would change the load.
                 due = max(due + self.period, time.time() - 10 * self.period)
                 time.sleep(max(0, due - time.time()))
         except OSError as error:
@@ -72,7 +72,7 @@ class Trial:
             self.probe(node)
 
     def probe(self, node: Node) -> None:
-        """Replies keep their order, so each shard needs a connection of its own."""
+        """Starts one latency probe per shard. Replies are ordered, so each shard needs its own connection."""
         for shard, slots in enumerate(PARTS, 1):
             key = next(key for key in (f"probe:{at}" for at in itertools.count()) if key_slot(key.encode()) in slots)
             self.probes.append((shard, Sender(node, [Resp.pack(["SET", key, "v"])], 1, PROBE_PAUSE_SECONDS)))
@@ -85,7 +85,7 @@ class Trial:
         return f"{wait * 1000:.0f} ms at {clock(at)}"
 
     def change(self, name: str, act: Callable[[], set[int]]) -> None:
-        """`act` returns the shards that it concerned."""
+        """Measures one change. `act` performs the change and returns the affected shards."""
         began = time.time()
         concerned, everything = act(), {1, 2, 3}
         time.sleep(AFTERMATH_SECONDS)

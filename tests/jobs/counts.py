@@ -24,7 +24,7 @@ SETUPS = {
 SHARDED_SETUPS = ["shards", "front-threads"]
 ATTEMPTS_MAX = 5
 SILENCE_SECONDS = 1.5
-# Infinite, ending during either stall, and ending after either stall.
+# Timeouts that are infinite (0), expire during either stall (4), or expire after it (60).
 TIMEOUTS = (0, 4, 0, 60)
 # How long a node gets to read commands or notice closed connections. Without a majority, no write can confirm either.
 NOTICE_SECONDS = 0.7

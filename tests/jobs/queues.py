@@ -42,7 +42,7 @@ POPS = [
 
 @dataclasses.dataclass(eq=False)
 class Queue:
-    """The key of one try."""
+    """The queue of one trial, which has its own key."""
 
     pop: Pop
     key: str

@@ -9,7 +9,7 @@ from .node import Node
 
 
 class Balancer:
-    """One address for all nodes: each connection goes to the next node that takes it."""
+    """A single address for all nodes. Each connection goes to the next node that accepts it."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self.order = itertools.cycle(nodes)
@@ -48,9 +48,9 @@ class Balancer:
             while data := source.recv(1 << 16):
                 target.sendall(data)
         except OSError:
-            pass  # One that breaks ends as one that is closed.
+            pass  # Treat a broken connection like a closed one.
         for end in (source, target):
             try:
                 end.shutdown(socket.SHUT_RDWR)
             except OSError:
-                pass  # It is closed.
+                pass  # The socket is already closed.

@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-# An address that a node can't tell from one that other machines reach.
+# An address that a node treats as reachable from other machines.
 PUBLIC = "10.77.0.1"
 
 

@@ -11,7 +11,7 @@ from .node import Node, bootstrap_flags
 from .polling import until
 from .process import clock
 
-# A command gives up by itself when nothing has moved for a minute.
+# A command times out on its own after a minute without progress.
 COMMAND_SECONDS_MAX = 600
 # A member that lags by fewer entries counts as up to date.
 LAG_MAX = 100
@@ -26,7 +26,7 @@ class Cluster:
         self.folder = str(folder or home())
         self.made = 0
         self.members: list[Node] = []
-        # A member that is being removed, and that is therefore not asked.
+        # A member that is being removed, to which no requests are sent.
         self.leaving: Node | None = None
 
     def make(self, *flags: str, name: str | None = None, **options: Any) -> Node:

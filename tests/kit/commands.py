@@ -1,4 +1,4 @@
-"""Finds programs, and runs commands to their end."""
+"""Finds programs, and runs commands to completion."""
 
 import os
 import select
@@ -20,7 +20,7 @@ def program(name: str, source: str) -> str:
 
 
 def run(*command: str, limit: float = 120, **options: Any) -> tuple[int, bytes, bytes]:
-    """A command to its end: exit code, standard output and standard error."""
+    """Runs a command to completion, and returns its exit code, standard output and standard error."""
     done = subprocess.run(command, capture_output=True, timeout=limit,
                           stdin=options.pop("stdin", subprocess.DEVNULL), **options)
     return done.returncode, done.stdout, done.stderr
@@ -35,7 +35,7 @@ def output_of(*command: str) -> bytes:
 
 
 def first_bytes(command: list[str], is_enough: Callable[[bytes], bool]) -> bytes:
-    """What a command that may never end prints, until that is enough."""
+    """Reads the output of a command that may never exit, until `is_enough` accepts the output."""
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, bufsize=0) as process:
         assert process.stdout
         text, end = b"", time.time() + PATIENCE

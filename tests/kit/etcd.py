@@ -22,7 +22,7 @@ METRICS_OFFSET = 1000
 
 
 class EtcdCluster(Cluster):
-    """Quorate if there is a `binary`, or else etcd. With `has_tls`, it is set up as kubeadm does: certificates are its only guard."""
+    """Runs Quorate if there is a `binary`, or else etcd. With `has_tls`, only certificates protect the cluster, as with kubeadm."""
 
     def __init__(self, work: Path, binary: str | None, engine: str = "memory", has_tls: bool = False, count: int = 3,
                  flags: Sequence[str] = ()) -> None:
@@ -49,11 +49,11 @@ class EtcdCluster(Cluster):
 
     def quorate_flags(self, port: int) -> list[str]:
         work = self.work
-        # The recipe of docs/use/etcd.md.
+        # These flags follow docs/use/etcd.md.
         tls = [f"--advertise={PUBLIC}", f"--cluster-secret-file={work}/secret", f"--tls-cert={work}/node.pem",
                f"--tls-key={work}/node.key", f"--tls-client-ca={work}/ca.pem", "--tls-client-user=cn",
                f"--metrics-listen=127.0.0.1:{port + METRICS_OFFSET}"]
-        # With so small a cache and log, reads do go to the disk, and restarts load a snapshot.
+        # The cache and log are small enough that reads reach the disk and restarts load a snapshot.
         small = ["--cache-size=1mb"] if self.engine == "disk" else []
         shards = [f"--shards={count}"] if (count := os.environ.get("QUORATE_TEST_SHARDS")) else []
         bootstrap = bootstrap_flags([url.split("/")[-1] for url in self.urls])
@@ -68,7 +68,7 @@ class EtcdCluster(Cluster):
                 "--initial-cluster=" + ",".join(f"n{it}=http://127.0.0.1:{it + 1}" for it in self.ports), *(tls if self.tls else [])]
 
     def post(self, path: str, body: object, member: int = 0) -> Any:
-        """A call of the JSON gateway."""
+        """Calls the JSON gateway of a member."""
         return json.load(send(self.ports[member], "POST", f"/v3/{path}", body, self.tls))
 
     def leader_index(self) -> int:
@@ -83,7 +83,7 @@ class EtcdCluster(Cluster):
         return eventually("the members have a leader", agreed)[0]
 
     def kill_leader(self, meanwhile: Callable[[], object]) -> None:
-        """kill -9. The member is started again when `meanwhile` has returned."""
+        """Kills the leader with SIGKILL, calls `meanwhile`, and then restarts the member."""
         member = self.members[self.leader_index()]
         member.kill()
         meanwhile()
@@ -97,7 +97,7 @@ class EtcdCluster(Cluster):
         self.leader_index()
 
     def disturb(self, progress: Callable[[], object]) -> None:
-        """The faults that every client gets. It must make `progress` without the old leader, and after each fault."""
+        """Injects the standard faults. The client must make `progress` while the old leader is down, and after each fault."""
         for _ in range(2):
             self.kill_leader(progress)
             progress()

@@ -10,7 +10,7 @@ from typing import Any
 
 
 class Answer:
-    """A status, headers in lower case, and a body."""
+    """An HTTP response with its status, lower-case headers and body."""
 
     def __init__(self, status: int, headers: dict[str, str], body: bytes) -> None:
         self.status, self.headers, self.body = status, headers, body
@@ -34,7 +34,7 @@ def kv_path(key: str | bytes) -> str:
 
 
 class Refused(OSError):
-    """An answer with an error."""
+    """An HTTP error response."""
 
     def __init__(self, status: int, body: Any) -> None:
         super().__init__(f"{status} {body}")
@@ -58,5 +58,5 @@ def send(port: int, method: str, path: str, body: object = None, tls: ssl.SSLCon
 
 
 def lines(response: http.client.HTTPResponse) -> Iterator[Any]:
-    """The messages of a streamed answer."""
+    """Yields the JSON messages of a streamed response."""
     return (json.loads(line) for line in response if line.strip())

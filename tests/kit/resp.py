@@ -48,7 +48,7 @@ class Resp:
         return line[:1], line[1:-2]
 
     def read(self) -> Any:
-        """A reply as Python knows it."""
+        """Reads a reply, and converts it to Python values."""
         kind, rest = self._line()
         if kind in b"$=":
             if rest == b"-1":
@@ -69,7 +69,7 @@ class Resp:
         return rest.decode()
 
     def read_raw(self) -> Any:
-        """A reply as JSON that keeps every type of the protocol apart."""
+        """Reads a reply as a JSON value that preserves the RESP types."""
         kind, rest = self._line()
         mark = kind.decode("latin-1")
         if kind in b"$=":
@@ -90,7 +90,8 @@ class Resp:
         return self.read()
 
     def must(self, *parts: object) -> Any:
-        """As a patient client: what was certainly not applied is sent again for a while."""
+        """Runs a command that must succeed. Retries for a while if the error guarantees that the command was not
+        applied."""
         end = time.time() + PATIENCE
         while True:
             reply = self(*parts)
@@ -110,7 +111,8 @@ class Resp:
 
 
 def text_of(value: bytes) -> str:
-    """Bytes as text that JSON can hold; long ones by their hash. INFO stays text, because its fields are compared."""
+    """Converts bytes to text for JSON, and replaces long values with their hash. INFO stays text, because its fields
+    are compared."""
     if len(value) > 4000 and not value.removeprefix(b"txt:").startswith(b"# Server\r\n"):
         return f"<{len(value)} bytes, sha256 {hashlib.sha256(value).hexdigest()[:16]}>"
     return value.decode("latin-1")

@@ -22,19 +22,19 @@ from .stated import LIMITS
 from .trial import Trial, clear
 
 HERE = Path(__file__).resolve().parent
-# Twice the size may cost so many times as much. Work that grows with the square costs four times as much.
+# The maximum ratio of the costs when the size doubles. Quadratic work would have a ratio of four.
 RATIO_MAX = 2.5
-# A snapshot or a merge may fall into one measurement. It does not fall into all of them.
+# A snapshot or a compaction may distort one measurement, but not all of them.
 ROUNDS = 3
 # The leader's engine comes first.
 ENGINES = {"memory": ["memory"] * 3, "disk": ["disk"] * 3, "mixed": ["memory", "disk", "memory"]}
-# A debug binary is about so many times slower, and so are its ticks.
+# A debug binary is about this many times slower, so its ticks are lengthened by the same factor.
 DEBUG_FACTOR = 10
 TICK_MS = 30
 
 
 def attempt(nodes: Nodes, node: Any, protocol: str, case: Case, size: int) -> tuple[float, str | None]:
-    """The processor time of one request, and its refusal."""
+    """Runs one request. Returns its CPU time, and the error message if it was rejected."""
     refusal = None
     with Trial(nodes, node, protocol) as trial:
         try:
@@ -70,7 +70,7 @@ def judge(nodes: Nodes, node: Any, protocol: str, limit: Limit, case: Case) -> s
         assert len(rounds) < ROUNDS, "seconds at the limit and at half of it: " + ", ".join(f"{full:.2f} and {half:.2f}" for full, half in rounds)
         half = cost(size // 2)
         if rounds:
-            # The half has found the memory that the last request has left. Without this, only the whole would pay the kernel for new pages.
+            # The half-size request reused memory from the previous request. Warm up, or only the full size would pay for allocating new pages.
             cost(size)
         rounds.append((cost(size), half))
     full, half = rounds[-1]
@@ -82,7 +82,7 @@ def judge(nodes: Nodes, node: Any, protocol: str, limit: Limit, case: Case) -> s
 
 
 def judge_in_any_database(nodes: Nodes, node: Any, protocol: str, limit: Limit, case: Case) -> str:
-    """With shards, a case that mixes slots goes to database 1, as a program would."""
+    """Checks a case. With shards, a case that mixes slots is repeated in database 1, as an application would be."""
     nodes.database = 0
     if not (nodes.shards and case.shards == DIVIDED):
         try:
@@ -96,7 +96,7 @@ def judge_in_any_database(nodes: Nodes, node: Any, protocol: str, limit: Limit, 
 
 
 class Clusters(ExitStack):
-    """New nodes for each case. Starting them takes longer than a short case, so those share theirs."""
+    """Provides new nodes for each case. Short cases share nodes, because starting nodes takes longer than such a case."""
 
     def __init__(self, options: argparse.Namespace) -> None:
         super().__init__()
@@ -104,7 +104,7 @@ class Clusters(ExitStack):
         self.shared: tuple[object, Nodes] | None = None
 
     def nodes(self, case: Case, engine: str) -> Nodes:
-        # A single case may change settings or members for good.
+        # A case with `is_single` may permanently change settings or members.
         kind = (case.flags, engine) if self.options.short and not case.is_single else object()
         if self.shared is None or self.shared[0] != kind:
             self.close()

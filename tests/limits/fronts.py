@@ -32,7 +32,7 @@ class Delete:
 class Txn:
     then: Sequence["Put | Get | Delete | Txn"] = ()
     otherwise: Sequence["Put | Get | Delete | Txn"] = ()
-    # Conditions: these keys don't exist.
+    # The transaction's conditions, which require that these keys do not exist.
     absent: Sequence[bytes] = ()
 
 
@@ -48,7 +48,7 @@ def b64(data: bytes) -> str:
 
 
 def values_in(found: Any) -> Iterator[Any]:
-    """All fields `value` in a JSON document."""
+    """Yields every `value` field in a JSON document."""
     if isinstance(found, dict) and "value" in found:
         yield found["value"]
     elif isinstance(found, dict | list):
@@ -59,15 +59,15 @@ def values_in(found: Any) -> Iterator[Any]:
 class Front(ABC):
     @abstractmethod
     def encode(self, txn: Txn) -> bytes:
-        """The request whose size is limited."""
+        """Encodes `txn` as the request to which the size limit applies."""
 
     @abstractmethod
     def txn(self, txn: Txn) -> list[bytes]:
-        """The values that it has read."""
+        """Runs `txn`, and returns the values that it has read."""
 
     @abstractmethod
     def grant(self, lease: int, seconds: int) -> int:
-        """The TTL that was granted."""
+        """Grants a lease, and returns the granted TTL."""
 
     @abstractmethod
     def revoke(self, lease: int) -> None: ...
@@ -137,7 +137,7 @@ class HttpFront(Front):
         self.connect().ask("DELETE", f"/v1/versioned/leases/{lease}")
 
     def watch(self, key: bytes, end: bytes) -> Callable[[], object]:
-        """Returns what waits for its next change."""
+        """Starts a watch, and returns a function that waits for the next change."""
         stream = self.connect().begin("GET", "/v1/versioned/watch?" + urllib.parse.urlencode({"key": key, "range_end": end}))
 
         def change() -> bytes:
@@ -149,7 +149,7 @@ class HttpFront(Front):
 
 
 class JsonFront(Front):
-    """etcd's gateway."""
+    """Sends requests through etcd's JSON gateway."""
 
     def __init__(self, connect: Callable[[], Http]) -> None:
         self.connect = connect

@@ -1,4 +1,4 @@
-"""What a limit is, and how a case says which limit it tests."""
+"""Defines limits, and how a test case declares the limit that it tests."""
 
 import re
 from collections.abc import Callable, Sequence
@@ -7,49 +7,49 @@ from typing import Any
 
 KIB, MIB = 1024, 1024 * 1024
 RESP, HTTP, GRPC, JSON = "resp", "http", "grpc", "json"
-# What a case does with `--shards`: the same; nothing; it fills one shard's part of the limit.
+# How a case behaves with `--shards`: it runs unchanged, is skipped, or fills one shard's share of the limit.
 SAME, NEVER, DIVIDED = "same", "never", "divided"
-# Less processor time than this is mostly ticks and noise.
+# CPU times below this floor are mostly ticks and noise.
 FLOOR_SECONDS = 0.05
 FIGURE = re.compile(r"(?<![\w.])(\d{1,3}(?:,\d{3})+|\d+)(?: (KiB|MiB))?(?!\w)")
 
-# Its arguments are a `Trial` and a size.
+# A function that takes a `Trial` and a size.
 Request = Callable[[Any, int], None]
 
 
 def figures(text: str) -> list[int]:
-    """The numbers in `text`, sizes in bytes."""
+    """Returns the numbers in `text`, with sizes converted to bytes."""
     return [int(digits.replace(",", "")) * {"": 1, "KiB": KIB, "MiB": MIB}[unit] for digits, unit in FIGURE.findall(text)]
 
 
 @dataclass(frozen=True)
 class Place:
-    """The row of a table whose first cell is `words`, or else the line of a page that has them."""
+    """Where the manual states a limit: the table row whose first cell is `words`, or else the line that contains `words`."""
 
     page: str
     words: str
-    # Other figures of the row that describe this limit, such as the bytes that are counted for each key.
+    # Other numbers in the row that describe this limit, such as the bytes that are counted for each key.
     terms: str = ""
 
 
 @dataclass(frozen=True)
 class Case:
-    """A request that can be made in any size. It checks its result, and raises `Refusal` if the node says no."""
+    """A request with a variable size. It checks its result, and raises `Refusal` if the node rejects it."""
 
     request: Request
     protocols: Sequence[str]
-    # What the refusal says. None: nothing is refused, and the request also works beyond the limit.
+    # A pattern for the expected error, or None if the request also succeeds beyond the limit.
     refusal: str | None
-    # So much beyond the limit is "just past" it. More than 1 where the request can't know what sockets hold.
+    # How far beyond the limit the rejected request is. Exceeds 1 if socket buffers make the exact size unknown.
     step: int
-    # So much of the limit is left for headers whose size the request can't know.
+    # The part of the limit that is reserved for headers of unknown size.
     slack: int
-    # The request is also made in so many times the size of the limit.
+    # The request is also tested at this multiple of the limit.
     far: int
     flags: Sequence[str]
-    # It runs once, with the limit, and checks both sides itself: a time, or the size of a cluster.
+    # The case runs once with the limit and checks both sides itself, as for a time limit or a cluster size.
     is_single: bool
-    # It is quick enough for a debug binary.
+    # The case is quick enough for a debug binary.
     is_short: bool
     shards: str
 
@@ -58,12 +58,12 @@ class Case:
 class Limit:
     name: str
     figure: str
-    # Each of them needs a case.
+    # The protocols to which the limit applies. Each protocol needs a case.
     protocols: Sequence[str]
-    # Its names in limits.rs.
+    # The names of the limit's constants in limits.rs.
     constants: str = ""
     places: Sequence[Place] = ()
-    # `path::test`, with the reason why no client of a real node can test it.
+    # The `path::test` that covers the limit instead, and the reason why no client of a real node can test it.
     elsewhere: tuple[str, str] | None = None
     cases: list[Case] = field(default_factory=list)
 
@@ -73,7 +73,7 @@ class Limit:
 
     def case(self, refusal: str | None, via: Sequence[str] = (), *, step: int = 1, slack: int = 0, far: int = 0, flags: Sequence[str] = (),
              single: bool = False, short: bool = False, shards: str = SAME) -> Callable[[Request], Request]:
-        """Makes the function below a case of this limit, through all its protocols unless `via` names some."""
+        """A decorator that registers a case for this limit, for all of the limit's protocols unless `via` lists some."""
         def add(request: Request) -> Request:
             self.cases.append(Case(request, via or self.protocols, refusal, step, slack, far, flags, single, short, shards))
             return request
@@ -85,4 +85,4 @@ class Refusal(Exception):
 
 
 class Missing(Exception):
-    """This machine lacks something that a case needs."""
+    """A requirement of a case is not available on this machine."""

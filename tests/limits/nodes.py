@@ -1,4 +1,4 @@
-"""Three real nodes, and what is measured of them: processor time, memory, the term, and the longest pause of each loop."""
+"""Runs three real nodes, and measures their CPU time, memory, Raft terms and longest event loop stalls."""
 
 import json
 import multiprocessing
@@ -18,9 +18,9 @@ from kit.resp import ReplyError
 from .limit import MIB
 from .wire import DEADLINE_SECONDS, Resp
 
-# Each node is set up as in a container of this size, and fails the case if it ever takes more.
+# Each node is configured for a container of this size, and the case fails if a node ever uses more.
 MEMORY_BYTES = 1024 * MIB
-# Beyond this the kernel gives it nothing, which protects the machine.
+# A hard memory limit for each node, which protects the host.
 DATA_BYTES_MAX = 4 * MEMORY_BYTES
 ELECTION_TICKS = 12
 PROBE_SECONDS = 0.03
@@ -31,7 +31,7 @@ WITH_TLS = ["--tls=allow", "--tls-cert={work}/node.pem", "--tls-key={work}/node.
 
 
 def probe(link: Resp, pid: int, longest: Any) -> None:
-    """Notes the most processor time that the loop has spent while a PING waited. Other programs don't add to that, as they do to a clock."""
+    """Records the most CPU time that the event loop has used while a PING waited. Unlike wall time, this is independent of other load."""
     def spent() -> float:
         return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
     try:
@@ -63,8 +63,8 @@ class Nodes:
         self.engines, self.longest_pause = engines, multiprocessing.Value("d", 0)
 
     def start(self, is_steady: bool) -> None:
-        """`is_steady`: the case keeps the members, so that no shard has a reason to change its leader."""
-        # A node that is alone leads at once, however long its ticks are.
+        """Starts the cluster. `is_steady` means that the case keeps the membership, so no shard has a reason to change its leader."""
+        # A single node becomes leader immediately, however long its ticks are.
         self.leader = self.add("n1", f"--engine={self.engines[0]}", "--bootstrap=true").ready(DEADLINE_SECONDS)
         for name, engine in zip(("n2", "n3"), self.engines[1:], strict=True):
             self.add(name, f"--engine={engine}", f"--join={self.leader.addr}")
@@ -76,7 +76,7 @@ class Nodes:
         self.settle()
         self.first_terms = self.terms()
         for node in self.all:
-            # A process of its own: a thread would wait for the interpreter, and read the counter late.
+            # Use a separate process, because a thread would wait for the interpreter lock and read the counter late.
             arguments = (self.resp(node), node.process.pid, self.longest_pause)
             self.probes.append(multiprocessing.get_context("fork").Process(target=probe, args=arguments, daemon=True))
             self.probes[-1].start()
@@ -119,7 +119,7 @@ class Nodes:
         return [self.info(node, "term") for node in self.all[:3]] + (self.of_shards("term") if self.is_steady else [])
 
     def settle(self) -> None:
-        """A node answers a write when it has applied it, and so all that came before."""
+        """Waits until every node has applied all earlier writes. A node replies to a write only after applying it."""
         for link in self.links:
             until("a write is answered", lambda: link("DEL", "settle") == 0, DEADLINE_SECONDS)
             if self.shards:
@@ -127,7 +127,7 @@ class Nodes:
                     isinstance(link(*read), ReplyError) for read in (["DBSIZE"], ["VKV.RANGE", "settle"])), DEADLINE_SECONDS)
 
     def seconds(self) -> float:
-        """The processor time of all threads of all nodes. The number is that of the process' clock, as clock_getcpuclockid makes it."""
+        """Returns the total CPU time of all nodes. The expression computes a process's clock ID as clock_getcpuclockid does."""
         return sum(time.clock_gettime(~node.process.pid << 3 | 2) for node in self.all[:3])
 
     def peak_bytes(self) -> int:

@@ -1,4 +1,4 @@
-"""One case for each kind of command that takes any number of arguments. Any of them may compare each argument with each other."""
+"""One case for each kind of variadic command, because any of them might compare all pairs of arguments."""
 
 from . import stated
 from .limit import Request
@@ -20,7 +20,7 @@ KEYS = ["HSET h f v", "SADD s m", "ZADD z 1 m", "RPUSH l 1", "XGROUP CREATE x g 
 
 
 def widened(line: str, size: int) -> Command:
-    """The command with as many repetitions as `size` arguments hold."""
+    """Expands the template `line` with as many repetitions as fit in `size` arguments."""
     parts = [part.split() for part in line.replace(">", "<").split("<")]
     count = (size - sum(map(len, parts[::2]))) // sum(map(len, parts[1::2]))
     words = list[bytes | str | int]()
@@ -35,7 +35,7 @@ def widened(line: str, size: int) -> Command:
 def request_of(line: str) -> Request:
     def request(t: Trial, size: int) -> None:
         t.prepare([key.split() for key in KEYS])
-        # The decoder refuses by the announced number, whatever the command is.
+        # The decoder rejects a request by its declared argument count, whatever the command is.
         t.ask(*(widened(line, size) if size <= stated.ARGUMENTS.size else ["EXISTS", *names(size - 1, 1)]))
     request.__name__ = "a_long_" + "_".join(word.lower() for word in line.split()[:2] if word.isupper() and word.isalpha() and word != "N")
     return request

@@ -7,7 +7,7 @@ from .limit import HTTP, KIB, MIB, NEVER, RESP, Refusal
 from .trial import Trial, chunks, names, pieces, until
 from .wire import Command, Resp, checked
 
-# What a transaction counts for each argument besides its bytes.
+# The overhead that a transaction counts for each argument.
 ARGUMENT_BYTES = 8
 
 
@@ -48,7 +48,7 @@ def a_large_element_of_each_type(t: Trial, size: int) -> None:
 
 
 def of_wire_size(words: list[bytes], size: int) -> bytes:
-    """The command with one more argument, which makes it `size` bytes up to the end of that argument."""
+    """Encodes `words` with one more argument, so that the request is `size` bytes long up to the end of that argument."""
     def end(length: int) -> int:
         return head + len(b"$%d\r\n" % length) + length
     head = len(Resp.pack([*words, b""])) - len(b"$0\r\n\r\n")
@@ -142,7 +142,7 @@ def a_transaction_that_wakes_clients(t: Trial, size: int) -> None:
 
 @stated.TRANSACTION.case("a transaction can have at most")
 def a_transaction_in_a_nearly_full_store(t: Trial, size: int) -> None:
-    """Only a trial can tell that it fits."""
+    """The node has to try the transaction to find out that it fits."""
     if t.nodes.engines[0] == "memory":
         t.nodes.links[0].must("CONFIG", "SET", "maxmemory", "16mb")
     t.start()
@@ -230,7 +230,7 @@ def many_fields_of_a_stream(t: Trial, size: int) -> None:
 
 
 def first_stream(reply: list[list[list[object]]]) -> Sequence[object]:
-    """RESP has a list of pairs, and HTTP a map."""
+    """Returns the first stream's entries. The reply is a list of pairs in RESP, and a map in HTTP."""
     return reply[0][1] if len(reply) == 1 else reply[1]
 
 

@@ -1,4 +1,4 @@
-"""Cases for what all clients of a node share: connections, and memory for unfinished requests and unread replies."""
+"""Cases for the resources that all clients of a node share: connections, and memory for unfinished requests and unread replies."""
 
 import resource
 import time
@@ -37,7 +37,7 @@ def a_pipeline_that_is_written_before_it_is_read(t: Trial, size: int) -> None:
 
 
 def begin_read(t: Trial) -> Callable[[], int]:
-    """Asks for `k`, and waits for the beginning of the answer. Returns what reads the length of the value."""
+    """Requests `k`, and waits for the start of the reply. Returns a function that reads the rest and returns the value's length."""
     if t.protocol == RESP:
         link = t.resp(is_slow=True)
         link.send("GET", "k")

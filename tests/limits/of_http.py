@@ -13,7 +13,7 @@ from .fronts import to_json
 from .limit import HTTP, MIB, NEVER, Refusal
 from .trial import Trial, chunks, names, pieces
 
-# A loaded machine may close a connection so much later.
+# The delay with which a busy machine may close a connection.
 LATE_SECONDS = 10
 PLAN = "/v1/cluster/shards/plan"
 
@@ -142,7 +142,7 @@ def a_long_idempotency_key(t: Trial, size: int) -> None:
 
 def send_head(t: Trial, head: bytes) -> None:
     link = t.http()
-    # A longer head that arrives in one piece may still be taken. The limit is what a node holds while it waits for the rest.
+    # A longer head that arrives in one piece may be accepted. The limit applies to what a node buffers while it waits for the rest.
     link.socket.sendall(head[:-1] if len(head) > stated.HEAD.size else head)
     link.answer()
 
@@ -164,7 +164,7 @@ def many_headers(t: Trial, size: int) -> None:
     send_head(t, b"GET /v1/keys HTTP/1.1\r\nHost: localhost\r\n" + b"X: x\r\n" * (size - 1) + b"\r\n")
 
 
-# The kernel takes some of what the node no longer reads.
+# The kernel buffers some of the data that the node has stopped reading.
 @stated.LINGER.case("closed", step=48 * MIB)
 def the_body_of_a_refused_request(t: Trial, size: int) -> None:
     link = t.http()
@@ -192,7 +192,7 @@ def a_long_list_of_versioned_keys(t: Trial, size: int) -> None:
 @stated.EVENT_READERS.case(None, single=True)
 def many_readers_of_events(t: Trial, size: int) -> None:
     def survivors(count: int) -> int:
-        """A reader that has been served twice has waited with all others."""
+        """Opens `count` event streams, and counts those that deliver three keep-alive comments, which shows that they were open at the same time."""
         streams.extend(t.http().begin("GET", "/v1/events") for _ in range(count))
         return sum(sum(1 for _ in zip(range(3), (line for line in stream if line.startswith(b":")), strict=False)) == 3 for stream in streams)
     streams = list[HTTPResponse]()

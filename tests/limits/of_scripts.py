@@ -5,9 +5,9 @@ from .limit import KIB, RESP
 from .trial import Trial, chunks, names, pieces
 
 TOO_MUCH = "[Nn]othing was changed"
-# A script leaves this much of its entry to housekeeping and to the heads of the parts.
+# The part of a script's log entry that is reserved for housekeeping and for the headers of the entry's parts.
 SPARE = 96 * KIB
-# What a library and its function count besides their text.
+# The overhead that is counted for a library and its function in addition to their text.
 LIBRARY_BYTES = 2 * 256
 
 
@@ -39,7 +39,7 @@ def a_script_that_publishes(t: Trial, size: int) -> None:
     assert repeat(t, "redis.call('PUBLISH', 'c', v)", 48, -(-size // 48)) == 48
 
 
-# The entry has a few commands of its own, such as the one that keeps the script.
+# The entry contains a few additional commands, such as the one that stores the script.
 @stated.SCRIPT_WRITES.case(TOO_MUCH, slack=8)
 def a_script_with_many_writes(t: Trial, size: int) -> None:
     assert t.ask("EVAL", f"for i = 1, {size} do redis.call('INCR', 'n') end return redis.call('GET', 'n')", 0) == b"%d" % size
@@ -54,7 +54,7 @@ def a_nested_reply(t: Trial, size: int) -> None:
 
 
 def library(name: bytes, size: int) -> bytes:
-    """One that counts as `size` bytes."""
+    """Returns the code of a library that counts as `size` bytes."""
     code = b"#!lua name=%s\nredis.register_function('%s', function() return 7 end) --" % (name, name)
     return code.ljust(size - LIBRARY_BYTES - len(name), b"-")
 
@@ -85,7 +85,7 @@ def many_users(t: Trial, size: int) -> None:
     t.callback(lambda: t.nodes.links[0].run([["ACL", "DELUSER", *some] for some in chunks(users, 1000)]))
     links = [t.resp() for _ in range(100)]
     for some in chunks(users, len(links)):
-        # Each change copies the table of users. So only the last ones are measured, which find it in the size in question.
+        # Each change copies the user table, so measure only the last changes, when the table has the tested size.
         if users[-10 * len(links)] in some:
             t.start()
         for link, user in zip(links, some, strict=False):
@@ -103,7 +103,7 @@ def a_long_name_of_a_user(t: Trial, size: int) -> None:
 
 @stated.USER_RULES.case("its rules", slack=64, step=8, far=32, short=True)
 def many_rules_of_a_user(t: Trial, size: int) -> None:
-    # Each takes 8 bytes, with its sign and a blank.
+    # Each pattern takes 8 bytes, including its `~` and a space.
     patterns = [b"~" + name for name in names(size // 8, 6)]
     t.ask("ACL", "SETUSER", "u", "reset", *patterns)
     assert any(patterns[-1] in line for line in t.ask("ACL", "LIST"))

@@ -19,7 +19,7 @@ def a_client_that_never_logs_in(t: Trial, size: int) -> None:
     started = time.monotonic()
     if t.protocol == GRPC:
         grpc = t.grpc()
-        # A call that is under way keeps the connection until its time is over.
+        # A call in progress keeps the connection open until the call times out.
         grpc.open("Auth/Authenticate")
         while not grpc.is_told_to_leave:
             grpc.take()
@@ -41,7 +41,7 @@ def a_large_handshake(t: Trial, size: int) -> None:
         secure.sendall(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
         assert secure.recv(12) == b"HTTP/1.1 200"
     started, link = time.monotonic(), t.stranger().socket
-    # A record with only the head of a ClientHello, which announces too much.
+    # A TLS record that contains only a ClientHello header, which declares an excessive length.
     link.sendall(b"\x16\x03\x01\x00\x04\x01" + (size + 1).to_bytes(3))
     assert seconds_until_closed(link, started) < LATE_SECONDS
 
@@ -83,7 +83,7 @@ def many_calls_of_a_stranger(t: Trial, size: int) -> None:
 @stated.STRANGER_REQUEST.case("too large|larger than|more than|at most", flags=WITH_PASSWORD, short=True)
 def a_large_request_of_a_stranger(t: Trial, size: int) -> None:
     if t.protocol == GRPC:
-        # A field that the node does not know, with a head of 4 bytes.
+        # Pad the message with an unknown field, whose header takes 4 bytes.
         assert fields(t.grpc().ask("Auth/Authenticate", LOGIN + message((99, bytes(size - len(LOGIN) - 4)))), 2)
     else:
         assert b"token" in t.http().ask("POST", "/v3/auth/authenticate", to_json({"name": "default", "password": PASSWORD}).ljust(size))

@@ -12,9 +12,9 @@ TOO_MANY = "too many operations|at most 128|nested"
 TOO_LARGE = "too large|larger than|exceeds|more than|at most|but the limit is"
 LONGEST_TXN = [f"--max-txn-ops={stated.TXN_RAISED.size}"]
 LEASES = itertools.count(1)
-# What a key of a lease counts besides its name and its value.
+# The overhead that is counted for each key of a lease in addition to its name and value.
 LEASE_KEY_BYTES = 512
-# The same for a role, and for each of its permissions.
+# The overhead that is counted for a role, and for each of its permissions.
 ROLE_ITEM_BYTES = 64
 
 
@@ -73,7 +73,7 @@ def many_operations(t: Trial, size: int) -> None:
 
 
 def nested(ops: list[Op], size: int) -> Txn:
-    """`size` operations in all: nested transactions, and the first of `ops`."""
+    """Builds a transaction of `size` operations in total, counting both the nested transactions and the operations taken from `ops`."""
     groups, rest = divmod(size, 32)
     return Txn([*(Txn(some) for some in chunks(ops[:31 * groups], 31)), *ops[31 * groups:][:rest]])
 
@@ -86,7 +86,7 @@ def many_nested_operations(t: Trial, size: int) -> None:
 
 @stated.TXN_TOTAL.case(TOO_MANY)
 def many_puts_and_deletions_of_long_keys(t: Trial, size: int) -> None:
-    """No put may be within a deletion, which invites comparing each with each."""
+    """A put must not overlap a delete, and a naive check would compare all pairs."""
     keys = names(size, 8 * KIB)
     t.front().txn(nested([Put(key) if at % 2 else Delete(key) for at, key in enumerate(keys)], size))
     assert t.front().txn(Txn([Get(keys[1])])) == [b"v"]
@@ -107,7 +107,7 @@ def many_nested_puts_after_many_deletions(t: Trial, size: int) -> None:
     assert t.front().txn(Txn([Get(new[-1])])) == [b"v"]
 
 
-# Far beyond the limit, the parser of JSON refuses first.
+# Far beyond the limit, the JSON parser rejects the request first.
 @stated.TXN_DEPTH.case(f"{TOO_MANY}|recursion limit", far=8, short=True)
 def deeply_nested_transactions(t: Trial, size: int) -> None:
     txn = Txn([Put(b"k"), Get(b"k")])
@@ -127,7 +127,7 @@ def a_short_lease(t: Trial, size: int) -> None:
 
 
 def revoke(t: Trial, size: int, weight: int, later: int = 0) -> None:
-    """A lease whose keys count as `weight` each, and after which `later` MiB were written."""
+    """Revokes a lease whose keys count as `weight` bytes each, after writing `later` MiB of other data."""
     lease, parts = next(LEASES), pieces(size, weight)
     puts = [("THEN", "PUT", key, b"v" * (part - LEASE_KEY_BYTES - len(key)), "LEASE", lease)
             for key, part in zip(names(len(parts)), parts, strict=True)]
@@ -140,7 +140,7 @@ def revoke(t: Trial, size: int, weight: int, later: int = 0) -> None:
 
 @stated.LEASE_KEYS.case("too much data", slack=4 * KIB)
 def a_lease_with_large_values(t: Trial, size: int) -> None:
-    # Otherwise a disk engine has the half still in its buffers, and reads only the whole from the disk.
+    # Without the later writes, a disk engine would serve the half-size case from memory and only the full-size case from disk.
     revoke(t, size, MIB, later=96)
 
 
@@ -156,7 +156,7 @@ def roles_with_long_ranges(t: Trial, size: int) -> None:
     link.ask("Auth/RoleAdd", message((1, name)))
     t.callback(link.ask, "Auth/RoleDelete", message((1, name)))
     parts = pieces(size - ROLE_ITEM_BYTES - len(name), 64 * KIB)
-    # A grant writes its whole role. So only the last one is measured, which has the size in question.
+    # Each grant rewrites the whole role, so measure only the last grant, when the role has the tested size.
     for key, part in zip(names(len(parts)), parts, strict=True):
         t.start()
         link.ask("Auth/RoleGrantPermission", message((1, name), (2, message((2, key.ljust(part - ROLE_ITEM_BYTES, b"k"))))))
@@ -235,7 +235,7 @@ def many_calls_of_a_node(t: Trial, size: int) -> None:
 @stated.SMALL_REQUEST.case(TOO_LARGE, short=True)
 def a_large_request_without_a_value(t: Trial, size: int) -> None:
     if t.protocol == GRPC:
-        # A field that the node does not know, with a head of 5 bytes.
+        # Pad the message with an unknown field, whose header takes 5 bytes.
         assert fields(t.grpc().ask("KV/Range", message((1, b"k"), (99, bytes(size - 8)))), 1)
     else:
         assert b"header" in t.http().ask("POST", "/v3/kv/range", to_json({"key": b64(b"k")}).ljust(size))
@@ -243,7 +243,7 @@ def a_large_request_without_a_value(t: Trial, size: int) -> None:
 
 @stated.SMALL_REQUEST.case(TOO_LARGE, [JSON], short=True)
 def a_large_request_for_a_stream(t: Trial, size: int) -> None:
-    """While the node reads it, it also looks whether the client is still there."""
+    """While the node reads a streaming request, it also checks whether the client is still connected."""
     before = t.nodes.seconds()
     t.http().ask("POST", "/v3/kv/range", to_json({"key": b64(b"k")}).ljust(min(size, stated.SMALL_REQUEST.size)))
     usual = t.nodes.seconds() - before
@@ -260,7 +260,7 @@ def read_all_events(t: Trial, size: int, count: int) -> None:
     t.link.run([["VKV.PUT", names(1)[0], b"v" * part] for part in parts])
     assert fields(t.grpc().ask("KV/Range", message((1, names(1)[0]))), 2), "other clients go on"
     left = dict.fromkeys(range(count), len(parts))
-    # In turns: a watcher may have to wait until the others have read.
+    # Read the watchers in turn, because one may have to wait until the others have read.
     while left:
         assert any(links[at].input for at in left) or readable([links[at].socket for at in left], DEADLINE_SECONDS), "no more events come"
         for at in [at for at in left if links[at].input or readable([links[at].socket])]:

@@ -8,12 +8,12 @@ from .of_connections import need_files
 from .trial import Trial, chunks, names, pieces, until
 from .wire import Resp, checked, readable
 
-# What is counted besides the bytes of a blocked command, of each of its keys, of a tracked key, a prefix and a subscription.
+# The overhead in bytes that is counted for a blocked command, each of its keys, a tracked key, a prefix and a subscription.
 BLOCKED_BYTES, BLOCKED_KEY_BYTES, TRACKED_BYTES, PREFIX_BYTES, SUBSCRIPTION_BYTES = 512, 256, 144, 256, 256
 
 
 def block(t: Trial, parts: Sequence[int]) -> None:
-    """One client for each of `parts` waits with a command that counts as that much. Then all are served."""
+    """Blocks one client for each size in `parts`, with a command that counts as that size, and then serves all clients."""
     links = [t.resp() for _ in parts]
     for link, part in zip(links, parts, strict=True):
         count, rest = divmod(part - BLOCKED_BYTES - len("BLPOP0q") - BLOCKED_KEY_BYTES, BLOCKED_KEY_BYTES + 5)
@@ -29,7 +29,7 @@ def a_client_that_waits_for_many_keys(t: Trial, size: int) -> None:
     block(t, [size])
 
 
-# A command that waits is counted as it is in an entry, with the lengths of its arguments.
+# A blocked command counts with its size in a log entry, which includes the lengths of its arguments.
 @stated.BLOCKED.case("OVERLOADED", slack=512 * KIB)
 def clients_that_wait_for_many_keys(t: Trial, size: int) -> None:
     block(t, pieces(size, stated.BLOCKING_COMMAND.size))
@@ -90,7 +90,7 @@ def track(t: Trial, keys: Sequence[bytes], at_a_time: int) -> None:
 
 @stated.TRACKED_KEYS.case(None, single=True, short=True, shards=NEVER)
 def the_number_of_tracked_keys_is_a_setting(t: Trial, size: int) -> None:
-    """The limit of bytes comes before the default."""
+    """Lowers the setting, because with the default the byte limit would be reached first."""
     assert int(t.ask("CONFIG", "GET", "tracking-table-max-keys")[1]) == size
     t.ask("CONFIG", "SET", "tracking-table-max-keys", 1000)
     link = tracking(t)
@@ -111,7 +111,7 @@ def long_tracked_keys(t: Trial, size: int) -> None:
 
 @stated.TRACKED_READ.case("everything is invalidated", short=True)
 def a_tracked_read_of_many_keys(t: Trial, size: int) -> None:
-    """The keys have one slot, or shards would each get a part of the read."""
+    """The keys share one slot, because the read would otherwise be divided among the shards."""
     track(t, [b"{a}" + name for name in names(size)], size)
 
 
@@ -121,7 +121,7 @@ def broadcast(t: Trial, prefixes: Sequence[bytes]) -> Resp:
 
 @stated.PREFIXES.case("at most 1024 prefixes", shards=NEVER)
 def many_long_prefixes(t: Trial, size: int) -> None:
-    """No prefix may begin with another, which invites comparing each with each."""
+    """A prefix must not start with another prefix, and a naive check would compare all pairs."""
     prefixes = names(size, 15 * KIB)
     link = broadcast(t, prefixes)
     t.ask("SET", prefixes[-1], "v")
@@ -137,7 +137,7 @@ def many_prefixes_of_a_node(t: Trial, size: int) -> None:
 
 
 def invalidate(t: Trial, size: int, count: int) -> None:
-    """One write invalidates keys of `size` bytes in all for `count` clients."""
+    """Sends one write that causes a total of `size` bytes of invalidations across `count` clients."""
     links, keys = [tracking(t, "BCAST") for _ in range(count)], names(-(-size // count // (16 * KIB)), 16 * KIB)
     t.ask("MSET", *(word for key in keys for word in (key, b"v")))
     for link in links:
@@ -189,7 +189,7 @@ def a_long_pattern_that_nearly_matches(t: Trial, size: int) -> None:
 
 @stated.SUBSCRIPTIONS.case(None, single=True)
 def many_subscriptions_of_a_connection(t: Trial, size: int) -> None:
-    """The node's limit of bytes comes first. `many_channels` goes up to that."""
+    """The node's byte limit is reached before this limit. `many_channels` tests up to the byte limit."""
     link = t.resp()
     assert link("SUBSCRIBE", *names(size)).startswith("OVERLOADED")
     assert link.ask("PUBSUB", "NUMSUB", names(1)[0]) == [names(1)[0], 0], "a refused command subscribes to nothing"
@@ -229,13 +229,13 @@ def leave_messages_unread(t: Trial, size: int, count: int, length: int) -> None:
         raise Refusal("disconnected") from None
 
 
-# The kernel takes up to 4 MiB for each subscriber.
+# The kernel buffers up to 4 MiB for each subscriber.
 @stated.MESSAGES_OF_ONE.case("disconnected", slack=64 * KIB, step=8 * MIB)
 def large_messages_for_a_slow_subscriber(t: Trial, size: int) -> None:
     leave_messages_unread(t, size, 1, MIB)
 
 
-# Each message counts with its channel and a head.
+# Each message counts with its channel name and a header.
 @stated.MESSAGES_OF_ONE.case("disconnected", slack=8 * MIB, step=8 * MIB)
 def small_messages_for_a_slow_subscriber(t: Trial, size: int) -> None:
     leave_messages_unread(t, size, 1, 512)

@@ -1,4 +1,4 @@
-"""Compares the list of limits with the manual and with limits.rs, so that no limit lacks a case and no figure differs."""
+"""Compares the list of limits with the manual and with limits.rs, so that every limit has a case and all values agree."""
 
 import re
 from collections import Counter
@@ -8,17 +8,17 @@ from .limit import Limit, figures
 from .stated import HTTP_PAGE, LIMITS_PAGE, PACES
 
 CONSTANTS = "crates/api/src/limits.rs"
-# The tables of limits: the page, the heading, and the columns with figures.
+# The manual's tables of limits: the page, the heading, and the columns that contain values.
 TABLES = [(LIMITS_PAGE, "## Sizes and counts", slice(1, 2)), (LIMITS_PAGE, "## Clients that have not logged in", slice(1, None)),
           (HTTP_PAGE, "## Limits", slice(1, 2))]
-# Links, code, and the status that HTTP answers with.
+# Text whose numbers are not limits: links, code, and the HTTP status 503.
 NO_FIGURES = re.compile(r"\[\d+\]\([^)]*\)|\]\([^)]*\)|`[^`]*`|\b503\b")
 
 Read = Callable[[str], str]
 
 
 def table(text: str, heading: str, columns: slice) -> dict[str, list[int]]:
-    """The figures of each row, by its first cell."""
+    """Returns the numbers in each row of a table, keyed by the row's first cell."""
     section = text.split(f"\n{heading}\n")[1].split("\n#")[0]
     rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in section.splitlines() if line.startswith("|")]
     return {cells[0]: figures(NO_FIGURES.sub("", " ; ".join(cells[columns]))) for cells in rows[2:]}
@@ -29,7 +29,7 @@ def constants(read: Read) -> dict[str, int]:
 
     def value(name: str) -> int:
         operands = {other: value(other) for other in re.findall(r"\b[A-Z]\w+", expressions[name])}
-        # Rust's arithmetic on integers is Python's, except for the division.
+        # Rust's integer arithmetic has the same syntax as Python's, except for division.
         return int(eval(expressions[name].replace("/", "//"), {"__builtins__": {}}, operands))
     return {name: value(name) for name in expressions}
 
@@ -81,7 +81,7 @@ def differences(limits: Sequence[Limit], read: Read) -> list[str]:
 
 
 def overlooked(limits: Sequence[Limit], read: Read) -> Iterator[str]:
-    """Tests this check: the changes that it fails to notice."""
+    """Tests the check itself, and yields the deliberate changes that the check fails to detect."""
     page, databases = LIMITS_PAGE, "| databases | 16 | |"
     changes = [(page, databases, f"{databases}\n| tables | 3 |"), (page, databases, "| databases | 17 |"),
                (page, databases, "| databases | 16, and 16 in a script |"), (page, databases + "\n", ""),

@@ -211,7 +211,7 @@ PLAN_CLIENTS = limit("plan-clients", "8", ONLY_HTTP, "", row("report of `quorate
 PLAN_PREFIXES = limit("plan-prefixes", "1,024", ONLY_HTTP, "", row("report of `quorate shard plan`"))
 NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("docs/reference/settings.md", "The name of this node"))
 
-# Constants of limits.rs that only set a pace: nothing is refused at them, and no client can tell where they are.
+# Constants of limits.rs that only pace the work. They reject nothing, and clients cannot observe their values.
 PACES = {
     "ENTRY_BYTES_TARGET": "where a batch is closed",
     "OUTPUT_BYTES_PAUSE": "where a connection waits for its client; `unread-of-one` goes through it",

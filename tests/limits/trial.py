@@ -17,13 +17,13 @@ from .wire import DEADLINE_SECONDS, Command, Grpc, Http, Resp, checked
 
 
 def pieces(size: int, most: int) -> list[int]:
-    """`size` in parts of nearly the same size, none above `most`."""
+    """Splits `size` into nearly equal parts of at most `most`."""
     count = -(-size // most)
     return [size // count + (at < size % count) for at in range(count)]
 
 
 def names(count: int, length: int = 8, first: int = 0) -> list[bytes]:
-    """Different names in ascending order. They differ only at their ends, which makes comparing them expensive."""
+    """Returns distinct names in ascending order. They differ only at their ends, which makes comparing them expensive."""
     return [b"%0*x" % (length, number) for number in range(first, first + count)]
 
 
@@ -42,7 +42,7 @@ def until(what: str, question: Callable[[], object]) -> None:
 
 
 def as_resp(reply: Any) -> Any:
-    """A reply of /v1/commands as RESP2 has it."""
+    """Converts a reply of /v1/commands to its RESP2 form."""
     match reply:
         case str():
             return reply.encode()
@@ -58,7 +58,7 @@ def as_resp(reply: Any) -> Any:
 
 
 class Trial(ExitStack):
-    """Its connections go to `node`, and are closed at its end."""
+    """One run of a case. Its connections go to `node`, and are closed when the trial ends."""
 
     def __init__(self, nodes: Nodes, node: Any, protocol: str) -> None:
         super().__init__()
@@ -67,7 +67,7 @@ class Trial(ExitStack):
         self.start()
 
     def start(self) -> None:
-        """What the nodes have done so far was preparation, and does not count."""
+        """Starts the measurement, so that the nodes' earlier work does not count."""
         self.nodes.settle()
         self.started = self.nodes.seconds()
 
@@ -95,7 +95,7 @@ class Trial(ExitStack):
         return (HttpFront if self.protocol == HTTP else JsonFront)(lambda: self.http(is_slow))
 
     def run(self, commands: Sequence[Command], **options: object) -> list[Any]:
-        """Redis commands in this trial's protocol. `options` are fields of /v1/commands."""
+        """Runs Redis commands over this trial's protocol. `options` are fields of /v1/commands."""
         if self.protocol == RESP:
             return self.link.run(commands)
         body = {"commands": [[word.decode() if isinstance(word, bytes) else word for word in command] for command in commands], **options}
@@ -114,7 +114,7 @@ class Trial(ExitStack):
         return next(int(line.split()[1]) for line in lines if line.startswith("quorate_versioned_watchers "))
 
     def prepare(self, commands: Sequence[Command]) -> None:
-        """Commands that must work at any size."""
+        """Runs setup commands, which must succeed at any size, and then restarts the measurement."""
         try:
             for some in chunks(commands, 16):
                 self.link.run(some)
@@ -124,10 +124,10 @@ class Trial(ExitStack):
 
 
 def clear(nodes: Nodes) -> None:
-    """Removes what a trial has left."""
+    """Removes the data that a trial has left."""
     link = nodes.links[0]
     for node in nodes.all[:3]:
-        # The probe stays, and the link that asks.
+        # Two connections remain: the probe and the connection that sends INFO.
         until("the connections have ended", lambda: nodes.info(node, "connected_clients") <= 2 and not nodes.info(node, "blocked_clients"))
     link.must("FLUSHALL")
     link.must("FUNCTION", "FLUSH")

@@ -19,7 +19,7 @@ Command = Sequence[bytes | str | int]
 
 
 def connect(port: int, is_slow: bool = False) -> socket.socket:
-    """`is_slow`: the kernel takes little that the client has not read, so that the node must keep it."""
+    """Connects to a node. With `is_slow`, the receive buffer is small, so the node must buffer the unread replies."""
     link = socket.socket()
     link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     # Thousands of closed connections must not use up the ports.
@@ -32,7 +32,7 @@ def connect(port: int, is_slow: bool = False) -> socket.socket:
 
 
 def readable(links: Iterable[socket.socket], seconds: float = 0) -> int:
-    """How many have something to read, or have ended."""
+    """Counts the sockets that are readable or closed."""
     poll = select.poll()
     for link in links:
         poll.register(link, select.POLLIN)
@@ -63,7 +63,7 @@ class Resp(resp.Resp):
             try:
                 self.socket.sendall(request)
             except OSError:
-                pass  # The reader finds the node's last words, or the end.
+                pass  # The reader gets the node's last reply or the end of the stream.
         writer, replies = threading.Thread(target=write, daemon=True), []
         writer.start()
         try:
@@ -89,7 +89,7 @@ class Http(http.client.HTTPConnection):
         return self.begin(method, path, body, headers).read()
 
     def answer(self, response: http.client.HTTPResponse | None = None) -> http.client.HTTPResponse:
-        """Without a `response`: the one to what was written to the socket."""
+        """Checks the status of `response`. Without a `response`, reads the response to a request that was written directly to the socket."""
         if response is None:
             response = http.client.HTTPResponse(self.socket)
             response.begin()
@@ -103,7 +103,7 @@ def varint(number: int) -> bytes:
 
 
 def message(*fields: tuple[int, bytes | int]) -> bytes:
-    """Protocol Buffers."""
+    """Encodes a Protocol Buffers message."""
     return b"".join(varint(tag << 3) + varint(value) if isinstance(value, int) else varint(tag << 3 | 2) + varint(len(value)) + value
                     for tag, value in fields)
 
@@ -150,7 +150,7 @@ FRAME_BYTES, FIRST_WINDOW, WIDE_WINDOW = 16 * 1024, 65535, 2**31 - 1
 
 
 class Grpc:
-    """HTTP/2 by hand: gRPC's own library reads by itself, and holds back the calls that a server would refuse."""
+    """A minimal HTTP/2 client. The gRPC library reads automatically, and holds back the calls that a server would reject."""
 
     def __init__(self, port: int, is_slow: bool = False) -> None:
         try:

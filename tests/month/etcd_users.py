@@ -1,4 +1,4 @@
-"""What etcd's clients do all month. Each is started once."""
+"""The etcd clients that run throughout the simulated month. Each is started only once."""
 
 import subprocess
 from pathlib import Path
@@ -11,7 +11,7 @@ from nodes import PASSWORD, Member, Nodes
 
 # Debian's python3-etcd3 is for Debian's interpreter.
 PYTHON = "/usr/bin/python3"
-# Longer than any outage here: etcdctl gives a lease up if it can't renew it within its TTL.
+# Longer than any outage in this test, because etcdctl abandons a lease that it cannot renew within its TTL.
 LOCK_TTL = "--ttl=120"
 
 
@@ -22,7 +22,7 @@ def require_programs() -> None:
 
 
 class Writer:
-    """python-etcd3, which logs in once and never again. It knows one node."""
+    """A python-etcd3 client that connects to a single node and logs in only once."""
 
     def __init__(self, node: Member) -> None:
         command = [PYTHON, "-B", str(Path(__file__).with_name("etcd3_writer.py")), str(node.port), PASSWORD]
@@ -39,7 +39,7 @@ class Writer:
 
 
 class EtcdUsers:
-    """At each node a writer, a watcher of frequent changes, and one of a key that changes only at the end. And a lock with a queue."""
+    """Runs a contended lock, and on each node a writer, a watcher of frequent changes, and a watcher of a key that changes only at the end."""
 
     def __init__(self, nodes: Nodes) -> None:
         self.work_dir, self.keys = nodes.work, list[str]()
@@ -67,7 +67,7 @@ class EtcdUsers:
         assert "office/" not in self.waiter.said(), "the lock has two holders"
 
     def hear(self, watchers: list[Process], keys: list[str]) -> None:
-        """Each has seen these keys once and in order."""
+        """Asserts that each watcher has seen `keys` exactly once and in order."""
         def seen(watcher: Process) -> list[str]:
             watcher.check()
             return [line for line in watcher.said().splitlines() if line.startswith(("busy/", "quiet/"))]

@@ -1,4 +1,4 @@
-"""Clients work, all clocks of the nodes jump ahead, and now and then a node restarts. That repeats until a month has passed."""
+"""Simulates a month by repeatedly running clients, advancing all clocks of the nodes, and occasionally restarting a node."""
 
 import argparse
 import importlib.util
@@ -15,7 +15,7 @@ from kit.folders import Folder, print_logs
 from kit.network import can_isolate, run_isolated
 from nodes import DAY, MIB, Nodes
 
-# In each season, the cache is written so many times over.
+# How many times the cache's capacity is written in each season, which is one phase of the run.
 TURNOVER = 1.5
 # A season ends with a restart, of which there are four kinds.
 SEASONS_MIN, SEASON_JUMPS_MAX = 4, 20
@@ -23,7 +23,7 @@ JUMPS_MIN = 2 * SEASONS_MIN
 
 
 def live(work: Path, binary: str, options: argparse.Namespace) -> None:
-    # They need what `main` has checked.
+    # These modules require the dependencies that `main` has checked.
     from redis_users import SEASONS, Cache, Jobs, Subscribers
     from upkeep import Levels, Timers
 

@@ -1,4 +1,4 @@
-"""Three nodes with passwords and one clock that jumps."""
+"""Three nodes with passwords, and a shared clock that can jump ahead."""
 
 import ctypes
 import mmap
@@ -15,12 +15,12 @@ from kit.ports import QUORATE_PORTS
 PASSWORD = "for-a-month"
 MIB, HOUR, DAY = 1 << 20, 3600, 24 * 3600
 BACKUPS_KEPT = 3
-# The first node is never restarted, so it grows as old as the run.
+# The first node is never restarted, so its uptime covers the whole run.
 ENGINES = ["memory", "memory", "disk"]
 
 
 class Clock:
-    """The time of the nodes. Clients keep that of the machine."""
+    """The simulated time of the nodes. Clients use the host's real time."""
 
     def __init__(self, work: Path) -> None:
         file, library = work / "clock", work / "clock.so"
@@ -41,7 +41,7 @@ class Member(Node):
     def __init__(self, nodes: "Nodes", at: int) -> None:
         work, name = nodes.work, f"n{at + 1}"
         self.engine, self.data = ENGINES[at], work / name
-        # All that is timed keeps its default. The sizes are small, so that each is reached early in the month.
+        # All intervals and timeouts keep their defaults. The size limits are small, so that each is reached early in the month.
         flags = [
             *bootstrap_flags([f"127.0.0.1:{port}" for port in QUORATE_PORTS]),
             f"--password-file={work}/password", f"--cluster-secret-file={work}/secret",
@@ -65,7 +65,7 @@ class Member(Node):
         return int(Path(f"/proc/{self.process.pid}/status").read_text().split(f"\n{field}:")[1].split()[0])
 
     def resident(self) -> int:
-        """In bytes, without the pages of the program's file, of which a debug build has very many."""
+        """Returns the resident memory in bytes, excluding the pages of the executable, which is very large in a debug build."""
         return self.process_status("RssAnon") * 1024
 
     def open_files(self) -> int:

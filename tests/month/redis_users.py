@@ -1,4 +1,4 @@
-"""What Redis clients do all month: a job queue, subscribers, and a cache. Each is set up once."""
+"""The Redis clients that run throughout the simulated month: a job queue, subscribers and a cache. Each is set up only once."""
 
 import random
 import sys
@@ -13,7 +13,7 @@ from nodes import DAY, MIB, PASSWORD, Nodes
 
 T = TypeVar("T")
 
-# What a key with an expiry takes besides its value, roughly.
+# The approximate memory that a key with a TTL uses in addition to its value.
 KEY_BYTES = 160
 BATCH_BYTES = MIB // 4
 # The sizes of the cache's values, season by season. A short run ends before the last, which takes a debug build minutes.
@@ -31,7 +31,7 @@ def connect(port: int, database: int = 0) -> Any:
 
 
 def persist(what: str, action: Callable[[], T]) -> T:
-    """Repeats what may be repeated. A slow machine can lose its leader at any time."""
+    """Retries an idempotent action, because a cluster on a slow machine can lose its leader at any time."""
     def attempt() -> list[T]:
         try:
             return [action()]
@@ -51,14 +51,14 @@ class Jobs:
     def __init__(self, nodes: Nodes, chance: random.Random) -> None:
         self.chance, self.record, self.sent = chance, nodes.work / "jobs", 0
         self.record.touch()
-        # RQ mixes slots.
+        # RQ uses cross-slot commands, so with shards it runs in database 1.
         database = 1 if nodes.shards else 0
         self.queues = [rq.Queue(connection=connect(node.port, database)) for node in nodes.all]
         self.workers = [spawn(nodes.work, f"worker-{node.name}", ["env", f"PYTHONPATH={':'.join(sys.path)}", sys.executable, "-B", __file__,
                                                                     str(node.port), str(database)]) for node in nodes.all]
 
     def work(self) -> None:
-        # The workers that have waited longest get them, so each gets one.
+        # Jobs go to the workers that have waited longest, so each worker gets one job.
         for _ in self.workers:
             queue = self.chance.choice(self.queues)
             persist("a job is queued", lambda: queue.enqueue("redis_users.do_job", str(self.record), self.sent))
@@ -80,7 +80,7 @@ class Jobs:
 
 
 class Subscribers:
-    """One at each node. redis-py subscribes again when its connection has ended."""
+    """One subscriber per node. redis-py resubscribes after its connection closes."""
 
     def __init__(self, nodes: Nodes, chance: random.Random) -> None:
         self.chance, self.rounds = chance, 0
@@ -104,7 +104,7 @@ class Subscribers:
             persist("a message is published", lambda: publisher.publish("news", greeting))
             return have_heard(greeting)
 
-        # Nothing is kept for a subscriber whose node restarts. Once it is back, it must get all.
+        # Messages are not buffered while a subscriber's node restarts. After reconnecting, the subscriber must receive every message.
         eventually("every subscriber listens", greet)
         news = [f"news {self.rounds}.{number}" for number in range(5)]
         for text in news:
@@ -117,7 +117,7 @@ class Subscribers:
 
 
 class Cache:
-    """Some of its first small and tiny values are read all month. They stay, scattered over the memory that later values need."""
+    """A cache in which some early small values stay hot all month. They remain scattered over the memory that later values need."""
 
     def __init__(self, nodes: Nodes, chance: random.Random) -> None:
         self.chance, self.client, self.written = chance, connect(nodes.oldest.port), 0

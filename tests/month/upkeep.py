@@ -1,4 +1,4 @@
-"""What the nodes must do by themselves as time passes, and what must not grow meanwhile."""
+"""Checks the periodic maintenance that nodes must run automatically, and that their resource usage does not grow."""
 
 import os
 from collections import defaultdict
@@ -8,16 +8,16 @@ from kit.polling import eventually
 from nodes import BACKUPS_KEPT, DAY, HOUR, MIB, Member, Nodes
 from redis_users import connect, persist
 
-# A full cache returns to so many times --max-memory above an empty node.
+# The resident memory of a full cache must return to at most this multiple of --max-memory above that of an empty node.
 RESIDENT_MAX = 1.3
-# Besides that, each shard keeps its newest entries, and buffers for its log and links.
+# In addition, each shard keeps its newest entries, and buffers for its log and links.
 SHARD_BYTES = 2 * MIB
-# By so much a level may rise: a factor, and an amount for each Raft group.
+# The allowed growth of each resource, as a factor and an additional amount per Raft group.
 SLACK = {"threads": (1.0, 2), "open files": (1.0, 4), "disk MiB": (1.25, 0), "memory MiB": (1.25, 0)}
 
 
 class Timers:
-    """Proves that the jumps reach the product: hourly and daily things happen."""
+    """Checks that the clock jumps reach the nodes, by observing their hourly and daily tasks."""
 
     def __init__(self, nodes: Nodes) -> None:
         self.nodes, self.client = nodes, connect(nodes.oldest.port)
@@ -59,7 +59,7 @@ def disk_bytes(directory: Path) -> int:
 
 
 class Levels:
-    """Threads, files, disk and memory of each node."""
+    """Tracks the threads, open files, disk usage and memory of each node."""
 
     def __init__(self, nodes: Nodes) -> None:
         self.nodes = nodes
@@ -68,7 +68,7 @@ class Levels:
 
     def note(self) -> None:
         for node in self.nodes.all:
-            # A file may be removed while they are counted.
+            # Retry, because a file may be removed during the count.
             disk = eventually("the files are counted", lambda: disk_bytes(node.data))
             for name, value in zip(SLACK, [node.process_status("Threads"), node.open_files(), disk // MIB, node.resident() // MIB], strict=True):
                 self.series[node.name, name].append(value)
@@ -90,7 +90,7 @@ class Levels:
         return ", ".join(f"{node.name} {share(node):.2f}" for node in in_memory)
 
     def finish(self) -> None:
-        """Levels rise and fall. Something has grown if the last quarter of the run never comes down to the peak of the first half."""
+        """Fails if a resource has leaked, meaning that its minimum in the last quarter of the run exceeds its peak in the first half."""
         for (node, name), values in self.series.items():
             early, late = max(values[:len(values) // 2]), min(values[-(len(values) // 4):])
             print(f"  {node} {name}: up to {early} in the first half, {late} to {max(values[-(len(values) // 4):])} in the last quarter")

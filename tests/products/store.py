@@ -26,7 +26,7 @@ def debian(package: str, path: str) -> list[str]:
 
 
 class Store(EtcdCluster):
-    """A cluster of which the product knows only `port`, which belongs to a follower at first."""
+    """A cluster that the product reaches only through `port`, which initially belongs to a follower."""
 
     restarts = 0
 

@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
-"""check_stored.py BINARY: does it open, whole, the data of every type that releases have stored in tests/data/*/types?
-And does a replay of their logs come to the same digest? If not, members of two versions would stop over it.
-The same for the backups and archived logs in tests/data/archives, for the sharded clusters in tests/data/*/shards,
-and for the directories in tests/data/*/redis-server.
+"""check_stored.py BINARY: checks that BINARY reads all data of every type that releases have stored in tests/data/*/types.
+Replaying their logs must also produce the same digest, or a mixed-version cluster would stop on the mismatch. The same checks cover the backups
+and archived logs in tests/data/archives, the sharded clusters in tests/data/*/shards, and the directories in tests/data/*/redis-server.
 
-One line for each thing that is not as it was, then a last line; the exit code is 0 when there was none, else 1.
+Prints one line per difference and a summary. The exit code is 0 if there was no difference, and 1 otherwise.
 
 check_stored.py BINARY PREFIX: checks only the cases whose name starts with PREFIX, such as 3c7b5cab/shards.
 check_stored.py --make BINARY FOLDER: adds the archives that FOLDER lacks, with the binary of a release.
@@ -41,7 +40,7 @@ ENGINES = ("memory", "disk")
 FAR_MS = 4_000_000_000_000
 SCRIPT = "return redis.call('HGET', KEYS[1], ARGV[1])"
 LIBRARY = "#!lua name=kept\nredis.register_function('field', function(keys, args) return redis.call('HGET', keys[1], args[1]) end)"
-# The archives are older than the default, by which their history would be compacted.
+# The archives are older than the default history retention, which would compact their history.
 KEEP_HISTORY = ["--history-time", "36500d"]
 # `stopped` and `killed` have every type, small and large; `stopped` also has a backup. `commands` is a log of every
 # command, of which only the digest is compared.
@@ -170,7 +169,7 @@ def send_every_command(node: Node) -> None:
         send(link, collections(name, size))
         for command in changes(name):
             link.must(*command)
-    # A replay ends at the commit index in the log, which is behind the last entry.
+    # A replay ends at the commit index stored in the log, which lags behind the last entry.
     for turn in range(3):
         link.must("SET", "last", turn)
 
@@ -292,7 +291,7 @@ def make(binary: str, data: str) -> None:
 
 
 def send_other_entries(binary: str, node: Node) -> None:
-    """The kinds of entries and parts that `send_every_command` does not make."""
+    """Produces the kinds of log entries and parts that `send_every_command` does not."""
     link, waiter = node.resp(), node.resp()
     waiter.send("BLPOP", "awaited", 0)
     until("a client waits", lambda: b"blocked_clients:1" in link.must("INFO", "clients"))

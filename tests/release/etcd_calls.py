@@ -1,7 +1,7 @@
-"""Every method of etcd's API, over gRPC and through the JSON gateway. Nothing here uses the product's definitions of
-the messages: a field of a request is written as its number and its name, and a response of gRPC is kept by its numbers.
+"""Calls every method of etcd's API over gRPC and through the JSON gateway. The module is independent of the product's message definitions: requests
+specify each field's number and name, and gRPC responses are recorded by field number.
 
-Recordings know a call by its number, so add new ones at the end."""
+Recordings identify a call by its position, so add new calls at the end."""
 
 import base64
 import hashlib
@@ -21,7 +21,7 @@ class Call(NamedTuple):
     grpc: str
     gateway: str
     request: Message
-    # How many responses to wait for, if the stream does not end by itself.
+    # The number of responses to wait for, if the stream does not end on its own.
     streamed: int = 0
 
 
@@ -126,7 +126,7 @@ CALLS = [
 ]
 LOGIN = Call("etcdserverpb.Auth/Authenticate", "auth/authenticate", {"1 name": "root", "2 password": PASSWORD})
 HEALTH = Call("grpc.health.v1.Health/Check", "", {})
-# Their numbers are sizes, indexes, hashes and what is left of a time.
+# Calls whose responses contain variable numbers: sizes, indexes, hashes and remaining TTLs.
 WITH_FIGURES = ("lease/timetolive", "maintenance/status", "maintenance/hash")
 
 
@@ -161,7 +161,7 @@ def take_varint(rest: bytearray) -> int:
 
 
 def fields(body: bytes, nested: bool = True) -> Message:
-    """The values of each field by its number. With `nested`, bytes that begin as only a field can are a message."""
+    """Decodes a protobuf message into values by field number. With `nested`, bytes that start like a field are decoded as a message."""
     found: Message = {}
     rest = bytearray(body)
     while rest:
@@ -175,7 +175,7 @@ def fields(body: bytes, nested: bool = True) -> Message:
 
 
 def frames(stream: bytes) -> list[bytes]:
-    """The whole messages in a stream of gRPC."""
+    """Splits a gRPC stream into its complete messages."""
     end = 5 + int.from_bytes(stream[1:5], "big")
     return [stream[5:end], *frames(stream[end:])] if len(stream) >= end else []
 
@@ -184,7 +184,7 @@ def over_grpc(node: Node, call: Call, token: str, nested: bool = True) -> Messag
     request, headers, body = node.dir + ".request", node.dir + ".headers", as_protobuf(call.request)
     with open(request, "wb") as file:
         file.write(b"\0" + len(body).to_bytes(4, "big") + body)
-    # A stranger is refused before the body is read. That resets the stream, and curl 7 then drops the answer.
+    # An unauthenticated call is rejected before its body is read. That resets the stream, and curl 7 then drops the response.
     data = ["-X", "POST"] if call is CALLS[0] and token in ("", "wrong") else ["--data-binary", "@" + request]
     curl = ["curl", "-sN", "--http2-prior-knowledge", "-H", "content-type: application/grpc", "-H", "te: trailers", "-H", f"token: {token}",
             "-D", headers, *data, f"http://{node.addr}/{call.grpc}"]

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""make_data.py BINARY OUT [CASE ...]: what a release stores, small and rich, as OUT/CASE.tar.zst and OUT/manifest.json.
+"""make_data.py BINARY OUT [CASE ...]: stores small, varied data directories of a release as OUT/CASE.tar.zst and OUT/manifest.json.
 
-Run once per release (some minutes), with OUT tests/data/COMMIT; tests/processes/stored.rs opens all that is there."""
+Run it once per release, with tests/data/COMMIT as OUT. It takes a few minutes. tests/processes/stored.rs opens all of these archives."""
 
 import json
 import os
@@ -35,7 +35,7 @@ def noise(seed, size):
 
 
 def pattern(seed, size):
-    """Bytes that differ by seed and compress to nothing."""
+    """Returns highly compressible bytes that depend on `seed`."""
     return (noise(seed, 997) * (size // 997 + 1))[:size]
 
 
@@ -58,17 +58,17 @@ def shapes():
 
 
 def fill(node, large):
-    """Writes everything; returns what must be there, as far as it is known without asking."""
+    """Writes all test data, and returns the expected values that are known without querying the node."""
     link, known = node.resp(), {(0, key): value for key, value in shapes().items()}
     if large:
-        # Past a segment of the log, so that whole files of it go.
+        # Write more than one log segment, so that whole segment files are removed.
         for turn in range(5):
             link.must("SET", "20 mb", pattern(turn, 20 << 20))
         known[0, b"20 mb"] = pattern(4, 20 << 20)
     for (_, key), value in known.items():
         if key != b"20 mb":
             link.must("SET", key, value)
-    # What commands leave behind, encodings included.
+    # Values and encodings that result from commands.
     for parts in [
         ("INCR", "n:incr"), ("INCRBY", "n:incr", 41), ("DECRBY", "n:decr", 7), ("INCRBYFLOAT", "n:float", "10.5"),
         ("INCRBYFLOAT", "n:float", "0.1"), ("INCRBYFLOAT", "n:float", "3.0e-5"), ("SET", "n:digits", "12"),
@@ -89,10 +89,10 @@ def fill(node, large):
         link.must(*parts)
     for parts in [("MULTI",), ("SET", "x:1", "in a block"), ("INCR", "text"), ("INCR", "x:2"), ("EXEC",)]:
         link.must(*parts)
-    # Tombstones of keys that watches ask for.
+    # Create tombstones, which WATCH checks.
     dead = [f"gone:dead:{number}" for number in range(600)]
     link.pipe([("SET", key, "1") for key in dead] + [("DEL", key) for key in dead])
-    # Every database; one with more keys than a page of SCAN.
+    # Use every database, and give one of them more keys than a page of SCAN.
     for db in range(16):
         link.must("SELECT", db)
         rows = {b"in %d:%d" % (db, number): b"%d" % (number * db) for number in range(1200 if db == 1 else 5)}
@@ -106,7 +106,7 @@ def fill(node, large):
     swapped = {14: 15, 15: 14}
     known = {(swapped.get(db, db), key): value for (db, key), value in known.items() if db != 13}
     known[13, b"after the flush"] = b"1"
-    # Over HTTP, with names that make repetition safe.
+    # Write over HTTP with idempotency keys.
     for number in range(20):
         answer = http_("PUT", node.port, f"/v1/kv/h%2F{number}" + ("?ttl=30000d" if number % 2 else ""), f"v{number}",
                        {"Idempotency-Key": f"made {number}"})
@@ -118,7 +118,7 @@ def fill(node, large):
 
 
 def big_database(node, db, keys=12_000):
-    """Enough keys that it takes a second to clear them."""
+    """Writes enough keys that clearing them takes about a second."""
     link = node.resp(db)
     names = [f"crowd:{number}" for number in range(keys)]
     link.pipe([["MSET"] + [part for name in names[at:at + 500] for part in (name, "1")] for at in range(0, keys, 500)])
@@ -126,7 +126,7 @@ def big_database(node, db, keys=12_000):
 
 
 def snapshot_now(node, size):
-    """Makes the log larger than the data, so that a snapshot with all of it follows and the log is cut."""
+    """Makes the log larger than the data, which triggers a complete snapshot and truncates the log."""
     before = http_("GET", node.port, "/v1/node").json()["snapshot"]["index"]
     link = node.resp()
     for turn in range(3):
@@ -137,7 +137,7 @@ def snapshot_now(node, size):
 
 
 def checked_rows(node, known):
-    """Everything in the store, compared with what was written."""
+    """Reads the whole store, checks it against the `known` values, and returns its rows."""
     time.sleep(1)
     rows = read_all(node)
     found = {(row[0], row[1]): row[3] for row in rows}
@@ -153,7 +153,7 @@ def swap(rows, one, other):
 
 
 class Case:
-    """Directories that are kept together, and what is in them."""
+    """A set of data directories that are archived together, and their expected contents."""
 
     def __init__(self, out, name):
         self.out, self.name, self.dir = out, name, os.path.join(home(), name)
@@ -166,7 +166,7 @@ class Case:
         return node
 
     def keep(self, binary, nodes):
-        """Notes the nodes with what `quorate inspect` says of each, drops holes and packs it all."""
+        """Records the output of `quorate inspect` for each node, and packs the directories into a sparse archive."""
         for node in nodes:
             entry = {"name": node.name, "engine": node.engine, "port": node.port, "inspect": {}}
             for what in ("engine", "log", "snapshot"):
@@ -175,7 +175,7 @@ class Case:
                     raise Failed(f"{self.name}/{node.name}: inspect {what}: {trouble.decode()}")
                 entry["inspect"][what] = json.loads(text)
             for one in entry["inspect"]["log"]["entries"]:
-                del one["data"]  # For people.
+                del one["data"]  # This text is for humans, and is not compared.
             self.facts["nodes"].append(entry)
         for node in nodes:
             os.remove(node.log)
@@ -195,7 +195,7 @@ class Case:
 
 
 def one_stopped(binary, out, engine):
-    """A node alone, stopped in good order, with a backup that was made on the way."""
+    """A single node that was shut down gracefully, with a backup made along the way."""
     case = Case(out, f"one-{engine}-stopped")
     node = case.node(binary, "n1", engine, "--bootstrap").start().ready()
     known = fill(node, large=True)
@@ -207,7 +207,7 @@ def one_stopped(binary, out, engine):
 
 
 def one_killed(binary, out, engine):
-    """A node alone, killed while a flushed database is being cleared; the backup is of that moment, too."""
+    """A single node that was killed while clearing a flushed database, with a backup made during the clearing."""
     case = Case(out, f"one-{engine}-killed")
     node = case.node(binary, "n1", engine, "--bootstrap").start().ready()
     known = fill(node, large=False)
@@ -234,8 +234,8 @@ def one_killed(binary, out, engine):
 
 
 def later(binary, out, engine):
-    """A node whose clock was far ahead. Timestamps never go back, so what it remembers for a quarter of an hour (named
-    requests, keys that live for an hour) is still remembered whenever the directory is opened."""
+    """A node whose clock was far ahead. Timestamps never go backwards, so short-lived data, such as idempotency keys and keys with a TTL of one hour,
+    is still present whenever the directory is opened."""
     case = Case(out, f"later-{engine}")
     code, library, _ = run("faketime", "-m", "-f", "+0", "sh", "-c", "printf %s $LD_PRELOAD")
     if code:
@@ -312,7 +312,7 @@ def three(binary, out, engine, killed):
     members = http_("GET", living[0].port, "/v1/cluster/members").json()["members"]
     case.facts["members"] = sorted([it["id"], it["voter"], it["wish"]] for it in members)
     if killed:
-        # Power fails while somebody writes.
+        # Simulate a power failure during writes.
         link, acknowledged = living[0].resp(), [0]
 
         def write():
@@ -337,7 +337,7 @@ def three(binary, out, engine, killed):
     for name in ("n3", "n5"):
         os.remove(nodes[name].log)
     if killed:
-        # The drill: a survivor becomes a new cluster. Its directory is a case of its own.
+        # Recover a survivor as a new cluster. Its directory becomes a separate case.
         alone = Case(out, "recovered")
         shutil.copytree(living[1].dir, os.path.join(alone.dir, "n2"))
         code, _, trouble = run(binary, "recover", "--data-dir", os.path.join(alone.dir, "n2"), "--yes")
@@ -355,7 +355,7 @@ def three(binary, out, engine, killed):
 
 
 def demo(binary, out):
-    """The folder of `quorate demo`, which the next one resumes."""
+    """The folder of `quorate demo`, which a later demo must be able to resume."""
     case = Case(out, "demo")
     first = port()
     folder = os.path.join(case.dir, "demo")
@@ -399,7 +399,7 @@ def main():
     version = run(binary, "--version")[1].decode().strip()
     with open(path, "w") as file:
         text = json.dumps({"version": version, "cases": cases}, separators=(",", ":"))
-        # A key a line: names are spelled as in a URL and have no brackets.
+        # Write one key per line. Key names are percent-encoded, so they contain no brackets.
         file.write(text.replace("],[", "],\n[").replace(":[[", ":[\n[") + "\n")
     print(f"{version}: {len(cases)} cases in {out}")
 

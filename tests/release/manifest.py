@@ -10,7 +10,7 @@ from kit.resp import NOT_APPLIED, ReplyError
 
 
 def name_of(key):
-    """A key as it is in a manifest, spelled as in a URL: long ones by their hash."""
+    """Returns a key's name in a manifest, which is percent-encoded, or a hash for a long key."""
     if len(key) > 300:
         return f"{len(key)} bytes, sha256 {hash_of(key)}"
     return urllib.parse.quote(key, safe="")
@@ -31,7 +31,7 @@ def read_all(node, etags=True):
             if cursor == b"0":
                 break
         if link.must("DBSIZE") != len(keys):
-            time.sleep(1.5)  # Keys whose time has come are counted until housekeeping has been there.
+            time.sleep(1.5)  # DBSIZE counts expired keys until they are removed in the background.
             keys = {key for key in keys if link.must("EXISTS", key)}
             if link.must("DBSIZE") != len(keys):
                 raise Failed(f"database {db}: DBSIZE {link.must('DBSIZE')}, but SCAN finds {len(keys)} keys")

@@ -1,4 +1,4 @@
-"""What is kept of an answer, and how a later answer compares with it."""
+"""Normalizes responses for recording, and compares later responses with the recorded ones."""
 
 import hashlib
 import json
@@ -10,13 +10,13 @@ ANY, MASKED = "(any)", "≈"
 
 
 def masked(text):
-    """Numbers and long identifiers do not count."""
+    """Replaces numbers and long identifiers with `#`, so that they are not compared."""
     text = re.sub(r"\b[0-9a-f]{12,}\b", "#", text)
     return re.sub(r"\d+(\.\d+)?(e-\d+)?", "#", text)
 
 
 def merge(old, new):
-    """What two runs have in common; the rest is variable."""
+    """Keeps what the results of two runs have in common, and marks the rest as variable."""
     if old == new or old in (ANY, f"({type(new).__name__})"):
         return old
     if isinstance(old, dict) and isinstance(new, dict):
@@ -38,7 +38,7 @@ def are_categories(value):
 
 
 def compare(old, new, where):
-    """Lines that say what is not as it was. More keys of an object are none; neither are more lines of a text."""
+    """Yields a line for each difference. Additional keys of an object and additional lines of a text are not differences."""
     if old == ANY or old == new or old == f"({type(new).__name__})":
         return
     if are_categories(old) and are_categories(new):
@@ -60,13 +60,13 @@ def compare(old, new, where):
 
 
 def shown(value: Any) -> str:
-    """A long value ends with its hash, so that a line of allowed.txt accepts no other one with the same beginning."""
+    """Formats a value. A long value is truncated and ends with its hash, so that a line of allowed.txt matches only that value."""
     text = json.dumps(value)
     return text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}... sha256 {hashlib.sha256(text.encode()).hexdigest()[:16]}"
 
 
 def shape(value):
-    """Names and types of a JSON value, for what differs from machine to machine."""
+    """Reduces a JSON value to its field names and types, for responses that differ between machines."""
     if isinstance(value, dict):
         return {key: shape(one) for key, one in value.items()}
     if isinstance(value, list):
@@ -83,7 +83,7 @@ def without_figures(value):
 
 
 def without_numbers(reply: Any) -> Any:
-    """For a reply with times and sizes."""
+    """Masks all numbers in a reply that contains times and sizes."""
     if isinstance(reply, dict):
         return {key: without_numbers(one) for key, one in reply.items()}
     return [without_numbers(one) for one in reply] if isinstance(reply, list) else masked(reply)

@@ -1,4 +1,4 @@
-"""What the commands for keys, locks, backups on a schedule, export and import print, and how they end."""
+"""Records the output and exit codes of the commands for keys, locks, scheduled backups, export and import."""
 
 import json
 import os
