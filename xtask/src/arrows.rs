@@ -54,7 +54,7 @@ const CRATES: &[Row] = &[
         "quorate-import",
         &["env", "api", "script", "rdb", "resp", "etcd", "embed", "client"],
     ),
-    // The binary connects the command line to the library, so it imports it.
+    // The binary connects the command line to the library, so it imports the library.
     row(
         "app",
         "quorate-app",
@@ -75,13 +75,14 @@ const CRATES: &[Row] = &[
     row("xtask", "xtask", &[]),
 ];
 
-/// The tests of any crate may use this one's real clock, disk and network, and its contract tests.
+/// The tests of any crate may use this crate's real clock, disk and network, and its contract
+/// tests.
 const TESTS_MAY_IMPORT: &str = "env";
 
 /// The package that people install and depend on.
 const PUBLISHED: &str = "quorate";
 
-/// A dependency from outside, and the only crates that may use it.
+/// An external dependency, and the only crates that may use it.
 struct Home {
     dependency: &'static str,
     crates: &'static [&'static str],
@@ -191,8 +192,8 @@ fn check_row(row: &Row, package: &Package, complaints: &mut Vec<String>) {
 
 fn may_import(row: &Row, other: &Row, scope: Scope) -> bool {
     let in_tests = scope == Scope::Tests
-        // In its tests a crate may use itself. In its examples it may use the package that people
-        // install.
+        // A crate's tests may import the crate itself, and its examples may import the published
+        // package.
         && (row.tests_see_all
             || other.name == TESTS_MAY_IMPORT
             || other.name == row.name
@@ -200,7 +201,8 @@ fn may_import(row: &Row, other: &Row, scope: Scope) -> bool {
     in_tests || row.imports.contains(&other.name)
 }
 
-/// The picture: a row per crate, and a column per crate that others may import.
+/// Renders the dependency matrix, with a row per crate and a column per crate that others may
+/// import.
 pub(crate) fn markdown() -> String {
     let imported: Vec<&str> = CRATES
         .iter()

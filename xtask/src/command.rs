@@ -20,12 +20,12 @@ pub(crate) struct CommandLine {
 }
 
 impl CommandLine {
-    /// Takes a line without quotes, and splits it at white space.
+    /// Creates a command by splitting `line` at white space. Quotes are not supported.
     pub(crate) fn new(line: &str) -> Self {
         Self::of(&Vec::from_iter(line.split_whitespace()))
     }
 
-    /// Takes words that may contain white space, such as paths.
+    /// Creates a command from arguments that may contain white space, such as paths.
     pub(crate) fn of(words: &[&str]) -> Self {
         let words = words.iter().map(|&word| word.to_owned()).collect();
         Self { variables: Vec::new(), unprinted_variables: Vec::new(), words }
@@ -44,7 +44,7 @@ impl CommandLine {
         Ok(verdict(self.command()?.status().map_err(|error| format!("{self}: {error}"))?))
     }
 
-    /// Runs the command. Each line of its output is printed, and also given to `see`.
+    /// Runs the command. Each line of its output is printed and also passed to `see`.
     pub(crate) fn run_watched(&self, mut see: impl FnMut(&str)) -> Outcome {
         let spawned = self.command()?.stdout(Stdio::piped()).spawn();
         let mut child = spawned.map_err(|error| format!("{self}: {error}"))?;
@@ -77,7 +77,7 @@ impl CommandLine {
         let (mut reader, writer) = io::pipe()?;
         let mut command = self.command_after(&["nice", "-n", "19"])?;
         let spawned = command.stdout(writer.try_clone()?).stderr(writer).spawn();
-        // It holds the pipe open.
+        // Drop the command, because it holds the pipe's write end open.
         drop(command);
         let mut child = spawned.map_err(|error| format!("{self}: {error}"))?;
         let mut output = Vec::new();
@@ -96,10 +96,10 @@ impl CommandLine {
         self.command_after(&[])
     }
 
-    /// `starter` is a program that starts ours, with its arguments.
+    /// Builds the command with the prefix `starter`, which is a wrapper program and its arguments.
     fn command_after(&self, starter: &[&str]) -> Result<Command, String> {
         let (program, arguments) = self.words.split_first().ok_or("an empty command line")?;
-        // Cargo tells us the path of its own binary, so that the same toolchain does the rest.
+        // Use the cargo binary that started xtask, so that every command uses the same toolchain.
         let program = match (program.as_str(), env::var_os("CARGO")) {
             ("cargo", Some(cargo)) => cargo,
             _ => program.into(),
@@ -108,8 +108,8 @@ impl CommandLine {
         if let [_, options @ ..] = starter {
             command.args(options).arg(program);
         }
-        // `cargo run` has set these for xtask. The build script of ring watches them, so a cargo
-        // started here and one started in a shell would each build everything above ring again.
+        // `cargo run` has set these variables for xtask. The build script of ring watches them, so
+        // alternating between xtask and a shell would rebuild every crate that depends on ring.
         for (name, _) in env::vars_os() {
             let text = name.to_string_lossy();
             if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {

@@ -23,7 +23,7 @@ const PATH_VARIABLE: &str = "QUORATE_ADVISORY_DBS";
 /// The directory for `cargo deny fetch db`, which is the default in deny.toml.
 const FETCHED: &str = "target/advisory-dbs";
 const COPIED: &str = "target/advisory-dbs-copied";
-/// The hash is that of the URL as it is written in deny.toml.
+/// The database's directory name, which contains a hash of the URL as it is written in deny.toml.
 const DIRECTORY: &str = "advisory-db-3157b0e258782691";
 
 const INSTALL: &str = "cargo install cargo-deny --locked";
@@ -98,7 +98,7 @@ fn lay_out(copy: &Path, root: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Prints the age of the database every time, because an old one lacks new advisories.
+/// Describes the database, including its age, because an old database is missing new advisories.
 fn describe(database: &Path) -> Result<String, Box<dyn Error>> {
     let mut count = 0_usize;
     let mut newest = String::new();

@@ -16,7 +16,7 @@ const MEMORY: &str = "/dev/shm";
 #[derive(Debug, PartialEq, Eq)]
 struct Options<'a> {
     seconds: &'a str,
-    /// All targets if none is named.
+    /// The targets to run. An empty list selects all targets.
     targets: Vec<&'a str>,
 }
 
@@ -54,8 +54,8 @@ pub(crate) fn run(words: &[&str]) -> Outcome {
         // libFuzzer writes its new inputs to the first directory, which must exist.
         fs::create_dir_all(format!("fuzz/corpus/{target}"))?;
         let line = CommandLine::new(&line(target, options.seconds));
-        // For each input, logs, snapshots and trees are written, synced and thrown away. In memory
-        // that is much faster.
+        // The targets write, sync and delete logs, snapshots and trees for each input, which is
+        // much faster in memory.
         let line = if Path::new(MEMORY).is_dir() { line.variable("TMPDIR", MEMORY) } else { line };
         println!("$ {line}");
         if line.run()? == Verdict::Failed {
@@ -76,8 +76,8 @@ fn known() -> Result<Vec<String>, Box<dyn Error>> {
     Ok(names)
 }
 
-/// Without a sanitizer, this runs with the stable toolchain. None is needed, because the workspace
-/// forbids `unsafe`.
+/// Builds the command line for a target. It uses no sanitizer, so it works with the stable
+/// toolchain. No sanitizer is needed, because the workspace forbids `unsafe`.
 fn line(target: &str, seconds: &str) -> String {
     let seeds = format!("fuzz/seeds/{target}");
     let seeds = if Path::new(&seeds).is_dir() { seeds.as_str() } else { "" };

@@ -20,7 +20,7 @@ pub(crate) const ARROWS: &Part =
 
 const PARTS: &[&Part] = &[ARROWS];
 
-/// The difference between the part and what it should be, if there is one.
+/// Returns a message if the generated part is missing or out of date.
 pub(crate) fn stale(part: &Part) -> Result<Option<String>, Box<dyn Error>> {
     let Some(text) = read(part)? else {
         return Ok(Some(format!("{}: absent; it holds the part `{}`", part.path, part.marker)));

@@ -9,15 +9,15 @@ use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
 use crate::{metadata, optimized};
 
-/// Its first line names the compiler and the architecture; each other line has a command and its
-/// count.
+/// The baseline file. Its first line names the compiler and the architecture, and each other line
+/// has a command and its count.
 const BASELINE: &str = "bench/instructions.txt";
 const RECORDED: &str = include_str!("../../bench/instructions.txt");
 const COUNTS: &str = "target/instructions";
 const FUNCTION: &str = "scenarios::hot_paths::counted";
 const TOLERANCE_PERCENT: u64 = 5;
 
-/// Commands, each with its instructions.
+/// The instruction count of each command.
 type Counts = Vec<(String, u64)>;
 
 /// True when the baseline was made with this compiler, for this architecture.

@@ -27,7 +27,8 @@ pub(crate) enum Scope {
     Tests,
 }
 
-/// Does not resolve dependencies, so it needs neither the network nor a lock file.
+/// Returns the workspace's packages. It does not resolve dependencies, so it needs neither the
+/// network nor a lock file.
 pub(crate) fn workspace() -> Result<Vec<Package>, Box<dyn Error>> {
     let line = CommandLine::new("cargo metadata --no-deps --format-version 1");
     packages(&serde_json::from_slice(&line.output()?)?)

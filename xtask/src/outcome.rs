@@ -10,7 +10,7 @@ pub(crate) type Outcome = Result<Verdict, Box<dyn Error>>;
 pub(crate) enum Verdict {
     Passed,
     Failed,
-    /// The machine lacks what the check needs, and the check has said so.
+    /// The machine does not meet the check's requirements, and the check has reported that.
     Skipped,
 }
 
@@ -19,7 +19,7 @@ impl Verdict {
         if condition { Self::Passed } else { Self::Failed }
     }
 
-    /// Of two parts: the whole has passed only if both have.
+    /// Combines two verdicts. The result is a pass only if both verdicts are.
     pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Failed, _) | (_, Self::Failed) => Self::Failed,

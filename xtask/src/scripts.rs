@@ -7,10 +7,11 @@ use crate::command::CommandLine;
 
 const MYPY: &str = "python3 -m mypy --cache-dir target/mypy --python-version 3.11 \
                     --disallow-incomplete-defs --ignore-missing-imports";
-/// SC1091 is a sourced file that is elsewhere when the script runs.
+/// The shellcheck command. SC1091 is excluded, because sourced files have different paths when the
+/// scripts run.
 const SHELLCHECK: &str = "shellcheck --external-sources --exclude SC1091";
 
-/// The settings of ruff are in `ruff.toml`.
+/// Returns the ruff and mypy commands. The settings of ruff are in `ruff.toml`.
 pub(crate) fn python() -> Result<Vec<CommandLine>, Box<dyn Error>> {
     Ok(vec![CommandLine::new("python3 -m ruff check"), with_files(MYPY, is_typed_python)?])
 }
@@ -19,10 +20,10 @@ pub(crate) fn shell() -> Result<Vec<CommandLine>, Box<dyn Error>> {
     Ok(vec![with_files(SHELLCHECK, |_, text| is_shell(text))?])
 }
 
-/// `line` with the tracked files whose path and text are `wanted`.
+/// Appends to `line` the tracked files whose path and text satisfy `wanted`.
 fn with_files(line: &str, wanted: fn(&str, &str) -> bool) -> Result<CommandLine, Box<dyn Error>> {
     let list = String::from_utf8(CommandLine::new("git ls-files -z").output()?)?;
-    // What can't be read as text, or was deleted, is no script.
+    // Skip files that were deleted or cannot be read as text.
     let is_wanted = |path: &&str| fs::read_to_string(path).is_ok_and(|text| wanted(path, &text));
     let words: Vec<&str> =
         line.split_whitespace().chain(list.split('\0').filter(is_wanted)).collect();

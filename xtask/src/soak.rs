@@ -6,16 +6,16 @@ use std::error::Error;
 use crate::optimized::{self, PROCESSES};
 use crate::outcome::Outcome;
 
-/// A test that reads its length from its environment.
+/// A soak test, which reads its duration from its environment.
 #[derive(Debug)]
 pub(crate) struct Soak {
     name: &'static str,
     test: &'static str,
-    /// Each option, and its variable.
+    /// Each command-line option, and the environment variable that it sets.
     options: &'static [(&'static str, &'static str)],
 }
 
-/// Many faults in quick succession.
+/// The soak test that injects many faults in quick succession.
 pub(crate) const TORTURE: Soak = Soak {
     name: "torture",
     test: "torture::as_long_as_it_is_told_to",
@@ -27,7 +27,7 @@ pub(crate) const TORTURE: Soak = Soak {
     ],
 };
 
-/// The normal work of applications.
+/// The soak test that runs a typical application workload.
 pub(crate) const LIFE: Soak = Soak {
     name: "life",
     test: "life::as_long_as_it_is_told_to",

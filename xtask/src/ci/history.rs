@@ -10,7 +10,7 @@ use crate::command::CommandLine;
 use crate::outcome::Verdict;
 
 const PATH: &str = "target/ci-full.json";
-/// Follows the commit of a checkout with uncommitted changes. Such a result never counts as
+/// The suffix for the commit of a checkout with uncommitted changes. Such a result never counts as
 /// current, because the commit does not identify the code that was tested.
 const MODIFIED: &str = "+changes";
 

@@ -73,7 +73,8 @@ impl Report {
     }
 }
 
-/// `repeat` is the command that repeats the run. The last line has the totals, for CI services.
+/// Formats the summary table. `repeat` is the command that repeats the run. The last line has the
+/// totals, for CI services.
 pub(super) fn table(reports: &[Report], repeat: &str) -> String {
     let mut text = String::from("\nstep             result     seconds\n");
     for report in reports {

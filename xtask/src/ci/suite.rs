@@ -76,7 +76,8 @@ impl Suite {
         Self { variable: Some((name, value)), ..self }
     }
 
-    /// `seed` is absent in the gate, where each test uses its fixed seed.
+    /// Creates the step for this suite. `seed` is `None` in the gate, where each test uses its
+    /// fixed seed.
     pub(super) fn step(&self, seed: Option<u32>) -> Result<Step, Box<dyn Error>> {
         Ok(Step { needs_build: self.needs_build, ..Step::new(self.name, self.work(seed)?) })
     }

@@ -10,7 +10,7 @@ use super::tree::{Tree, extension, is_recorded};
 
 const TABLE: &str = "crates/api/src/command/";
 const CONSTRUCTORS: [&str; 2] = ["Spec::new(", "Spec::data("];
-/// Commands of our own front-ends, which no client can send.
+/// The file of internal commands, which only our own front-ends can send.
 const INTERNAL: &str = "crates/api/src/command/internal.rs";
 const DOCS: &str = "docs/reference/commands.md";
 
@@ -64,7 +64,7 @@ fn rows(tree: &Tree) -> Vec<Row<'_>> {
     rows
 }
 
-/// All scripts in upper case, because they may write names in any case.
+/// Returns all test scripts in upper case, because they may write command names in any case.
 fn scripts(tree: &Tree) -> Vec<String> {
     let recorded = tree.texts().filter(|(path, _)| is_recorded(path) || extension(path) == "resp");
     recorded.map(|(_, text)| text.to_uppercase()).collect()

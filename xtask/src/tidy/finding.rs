@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) path: String,
-    /// 0 for the whole file.
+    /// The line number, or 0 if the finding concerns the whole file.
     pub(super) line: usize,
     pub(super) message: String,
 }

@@ -9,7 +9,7 @@ use super::tree::Tree;
 fn is_below_the_binary(path: &str) -> bool {
     let is_code = path.starts_with("src/")
         || path.split_once("/src/").is_some_and(|(dir, _)| dir.starts_with("crates/"));
-    // Both have their own command lines.
+    // These crates implement command lines of their own.
     let is_binary = ["crates/app/", "crates/client/", "crates/import/", "crates/sim/"]
         .iter()
         .any(|dir| path.starts_with(dir));

@@ -8,8 +8,9 @@ use super::leftovers::has_word;
 use super::ratchet::is_test_file;
 use super::tree::Tree;
 
-/// The beginnings of the ids that it may name: commands that it sends itself, those that run or
-/// store Lua, those whose effect it spreads, and those without keys that it answers for a script.
+/// Prefixes of the command IDs that the replica may refer to: commands that it sends itself,
+/// commands that run or store Lua, commands whose effects it propagates, and keyless commands that
+/// it answers for a script.
 const OWN_COMMANDS: &[&str] = &[
     "Acl",
     "Alarm",
@@ -48,7 +49,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// The names behind `CommandId::`, which is also imported as `Id`.
+/// Returns the names after `CommandId::`, which is also imported as `Id`.
 fn ids(line: &str) -> impl Iterator<Item = &str> {
     let paths = line.split(|c: char| !(c.is_alphanumeric() || c == ':'));
     paths.filter_map(|path| {

@@ -4,7 +4,7 @@
 use super::finding::Finding;
 use super::tree::{Tree, is_recorded};
 
-/// Each in two parts, so that this file does not report itself.
+/// The forbidden markers. Each is split in two, so that this file does not report itself.
 const MARKS: &[&str] = &[
     concat!("FIX", "ME"),
     concat!("X", "XX"),
@@ -34,7 +34,7 @@ pub(super) fn has_word(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(start, _)| {
         let before = line.get(..start).and_then(|it| it.chars().next_back());
         let after = line.get(start + word.len()..).and_then(|it| it.chars().next());
-        // A word that ends in a punctuation mark (`!`) can't continue.
+        // A marker that ends in `!` cannot be the start of a longer word.
         let goes_on = word.ends_with(is_word) && after.is_some_and(is_word);
         !before.is_some_and(is_word) && !goes_on
     })

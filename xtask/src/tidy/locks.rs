@@ -25,7 +25,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
         .collect()
 }
 
-/// Names and versions, which are on two lines in a row.
+/// Returns the package names and versions in a lock file, which lists them on consecutive lines.
 fn versions(lock: &str) -> BTreeSet<(&str, &str)> {
     lock.lines()
         .zip(lock.lines().skip(1))

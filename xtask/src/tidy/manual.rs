@@ -7,7 +7,7 @@ use super::tree::Tree;
 
 /// The table of contents. mdBook leaves out the pages that are not in it.
 pub(super) const SUMMARY: &str = "docs/SUMMARY.md";
-/// The folders below `docs` that are for look-up, and have no limit. All other pages are guides.
+/// The reference folders below `docs`, which have no word limit. All other pages are guides.
 const LOOK_UP: [&str; 3] = ["reference/", "internals/", "design/"];
 const GUIDE_WORDS_MAX: usize = 2_500;
 const ALERTS: &str = "packaging/monitoring/alerts.yml";
@@ -65,7 +65,8 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
 mod tests {
     use super::*;
 
-    /// What is found if all of `pages` are in the table of contents, each with `words` words.
+    /// Returns the findings for `pages` that are all in the table of contents and have `words`
+    /// words each.
     fn findings_of(pages: &[&str], words: usize) -> Vec<String> {
         let text = "| word ".repeat(words);
         let contents = String::from_iter(pages.iter().map(|page| format!("- [x]({page})\n")));

@@ -126,8 +126,7 @@ fn is_only(line: &str, mark: &str) -> bool {
     line.trim_matches([' ', '>']) == mark
 }
 
-/// The line with all bytes in code spans replaced that could look like a link. Positions stay the
-/// same.
+/// Masks the bytes in code spans that could look like a link, without changing any positions.
 fn mask_code_spans(line: &str) -> String {
     let mut masked = String::with_capacity(line.len());
     let mut rest = line;
@@ -149,8 +148,8 @@ fn mask_code_spans(line: &str) -> String {
     masked
 }
 
-/// The start of the backticks that close a code span. They must be as many as in `mark`, which has
-/// opened it.
+/// Finds the run of backticks that closes a code span, which must be as long as the opening run
+/// `mark`.
 fn closing_run(text: &str, mark: &str) -> Option<usize> {
     let mut at = 0;
     loop {

@@ -40,7 +40,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Whether `path` is a whole path there, not the end of a longer one.
+/// Returns true if `line` contains `path` as an absolute path, and not as part of a longer path.
 fn has_absolute(line: &str, path: &str) -> bool {
     line.match_indices(path).any(|(start, _)| {
         let before = line.get(..start).and_then(|it| it.chars().next_back());

@@ -7,11 +7,11 @@
 use super::finding::Finding;
 use super::tree::Tree;
 
-/// Lines are compared in lower case and without `-` and `_`, which covers the flag, the environment
-/// variable, the chart's value and the Rust names.
+/// The restricted words. Lines are compared in lower case and without `-` and `_`, which covers the
+/// flag, the environment variable, the chart's value and the Rust names.
 const WORDS: &[&str] = &["rolesource", "169.254.169.254", "169.254.170.", "fd00:ec2:"];
 
-/// Path prefixes.
+/// The path prefixes in which the restricted words may appear.
 const ALLOWED: &[&str] = &[
     // The implementation. Its unit tests panic before they connect to anything but loopback.
     "crates/backup/src/s3",

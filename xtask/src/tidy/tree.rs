@@ -79,7 +79,7 @@ impl Tree {
     }
 }
 
-/// `None` for binary data.
+/// Returns the bytes as text, or `None` for binary data.
 pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?;
     (!text.contains('\0')).then_some(text)
@@ -97,7 +97,7 @@ pub(super) fn directories(path: &str) -> impl Iterator<Item = &str> {
     path.rsplit_once('/').map_or("", |(directories, _)| directories).split('/')
 }
 
-/// Recorded inputs and outputs, which must not be changed.
+/// Returns true for recorded inputs and outputs, which must not be changed.
 pub(super) fn is_recorded(path: &str) -> bool {
     let in_tests_data = path.contains("tests/data/") || path.contains("tests/processes/scripts/");
     in_tests_data || directories(path).any(|it| it == "testscripts" || it == "corpus")

@@ -9,7 +9,7 @@ use super::ratchet::is_test_file;
 use super::tree::Tree;
 
 const SOURCES: [&str; 3] = ["crates/keyspace/src/", "crates/replica/src/", "crates/node/src/"];
-/// The most modules side by side in the crate and in each layer.
+/// The maximum number of sibling modules in the crate root and in each layer.
 const MODULES_MAX: usize = 20;
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {

@@ -16,19 +16,19 @@ const WORDS: &[(&[&str], &str)] = &[
     (&["mend", "mends", "mended", "mending"], "fix"),
 ];
 
-/// Texts that keep their word, because releases have fixed them.
+/// Strings that are exempt because releases already depend on them.
 const RELEASED: &[&str] = &[
     // A field of the library, of JSON and of INFO.
     "stamp_ms",
-    // It is hashed into the id of a cluster.
+    // This string is hashed into the ID of a cluster.
     "quorate founding 1",
 ];
 
-/// Paths that may have any word.
+/// Paths that are exempt from this rule.
 const EXEMPT: &[&str] = &[
-    // It tells operators which messages have changed.
+    // The changelog tells operators which messages have changed.
     "CHANGELOG.md",
-    // What releases have stored, and programs that were written against them.
+    // Data stored by earlier releases, and programs that were written against those releases.
     "tests/data/",
     "tests/library/v0_",
     // This list.
