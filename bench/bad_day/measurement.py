@@ -1,4 +1,4 @@
-"""Runs the victim during the measured part of a scene, and records the figures that all scenes share."""
+"""Runs the victim during the measured part of a scene, and records the metrics that all scenes share."""
 
 import asyncio
 import multiprocessing
@@ -57,7 +57,7 @@ async def record(store: Store, seen: Observations, first_term: float) -> None:
     if store.speaks_etcd:
         results.limit("victim: leases lost", seen.lost["lease"], most=0)
         results.limit("elections", await store.term() - first_term, most=settings.elections)
-    # A planned transfer also starts a new term, so this figure can explain an election.
+    # A planned transfer also starts a new term, so this count can explain an election.
     if transfers := sum(node.log.read_bytes().count(b"moving leadership to the clients' node") for node in store.nodes):
         results.note("leadership transfers to clients", transfers)
     peak = max(node.peak_memory() for node in store.nodes)

@@ -1,4 +1,4 @@
-"""Collects the figures and the errors of one scene on one system."""
+"""Collects the metrics and the errors of one scene on one system."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -28,7 +28,7 @@ class Results:
     transcript: list[str] = field(default_factory=list)
 
     def limit(self, name: str, value: float, *, most: float | None = None, least: float | None = None) -> None:
-        """Records a figure that fails the scene if it is out of bounds."""
+        """Records a metric that fails the scene if it is out of bounds."""
         self.figures[name] = Figure(value, most, least, is_limit=True)
 
     def aim(self, name: str, value: float, *, most: float | None = None, least: float | None = None) -> None:

@@ -8,7 +8,7 @@ from .network import Link
 
 @dataclass(frozen=True)
 class Settings:
-    """If a limit or an aim is None, the figure is only printed."""
+    """If a limit or an aim is None, the metric is only printed."""
 
     # Limits.
     elections: int | None = 0

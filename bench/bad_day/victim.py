@@ -42,7 +42,7 @@ class Victim:
         self.seen = Observations()
 
     async def repeat(self, kind: str, request: Callable[[], Awaitable[object]], period: float = PERIOD_SECONDS) -> None:
-        """A slow request also counts for the requests that it has held back. The last request follows the end of the scene."""
+        """Repeats a request. A slow request also counts for the requests that it has delayed. The last request follows the end of the scene."""
         is_last = False
         while not is_last:
             is_last = self.is_over

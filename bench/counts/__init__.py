@@ -1,4 +1,4 @@
-"""Costs that hardly depend on the speed of the machine."""
+"""Measures costs that barely depend on the speed of the machine."""
 
-# What was counted, how many there were, and the most that there may be. Without a limit it is only shown.
+# A name, a count, and the count's limit. A count without a limit is only printed.
 Row = tuple[str, float, float | None]

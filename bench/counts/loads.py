@@ -1,4 +1,4 @@
-"""The work whose instructions are counted."""
+"""The workloads whose instructions are counted."""
 
 # A job queue in the manner of BullMQ: large texts that are mostly small functions, options in MessagePack, and 3 scripts for a job.
 UTILITIES = "".join(f"local function utility{i}(k, a)\n" + "".join(
@@ -38,7 +38,7 @@ OPTIONS = packed({"prefix": "queue:jobs:", "token": "t" * 38, "lock": 30000, "ke
 
 
 def step(n: int) -> list[list[str]]:
-    """A step of ordinary life: a queue, hashes that expire, capped collections."""
+    """One step of a typical workload with a queue, expiring hashes and capped collections."""
     v = f"{n:064}"
     return [line.split() for line in (
         f"LPUSH jobs {v}", "LMOVE jobs active RIGHT LEFT", f"LREM active 1 {v}", f"HSET login:{n} user {n} token {v}", f"PEXPIRE login:{n} 3000000",

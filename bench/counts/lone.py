@@ -7,7 +7,8 @@ from . import Row
 from .nodes import during, metric, running
 
 COMMANDS, PAUSE_SECONDS = 1000, 0.005
-# The logs fill their next segments after the first write. Then the idle nodes are counted for as long.
+# The time for the logs to preallocate their next segments after the first write. The idle baseline is measured for the
+# same time.
 REST_SECONDS = 8
 
 

@@ -55,7 +55,7 @@ def cpu_nanoseconds(nodes: Sequence[Any]) -> dict[Thread, int]:
 
 
 def await_line(clients: Sequence[subprocess.Popen[bytes]]) -> None:
-    """Needs no deadline, because load.js exits if its jobs make no progress."""
+    """Waits for a line from each client. No deadline is needed, because load.js exits if its jobs make no progress."""
     for client in clients:
         assert client.stdout is not None
         if not client.stdout.readline():

@@ -19,7 +19,7 @@ TCP_INFO_BYTES, SEGMENTS_OFFSET = 160, 152
 
 
 def key(number: int) -> str:
-    """The name that redis-benchmark uses."""
+    """Returns a key name in the format of redis-benchmark."""
     return f"key:{number:012}"
 
 

@@ -11,9 +11,10 @@ use crate::place::Place;
 const ABOUT: &str = "Sends SET at 50x1, and 8 times as many at 50x16, to three nodes with an archive in \
                      a directory,\nand to three without, in turns.";
 
-/// All three nodes may take so much of the CPU that they take without an archive.
+/// The maximum ratio of the three nodes' CPU time with an archive to their CPU time without one.
 const TARGET: f64 = 1.05;
-/// Both clusters rest so long after each run. Its last file is due after a second.
+/// The pause after each run, for both clusters. The run's last archive file is due after one
+/// second.
 const REST: Duration = Duration::from_secs(2);
 
 pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
@@ -31,7 +32,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
     let after = |nodes: &[Node]| {
         std::thread::sleep(REST);
         let has_grown = seen.replace(files()?) < seen.get();
-        // An archive that fails would be cheap.
+        // Check that the archive has grown, because a failing archive would look cheap.
         if std::ptr::eq(nodes, with.as_slice()) && !has_grown {
             return Err(Fault::new("the archive has not grown"));
         }

@@ -12,29 +12,30 @@ pub(crate) enum Work {
     Get,
     /// GET with and without TLS.
     GetTls,
-    /// The same from redis-benchmark, which TLS slows down more than the nodes.
+    /// GET with and without TLS from redis-benchmark, which TLS slows down more than it does the
+    /// nodes.
     GetOpenssl,
     /// Sets a field in one of many small hashes.
     Hset,
-    /// The same in one hash with a million fields.
+    /// Sets a field in one hash with a million fields.
     HsetLarge,
     /// Changes a score in one of many small sorted sets.
     Zadd,
-    /// The same in one sorted set with a million members.
+    /// Changes a score in one sorted set with a million members.
     ZaddLarge,
     /// Raises a score in one sorted set with as many members as there are keys.
     Zincrby,
-    /// Adds an element at the head of a list with a million elements. The next ones use large
-    /// collections, too: see [`crate::large`].
+    /// Adds an element at the head of a list with a million elements. The following variants also
+    /// use large collections; see [`crate::large`].
     Lpush,
     Rpop,
-    /// Reads a hundred elements from the middle.
+    /// Reads a hundred elements from the middle of the large list.
     Lrange,
     Sadd,
     Spop,
     Xadd,
     Xreadgroup,
-    /// The same on many collections of a few elements.
+    /// LPUSH on many small lists. The following variants also use small collections.
     LpushSmall,
     RpopSmall,
     SaddSmall,
@@ -45,7 +46,7 @@ pub(crate) enum Work {
     Limit,
     /// Adds a job to a queue, and waits until a worker has completed it.
     Jobs,
-    /// Workers complete jobs that were added before. The pipeline is the concurrency of each.
+    /// Workers complete a backlog of jobs. The pipeline depth is each worker's concurrency.
     Backlog,
     HttpPut,
     HttpGet,
@@ -60,7 +61,7 @@ impl Work {
         matches!(self, Self::GetTls | Self::GetOpenssl)
     }
 
-    /// For a write to a large collection, the same on small ones.
+    /// Returns the small-collection counterpart of a write to a large collection.
     pub(crate) fn small(self) -> Option<Self> {
         Some(match self {
             Self::HsetLarge => Self::Hset,
@@ -207,7 +208,7 @@ const TYPES: &[Contender] = &[
     Contender::leader(Kind::Quorate3),
 ];
 
-/// What users would run instead, and Quorate in one zone and in three.
+/// The alternatives that users would run, and Quorate in one zone and in three zones.
 const PEERS: &[Contender] = &[
     Contender::leader(Kind::RedisAlways),
     Contender::leader(Kind::Valkey1),
@@ -232,13 +233,13 @@ const HTTP: &[Contender] = &[
     Contender::leader(Kind::Quorate3),
 ];
 
-/// Numbers of connections and lengths of pipelines.
+/// Pairs of connection count and pipeline depth.
 const RESP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1), (1, 16), (50, 16), (200, 16)];
 const PEER_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (50, 16)];
 const HTTP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1)];
 
 pub(crate) const TYPE_WORK: &[Work] = &[Work::Hset, Work::Zadd, Work::Zincrby, Work::Limit];
-/// Work whose collections take long to fill.
+/// The workloads whose collections take a long time to fill.
 pub(crate) const MORE_WORK: &[Work] = &[
     Work::HsetLarge,
     Work::ZaddLarge,
@@ -258,7 +259,7 @@ pub(crate) const MORE_WORK: &[Work] = &[
 ];
 const TYPE_CELLS: &[(usize, usize)] = &[(50, 1), (50, 16)];
 
-/// The ones with targets, and one over HTTP.
+/// The cells of a quick run: those with targets, and one over HTTP.
 const QUICK_SET: &[(usize, usize)] = &[(50, 1), (200, 1), (50, 16)];
 const QUICK_GET: &[(usize, usize)] = &[(50, 1), (50, 16)];
 const QUICK_HTTP: &[(usize, usize)] = &[(50, 1)];
@@ -293,7 +294,7 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
         add(Work::Limit, &with_waitaof, PEER_CELLS, PEER_CELLS);
     }
     if flags.jobs {
-        // A lone job shows what distance costs.
+        // A single job at a time shows the cost of the latency between zones.
         let mut near = PEERS.to_vec();
         near.retain(|it| it.kind != Kind::Quorate3Apart);
         add(Work::Jobs, PEERS, &[(1, 1)], &[(1, 1)]);

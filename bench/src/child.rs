@@ -45,7 +45,7 @@ impl Server {
         drop(self.child.wait());
     }
 
-    /// False once it was stopped.
+    /// Returns false after the server has been stopped.
     pub(crate) fn is_running(&self) -> bool {
         Path::new("/proc").join(self.pid().to_string()).exists()
     }
@@ -72,8 +72,8 @@ impl Drop for Server {
     }
 }
 
-/// Ports that were free a moment ago. All are held until all are known, so that no two are the
-/// same.
+/// Returns ports that were free a moment ago. All ports stay bound until the last is chosen, so
+/// they are distinct.
 pub(crate) fn free_ports<const N: usize>() -> Result<[u16; N], Fault> {
     let mut held = Vec::new();
     let mut ports = [0; N];

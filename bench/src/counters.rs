@@ -6,16 +6,16 @@ use crate::fleet::Fleet;
 use crate::http;
 use crate::json;
 
-/// Sums over all nodes.
+/// The counters of a whole cluster.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Counters {
-    /// Only leaders create entries, but all nodes count what they apply. So this is the highest
-    /// count of any node.
+    /// The highest entry count of any node. Only leaders create entries, but every node counts the
+    /// entries that it applies.
     entries: u64,
     read_rounds: u64,
 }
 
-/// `None` for servers without such counters.
+/// Reads the counters, or returns `None` for servers that have none.
 pub(crate) fn read(fleet: &Fleet) -> Option<Counters> {
     if !fleet.kind.is_quorate() {
         return None;

@@ -53,7 +53,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
             }
         }
         first.get_or_insert(costs);
-        // Writing the rest of these data must not slow down the next engine.
+        // Remove the data, so that writing back its dirty pages does not slow down the next engine.
         std::fs::remove_dir_all(&dir).context("remove the data")?;
     }
     Ok(())
@@ -95,8 +95,7 @@ impl Fleet {
         self.nodes.iter().map(|node| written_bytes(node.server.pid())).sum()
     }
 
-    /// Waits until the processes use almost no CPU time any more, because compactions are part of
-    /// the cost.
+    /// Waits until the processes are nearly idle, because compactions are part of the cost.
     fn rest(&self) -> Result<(), Fault> {
         for _ in 0..120 {
             let before = self.cpu()?;
@@ -238,8 +237,8 @@ fn measure(options: &Options, engine: &str, dir: &Path) -> Result<Costs, Fault> 
     Ok(costs)
 }
 
-/// One connection reads frequently used keys one by one, first alone and then beside others that
-/// read any key.
+/// Measures sequential reads of hot keys on one connection, first alone and then while other
+/// connections read random keys.
 fn hot_beside_cold(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
     let (value, port) = (options.value(), fleet.port());
     for beside in [false, true] {
@@ -292,7 +291,7 @@ fn restart(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
     kill_and_start(options, fleet, &all)
 }
 
-/// Repeats until it succeeds.
+/// Polls until `done` returns true, or fails with `what` after a timeout.
 fn until(what: &str, mut done: impl FnMut() -> bool) -> Result<(), Fault> {
     let end = Instant::now() + READY_WITHIN;
     while !done() {
@@ -304,8 +303,8 @@ fn until(what: &str, mut done: impl FnMut() -> bool) -> Result<(), Fault> {
     Ok(())
 }
 
-/// How long it takes until all of `these` have opened their data, one node leads, the first of them
-/// can read the first key, and it has caught up with the others.
+/// Kills and restarts the nodes `these`. Measures the time until they have opened their data, a
+/// leader exists, and the first of them can read a key and has caught up.
 fn kill_and_start(options: &Options, fleet: &mut Fleet, these: &[usize]) -> Result<(), Fault> {
     for at in these {
         fleet.stop(*at);

@@ -17,7 +17,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Adds what was tried in front of the error.
+/// Prefixes an error with the operation that was attempted.
 pub(crate) trait Context<T> {
     fn context(self, tried: impl fmt::Display) -> Result<T, Fault>;
 }

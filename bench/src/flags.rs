@@ -43,19 +43,19 @@ pub(crate) struct Flags {
     pub(crate) get: bool,
     /// Measures hashes, sorted sets and scripts.
     pub(crate) types: bool,
-    /// Measures clients with TLS beside those without.
+    /// Compares clients with and without TLS.
     pub(crate) tls: bool,
     /// Measures Quorate over HTTP.
     pub(crate) http: bool,
-    /// Measures etcd over HTTP, beside Quorate.
+    /// Measures etcd over HTTP, for comparison with Quorate.
     pub(crate) etcd: bool,
     /// Measures bytes per key and per element.
     pub(crate) memory: bool,
-    /// Measures Redis and Valkey with replicas, and members that are apart.
+    /// Measures Redis and Valkey with replicas, and Quorate with latency between its members.
     pub(crate) peers: bool,
-    /// The same with a job queue.
+    /// Measures a job queue on the same servers as `peers`.
     pub(crate) jobs: bool,
-    /// Parts of the names of the only cases to run.
+    /// If not empty, only cases whose names contain one of these strings run.
     pub(crate) cases: Vec<String>,
     pub(crate) before: Option<PathBuf>,
     pub(crate) requests: Option<u64>,

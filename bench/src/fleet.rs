@@ -34,14 +34,14 @@ pub(crate) enum Kind {
     Quorate1,
     Quorate3,
     Quorate3Lease,
-    /// Its members share a secret, and encrypt their connections.
+    /// Three nodes that share a secret and encrypt their connections.
     Quorate3Secret,
-    /// Its members reach each other through a [`relay`].
+    /// Three nodes that reach each other through a [`relay`].
     Quorate3Apart,
-    /// Its clients speak TLS.
+    /// One node whose clients use TLS.
     Quorate1Tls,
     Quorate3Tls,
-    /// The binary of `--before`.
+    /// Three nodes of the binary that `--before` names.
     Quorate3Before,
     Etcd1,
     Etcd3,
@@ -191,7 +191,8 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// The index of the node to ask. Leaders change under load, so this is checked before each run.
+    /// Returns the index of the node that gets the requests. Leaders change under load, so this is
+    /// checked before each run.
     pub(crate) fn node_to(&mut self, ask: Ask) -> Result<usize, Fault> {
         let leader = self.leader()?;
         Ok(match ask {
@@ -267,7 +268,7 @@ impl Stable {
         Ok(stable)
     }
 
-    /// `None` if the tools for starting it are missing.
+    /// Returns the fleet of this kind, or `None` if the tools for starting it are missing.
     pub(crate) fn get(&mut self, kind: Kind) -> Option<&mut Fleet> {
         self.fleets.iter_mut().find(|fleet| fleet.kind == kind)
     }

@@ -25,7 +25,7 @@ impl<S: Read + Write> Stream for S {}
 
 struct Client {
     stream: BufReader<Box<dyn Stream>>,
-    /// The GETs that are not answered yet, and when they were sent.
+    /// The number of outstanding GETs, and the time at which they were sent.
     sent: Option<(u64, Instant)>,
 }
 

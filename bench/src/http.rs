@@ -12,7 +12,7 @@ const HEAD_END: &[u8] = b"\r\n\r\n";
 pub(crate) struct Connection {
     stream: TcpStream,
     buffer: Vec<u8>,
-    /// The number of bytes in `buffer` that belong to the present answer.
+    /// The number of bytes in `buffer` that belong to the current response.
     filled: usize,
 }
 
@@ -30,8 +30,8 @@ impl Connection {
         Ok(Self { stream, buffer: vec![0; 4_096], filled: 0 })
     }
 
-    /// Sends a complete request and reads its answer. Only one at a time, so nothing is left in the
-    /// buffer.
+    /// Sends a complete request and reads its response. Requests are not pipelined, so nothing is
+    /// left in the buffer.
     pub(crate) fn call(&mut self, request: &[u8]) -> Result<Answer<'_>> {
         self.stream.write_all(request)?;
         self.filled = 0;
@@ -75,7 +75,8 @@ struct Head {
     length: Length,
 }
 
-/// Chunks are not decoded: only answers to requests of the setup have them, and nobody reads those.
+/// Returns true if the whole body has arrived. Chunks are not decoded, because only setup requests
+/// have chunked responses, whose bodies are ignored.
 fn is_complete(body: &[u8], length: Length) -> bool {
     match length {
         Length::Bytes(bytes) => body.len() >= bytes,

@@ -11,7 +11,7 @@ use crate::random::Random;
 use crate::redis_benchmark::{Load, Seen};
 use crate::resp::VALUE_BYTES;
 
-/// Enough for a request and its answer. The default would be 2 MiB for each of 200 threads.
+/// The stack size of each connection's thread. The default would be 2 MiB for each of 200 threads.
 const STACK_BYTES: usize = 128 * 1024;
 
 pub(crate) fn run(load: Load, dialect: Dialect) -> Result<Seen, Fault> {

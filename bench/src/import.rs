@@ -23,7 +23,7 @@ Measures quorate import of an RDB file with small keys, beside redis-server load
   --quorate PATH   the binary (default: target/dist/quorate of this checkout)
   --dir PATH       where data goes: on a disk (default: the system's temporary directory)";
 
-/// An import without its comparison may take so many times as long as redis-server.
+/// The maximum ratio of an import's duration, without its comparison, to redis-server's load time.
 const TARGET: f64 = 3.0;
 const LOADED_WITHIN: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(2);
@@ -38,7 +38,7 @@ struct Options {
     dir: Option<PathBuf>,
 }
 
-/// `None`: the user wants help.
+/// Returns `None` if only the help was requested.
 fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Fault> {
     let quorate = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/dist/quorate");
     let engine = "memory".to_owned();
@@ -117,7 +117,7 @@ fn start_redis(dir: &Path, keys: u64) -> Result<(Server, Connection), Fault> {
     Err(Fault::new(format!("redis-server has not loaded its keys:\n{}", server.output())))
 }
 
-/// Has redis-server write `dump.rdb` in `dir`.
+/// Makes redis-server write a `dump.rdb` with `keys` keys in `dir`.
 fn write_file(dir: &Path, keys: u64) -> Result<(), Fault> {
     const BATCH: usize = 1000;
     let (_server, mut connection) = start_redis(dir, 0)?;
@@ -128,7 +128,7 @@ fn write_file(dir: &Path, keys: u64) -> Result<(), Fault> {
     connection.ask(&["SAVE".to_owned()]).map(drop)
 }
 
-/// The seconds of one import into fresh nodes, through their leader.
+/// Imports `file` through the leader of a new cluster, and returns the duration in seconds.
 fn import(
     options: &Options,
     file: &Path,

@@ -11,8 +11,8 @@ use crate::redis_benchmark::{Load, Seen};
 pub(crate) const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/jobs");
 const READY: &[u8] = b"ready\n";
 
-/// A client that has connected, warmed up and filled its backlog, none of which is measured. If it
-/// is dropped, its input ends, and so does the process.
+/// A client that has connected, warmed up and filled its backlog, none of which is measured.
+/// Dropping the client closes its input, which ends the process.
 #[derive(Debug)]
 pub(crate) struct Client {
     process: Child,
@@ -20,7 +20,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// `None` if the load is no job queue.
+    /// Returns `None` if the load is not a job queue.
     pub(crate) fn prepare(load: Load) -> Result<Option<Self>, Fault> {
         let mode = match load.work {
             Work::Jobs => "producers",

@@ -5,7 +5,7 @@ use crate::case::Work;
 use crate::fault::Fault;
 use crate::resp::Connection;
 
-/// The least number of elements that each has at the beginning of a run.
+/// The minimum number of elements in each large collection at the start of a run.
 pub(crate) const ELEMENTS: u64 = 1_000_000;
 /// How many elements are added at a time.
 pub(crate) const BATCH: u64 = 500;
@@ -22,7 +22,7 @@ fn collection(work: Work) -> Option<(&'static str, &'static str)> {
     }
 }
 
-/// How many requests of `work` find an element.
+/// Returns the maximum number of requests of `work` that will still find an element.
 pub(crate) fn requests_max(work: Work, keys: u64) -> u64 {
     if work == Work::XreadgroupSmall {
         return keys;
@@ -41,8 +41,8 @@ fn maker(work: Work) -> Option<fn(u64) -> String> {
     }
 }
 
-/// The command that makes a small collection anew, and its elements. Pops must not empty it, and
-/// pushes must not make it large.
+/// Returns the command and the elements that recreate a small collection. Pops must not empty the
+/// collection, and pushes must not make it large.
 fn few(work: Work) -> Option<(&'static str, &'static str)> {
     const SOME: &str = "e0 e1 e2 e3 e4 e5 e6 e7 e8 e9 e10 e11 e12 e13 e14 e15";
     match work {

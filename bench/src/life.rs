@@ -21,15 +21,16 @@ Sends three nodes of each engine the same 6,000 commands a second, side by side.
   --quorate PATH   the binary (default: target/dist/quorate of this checkout)
   --dir PATH       where data goes: on a disk (default: the system's temporary directory)";
 
-/// The disk engine may take so many times the CPU of the memory engine.
+/// The maximum ratio of the disk engine's CPU time to the memory engine's.
 const TARGET: f64 = 2.0;
-/// A pipeline has the commands of so many steps, and one is sent after each pause.
+/// The number of steps per pipeline. One pipeline is sent after each pause.
 const STEPS: u64 = 15;
 const PAUSE: Duration = Duration::from_millis(40);
-/// The set, the sorted set and the stream keep so many elements.
+/// The number of elements that the set, the sorted set and the stream retain.
 const KEPT: u64 = 20_000;
 const LIMITERS: u64 = 500;
-/// A sliding window. Line breaks stand for spaces.
+/// A sliding window rate limiter. It uses line breaks instead of spaces, because commands are split
+/// at spaces.
 const LIMITER: &str = "redis.call('ZREMRANGEBYSCORE',KEYS[1],0,ARGV[1]-ARGV[2])\n\
     redis.call('ZADD',KEYS[1],ARGV[1],ARGV[1])\n\
     redis.call('PEXPIRE',KEYS[1],60000)\n\
@@ -42,7 +43,7 @@ struct Options {
     dir: Option<PathBuf>,
 }
 
-/// `None`: the user wants help.
+/// Returns `None` if only the help was requested.
 fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Fault> {
     let quorate = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/dist/quorate");
     let mut options = Options { seconds: 180, rows: 10, quorate, dir: None };
@@ -64,7 +65,8 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Faul
     Ok(Some(options))
 }
 
-/// The commands of step `number`, from 1 on. `limiter` is the SHA1 of that script.
+/// Returns the commands of step `number`, counted from 1. `limiter` is the SHA-1 of the rate
+/// limiter's script.
 fn step(number: u64, limiter: &str) -> [String; 16] {
     let (value, old) = (format!("{number:064}"), number.saturating_sub(KEPT));
     let limit = |key: u64| {
@@ -98,7 +100,7 @@ struct Cluster {
     steps: u64,
 }
 
-/// What a cluster has done in the time of one row.
+/// A cluster's measurements for the interval of one table row.
 struct Row {
     cpu_us: f64,
     per_second: f64,

@@ -11,8 +11,8 @@ use crate::place::Place;
 use crate::resp::Connection;
 use crate::tools::Tools;
 
-/// What is measured, the command that adds one of them, and the bytes of its value `$`. With the
-/// number `#`, keys and names have 16 bytes.
+/// Each row's name, the command that adds one item, and the size of the value that replaces `$`.
+/// `#` is replaced by a number that makes keys and names 16 bytes long.
 const ROWS: &[(&str, &str, usize)] = &[
     ("string of 16 bytes", "SET key:# $", 16),
     ("string of 64 bytes", "SET key:# $", 64),

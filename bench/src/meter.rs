@@ -35,12 +35,12 @@ pub(crate) fn read(pid: u32) -> Result<Reading, Fault> {
 }
 
 impl Reading {
-    /// The CPU time of the first thread of process `pid` since `earlier`.
+    /// The CPU time of the main thread of process `pid` since `earlier`.
     pub(crate) fn of_main_thread_since(&self, earlier: &Self, pid: u32) -> Duration {
         self.of_thread_since(earlier, &pid.to_string())
     }
 
-    /// The same of the busiest thread that is named `<kind>-<number>`.
+    /// The CPU time since `earlier` of the busiest thread that is named `<kind>-<number>`.
     pub(crate) fn of_busiest_since(&self, earlier: &Self, pid: u32, kind: &str) -> Duration {
         let is_of_kind = |thread: &&String| {
             let name = fs::read_to_string(format!("/proc/{pid}/task/{thread}/comm"));
@@ -57,9 +57,8 @@ impl Reading {
         time(self).saturating_sub(time(earlier))
     }
 
-    /// The CPU time since `earlier`. It is the sum over the threads. But the value in ticks is used
-    /// when the kernel has no times for threads, or when threads have ended and so much time is
-    /// missing that ticks are more exact.
+    /// The CPU time since `earlier`, summed over all threads. Falls back to the tick count if the
+    /// kernel reports no thread times, or if exited threads make the sum less accurate than ticks.
     pub(crate) fn since(&self, earlier: &Self) -> Duration {
         let fine: Duration = self
             .threads
@@ -73,7 +72,8 @@ impl Reading {
     }
 }
 
-/// The fields 14 and 15. The second field is a name in parentheses, which may contain anything.
+/// Sums fields 14 and 15 (utime and stime). The second field is a name in parentheses, which may
+/// contain any character.
 fn stat_ticks(stat: &str) -> Option<u32> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);
@@ -85,7 +85,7 @@ pub(crate) fn peak_kib(pid: u32) -> Result<u64, Fault> {
     status_kib(pid, "VmHWM:")
 }
 
-/// The present memory use.
+/// The current resident memory.
 pub(crate) fn resident_kib(pid: u32) -> Result<u64, Fault> {
     status_kib(pid, "VmRSS:")
 }
@@ -98,8 +98,8 @@ fn status_kib(pid: u32, field: &str) -> Result<u64, Fault> {
         .ok_or_else(|| Fault::new(format!("no {field} of process {pid}")))
 }
 
-/// Makes the present memory use the new peak. If that is not allowed, the peak is that of the
-/// process's whole life.
+/// Resets the peak to the current memory use. If that is not permitted, the peak covers the
+/// process's whole lifetime.
 pub(crate) fn reset_peak(pid: u32) {
     drop(fs::write(format!("/proc/{pid}/clear_refs"), "5"));
 }

@@ -26,7 +26,7 @@ pub(crate) struct Options {
     pub(crate) dir: Option<PathBuf>,
 }
 
-/// `None`: the user wanted help, which begins with `about`.
+/// Parses the options. For `--help`, prints `about` and the flags, and returns `None`.
 pub(crate) fn parse(
     about: &str,
     mut args: impl Iterator<Item = String>,
@@ -52,12 +52,12 @@ pub(crate) fn parse(
     Ok(Some(options))
 }
 
-/// What both clusters are sent.
+/// The load that both clusters receive.
 #[derive(Clone, Copy)]
 pub(crate) struct Case<'a> {
     pub(crate) requests: u64,
     pub(crate) pipeline: usize,
-    /// Waits for work that the load has caused, whose CPU counts, too.
+    /// Waits for background work that the load has caused, whose CPU time also counts.
     pub(crate) after: &'a dyn Fn(&[Node]) -> Result<(), Fault>,
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn leader(nodes: &[Node]) -> Result<&Node, Fault> {
 }
 
 impl Options {
-    /// The figures of one run, in the order of [`NAMES`].
+    /// Returns the measurements of one run, in the order of [`NAMES`].
     fn measure(
         &self,
         nodes: &[Node],
@@ -93,7 +93,7 @@ impl Options {
         Ok([of_loop, of_leader, of_all, seen.ops_per_second])
     }
 
-    /// Starts three nodes with `flags` in `dir`, and gives them all keys.
+    /// Starts three nodes with `flags` in `dir`, and writes the initial keys.
     pub(crate) fn start(&self, dir: &Path, flags: &[&str]) -> Result<Vec<Node>, Fault> {
         let flags = Vec::from_iter(flags.iter().map(|&flag| flag.to_owned()));
         let nodes = quorate::start_with(&self.quorate, dir, 3, &flags)?;

@@ -9,7 +9,7 @@ use crate::fault::{Context, Fault};
 const PREFIX: &str = "quorate-bench-";
 const IN_MEMORY: &[&str] = &["tmpfs", "ramfs"];
 
-/// Removed with its content when dropped.
+/// A temporary data directory, which is removed with its contents on drop.
 #[derive(Debug)]
 pub(crate) struct Place {
     path: PathBuf,
@@ -17,7 +17,8 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Creates it in `wanted`, or in the first of the usual places that is on a disk.
+    /// Creates the directory in `wanted`, or else in the first standard temporary directory that is
+    /// on a disk.
     pub(crate) fn new(wanted: Option<&Path>) -> Result<Self, Fault> {
         let mounts = fs::read_to_string("/proc/mounts").context("read /proc/mounts")?;
         let usual = [std::env::temp_dir(), PathBuf::from("/var/tmp")];
@@ -62,7 +63,8 @@ impl Drop for Place {
     }
 }
 
-/// The type of the file system with `path`: that of the nearest mount above it.
+/// Returns the type of the file system that contains `path`, according to the nearest mount above
+/// it.
 fn filesystem_of(path: &Path, mounts: &str) -> String {
     let mut nearest = (0, "unknown");
     for line in mounts.lines() {
@@ -76,8 +78,8 @@ fn filesystem_of(path: &Path, mounts: &str) -> String {
     nearest.1.to_owned()
 }
 
-/// Removes data of earlier runs that were killed, which is known because their process no longer
-/// exists.
+/// Removes the data of earlier runs that were killed, which are recognized by their process being
+/// gone.
 fn remove_left_behind(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let name = entry.file_name();

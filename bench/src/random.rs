@@ -1,6 +1,6 @@
 //! Generates the pseudorandom numbers with which the load generators select keys.
 
-/// xorshift64*: the keys only have to differ.
+/// An xorshift64* generator, which is good enough for choosing keys.
 pub(crate) struct Random(u64);
 
 impl Random {

@@ -18,7 +18,7 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// Of `requests` that took `wall` in all.
+    /// Computes the results for `requests` that took `wall` in total.
     pub(crate) fn of(requests: u64, wall: Duration, mut latencies: Vec<Duration>) -> Self {
         latencies.sort_unstable();
         let percentile = |percent: usize| {
@@ -56,7 +56,8 @@ pub(crate) fn command(load: Load) -> Result<Vec<String>, Fault> {
         Work::Set => return Ok(vec!["-t".to_owned(), "set".to_owned()]),
         Work::Hset => format!("HSET hash:{RANDOM} field value"),
         Work::HsetLarge => format!("HSET hash:large element:{RANDOM} value"),
-        // With the same score it would change nothing, and redis-server would not write or sync.
+        // With an unchanged score, the command would change nothing, and redis-server would not
+        // write or sync.
         Work::Zadd => format!("ZADD small:{RANDOM} {RANDOM} member"),
         Work::ZaddLarge => format!("ZADD sorted:large {RANDOM} element:{RANDOM}"),
         Work::Zincrby => format!("ZINCRBY large 1 member:{RANDOM}"),
@@ -84,7 +85,7 @@ pub(crate) fn command(load: Load) -> Result<Vec<String>, Fault> {
     Ok(line.split(' ').map(str::to_owned).collect())
 }
 
-/// Loads the limiter's script into the server, and returns its name there.
+/// Loads the limiter's script into the server, and returns its SHA-1.
 fn load_script(port: u16) -> Result<String, Fault> {
     let port = port.to_string();
     let output = Command::new("redis-cli")

@@ -19,15 +19,17 @@ use crate::resp_load;
 use crate::sample::Sample;
 use crate::tools::Tools;
 
-/// How often a run is repeated if the leader has changed, because it then says nothing about leader
-/// or follower.
+/// The number of attempts for a run during which the leader changes. Such a run measures neither a
+/// leader nor a follower.
 const ATTEMPTS: usize = 3;
-/// Requests of a run with TLS and without pipelines. The handshakes are part of each run, and would
-/// be most of a short one.
+/// The number of requests in an unpipelined TLS run. Each run includes the handshakes, which would
+/// dominate a short run.
 const TLS_REQUESTS: u64 = 200_000;
-/// The time for work that servers do after their last answer: followers append and apply.
+/// The time for the work that follows the last reply, such as followers appending and applying
+/// entries.
 const SETTLE: Duration = Duration::from_millis(30);
-/// Servers are idle if they use hardly any CPU for this long: more than one tick of a node.
+/// Servers count as idle if they use hardly any CPU for this long, which is more than one tick of a
+/// node.
 const IDLE_LOOK: Duration = Duration::from_millis(120);
 const IDLE_LOOKS_MAX: usize = 100;
 const REQUESTS_MAX: f64 = 5e6;
@@ -58,7 +60,7 @@ pub(crate) fn run(
     let mut outcomes = Vec::new();
     let is_large_form = |case: &Case| cases.iter().any(|small| case.is_large_form_of(small));
     for case in cases.iter().filter(|case| !is_large_form(case)) {
-        // Small and large collections are compared, so their runs take turns, too.
+        // Small and large collections are compared with each other, so their runs alternate too.
         let large_forms = cases.iter().filter(|large| large.is_large_form_of(case));
         let together: Vec<_> = [case].into_iter().chain(large_forms).collect();
         eprint!("{}", together.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and "));
@@ -74,7 +76,7 @@ pub(crate) fn run(
     Ok(outcomes)
 }
 
-/// Rows without samples, and the number of requests for each.
+/// Warms up each contender. Returns empty rows, and the number of requests for each row.
 fn begin(case: &Case, stable: &mut Stable, tools: &Tools, flags: &Flags) -> (Outcome, Vec<u64>) {
     let (mut rows, mut requests) = (Vec::new(), Vec::new());
     for &contender in &case.contenders {
@@ -103,7 +105,8 @@ fn run_once(outcome: &mut Outcome, requests: &mut [u64], stable: &mut Stable, fl
     }
 }
 
-/// A short run. Its speed shows how many requests are needed for a run of the wanted length.
+/// Performs a short run, and estimates from its speed how many requests a run of the desired length
+/// needs.
 fn warm_up(
     case: &Case,
     contender: Contender,
@@ -210,8 +213,8 @@ fn attempt(
     })
 }
 
-/// Quorate frees deleted collections after its reply, and redis-server before. Without this wait, a
-/// run would pay for what its preparation has deleted.
+/// Waits until the servers are idle. Quorate frees deleted collections after replying, whereas
+/// redis-server frees them before, so a run would otherwise pay for its preparation.
 fn wait_until_idle(pids: &[u32]) -> Result<(), Fault> {
     for _ in 0..IDLE_LOOKS_MAX {
         let before = read_all(pids)?;

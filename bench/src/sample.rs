@@ -8,7 +8,7 @@ pub(crate) struct Sample {
     pub(crate) p99_ms: f64,
     /// CPU time per operation in microseconds, for all nodes together.
     pub(crate) cpu_us: f64,
-    /// The part of the node that got the requests.
+    /// The share of `cpu_us` that the node receiving the requests has used.
     pub(crate) asked_us: f64,
     pub(crate) peak_mib: f64,
     /// How many operations shared a log entry or a read round, if the server reports it.
@@ -26,7 +26,7 @@ pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     }
 }
 
-/// The difference between the runs, relative to their median; `None` for a single one.
+/// Returns the range of `values` relative to their median, or `None` for fewer than two values.
 pub(crate) fn spread(values: &[f64]) -> Option<f64> {
     if values.len() < 2 {
         return None;

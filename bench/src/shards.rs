@@ -22,23 +22,24 @@ const ABOUT: &str = "Sends SET to three nodes without shards, and to three with 
 
 /// The first cluster has no shards, and the others are compared with it.
 const SHARDS: [usize; 5] = [0, 1, 2, 4, 8];
-/// The same for every cluster. A connection moves to a front thread only after 64 commands, so
-/// hundreds of connections would spend much of a run on the main thread.
+/// The number of connections to every cluster. A connection moves to a front thread only after 64
+/// commands, so hundreds of connections would spend much of a run on the main thread.
 const CONNECTIONS: usize = 50;
-/// The targets are for so many shards.
+/// The number of shards to which the targets apply.
 const JUDGED: usize = 4;
-/// A thread may take so much of the CPU that the leader's loop takes without shards.
+/// The maximum ratio of any thread's CPU time to that of the unsharded leader's event loop.
 const TARGET_OF_THREAD: f64 = 0.3;
-/// All threads may take so much of the CPU that they take without shards.
+/// The maximum ratio of the total CPU time with shards to the total without shards.
 const TARGET_OF_ALL: f64 = 1.4;
-/// Leads are handed over only to a node that has been there for some seconds.
+/// The time for leadership to spread. Leadership moves only to a node that has been up for a few
+/// seconds.
 const SPREADING: Duration = Duration::from_secs(6);
 
 /// The CPU per command in microseconds, and the rate. Each thread is the busiest of its kind in the
 /// cluster.
 #[derive(Clone, Copy, Default)]
 struct Figures {
-    /// Without shards this is the loop, and with shards the main thread or a front thread.
+    /// The event loop without shards, and the main thread or a front thread with shards.
     first_thread: f64,
     shard_thread: f64,
     all: f64,

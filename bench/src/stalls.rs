@@ -17,9 +17,9 @@ use crate::resp::Connection;
 
 /// Elements that are sent at once while a collection is filled.
 const BATCH: u32 = 4000;
-/// Single elements that are added to a full collection.
+/// The number of elements that are added one at a time to a full collection.
 const ADDED: u32 = 200;
-/// For each element, housekeeping is given this long after a DEL.
+/// The time per element that is allowed for background cleanup after a DEL.
 const CLEANING: Duration = Duration::from_micros(3);
 
 /// The pause between filling a collection and measuring.
@@ -98,7 +98,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
     Ok(())
 }
 
-/// All rows, on fresh nodes.
+/// Measures all rows once, on new nodes.
 fn run_once(options: &Options) -> Result<Vec<Row>, Fault> {
     let place = Place::new(options.dir.as_deref())?;
     let flags = ["--engine".to_owned(), options.engine.clone()];
@@ -127,7 +127,7 @@ fn measure(port: u16, kind: &Type, elements: u32) -> Result<[Row; 4], Fault> {
         let each = if kind.name == "stream" { 1 } else { batch.len() };
         client.ask(&batch.chunks(each).map(|some| add(&some.join(" "))).collect::<Vec<_>>())?;
     }
-    // The last commands of the filling are long, and followers apply them later.
+    // The last fill commands are large, and followers apply them with a delay.
     thread::sleep(SETTLE);
     let name = |command: &str| format!("{command} ({})", kind.name);
     let added = row(port, &name(&format!("{} of one, {ADDED} times", kind.add)), || {
@@ -157,7 +157,7 @@ fn read_all(port: u16, command: &str, elements: u32) -> Result<(), Fault> {
     Err(Fault::new(format!("{command}: {start}")))
 }
 
-/// Does `work`, and measures the waits of the other clients.
+/// Runs `work`, and measures the latency of the other clients meanwhile.
 fn row(port: u16, name: &str, work: impl FnOnce() -> Result<(), Fault>) -> Result<Row, Fault> {
     let timed = || {
         let began = Instant::now();

@@ -88,7 +88,7 @@ pub(crate) fn ratio(outcome: &Outcome, contender: Contender) -> Option<f64> {
     ratio_between((outcome, contender), (outcome, outcome.case.baseline(contender)))
 }
 
-/// The same for any two rows whose runs took turns.
+/// The median ratio of the CPU time per operation between any two rows whose runs alternated.
 pub(crate) fn ratio_between(
     one: (&Outcome, Contender),
     base: (&Outcome, Contender),

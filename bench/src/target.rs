@@ -20,7 +20,7 @@ const fn target(work: Work, kind: Kind, cell: (usize, usize), ratio_max: f64) ->
     Target { work, kind, connections: cell.0, pipeline: cell.1, ratio_max, is_beside_peers: false }
 }
 
-/// Against Valkey with two replicas.
+/// Creates a target relative to Valkey with two replicas.
 const fn beside_peers(work: Work, cell: (usize, usize), ratio_max: f64) -> Target {
     Target { is_beside_peers: true, ..target(work, Kind::Quorate3, cell, ratio_max) }
 }
@@ -43,7 +43,8 @@ const TARGETS: &[Target] = &[
     beside_peers(Work::Backlog, (4, 16), 1.1),
 ];
 
-/// A write to a million elements, against the same to small collections.
+/// The maximum cost of a write to a collection of a million elements, relative to the same write to
+/// small collections.
 const LARGE_RATIO_MAX: f64 = 1.5;
 
 /// All commands on collections, and scripts, have the same targets.
@@ -58,7 +59,7 @@ fn targets() -> impl Iterator<Item = Target> {
 pub(crate) struct Verdict {
     name: String,
     ratio_max: f64,
-    /// `None` when there are no numbers: then it is not met, either.
+    /// The measured ratio, or `None` if there are no results, which counts as a missed target.
     ratio: Option<f64>,
 }
 
@@ -126,7 +127,7 @@ mod tests {
     #[test]
     fn a_planned_contender_without_numbers_misses_and_one_that_was_left_out_is_not_judged() {
         let contenders = vec![Contender { kind: Kind::Quorate3, ask: Ask::Leader }];
-        // The target for GET is that of the lease.
+        // The GET target applies only to lease reads.
         let verdicts = judge(&[Work::Set, Work::Get].map(|work| {
             let case = Case { work, connections: 50, pipeline: 1, contenders: contenders.clone() };
             Outcome { case, rows: Vec::new() }

@@ -8,7 +8,7 @@ use crate::place::Place;
 const ABOUT: &str =
     "Sends SET at 50x1 to three nodes with an I/O thread each, and to three without, in turns.";
 
-/// The loop may take so much of the CPU that it takes without the thread.
+/// The maximum ratio of the event loop's CPU time with an I/O thread to its CPU time without one.
 const TARGET: f64 = 0.65;
 
 pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {

@@ -56,7 +56,8 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
     Ok(Tools { quorate, before: before.transpose()?, read_mode, secret: flags.secret })
 }
 
-/// Prints its version, because the `PATH` decides which one is measured.
+/// Checks that `program` runs, and prints its version because the `PATH` decides which one is
+/// measured.
 pub(crate) fn present(program: &str, package: &str) -> Result<(), Fault> {
     match Command::new(program).arg("--version").output() {
         Ok(said) => {
@@ -70,7 +71,7 @@ pub(crate) fn present(program: &str, package: &str) -> Result<(), Fault> {
     }
 }
 
-/// Does nothing if the binary is up to date. An old one would give old results.
+/// Builds the binary unless it is up to date, so that no stale binary is measured.
 fn build() -> Result<PathBuf, Fault> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut cargo = Command::new("cargo");

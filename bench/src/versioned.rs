@@ -38,7 +38,7 @@ struct Options {
     dir: Option<PathBuf>,
 }
 
-/// `None`: the user wants help.
+/// Returns `None` if only the help was requested.
 fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Fault> {
     let quorate = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/dist/quorate");
     let engine = "memory".to_owned();
@@ -65,16 +65,16 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Faul
     Ok(Some(options))
 }
 
-/// Three processes of either kind.
+/// Three Quorate nodes or three etcd members.
 struct Cluster {
     nodes: Vec<Node>,
     runtime: Runtime,
 }
 
-/// What one run has shown.
+/// The measurements of one run.
 struct Run {
     cpu_us: f64,
-    /// From a put to its event.
+    /// The p99 latency from a put to its watch event.
     p99_ms: Option<f64>,
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
     memory("with the history of all puts")
 }
 
-/// Prints the medians of both sides, and that of their ratios, unless there are no pairs.
+/// Prints the medians of both systems and the median of their ratios, unless `pairs` is empty.
 fn row(name: &str, pairs: &[(f64, f64)]) {
     let of = |figure: fn(&(f64, f64)) -> f64| median(pairs.iter().map(figure));
     if let (Some(ours), Some(theirs), Some(ratio)) =

@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// Any binary is good enough, because the numbers do not matter.
+/// Returns the path of a `quorate` binary. Any build will do, because the measured values do not
+/// matter.
 fn quorate() -> PathBuf {
     if let Some(path) = std::env::var_os("QUORATE") {
         return path.into();

@@ -40,7 +40,7 @@ impl Limit {
     }
 }
 
-/// The group of this process in version 1. Below it, the limits that it has still hold.
+/// Returns this process's version 1 cgroup, whose limits also apply to the groups below it.
 fn own_group() -> Result<String, Fault> {
     let groups = fs::read_to_string("/proc/self/cgroup").context("read /proc/self/cgroup")?;
     let own = groups.lines().find_map(|line| line.split_once(":memory:/"));

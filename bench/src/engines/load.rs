@@ -17,7 +17,7 @@ pub(super) const HOT_KEYS: u64 = 10_000;
 /// The keys that a load uses.
 #[derive(Clone, Copy)]
 pub(super) enum Keys {
-    /// Each key once, in scattered order, from the one with this number on.
+    /// Each key once, in scattered order, starting with this key number.
     New(u64),
     Uniform,
     Hot,
@@ -33,12 +33,12 @@ pub(super) enum Work {
 pub(super) struct Seen {
     pub(super) operations: u64,
     pub(super) elapsed: Duration,
-    /// Sorted.
+    /// The latency of each batch, in ascending order.
     pub(super) batches: Vec<Duration>,
 }
 
 impl Seen {
-    /// The time in milliseconds that this part of the batches did not exceed.
+    /// Returns the batch latency in milliseconds at the quantile `part`.
     pub(super) fn at(&self, part: f64) -> f64 {
         let last = self.batches.len().saturating_sub(1);
         let at = (last as f64 * part) as usize;

@@ -56,7 +56,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// `None`: only the help was requested.
+    /// Returns `None` if only the help was requested.
     pub(super) fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Self>, Fault> {
         let mut options = Self::default();
         while let Some(arg) = args.next() {
@@ -88,7 +88,8 @@ impl Options {
                 _ => return Err(Fault::new(format!("unknown argument {arg}\n{HELP}"))),
             }
         }
-        // Later phases read any key, so each must be loaded by some connection in some part.
+        // Later phases read any key, so round up to make the keys divide evenly among the parts and
+        // connections.
         options.keys = options.keys.next_multiple_of(options.parts * CONNECTIONS as u64);
         Ok(Some(options))
     }

@@ -18,7 +18,7 @@ use crate::http;
 use crate::json;
 use crate::meter;
 
-/// How long the clients run alone before, for comparison.
+/// How long the clients first run undisturbed, as a baseline.
 const ALONE: Duration = Duration::from_secs(5);
 /// The pause between two commands of a client: this measures waiting times, not throughput.
 const PACE: Duration = Duration::from_millis(1);
@@ -113,8 +113,8 @@ fn node_number(port: u16, section: &str, name: &str) -> Option<u64> {
     json::number(rest, name)
 }
 
-/// Stops a follower until the logs no longer have all entries that it lacks. It then needs a
-/// snapshot.
+/// Stops a follower until the other nodes have truncated log entries that it needs, so that it must
+/// catch up from a snapshot.
 fn help_a_follower(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
     let away = (fleet.leader + 1) % fleet.nodes.len();
     let port = fleet.nodes[away].port;
@@ -154,7 +154,8 @@ fn help_a_follower(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
     Ok(())
 }
 
-/// A new member joins while clients read and write. It is a learner, so it can go afterwards.
+/// Measures a new member joining while clients read and write. The member is a learner, so it can
+/// be stopped afterwards.
 pub(super) fn join(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
     let ([port], leader, home) = (free_ports()?, fleet.port(), fleet.dir.join("new"));
     std::fs::create_dir(&home).context("create a data directory")?;

@@ -14,7 +14,7 @@ use crate::resp::{VALUE_BYTES, key};
 
 /// The most operations that etcd accepts in one transaction.
 const TXN_OPERATIONS_MAX: u16 = 128;
-/// The default of 2 GB is soon full of old revisions.
+/// etcd's storage quota. Old revisions would soon fill the default of 2 GB.
 const QUOTA_BYTES: &str = "8589934592";
 
 pub(crate) fn start(dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
@@ -62,7 +62,7 @@ pub(crate) fn is_leader(port: u16) -> bool {
     leader.is_some() && leader == json::text(&body, "member_id")
 }
 
-/// The same as `resp::fill` for other servers.
+/// Writes the initial keys, as `resp::fill` does for other servers.
 pub(super) fn fill(port: u16, keys: u64) -> Result<(), Fault> {
     let value = BASE64_STANDARD.encode([b'x'; VALUE_BYTES]);
     for first in (0..keys).step_by(TXN_OPERATIONS_MAX.into()) {

@@ -48,11 +48,11 @@ fn secret_flags(dir: &Path) -> Result<Vec<String>, Fault> {
     Ok(vec!["--cluster-secret-file".to_owned(), secret.display().to_string()])
 }
 
-/// The CA of the certificate that nodes with TLS have.
+/// The CA certificate for nodes with TLS.
 pub(crate) const CA: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/tls/tests/data/authority.pem");
 
-/// Starts nodes that also take clients with TLS.
+/// Starts nodes that also accept TLS clients.
 pub(super) fn start_with_tls(tools: &Tools, dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
     let [cert, key] = ["server.pem", "server.key"].map(|name| CA.replace("authority.pem", name));
     start(tools, dir, count, &["--tls", "allow", "--tls-cert", &cert, "--tls-key", &key])
@@ -78,7 +78,7 @@ pub(crate) fn start_with(
     start_each(quorate, dir, count, |_| Ok(flags.to_vec()))
 }
 
-/// The same with flags that depend on a node's port.
+/// Starts nodes with flags that depend on each node's port.
 fn start_each(
     quorate: &Path,
     dir: &Path,
@@ -100,7 +100,7 @@ fn start_each(
         wait_until(&mut node, "quorate", is_ready)?;
         nodes.push(node);
     }
-    // A member joins without a vote. Until all have one, a SET needs a smaller quorum and would
+    // A member joins as a learner. Until all members vote, a SET needs a smaller quorum and would
     // look too fast.
     if let Some(node) = nodes.first_mut() {
         wait_until(node, "quorate's last vote", |port| voters(port) == count)?;
@@ -128,7 +128,7 @@ fn is_ready(port: u16) -> bool {
     http::get(port, "/readyz").is_ok_and(|(status, _)| status == 200)
 }
 
-/// The voters of each Raft group, on average.
+/// Returns the average number of voters per Raft group.
 fn voters(port: u16) -> usize {
     let Ok((_, body)) = http::get(port, "/v1/cluster") else { return 0 };
     body.matches("\"voter\":true").count() / (1 + body.matches("\"shard\":").count())

@@ -8,12 +8,12 @@ use crate::fault::{Context, Fault};
 use crate::resp::Connection;
 
 pub(super) const NO_PERSISTENCE: &str = "--appendonly no";
-/// Rewriting the file would cost a fork at unpredictable times. Without it, Redis is as fast as
-/// possible.
+/// Flags that fsync every write. AOF rewriting is disabled, because it would fork at unpredictable
+/// times and slow Redis down.
 pub(super) const APPENDFSYNC_ALWAYS: &str =
     "--appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0";
 
-/// The first node is the primary. It waits for none of the others, as is usual.
+/// Starts `count` servers. The first is the primary, which replicates asynchronously as usual.
 pub(super) fn start(
     program: &str,
     dir: &Path,
@@ -27,7 +27,7 @@ pub(super) fn start(
         let flags = format!("{persistence} {}", primary.unwrap_or_default());
         nodes.push(start_one(program, dir, port, &flags)?);
     }
-    // Replicas that had not caught up would cost nothing.
+    // Wait for the replicas, because a replica that has not caught up would add no cost.
     if let [primary, _, ..] = nodes.as_mut_slice() {
         let replicas = (count - 1).to_string();
         let commands = ["SET replicas 1", &format!("WAIT {replicas} 100")];

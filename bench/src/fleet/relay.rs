@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 
 use crate::fault::{Context, Fault};
 
-/// In each direction.
+/// The delay in each direction.
 const DELAY: Duration = Duration::from_millis(1);
-/// Pieces that may be on their way. Beyond that, the sender waits.
+/// The maximum number of chunks in flight. Beyond that, the sender waits.
 const PIECES_MAX: usize = 1024;
 
-/// Returns the port that leads to `port`. It is open until this process ends.
+/// Starts a relay to `port`, and returns the relay's port. The relay runs until this process exits.
 pub(super) fn start(port: u16) -> Result<u16, Fault> {
     let listener = TcpListener::bind("127.0.0.1:0").context("bind a relay")?;
     let own = listener.local_addr().context("read a relay's port")?.port();
     thread::spawn(move || {
         for from in listener.incoming().flatten() {
-            // A member that finds its connection closed dials again.
+            // Ignore errors, because a member reconnects when its connection closes.
             drop(connect(from, port));
         }
     });

@@ -28,7 +28,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    /// `None`: only the help was requested.
+    /// Returns `None` if only the help was requested.
     pub(super) fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Self>, Fault> {
         let mut options = Self {
             engine: "memory".to_owned(),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::fault::Fault;
 use crate::resp::Connection;
 
-/// Between a reply and the next command. A stall is seen at most this much shorter than it was.
+/// The pause between a reply and the next command. A stall is underestimated by at most this much.
 const PAUSE: Duration = Duration::from_millis(1);
 
 pub(super) struct Waits {

@@ -9,9 +9,9 @@ use prost::Message;
 
 use crate::fault::{Context, Fault};
 
-/// A flag for compression, and the length.
+/// The size of a gRPC message's prefix, which holds a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
-/// So large that flow control never makes a server wait.
+/// A window so large that flow control never makes a server wait.
 const WINDOW_BYTES: u32 = 64 << 20;
 
 #[derive(Message)]
@@ -46,7 +46,7 @@ pub(super) struct Pair {
 
 #[derive(Message)]
 struct Watch {
-    /// The fields for the keys have the same numbers as those of a range.
+    /// A watch request's key fields have the same numbers as those of a range request.
     #[prost(message, tag = 1)]
     create: Option<Range>,
 }
@@ -77,7 +77,7 @@ impl Client {
         let mut builder = h2::client::Builder::new();
         builder.initial_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES);
         let (sender, connection) = builder.handshake(socket).await.context("begin HTTP/2")?;
-        // If it fails, so do its calls.
+        // If the connection fails, its calls report the error.
         tokio::spawn(connection);
         Ok(Self(sender, port))
     }
@@ -93,7 +93,7 @@ impl Client {
         responses.status().await.map(|()| response)
     }
 
-    /// Returns when the server watches.
+    /// Starts a watch, and returns once the server has confirmed it.
     pub(super) async fn watch(&self, keys: Range) -> Result<Responses, Fault> {
         let mut responses = self.open("Watch/Watch", &Watch { create: Some(keys) }, false).await?;
         let is_created = responses.next::<Watched>().await?.is_created;
@@ -129,7 +129,7 @@ impl Client {
 pub(super) struct Responses {
     body: RecvStream,
     held: BytesMut,
-    /// Dropping it would end a watch.
+    /// The request stream, which is kept because dropping it would end a watch.
     _requests: SendStream<Bytes>,
 }
 

@@ -37,7 +37,8 @@ impl Load {
         }
     }
 
-    /// How many calls it makes if the quick ones make `requests`.
+    /// Returns the number of calls for this workload, given that the fast workloads make `requests`
+    /// calls.
     pub(super) fn calls(self, requests: u64) -> u64 {
         match self {
             Self::Puts | Self::Gets => requests,
