@@ -23,7 +23,7 @@ fn read(mut file: &[u8]) -> Option<(Vec<LogEntry>, u64)> {
     Some((entries, reader.finish().ok()?))
 }
 
-/// The kinds and bytes of entries, a wrong index for the header, and the edits.
+/// The entries' kinds and bytes, an optional wrong index for the header, and the edits to the file.
 type Input = (Vec<(bool, Vec<u8>)>, Option<u8>, Vec<(u16, Vec<u8>)>);
 
 fuzz_target!(|input: Input| {
@@ -36,7 +36,7 @@ fuzz_target!(|input: Input| {
     };
     let entries = Vec::from_iter((BASE + 1..).zip(contents).map(entry));
     for entry in &entries {
-        // No checksum protects from what another version, or a bug of ours, has put into an entry.
+        // Checksums do not protect against entries that another version or a bug has written.
         let _ = (logged::timestamp_ms(entry), logged::is_upkeep(entry));
         let _ = logged::each_write(entry, &mut |it| {
             assert!(it.spec.key_positions(it.args).all(|at| at < it.args.len()));

@@ -24,7 +24,7 @@ enum Argument {
     Bytes(Vec<u8>),
 }
 
-/// Words that mean something to some command.
+/// Keywords and values that commands recognize.
 const WORDS: [&str; 30] = [
     "EX", "PX", "EXAT", "PXAT", "KEEPTTL", "NX", "XX", "GT", "LT", "GET", "IFEQ", "PERSIST",
     "MATCH", "COUNT", "TYPE", "string", "DB", "REPLACE", "ENCODING", "REFCOUNT", "IDLETIME",
@@ -51,14 +51,14 @@ struct Step {
     housekeep: bool,
 }
 
-/// So small that a handful of commands is flushed, merged, evicted and read back.
+/// Sizes so small that a few commands cause flushes, compactions, cache evictions and disk reads.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 4096, flush_bytes: 1024 };
 
-/// A new one in `dir`, to be found there again.
+/// Creates a disk engine in `dir` that can be reopened later.
 fn on_disk(factory: &DiskFactory, dir: &Path) -> Box<dyn Engine> {
     let mut fresh = factory.fresh(dir).expect("a new one");
     fresh.seal(b"").expect("there is space");
-    // Its work is done by the caller: a finding must be repeatable.
+    // Run the engine's background work inline, so that a finding is reproducible.
     Box::new(Attended::inline(fresh))
 }
 
@@ -70,8 +70,8 @@ fn engines(factory: &DiskFactory, dir: &Path) -> Vec<Box<dyn Engine>> {
     ]
 }
 
-/// What the disk engine kept is a state that there was: that after the last entry which it calls
-/// durable, or a later one.
+/// Reopens the disk engine, and asserts that it holds a state that actually existed, at the durable
+/// index or later.
 fn reopen(factory: &DiskFactory, dir: &Path, durable: u64, digests: &[u64]) {
     let kept = factory.open(&dir.join("disk")).expect("it opens").expect("it was sealed");
     let applied = kept.applied();
@@ -127,7 +127,7 @@ fuzz_target!(|steps: Vec<Step>| {
         }
         digests.push(first.1);
     }
-    // There is no snapshot of nothing.
+    // An empty state has no snapshot.
     if keyspaces[0].applied() == 0 {
         return;
     }

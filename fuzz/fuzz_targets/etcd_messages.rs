@@ -14,7 +14,7 @@ use quorate_etcd::messages::{
     WatchRequest, WatchResponse,
 };
 
-/// The messages in `stream`, and whether one was refused.
+/// Deframes `stream` in chunks of `step` bytes. Returns the messages, and whether one was rejected.
 fn messages(stream: &[u8], step: usize) -> (Vec<Bytes>, bool) {
     let (mut deframer, mut found) = (Deframer::default(), Vec::new());
     for piece in stream.chunks(step.max(1)) {

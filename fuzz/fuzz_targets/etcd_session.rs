@@ -24,7 +24,7 @@ fn frame(out: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
     out.extend(payload);
 }
 
-/// Headers in HPACK, as literals.
+/// Encodes request headers as HPACK literals.
 fn headers(path: &str, name: &str, value: &[u8]) -> Vec<u8> {
     let fixed = [
         (":method", "POST"),

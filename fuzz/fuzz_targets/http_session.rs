@@ -74,12 +74,11 @@ fuzz_target!(|input: (u8, Vec<Request>)| {
     let answer = converse(&bytes, usize::from(input.0) * 4 + 1);
     let mut rest = &*answer;
     for is_head in heads {
-        // Who is refused for a malformed request is hung up on.
+        // The node closes the connection after rejecting a malformed request.
         if rest.is_empty() {
             return;
         }
-        // Who closes a connection with a body on it unread resets it: what was answered may be lost
-        // on the way.
+        // Closing a connection with an unread body resets it, so the response may be truncated.
         let Some(end) = rest.windows(4).position(|it| it == b"\r\n\r\n") else { return };
         let head = std::str::from_utf8(&rest[..end]).expect("text");
         let status = head.strip_prefix("HTTP/1.1 ").expect("a status line").get(..3).unwrap();

@@ -9,7 +9,7 @@ fuzz_target!(|text: &[u8]| {
     let Ok(document) = parse(text, usize::MAX, &mut Budget::default()) else { return };
     round_trip(document.root());
     if let Err(error) = serde_json::from_slice::<serde_json::Value>(text) {
-        // `serde_json` allows one level less, and rounds the largest doubles inexactly.
+        // `serde_json` allows one nesting level less, and rounds the largest doubles inexactly.
         let message = error.to_string();
         assert!(message.contains("recursion limit") || message.contains("out of range"), "{error}");
     }

@@ -7,7 +7,7 @@ use quorate_fuzz::rdb::{carry, pieces};
 use quorate_rdb::{Item, Reader};
 
 fuzz_target!(|file: &[u8]| {
-    // The checksum of a file comes last, so it keeps no damage from the reader of values.
+    // A file's checksum comes last, so it does not shield the value parser from corrupt input.
     let Ok(mut reader) = Reader::new(file) else { return };
     loop {
         let before = reader.offset();

@@ -6,7 +6,8 @@ use libfuzzer_sys::fuzz_target;
 use quorate_api::{Args, Span};
 use quorate_resp::decode::{DecodeResult, Decoder, AuthStatus};
 
-/// All commands of `input`, which arrives in steps of `step` bytes, and whether an error ended it.
+/// Decodes `input` in chunks of `step` bytes. Returns the commands, and whether decoding ended with
+/// an error.
 fn commands(input: &[u8], step: usize) -> (Vec<Vec<Vec<u8>>>, bool) {
     let (mut decoder, mut spans, mut found) = (Decoder::new(), Vec::<Span>::new(), Vec::new());
     let (mut start, mut end) = (0, 0);

@@ -8,7 +8,8 @@ use quorate_fuzz::node::converse;
 
 fuzz_target!(|input: (u8, Vec<u8>)| {
     let (step, bytes) = (usize::from(input.0) + 1, input.1);
-    // First bytes that another protocol claims are another target's.
+    // Start with PING so that the connection is detected as RESP. Other targets cover the other
+    // protocols.
     let bytes = [b"*1\r\n$4\r\nPING\r\n", &*bytes].concat();
     let whole = count(&converse(&bytes, bytes.len()));
     assert!(whole > 0);

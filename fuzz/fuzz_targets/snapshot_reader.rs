@@ -26,7 +26,7 @@ fn keyspace() -> Keyspace {
     keyspace
 }
 
-/// The digest of what the file holds, if it is taken for whole.
+/// Restores the snapshot at `path`, and returns its digest, or `None` if the snapshot is rejected.
 fn read(store: &SnapshotStore, path: &Path) -> Option<u64> {
     let mut reader = store.reader(path).ok()?;
     let mut restore = Restore::new(Box::new(MemoryEngine::new()));
@@ -38,7 +38,7 @@ fn read(store: &SnapshotStore, path: &Path) -> Option<u64> {
 
 fuzz_target!(|input: (Vec<u8>, Vec<(u16, Vec<u8>)>)| {
     let (stream, edits) = input;
-    // A stream that no checksum protects: another version's, or a bug of ours.
+    // Feed the stream directly, as if another version or a bug had written it with valid checksums.
     let mut restore = Restore::new(Box::new(MemoryEngine::new()));
     if restore.feed(&stream).is_ok() {
         drop(restore.finish());

@@ -1,7 +1,7 @@
 //! Validates and counts RESP2 and RESP3 reply frames without interpreting their content.
 
-/// Where the frame at the start of `bytes` ends; `None` when it does not end. Panics on what is no
-/// frame.
+/// Returns the end of the frame at the start of `bytes`, or `None` if the frame is incomplete.
+/// Panics on an invalid frame.
 pub fn end(bytes: &[u8]) -> Option<usize> {
     let line = bytes.windows(2).position(|pair| pair == b"\r\n")?;
     let after = line + 2;
@@ -26,7 +26,7 @@ pub fn end(bytes: &[u8]) -> Option<usize> {
     }
 }
 
-/// How many frames `bytes` are. Panics when they end within one.
+/// Counts the frames in `bytes`. Panics if the last frame is incomplete.
 pub fn count(bytes: &[u8]) -> usize {
     let (mut at, mut count) = (0, 0);
     while at < bytes.len() {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_engine::engine::Visitor;
 use quorate_engine::{Engine, EngineError, EngineStats, Found, Reader, View};
 
-/// The records, and what is applied.
+/// A reference engine that stores its records in a `BTreeMap` and tracks the applied index.
 #[derive(Clone, Debug, Default)]
 pub struct ModelEngine {
     records: BTreeMap<Vec<u8>, Bytes>,
@@ -38,7 +38,7 @@ impl ModelEngine {
         to: &[u8],
     ) -> impl DoubleEndedIterator<Item = (&Vec<u8>, &Bytes)> + use<'_> {
         let end = if to.is_empty() { Bound::Unbounded } else { Bound::Excluded(to) };
-        // A map refuses bounds in the wrong order.
+        // `BTreeMap::range` panics if the bounds are reversed.
         let is_one = to.is_empty() || from < to;
         let bounds = is_one.then_some((Bound::Included(from), end));
         bounds.map(|bounds| self.records.range::<[u8], _>(bounds)).into_iter().flatten()

@@ -10,14 +10,14 @@ use quorate_sim::member::boot;
 use quorate_sim::world::{Ending, Recording, World};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// What a node answers to `bytes`, which arrive in steps of `step` and are all that its client
-/// says. Panics when the node ends, or never closes the connection.
+/// Sends `bytes` to a node in chunks of `step`, closes the client's side, and returns the response.
+/// Panics if the node exits or never closes the connection.
 pub fn converse(bytes: &[u8], step: usize) -> Vec<u8> {
     talk(bytes, step, Duration::ZERO)
 }
 
-/// As [`converse`], with time for the answers before the client closes its side. In HTTP/2 that
-/// ends all calls.
+/// Like [`converse`], but waits for responses before closing the client's side, which in HTTP/2
+/// would end all calls.
 pub fn converse_with_pause(bytes: &[u8], step: usize) -> Vec<u8> {
     talk(bytes, step, Duration::from_millis(500))
 }
@@ -36,8 +36,8 @@ fn talk(bytes: &[u8], step: usize, pause: Duration) -> Vec<u8> {
             let mut stream = env.net.connect(&addr).await.expect("the node listens");
             let mut pieces = bytes.chunks(step.max(1));
             let mut buffer = [0; 4096];
-            // A node may hang up in the midst of what we say: the rest of its answers is there all
-            // the same.
+            // The node may close the connection while the client is writing, but its earlier
+            // responses are still readable.
             while let Some(piece) = pieces.next() {
                 if stream.write_all(piece).await.is_err() {
                     break;

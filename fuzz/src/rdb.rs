@@ -7,12 +7,13 @@ use quorate_engine::MemoryEngine;
 use quorate_keyspace::{CLUSTER_FORMAT, Keyspace, Moment};
 use quorate_rdb::{Dump, Error, Piece, Reader, Rebuild, Target, dump};
 
-/// A few bytes may unpack to a value that takes seconds.
+/// The size limit for a value. A few compressed bytes can expand to a value that takes seconds to
+/// process.
 const BYTES_MAX: usize = 1 << 20;
 /// The first cluster format that has all data types.
 const FORMAT: u8 = 5;
 
-/// All pieces of a value; `None` if it is too large.
+/// Collects all pieces of a value, or returns `None` if the value is too large.
 pub fn pieces(
     mut next: impl FnMut() -> Result<Option<Piece>, Error>,
 ) -> Result<Option<Vec<Piece>>, Error> {
@@ -28,7 +29,7 @@ pub fn pieces(
     Ok(Some(all))
 }
 
-/// The same for a payload.
+/// Collects all pieces of a DUMP payload, or returns `None` if the value is too large.
 pub fn read(payload: &[u8]) -> Result<Option<Vec<Piece>>, Error> {
     let mut dump = Dump::new(payload)?;
     pieces(|| dump.next_piece())
@@ -43,7 +44,7 @@ fn apply(keyspace: &mut Keyspace, args: &OwnedArgs) {
     keyspace.finish().expect("finished");
 }
 
-/// The value of a sound file or payload survives DUMP, an import and an export.
+/// Asserts that a value from a valid file or payload survives DUMP, an import and an export.
 pub fn carry(value: &[Piece]) {
     let once = dump(&read(&dump(value)).expect("our own dump").unwrap_or_else(|| value.to_vec()));
     if let Some(again) = read(&once).expect("our own dump") {
