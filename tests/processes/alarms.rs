@@ -144,7 +144,7 @@ fn fill(cluster: &Cluster, name: &str, count: usize) -> usize {
 }
 
 #[test]
-fn a_full_store_names_the_lowest_limit_and_a_cache_that_evicts_is_well() {
+fn a_full_store_names_the_lowest_limit_and_an_evicting_cache_raises_no_alarm() {
     let mut cluster = Cluster::empty(&[]);
     cluster.add_with_flags(JoinMode::Bootstrap, &["--engine", "memory"]);
     cluster.add_with_flags(JoinMode::Join, &["--engine", "memory"]);
@@ -189,7 +189,7 @@ fn a_full_store_names_the_lowest_limit_and_a_cache_that_evicts_is_well() {
 }
 
 #[test]
-fn a_script_an_import_and_the_lack_of_a_leader_show_until_they_end() {
+fn a_long_script_an_import_and_a_missing_leader_raise_alarms_until_they_end() {
     let mut cluster = Cluster::with_flags(2, &["--busy-reply-threshold", "100"]);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     let mut connection = connect(cluster.addr(leader)).unwrap();
@@ -212,7 +212,7 @@ fn a_script_an_import_and_the_lack_of_a_leader_show_until_they_end() {
 }
 
 #[test]
-fn backups_that_are_not_safe_show_also_on_a_member_without_a_schedule() {
+fn backup_alarms_also_appear_on_a_member_without_a_schedule() {
     let mut cluster = Cluster::empty(&[]);
     let device = |path: &std::path::Path| fs::metadata(path).unwrap().dev();
     let elsewhere = tempfile::tempdir_in("/dev/shm").ok();
@@ -246,7 +246,7 @@ fn backups_that_are_not_safe_show_also_on_a_member_without_a_schedule() {
 }
 
 #[test]
-fn no_command_takes_a_place_on_another_machine_for_a_relative_path() {
+fn no_command_treats_a_remote_location_as_a_relative_path() {
     let dir = tempfile::tempdir().unwrap();
     let commands: [(&[&str], &str); 6] = [
         (&["serve", "--stop-on-eof", "--print-config", "--backup-to"], "s3://BUCKET/PREFIX"),

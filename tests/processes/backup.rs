@@ -176,7 +176,7 @@ fn nodes_of_both_engines_make_the_same_backup_of_the_same_index() {
 }
 
 #[test]
-fn what_comes_through_a_pipe_is_restored_or_leaves_no_member() {
+fn a_piped_backup_is_restored_completely_or_creates_no_member() {
     let dir = tempfile::tempdir().unwrap();
     let file = path(dir.path(), "backup");
     let cluster = Cluster::of(1);
@@ -214,7 +214,7 @@ fn what_comes_through_a_pipe_is_restored_or_leaves_no_member() {
 }
 
 #[test]
-fn what_is_broken_or_foreign_is_refused_before_anything_is_touched() {
+fn a_corrupt_or_foreign_backup_is_rejected_before_anything_is_modified() {
     let dir = tempfile::tempdir().unwrap();
     let (file, data) = (path(dir.path(), "backup"), path(dir.path(), "n1"));
     let mut cluster = Cluster::of(1);

@@ -44,7 +44,7 @@ fn ids(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 #[test]
-fn three_nodes_bootstrap_one_cluster_in_any_order_one_late_one_killed_on_the_way() {
+fn three_nodes_bootstrap_one_cluster_in_any_order_despite_a_late_start_and_a_crash() {
     let mut cluster = expecting(3);
     let mut random = Random::new(cluster.seed());
     let mut order = [0, 1, 2];
@@ -92,7 +92,7 @@ fn three_nodes_bootstrap_one_cluster_in_any_order_one_late_one_killed_on_the_way
 }
 
 #[test]
-fn initial_members_that_are_ready_know_where_each_other_is() {
+fn ready_initial_members_know_each_others_addresses() {
     let mut cluster = expecting(3);
     (0..3).for_each(|node| cluster.restart(node));
     for node in 0..3 {
@@ -121,7 +121,7 @@ fn initial_members_that_are_ready_know_where_each_other_is() {
 }
 
 #[test]
-fn a_node_too_many_is_named_and_a_later_one_joins() {
+fn a_surplus_bootstrap_node_is_reported_and_a_later_node_joins() {
     let mut cluster = expecting(2);
     let peers = cluster.addrs().join(",");
     let third = cluster.plan(&["--bootstrap-expect", "2", "--peers", &peers]);
@@ -216,7 +216,7 @@ fn move_elsewhere(cluster: &mut Cluster, node: usize) {
 }
 
 #[test]
-fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
+fn the_cluster_survives_address_changes_of_one_member_and_of_all_members() {
     let mut cluster = expecting(3);
     (0..3).for_each(|node| cluster.restart(node));
     cluster.wait_for_voters(3);

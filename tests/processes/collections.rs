@@ -67,7 +67,7 @@ fn judge(cluster: &Cluster, node: usize, ledger: &Ledger) {
 }
 
 #[test]
-fn collections_that_change_together_stay_whole_while_nodes_die() {
+fn collections_updated_together_stay_consistent_while_nodes_are_killed() {
     for engine in ENGINES {
         let mut cluster = Cluster::with_flags(3, engine);
         let (addrs, ledger, stop) = (cluster.addrs(), Mutex::default(), AtomicBool::new(false));

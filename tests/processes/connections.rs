@@ -106,7 +106,7 @@ fn connections_that_nobody_closes_do_not_stop_a_cluster() {
 }
 
 #[test]
-fn a_node_at_127_0_0_1_is_there_for_clients_that_take_localhost_for_the_other_loopback() {
+fn a_node_on_127_0_0_1_also_accepts_connections_on_the_ipv6_loopback() {
     if TcpListener::bind("[::1]:0").is_err() {
         return;
     }

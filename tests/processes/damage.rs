@@ -74,7 +74,7 @@ fn ends_and_is_healed(cluster: &mut Cluster, node: usize) {
 }
 
 #[test]
-fn a_node_that_reads_damage_from_its_disk_comes_back_without_it() {
+fn a_node_recovers_after_reading_corrupt_data_from_its_disk() {
     let mut cluster = cluster_with_tables();
     let victim = cluster.followers()[0];
     cluster.kill(&[victim]);
@@ -102,7 +102,7 @@ fn a_node_that_reads_damage_from_its_disk_comes_back_without_it() {
 /// The LSM tree allocates memory according to a corrupt count, and panics if it finds a directory
 /// among its table files.
 #[test]
-fn damage_that_the_tree_does_not_survive_is_healed_too() {
+fn a_node_recovers_from_corruption_that_crashes_the_lsm_tree() {
     let mut cluster = cluster_with_tables();
     let wrong_count = |tables: &Path| {
         for table in std::fs::read_dir(tables).unwrap().map(|entry| entry.unwrap().path()) {
@@ -129,7 +129,7 @@ fn damage_that_the_tree_does_not_survive_is_healed_too() {
 }
 
 #[test]
-fn a_node_that_meets_damage_while_a_backup_is_made_of_it_ends_and_the_backup_is_refused() {
+fn a_node_that_finds_corruption_during_a_backup_exits_and_the_backup_fails() {
     let mut cluster = cluster_with_tables();
     let victim = cluster.leader();
     damage_tables(&cluster, victim);
@@ -142,7 +142,7 @@ fn a_node_that_meets_damage_while_a_backup_is_made_of_it_ends_and_the_backup_is_
 }
 
 #[test]
-fn a_leader_that_meets_damage_while_it_sends_its_state_ends_and_another_one_sends_its_own() {
+fn a_leader_that_finds_corruption_while_sending_a_snapshot_exits_and_is_replaced() {
     let mut cluster = cluster_with_tables();
     let victim = cluster.leader();
     let away = cluster.followers()[0];
@@ -199,7 +199,7 @@ fn alter_snapshot(data_dir: &Path) {
 }
 
 #[test]
-fn a_node_whose_state_differs_from_the_others_ends_and_comes_back_with_theirs() {
+fn a_node_whose_state_diverges_exits_and_recovers_the_state_of_the_others() {
     let flags = ["--engine", "memory", "--snapshot-log-size", "32kb"];
     let mut cluster = Cluster::with_flags(3, &flags);
     let (leader, victim) = (cluster.leader(), cluster.followers()[0]);

@@ -43,7 +43,7 @@ fn a_second_process_on_a_directory_is_refused_and_harms_nothing() {
 }
 
 #[test]
-fn a_copy_of_a_members_directory_does_not_put_the_member_out_and_says_why_it_is_refused() {
+fn a_copy_of_a_members_directory_is_rejected_without_disturbing_the_member() {
     let mut cluster = Cluster::of(3);
     let member = cluster.followers()[0];
     let original = cluster.recipe(member).clone();
@@ -110,7 +110,7 @@ fn a_directory_of_another_node_or_program_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_flag_to_bootstrap_a_cluster_bootstraps_no_second_one_at_a_restart() {
+fn restarting_with_the_bootstrap_flag_creates_no_second_cluster() {
     let mut cluster = Cluster::of(3);
     let name = cluster.status(0).unwrap().text("/cluster");
     cluster.tell(0, &["SET", "k", "v"]);

@@ -113,7 +113,7 @@ fn post(addr: &str, member: &str, password: &str, commands: &Value) -> Answer {
 }
 
 #[test]
-fn a_member_answers_through_another_one_with_the_rights_of_the_caller() {
+fn a_request_relayed_to_another_member_uses_the_callers_permissions() {
     let mut cluster = Cluster::empty(&[]);
     let secret = cluster.dir().join("secret");
     std::fs::write(&secret, "the secret of this test's members").unwrap();

@@ -60,7 +60,7 @@ fn a_lone_node_whose_fsync_fails_stops_and_has_every_acknowledged_write_when_it_
 }
 
 #[test]
-fn the_others_go_on_when_a_members_fsync_fails() {
+fn the_other_members_keep_serving_when_a_members_fsync_fails() {
     if !is_permitted() {
         return;
     }
@@ -192,7 +192,7 @@ fn a_follower_with_a_stalled_disk_promptly_rejects_the_renewal_of_a_new_login() 
 }
 
 #[test]
-fn a_member_with_a_slow_fsync_answers_at_once_what_needs_no_new_entry() {
+fn a_slow_fsync_does_not_delay_requests_that_need_no_log_entry() {
     if !is_permitted() {
         return;
     }

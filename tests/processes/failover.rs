@@ -25,22 +25,22 @@ fn clients_go_on(fault: &str, security: &str) {
 }
 
 #[test]
-fn clients_with_tls_go_on_when_their_node_is_killed() {
+fn clients_with_tls_fail_over_when_their_node_is_killed() {
     clients_go_on("kill", "tls");
 }
 
 #[test]
-fn clients_with_a_password_go_on_when_their_node_is_cut_off() {
+fn clients_with_a_password_fail_over_when_their_node_is_cut_off() {
     clients_go_on("cut", "password");
 }
 
 #[test]
-fn clients_go_on_when_their_node_is_shut_down() {
+fn clients_fail_over_when_their_node_is_shut_down() {
     clients_go_on("shutdown", "plain");
 }
 
 #[test]
-fn every_node_names_the_leader_under_the_name_that_is_set_to_every_user() {
+fn every_node_reports_the_leader_under_the_configured_name_to_every_user() {
     let cluster = Cluster::with_flags(3, &["--master-name", "sessions"]);
     cluster.tell(0, &["ACL", "SETUSER", "app", "on", ">secret", "~*", "+get"]);
     for node in 0..3 {

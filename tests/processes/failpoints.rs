@@ -137,7 +137,7 @@ fn a_lone_node_that_dies_between_any_two_steps_of_its_disk_engine_comes_back() {
 }
 
 #[test]
-fn a_member_that_dies_while_its_disk_engine_takes_a_snapshot_in_comes_back() {
+fn a_member_that_dies_while_its_disk_engine_installs_a_snapshot_recovers() {
     let elsewhere: Vec<&str> = ALONE.iter().chain(AMONG_OTHERS).copied().collect();
     let map = walk_through(pair(ENGINE_FLAGS), &[Scenario::LeftBehind], &elsewhere);
     assert_complete(&map, ENGINE_AMONG_OTHERS, &elsewhere);

@@ -170,7 +170,7 @@ fn shows_as_full(cluster: &Cluster, words: &str, through: usize) -> Vec<String> 
 }
 
 #[test]
-fn a_majority_without_disk_space_shows_on_the_leader_that_has_some() {
+fn a_leader_with_free_space_reports_that_a_majority_has_full_disks() {
     if !can_mount() {
         return;
     }
@@ -396,7 +396,7 @@ fn stops_nobody_and_catches_up(flags: &[&str]) {
 }
 
 #[test]
-fn a_volume_of_four_times_the_data_never_fills_and_a_full_one_recovers_when_data_go() {
+fn a_volume_of_four_times_the_data_never_fills_and_a_full_one_recovers_after_deletions() {
     if can_mount() {
         for flags in ENGINES {
             for nodes in [1, 3] {
@@ -414,7 +414,7 @@ fn one_shard_may_have_all_data_of_a_small_volume_and_all_recover_from_a_full_one
 }
 
 #[test]
-fn all_shards_go_on_while_the_disk_of_one_node_is_full() {
+fn all_shards_keep_serving_while_the_disk_of_one_node_is_full() {
     if !can_mount() {
         return;
     }
@@ -475,7 +475,7 @@ fn fills_and_recovers(nodes: usize, flags: &[&str]) {
 }
 
 #[test]
-fn a_member_that_missed_the_deletions_takes_the_smaller_state_beside_its_own() {
+fn a_member_that_missed_deletions_has_space_to_install_the_smaller_snapshot() {
     if can_mount() {
         ENGINES.iter().for_each(|flags| takes_the_smaller_state(flags));
     }

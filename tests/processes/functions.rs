@@ -86,7 +86,7 @@ fn a_library_that_never_ends_loading_is_refused_and_the_leader_stays() {
 }
 
 #[test]
-fn rights_hold_for_libraries_for_calls_and_for_what_a_function_calls() {
+fn permissions_apply_to_libraries_calls_and_the_commands_of_a_function() {
     let cluster = Cluster::of(1);
     cluster.tell(0, &["FUNCTION", "LOAD", LIBRARY]);
     cluster.tell(0, &["SET", "mine", "7"]);
@@ -107,7 +107,7 @@ fn rights_hold_for_libraries_for_calls_and_for_what_a_function_calls() {
 }
 
 #[test]
-fn a_full_store_takes_no_library_and_runs_only_functions_whose_flags_allow_it() {
+fn a_full_store_rejects_libraries_and_runs_only_functions_whose_flags_allow_it() {
     let cluster = Cluster::with_flags(1, &["--engine", "memory"]);
     let brave = "#!lua name=brave\nredis.register_function{function_name = 'brave',
         flags = {'allow-oom'}, callback = function() return redis.call('INCR', 'n') end}";

@@ -149,7 +149,7 @@ fn of_writers_that_watch_one_revision_only_one_succeeds() {
 }
 
 #[test]
-fn a_user_has_the_rights_and_the_audit_records_of_a_redis_client() {
+fn a_user_has_the_permissions_and_audit_records_of_a_redis_client() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("audit.log");
     let flags = ["--audit-log", file.to_str().unwrap(), "--audit-writes"];
@@ -198,7 +198,7 @@ fn a_command_without_a_reply_has_an_unknown_outcome_and_info_needs_no_leader() {
 }
 
 #[test]
-fn the_password_of_the_file_is_enough_and_a_look_at_the_node_is_no_read() {
+fn the_password_file_is_enough_to_log_in_and_inspecting_the_node_is_not_a_read() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("password");
     std::fs::write(&file, "pw").unwrap();

@@ -24,7 +24,7 @@ fn sample(addr: &str, after: &Value, meanwhile: impl Fn(), fits: impl Fn(&Value)
 }
 
 #[test]
-fn the_history_shows_work_and_a_change_of_leader_but_not_who_looks_at_it() {
+fn the_history_shows_load_and_leader_changes_but_not_its_own_requests() {
     let mut cluster = Cluster::of(3);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     let (name, addr) =

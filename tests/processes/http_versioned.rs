@@ -178,7 +178,7 @@ fn a_transaction_has_one_revision_and_takes_effect_once_under_its_key() {
 }
 
 #[test]
-fn a_watch_has_every_revision_once_over_a_killed_leader_and_goes_on_at_another_node() {
+fn a_watch_delivers_each_revision_once_across_a_failover_and_resumes_elsewhere() {
     let mut cluster = Cluster::of(3);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let [one, other] = [0, 1].map(|at| cluster.addr(followers[at]).to_owned());
@@ -295,7 +295,7 @@ fn a_request_that_hangs_up_does_not_take_the_place_of_a_later_one_with_its_lease
 }
 
 #[test]
-fn a_user_needs_the_category_and_the_prefix_and_its_watch_ends_with_its_rights() {
+fn a_user_needs_the_category_and_prefix_and_revoking_them_ends_its_watch() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let as_ann = |line: &str, body| ask(addr, line, &[("Authorization", "Bearer pw")], body);

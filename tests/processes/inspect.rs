@@ -87,7 +87,7 @@ fn is_shown_and_left_as_it_is(flags: &[&str]) {
 }
 
 #[test]
-fn who_came_in_behind_the_snapshot_is_shown_with_its_vote() {
+fn a_member_added_after_the_snapshot_is_shown_with_its_voter_status() {
     for flags in ENGINES {
         let mut cluster = Cluster::with_flags(2, flags);
         // The commit index is only persisted together with later entries.
@@ -122,7 +122,7 @@ fn offered(completions: &str, words: &[&str]) -> String {
 }
 
 #[test]
-fn a_shell_offers_the_values_that_there_are_and_the_files_where_one_is_named() {
+fn shell_completion_offers_valid_values_and_completes_files_only_for_paths() {
     if !tool::is_there(&["bash", "-c", "compgen -W x"]) {
         return;
     }

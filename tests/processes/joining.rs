@@ -65,7 +65,7 @@ fn a_node_that_waits_says_so_and_answers_no_requests() {
 
 /// Adds two nodes in turn, and checks the progress output of `quorate member add`.
 #[test]
-fn how_far_a_newcomer_is_shows_on_a_terminal_and_nowhere_else() {
+fn the_progress_of_a_new_member_is_shown_only_on_a_terminal() {
     if !tool::is_there(&["script", "--version"]) {
         return;
     }

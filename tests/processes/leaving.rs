@@ -51,7 +51,7 @@ fn a_removed_follower_stops_with_an_explanation_and_stays_away() {
 }
 
 #[test]
-fn the_name_of_a_removed_node_is_used_up() {
+fn the_name_of_a_removed_node_cannot_be_reused() {
     let mut cluster = Cluster::of(3);
     let load = Load::start(&cluster, 2);
     load.go_on(20);
@@ -86,7 +86,7 @@ fn the_name_of_a_removed_node_is_used_up() {
 }
 
 #[test]
-fn a_removed_leader_hands_over_stops_and_the_others_go_on() {
+fn a_removed_leader_transfers_leadership_and_stops_while_the_others_continue() {
     let mut cluster = Cluster::of(3);
     let load = Load::start(&cluster, 2);
     load.go_on(20);
@@ -99,7 +99,7 @@ fn a_removed_leader_hands_over_stops_and_the_others_go_on() {
 }
 
 #[test]
-fn of_two_nodes_either_can_be_removed_and_the_other_goes_on_alone() {
+fn either_of_two_nodes_can_be_removed_and_the_other_continues_alone() {
     for removes_leader in [true, false] {
         let mut cluster = Cluster::of(2);
         cluster.tell(0, &["SET", "k", "v"]);

@@ -194,7 +194,7 @@ fn live(engine: &[&str], time: Duration) {
 }
 
 #[test]
-fn an_ordinary_life_leaves_nothing_behind() {
+fn a_typical_workload_leaks_no_resources() {
     if can_mount() {
         ENGINES.iter().for_each(|engine| live(engine, SHORT));
     }

@@ -26,7 +26,7 @@ const SLOWLY: [&str; 9] = [
 const PROBE: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_node_that_reads_its_data_back_lives_and_says_that_it_is_not_ready() {
+fn a_loading_node_is_live_and_reports_that_it_is_not_ready() {
     if !strace::is_permitted() {
         return;
     }

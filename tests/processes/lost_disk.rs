@@ -50,7 +50,7 @@ fn votes_as(cluster: &Cluster, node: usize, number: u64) {
 }
 
 #[test]
-fn one_command_puts_an_empty_node_in_the_place_of_the_member_of_its_name() {
+fn one_command_replaces_a_member_with_an_empty_node_of_the_same_name() {
     for flags in ENGINES {
         let mut cluster = bootstrapped(flags);
         let load = Load::start(&cluster, 2);
@@ -104,7 +104,7 @@ fn a_node_that_has_only_waited_takes_another_name_and_the_address_of_the_lost_me
 }
 
 #[test]
-fn where_it_is_allowed_every_member_comes_back_by_itself_in_turn() {
+fn with_replace_lost_each_member_in_turn_rejoins_automatically() {
     let mut cluster = bootstrapped(&["--replace-lost"]);
     cluster.tell(0, &["SET", "k", "v"]);
     for (node, number) in [(0, 4), (1, 5), (2, 6), (0, 7)] {

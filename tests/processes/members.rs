@@ -81,7 +81,7 @@ fn member(addr: &str, name: &str) -> Value {
 }
 
 #[test]
-fn members_come_get_votes_give_them_up_and_go_and_all_of_it_is_told() {
+fn adding_promoting_demoting_and_removing_members_emits_events() {
     let mut cluster = Cluster::of(3);
     let node = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(node, "listening on");
@@ -222,7 +222,7 @@ fn a_member_moves_to_the_other_engine_by_being_replaced() {
 /// The departing member votes until the joint configuration ends, and ending it requires both
 /// voters.
 #[test]
-fn of_two_voters_either_is_replaced_and_the_cluster_decides_on() {
+fn either_of_two_voters_can_be_replaced_and_the_cluster_keeps_committing() {
     let mut cluster = Cluster::of(2);
     cluster.tell(0, &["SET", "k", "v"]);
     for leads in [false, true] {
@@ -241,7 +241,7 @@ fn of_two_voters_either_is_replaced_and_the_cluster_decides_on() {
 }
 
 #[test]
-fn what_would_lose_the_majority_is_refused_with_the_reason_and_done_with_force() {
+fn a_change_that_would_lose_the_quorum_is_rejected_unless_forced() {
     let mut cluster = Cluster::of(3);
     let [dead, alive] = cluster.followers()[..] else { panic!("two followers") };
     let leader = cluster.leader();

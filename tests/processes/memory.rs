@@ -157,7 +157,7 @@ fn a_transaction_of_compressed_values_is_refused_before_they_are_all_unpacked() 
 }
 
 #[test]
-fn names_of_requests_do_not_fill_an_empty_store() {
+fn idempotency_keys_do_not_fill_an_empty_store() {
     let cluster = Cluster::with_flags(1, &["--max-memory", "1mb"]);
     for n in 0..2500 {
         let name = format!("{n:0250}");

@@ -41,7 +41,7 @@ fn metrics(page: &str) -> Vec<[&str; 3]> {
 }
 
 #[test]
-fn a_follower_times_each_step_of_a_write_and_info_has_the_same_figures() {
+fn a_follower_times_each_step_of_a_write_and_info_reports_the_same_values() {
     let cluster = Cluster::of(3);
     let node = cluster.followers()[0];
     (0..20).for_each(|_| cluster.tell(node, &["LPUSH", "list", "x"]));

@@ -65,7 +65,7 @@ fn the_id_of_a_client_is_refused_by_other_nodes_and_after_a_restart() {
 }
 
 #[test]
-fn cursors_go_on_at_any_node_with_either_engine_and_after_a_restart() {
+fn cursors_resume_on_any_node_with_either_engine_and_after_a_restart() {
     let mut cluster = of_both_engines();
     let names = Vec::from_iter((0..NAMES).map(|n| format!("name{n}")));
     let pairs = || names.iter().flat_map(|name| [name.as_str(), "1"]);
@@ -112,7 +112,7 @@ fn cursors_go_on_at_any_node_with_either_engine_and_after_a_restart() {
 }
 
 #[test]
-fn scripts_functions_leases_and_revisions_are_those_of_all_nodes() {
+fn scripts_functions_leases_and_revisions_are_shared_by_all_nodes() {
     let cluster = of_both_engines();
     let library = "#!lua name=all\nredis.register_function('seven', function() return 7 end)";
     let sha: String = cluster.ask(1, &["SCRIPT", "LOAD", "return 7"]);
@@ -134,7 +134,7 @@ fn scripts_functions_leases_and_revisions_are_those_of_all_nodes() {
 }
 
 #[test]
-fn a_reader_of_events_that_comes_from_another_node_gets_all_that_this_one_has() {
+fn an_event_reader_that_switches_nodes_gets_all_retained_events_of_the_new_node() {
     let cluster = Cluster::of(3);
     // Returns the `id` of the first event after the position `place`.
     let first_after = |node, place: &str| {

@@ -133,7 +133,7 @@ fn a_node_that_cannot_sync_the_logs_files_stops_and_has_every_acknowledged_write
 }
 
 #[test]
-fn a_snapshot_that_cannot_be_synced_costs_nothing_and_cuts_no_log() {
+fn a_failed_snapshot_sync_loses_no_data_and_does_not_truncate_the_log() {
     if !is_permitted() {
         return;
     }
@@ -298,7 +298,7 @@ const STUCK: Duration = Duration::from_secs(25);
 /// Without this report, clients would be told to retry forever while the node's status looks
 /// healthy.
 #[test]
-fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do() {
+fn a_node_reports_stalled_disk_writes_and_resumes_when_they_complete() {
     if !is_permitted() {
         return;
     }

@@ -54,21 +54,21 @@ fn cut_the_leader(cluster: &mut Cluster, wire: &mut Wire, cut: fn(&mut Wire, usi
 }
 
 #[test]
-fn a_leader_that_hears_nobody_is_replaced() {
+fn a_leader_that_cannot_receive_packets_is_replaced() {
     on_a_wire(|cluster, wire| {
         cut_the_leader(cluster, wire, |wire, leader, other, rule| wire.set(other, leader, rule));
     });
 }
 
 #[test]
-fn a_leader_whom_nobody_hears_is_replaced() {
+fn a_leader_that_cannot_send_packets_is_replaced() {
     on_a_wire(|cluster, wire| {
         cut_the_leader(cluster, wire, |wire, leader, other, rule| wire.set(leader, other, rule));
     });
 }
 
 #[test]
-fn a_follower_that_hears_only_half_deposes_nobody() {
+fn a_follower_cut_off_in_one_direction_does_not_depose_the_leader() {
     on_a_wire(|cluster, wire| {
         let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
         let load = Load::judged(cluster, CLIENTS);
@@ -85,7 +85,7 @@ fn a_follower_that_hears_only_half_deposes_nobody() {
 }
 
 #[test]
-fn slow_wires_that_lose_packets_cost_time_and_nothing_else() {
+fn packet_delay_and_loss_only_slow_the_cluster_down() {
     on_a_wire(|cluster, wire| {
         wire.set_all(Rule { delay_ms: 15, jitter_ms: 30, loss_percent: 3 });
         let started = Instant::now();

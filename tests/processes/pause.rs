@@ -90,7 +90,7 @@ fn a_leader_without_a_majority_refuses_in_bounded_time_and_heals() {
 }
 
 #[test]
-fn a_leader_that_slept_through_its_replacement_serves_nothing_old() {
+fn a_leader_that_was_replaced_while_paused_serves_no_stale_reads() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let others = cluster.followers();

@@ -80,14 +80,14 @@ fn messages_between_nodes(engine: &[&str]) {
 }
 
 #[test]
-fn subscribers_of_every_node_hear_each_publisher_in_order_and_go_on_when_a_node_dies() {
+fn subscribers_on_all_nodes_get_messages_in_order_and_survive_a_node_failure() {
     for engine in ENGINES {
         messages_between_nodes(engine);
     }
 }
 
 #[test]
-fn what_happens_to_keys_is_told_on_every_node_once_anybody_has_asked_for_it() {
+fn keyspace_events_are_emitted_on_every_node_once_they_are_enabled() {
     for engine in ENGINES {
         let mut cluster = Cluster::with_flags(3, engine);
         let setting = "notify-keyspace-events";

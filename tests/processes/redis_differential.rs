@@ -487,7 +487,7 @@ fn shown(words: &[Vec<u8>]) -> String {
 }
 
 #[test]
-fn commands_by_chance_answer_as_redis_does() {
+fn random_commands_answer_as_redis_does() {
     let seed = seed::get();
     let flags = ENGINES[usize::try_from(seed % 2).unwrap()];
     for server in reference::servers() {

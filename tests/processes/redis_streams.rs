@@ -132,7 +132,7 @@ fn groups_hold_and_release_entries_as_in_redis() {
 }
 
 #[test]
-fn who_waits_with_claim_gets_an_entry_when_it_has_become_idle_or_is_given_back() {
+fn a_blocked_read_with_claim_gets_an_entry_that_becomes_idle_or_is_released() {
     let cluster = Cluster::with_flags(3, &[]);
     let [mut worker, mut other] =
         [(); 2].map(|()| Client::connect(cluster.addr(cluster.followers()[0])));
@@ -219,7 +219,7 @@ fn carry(from: &mut Client, to: &mut Client, reference: Reference) {
 }
 
 #[test]
-fn who_waits_for_entries_goes_on_while_the_key_is_no_stream() {
+fn a_blocked_stream_read_keeps_waiting_while_the_key_is_not_a_stream() {
     let cluster = Cluster::with_flags(1, &[]);
     let [mut reader, mut writer] = [(); 2].map(|()| Client::connect(cluster.addr(0)));
     let found = std::thread::scope(|scope| {

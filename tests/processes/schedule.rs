@@ -322,7 +322,7 @@ fn schedule(cluster: &mut Cluster, node: usize, server: &Server, proxy: &Proxy) 
 }
 
 #[test]
-fn when_the_maker_is_killed_another_member_aborts_its_upload_and_makes_the_backup() {
+fn when_the_uploader_is_killed_another_member_aborts_its_upload_and_backs_up() {
     let Some(server) = Server::start(&[]) else { return };
     let mut cluster = Cluster::empty(&[]);
     cluster.add(JoinMode::Bootstrap);

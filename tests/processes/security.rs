@@ -64,7 +64,7 @@ fn only_their_owner_can_read_data_and_backups() {
 
 /// The library does not change the umask of the program that embeds it.
 #[test]
-fn others_get_into_no_directory_of_a_node_within_a_program() {
+fn the_directories_of_an_embedded_node_are_private_to_their_owner() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let builder = ::quorate::Builder::new("n1").data_dir(&data).engine(::quorate::Engine::disk());

@@ -48,7 +48,7 @@ fn the_smallest_maxmemory_of_all_members_is_in_force_as_soon_as_it_is_set() {
 }
 
 #[test]
-fn a_node_on_disk_takes_no_maxmemory() {
+fn a_node_with_the_disk_engine_rejects_maxmemory() {
     let cluster = Cluster::with_flags(1, ON_DISK);
     let mut node = connect(cluster.addr(0)).unwrap();
     let shown: Vec<String> = ask(&mut node, &["CONFIG", "GET", "maxmemory"]).unwrap();

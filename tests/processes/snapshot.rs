@@ -57,7 +57,7 @@ fn a_follower_that_was_away_for_long_catches_up_by_a_snapshot_under_load() {
 /// The log retains 1,024 entries for slightly lagging members, which would take gigabytes with
 /// large values.
 #[test]
-fn a_log_of_large_values_is_cut_by_bytes() {
+fn a_log_of_large_values_is_truncated_by_size() {
     const VALUES: u64 = 60;
     let cluster = Cluster::with_flags(1, &["--snapshot-log-size", "8mb"]);
     let value = "v".repeat(1 << 20);

@@ -73,7 +73,7 @@ fn names_the_cluster_of(cluster: &Cluster, node: usize, other: usize) -> Option<
 }
 
 #[test]
-fn nodes_that_have_bootstrapped_alone_and_then_expect_each_other_serve_nobody_until_they_are_one() {
+fn separately_bootstrapped_nodes_that_expect_each_other_serve_only_as_one_cluster() {
     let mut cluster = bootstrapped_apart();
     expect_each_other(&mut cluster);
     for node in 0..3 {
@@ -109,7 +109,7 @@ fn a_node_that_is_told_to_join_another_cluster_than_its_own_serves_nobody() {
 }
 
 #[test]
-fn a_cluster_of_several_members_names_another_one_and_serves_on() {
+fn a_cluster_of_several_members_reports_another_cluster_and_keeps_serving() {
     let mut cluster = bootstrapped_apart();
     expect_each_other(&mut cluster);
     (0..3).for_each(|node| cluster.restart(node));

@@ -237,7 +237,7 @@ fn what_an_older_version_has_stored_is_split_into_shards() {
 }
 
 #[test]
-fn a_demo_of_an_older_version_goes_on() {
+fn a_demo_of_an_older_version_resumes() {
     if !tool::is_there(&["zstd", "--version"]) {
         return;
     }

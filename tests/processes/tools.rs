@@ -10,7 +10,7 @@ use crate::quorate::{binary, done, refused, run};
 use crate::tool;
 
 #[test]
-fn of_several_addresses_one_that_serves_is_asked() {
+fn commands_use_a_serving_node_among_several_addresses() {
     let mut cluster = Cluster::of(3);
     let waiting = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(waiting, "listening on");

@@ -92,7 +92,7 @@ pub(crate) fn play(script: &str, [near, far]: [&str; 2]) {
 }
 
 #[test]
-fn connections_of_a_leader_and_of_a_follower_hear_what_those_of_redis_hear() {
+fn leader_and_follower_connections_get_the_same_invalidations_as_in_redis() {
     if let Some(redis) = Reference::Redis.start() {
         play(AS_REDIS, [&redis.addr; 2]);
     }
@@ -106,7 +106,7 @@ fn connections_of_a_leader_and_of_a_follower_hear_what_those_of_redis_hear() {
 }
 
 #[test]
-fn a_node_without_a_majority_has_everything_dropped_and_lets_nothing_be_cached() {
+fn a_node_without_a_majority_invalidates_all_keys_and_prevents_caching() {
     let mut cluster = Cluster::of(3);
     let (last, leader) = (cluster.followers(), cluster.leader());
     let mut client = Connection::open(cluster.addr(last[0]), "3");
@@ -119,7 +119,7 @@ fn a_node_without_a_majority_has_everything_dropped_and_lets_nothing_be_cached()
 }
 
 #[test]
-fn tracking_that_begins_before_the_cluster_goes_on_also_if_that_has_shards() {
+fn tracking_enabled_before_the_bootstrap_keeps_working_with_or_without_shards() {
     for flags in [&[][..], &["--shards", "2"]] {
         let mut cluster = Cluster::empty(flags);
         let nodes = [(); 2].map(|()| cluster.plan(&[]));

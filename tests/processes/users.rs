@@ -77,12 +77,12 @@ fn rights_of_users(engine: &[&str]) {
 }
 
 #[test]
-fn users_have_the_same_rights_on_every_node_whatever_happens() {
+fn users_have_the_same_permissions_on_every_node_across_changes_and_restarts() {
     ENGINES.iter().for_each(|engine| rights_of_users(engine));
 }
 
 #[test]
-fn nothing_of_a_user_takes_effect_when_it_was_deleted() {
+fn no_command_of_a_deleted_user_takes_effect() {
     let cluster = Cluster::of(3);
     cluster.tell(0, &["SET", "count", "0"]);
     let (is_over, nodes, mut last) = (AtomicBool::new(false), 0..3, 0);
@@ -116,7 +116,7 @@ fn nothing_of_a_user_takes_effect_when_it_was_deleted() {
 }
 
 #[test]
-fn who_has_locked_himself_out_gets_in_with_the_file() {
+fn a_locked_out_operator_can_log_in_with_the_password_file() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("password");
     std::fs::write(&file, "in-the-file").unwrap();

@@ -256,7 +256,7 @@ fn clocks_that_drift_apart_change_no_time_to_live() {
 /// This simulates a paused virtual machine, whose monotonic clock stops and whose wall clock then
 /// jumps forward.
 #[test]
-fn a_node_whose_clock_was_set_far_ahead_tells_so_with_the_remedy() {
+fn a_node_whose_clock_was_set_far_ahead_reports_it_with_the_remedy() {
     let Some(library) = library() else { return };
     let mut cluster = Cluster::empty(&[]);
     let clock = WallClock::new(cluster.dir(), "n1", &library);

@@ -62,7 +62,7 @@ fn a_key_has_its_history_also_when_it_is_deleted_or_compacted() {
 }
 
 #[test]
-fn any_bytes_and_any_number_of_keys_are_read_within_the_rights_of_the_user() {
+fn binary_keys_and_long_listings_are_read_within_the_users_permissions() {
     let cluster = Cluster::of(1);
     let said = |line: &str| done(&on(&cluster, line));
     let (key, bytes) = (r#""b\xff\x00""#, Vec::from_iter(0..=255_u8));

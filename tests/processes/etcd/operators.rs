@@ -186,7 +186,7 @@ fn certificates_alone_guard_a_node_and_a_plain_port_has_only_probes_and_metrics(
 }
 
 #[test]
-fn a_node_that_is_cut_off_sends_away_who_needs_a_leader_and_answers_serializable_transactions() {
+fn an_isolated_node_rejects_calls_that_need_a_leader_but_serves_serializable_txns() {
     let mut cluster = Cluster::of(2);
     run(async {
         let mut client = connect(cluster.addr(0)).await;

@@ -116,7 +116,7 @@ fn root_gets_nothing_beyond_the_versioned_keys_and_can_not_remove_the_password()
 }
 
 #[test]
-fn a_right_that_a_role_loses_ends_on_every_node_and_a_new_role_of_its_name_has_no_holders() {
+fn a_revoked_permission_ends_on_every_node_and_a_recreated_role_has_no_users() {
     let cluster = Cluster::of(3);
     let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
     INSTALLER.iter().for_each(|line| drop(etcdctl.done(line)));
@@ -222,7 +222,7 @@ fn root_gets_a_snapshot_with_a_script_only_while_default_has_no_password() {
 }
 
 #[test]
-fn no_role_is_given_while_a_member_would_drop_it_and_no_login_is_demanded_that_root_lacks() {
+fn roles_need_support_on_all_members_and_enabling_auth_needs_a_root_login() {
     let mut cluster = Cluster::empty(&[]);
     cluster.add_as(JoinMode::Bootstrap, |recipe| {
         recipe.variables = vec![("QUORATE_TEST_FORMATS".to_owned(), "1-3".to_owned())];

@@ -22,7 +22,7 @@ use crate::tls::file;
 const ANN: [&str; 7] = ["ACL", "SETUSER", "ann", "on", ">pw", "~app/*", "+@versioned"];
 
 #[test]
-fn a_token_of_one_node_gives_the_rights_of_its_user_on_another() {
+fn a_token_from_one_node_grants_its_users_permissions_on_another() {
     let mut secret = tempfile::NamedTempFile::new().unwrap();
     secret.write_all(b"a secret that is long enough for a cluster").unwrap();
     let cluster =
@@ -71,7 +71,7 @@ fn a_token_of_one_node_gives_the_rights_of_its_user_on_another() {
 }
 
 #[test]
-fn a_watch_shows_nothing_more_once_its_user_is_off() {
+fn a_watch_delivers_no_events_after_its_user_is_disabled() {
     let cluster = Cluster::of(1);
     cluster.tell(0, &ANN);
     run(async {
@@ -85,7 +85,7 @@ fn a_watch_shows_nothing_more_once_its_user_is_off() {
 }
 
 #[test]
-fn a_stranger_learns_only_where_the_members_are() {
+fn an_unauthenticated_client_learns_only_the_member_addresses() {
     let cluster = Cluster::of(1);
     cluster.tell(0, &["ACL", "SETUSER", "default", ">pw"]);
     run(async {

@@ -61,7 +61,7 @@ fn one_stream_answers_its_requests_in_their_order() {
 }
 
 #[test]
-fn a_large_revision_comes_in_fragments_only_to_who_asks_for_them() {
+fn a_large_revision_is_fragmented_only_for_watchers_that_request_it() {
     let cluster = Cluster::of(1);
     run(async {
         let client = connect(cluster.addr(0)).await;

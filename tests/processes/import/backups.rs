@@ -63,7 +63,7 @@ pub(crate) fn counts(report: &Value, names: &str) -> Value {
 }
 
 #[test]
-fn keys_of_every_type_are_compared_and_come_back_with_or_without_those_written_since() {
+fn keys_of_every_type_are_compared_and_restored_with_or_without_newer_keys() {
     for engine in ENGINES {
         let (old, cluster) = (Cluster::with_flags(1, engine), Cluster::with_flags(1, engine));
         tell(
@@ -275,7 +275,7 @@ fn a_key_that_a_client_writes_just_before_the_import_does_is_left_alone() {
 }
 
 #[test]
-fn whatever_interrupts_a_large_key_nobody_sees_a_part_of_it_and_nothing_stays() {
+fn an_interrupted_import_of_a_large_key_never_exposes_or_leaves_partial_data() {
     let cluster = Cluster::of(1);
     add_long_list(&cluster);
     let file = backup(&cluster, "backup", &[]);
@@ -323,7 +323,7 @@ fn a_full_cluster_keeps_no_part_of_a_key() {
 }
 
 #[test]
-fn the_state_of_a_backup_is_private_and_goes_at_a_signal_or_with_the_next_import() {
+fn an_unpacked_backup_is_private_and_is_removed_on_a_signal_or_by_the_next_import() {
     let cluster = Cluster::of(1);
     tell(&cluster, "SET a 1");
     let file = backup(&cluster, "backup", &[]);

@@ -25,7 +25,7 @@ fn an_rdb_file_of_each_server_arrives_whole() {
 }
 
 #[test]
-fn an_aof_is_replayed_without_expiry_and_without_its_cut_end() {
+fn an_aof_is_replayed_without_expiry_and_without_its_truncated_tail() {
     let cluster = Cluster::of(1);
     for (program, preamble) in servers::all().into_iter().zip(["no", "yes", "yes"]) {
         let flags = ["--appendonly", "yes", "--appendfsync", "always", "--aof-use-rdb-preamble"];
@@ -58,7 +58,7 @@ fn an_aof_is_replayed_without_expiry_and_without_its_cut_end() {
 }
 
 #[test]
-fn what_is_damaged_or_does_not_fit_is_named_before_anything_is_written() {
+fn corrupt_or_unsuitable_input_is_reported_before_anything_is_written() {
     let Some(program) = servers::old() else { return };
     let redis = Redis::start(&program, &["--databases", "20", "--rdbcompression", "no"]);
     let cluster = Cluster::with_flags(1, &["--max-memory", "8mb"]);
@@ -112,7 +112,7 @@ fn a_cluster_with_keys_takes_an_import_only_as_a_merge() {
 }
 
 #[test]
-fn an_import_that_ran_out_of_memory_within_a_list_goes_on_and_doubles_nothing() {
+fn an_import_that_ran_out_of_memory_within_a_list_resumes_without_duplicates() {
     let Some(program) = servers::old() else { return };
     let cluster = Cluster::with_flags(1, &["--max-memory", "4mb"]);
     let redis = Redis::start(&program, &["--appendonly", "yes", "--appendfsync", "always"]);

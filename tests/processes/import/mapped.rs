@@ -92,7 +92,7 @@ fn every_kind_of_source_arrives_beside_the_others_under_its_prefix() {
 }
 
 #[test]
-fn a_flush_and_a_restart_stay_within_the_place_of_the_import() {
+fn a_flush_and_a_restart_affect_only_the_keys_of_the_import() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell("MSET user:1 1 user:2 2 job:1 3; SELECT 1; SET one 1");

@@ -131,7 +131,7 @@ fn a_key_or_a_field_whose_renewal_is_late_does_not_expire_before_the_cut_over() 
 }
 
 #[test]
-fn the_comparison_names_every_key_that_differs_and_the_source_goes_on() {
+fn the_comparison_names_every_differing_key_and_the_source_keeps_serving() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.fill();
@@ -163,7 +163,7 @@ fn the_comparison_names_every_key_that_differs_and_the_source_goes_on() {
 }
 
 #[test]
-fn writes_that_are_lost_or_refused_end_the_import_for_good() {
+fn lost_or_rejected_writes_end_the_import_permanently() {
     let Some(program) = servers::old() else { return };
     let (redis, cluster) = (Redis::start(&program, &["--repl-backlog-size", "1"]), Cluster::of(1));
     let args = [redis.url.as_str(), "--follow", "--restart"];
@@ -332,7 +332,7 @@ fn a_scan_of_a_replica_that_is_behind_waits_for_the_last_write_of_its_primary() 
 }
 
 #[test]
-fn where_sentinels_watch_no_replica_that_they_could_promote_takes_writes() {
+fn replicas_that_sentinels_could_promote_accept_no_writes_after_the_cut_over() {
     let Some(program) = servers::newest() else { return };
     let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     let replicas = [(); 2].map(|()| replica_of(&primary, &program, &[]));
@@ -356,7 +356,7 @@ fn where_sentinels_watch_no_replica_that_they_could_promote_takes_writes() {
 }
 
 #[test]
-fn a_consumer_of_which_the_source_tells_no_replica_is_no_difference() {
+fn a_consumer_that_the_source_does_not_replicate_is_not_a_difference() {
     let Some(program) = servers::newest() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     redis.tell("XGROUP CREATE jobs workers $ MKSTREAM");

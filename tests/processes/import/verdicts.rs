@@ -52,7 +52,7 @@ fn groups_have_their_lag_deliveries_and_consumers_however_few_keys_are_compared(
 }
 
 #[test]
-fn the_comparison_sees_every_figure_of_a_stream_and_what_lies_beside_an_expired_field() {
+fn the_comparison_covers_all_stream_metadata_and_hashes_with_an_expired_field() {
     let Some(program) = servers::newest() else { return };
     let redis = Redis::start(&program, &[]);
     let cluster = Cluster::of(1);
@@ -192,7 +192,7 @@ fn the_check_names_each_command_of_an_append_only_file_that_the_cluster_would_re
 }
 
 #[test]
-fn the_check_finds_what_stands_in_the_way_in_the_cluster() {
+fn the_check_finds_obstacles_in_the_target_cluster() {
     let Some(program) = servers::old() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
     load(&redis.addr, "#!lua name=theirs\nredis.register_function('f', function() end)");

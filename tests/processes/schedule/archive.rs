@@ -389,7 +389,7 @@ fn the_archive_is_turned_on_at_run_time_follows_retention_and_shows_its_failures
 }
 
 #[test]
-fn an_emptied_place_gets_a_backup_at_once_and_a_damaged_one_names_the_way_around_it() {
+fn an_emptied_location_gets_a_backup_at_once_and_a_corrupt_backup_names_a_fallback() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();
     let mut cluster = Cluster::with_flags(1, &flags(place));

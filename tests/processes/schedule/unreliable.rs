@@ -149,7 +149,7 @@ fn a_backup_is_made_and_restored_through_every_kind_of_trouble() {
 }
 
 #[test]
-fn an_object_that_reads_back_damaged_is_removed_and_whoever_may_not_read_is_told() {
+fn an_object_that_reads_back_corrupt_is_removed_and_a_denied_read_is_reported() {
     let Some(server) = Server::start(&[]) else { return };
     let cluster = Cluster::of(1);
     for (fault, code, words, objects) in [

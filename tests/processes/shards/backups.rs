@@ -322,7 +322,7 @@ fn backups_are_replayed_in_the_order_of_each_shard_and_a_flush_that_one_lacks_ge
 }
 
 #[test]
-fn a_survivor_is_recovered_with_a_later_shard_of_another_and_gives_it_the_functions_of_its_root() {
+fn a_recovery_with_a_newer_shard_from_another_node_syncs_the_roots_functions_to_it() {
     for engine in ENGINES {
         let mut cluster = three_machines(engine);
         load_function(&cluster, 0, 1);

@@ -75,7 +75,7 @@ fn files_and_servers_arrive_in_all_shards_and_an_export_brings_them_back() {
 }
 
 #[test]
-fn an_append_only_file_goes_on_after_one_shard_was_full_and_runs_no_command_twice() {
+fn an_aof_import_resumes_after_one_shard_was_full_and_runs_no_command_twice() {
     let Some(program) = servers::old() else { return };
     let cluster = with_shards(&["--max-memory", "8mb"]);
     let redis = Redis::start(&program, &["--appendonly", "yes", "--appendfsync", "always"]);

@@ -149,7 +149,7 @@ fn the_only_machine_does_not_begin_a_lost_shard_anew() {
 }
 
 #[test]
-fn leads_spread_by_themselves_and_are_handed_over_at_a_shutdown() {
+fn leadership_is_balanced_automatically_and_transferred_at_shutdown() {
     let mut cluster = three_machines(&[]);
     wait_until_all_lead(&cluster);
     let listed = done(&["shard", "list", "--addr", cluster.addr(1)]);

@@ -7,7 +7,7 @@ use crate::patience::{LONG, until};
 use crate::quorate::{done, json, run};
 
 #[test]
-fn a_single_node_grows_to_four_machines_and_the_one_that_is_asked_leaves() {
+fn a_single_node_grows_to_four_nodes_and_the_node_receiving_the_command_leaves() {
     let mut cluster = Cluster::of(1);
     let first = cluster.addr(0).to_owned();
     let at = |words: &'static str| Vec::from_iter(words.split(' ').chain(["--addr", &first]));

@@ -48,7 +48,7 @@ fn alarm(addr: &str, kind: &str, fits: impl Fn(&Value) -> bool) -> Value {
 }
 
 #[test]
-fn sums_and_the_troubles_of_one_shard_are_seen_on_every_machine() {
+fn totals_and_the_problems_of_one_shard_are_reported_on_every_node() {
     let mut cluster = three_machines(&[]);
     let addr = cluster.addr(2).to_owned();
     // These keys belong to shards 1, 2, 2, 3 and 4.
@@ -122,7 +122,7 @@ fn a_busy_script_is_an_alarm_of_its_shard(cluster: &Cluster) {
 }
 
 #[test]
-fn a_full_machine_has_one_alarm_whose_advice_ends_it_and_a_flush_is_told_with_its_sum() {
+fn a_full_node_has_one_alarm_whose_advice_clears_it_and_a_flush_reports_its_total() {
     let mut cluster = Cluster::empty(&[]);
     let audit = cluster.dir().join("audit");
     let flags = ["--shards", "4", "--engine", "memory", "--audit-log", audit.to_str().unwrap()];
@@ -161,7 +161,7 @@ fn a_full_machine_has_one_alarm_whose_advice_ends_it_and_a_flush_is_told_with_it
 }
 
 #[test]
-fn a_machine_that_lacks_a_shard_shows_it_and_when_it_has_no_leader() {
+fn a_node_reports_the_state_and_leader_loss_of_a_shard_that_it_does_not_store() {
     let mut cluster = three_machines(&[]);
     (0..2).for_each(|_| _ = cluster.add(JoinMode::Join));
     wait_for_members(&cluster, "n1 n2 n3 n4 n5");

@@ -243,7 +243,7 @@ mod tests {
     const ALL: &[(&str, bool)] = &[("n1", true), ("n2", true), ("n3", true)];
 
     #[test]
-    fn members_must_be_those_that_operators_were_told() {
+    fn members_must_match_the_acknowledged_operations() {
         let mut roster = of_three();
         assert_eq!(roster.check(&said(ALL)), Ok(()));
         roster.check(&said(&ALL[..2])).unwrap_err();
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_must_be_where_they_were_put_unless_an_order_was_in_doubt() {
+    fn voters_must_match_the_acknowledged_operations_unless_an_outcome_was_unknown() {
         let without = [ALL[0], ("n2", false), ALL[2]];
         let mut roster = of_three();
         roster.check(&said(&without)).unwrap_err();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_was_to_be_removed_may_say_that_it_was() {
+    fn only_a_node_that_is_being_removed_may_report_its_removal() {
         let mut roster = of_three();
         roster.ordered(Order::Remove(0));
         assert_eq!(roster.was_told(0), None);

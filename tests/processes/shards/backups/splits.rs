@@ -230,7 +230,7 @@ fn no_machine_needs_all_shards_for_a_backup_an_export_the_archive_or_a_recovery(
 }
 
 #[test]
-fn a_shard_that_has_lost_its_majority_is_recovered_while_the_others_go_on() {
+fn a_shard_that_has_lost_its_majority_is_recovered_while_the_others_keep_serving() {
     let mut cluster = spread(&[]);
     let has = |node: usize| names(&cluster.on_disk(node, "shards"));
     // The root group keeps two voters, and so does every shard that is stored on only one of the
