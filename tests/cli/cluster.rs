@@ -64,7 +64,7 @@ fn a_waiting_node_is_told_apart_and_can_be_added() {
 }
 
 #[test]
-fn a_health_check_by_the_binary_tells_a_node_that_lives_from_one_that_is_ready() {
+fn the_health_command_distinguishes_a_live_node_from_a_ready_node() {
     let dir = Directory::new();
     let alone = Node::start_as("n2", &dir.path().join("n2"), &[]);
     let health = |args: &[&str]| run(&[&["health", "--addr", &alone.addr], args].concat());
@@ -85,7 +85,7 @@ fn a_health_check_by_the_binary_tells_a_node_that_lives_from_one_that_is_ready()
 }
 
 #[test]
-fn a_cluster_without_a_majority_is_in_trouble() {
+fn status_reports_a_cluster_without_a_majority_as_unhealthy() {
     let dir = Directory::new();
     let [first, second, third] = three(dir.path());
     wait_for_three_voters(&third.addr);
@@ -98,7 +98,7 @@ fn a_cluster_without_a_majority_is_in_trouble() {
 }
 
 #[test]
-fn a_learner_whose_leader_has_died_is_in_trouble() {
+fn status_reports_a_learner_whose_leader_has_died_as_unhealthy() {
     let dir = Directory::new();
     let leader = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
     let flags = ["--join", &leader.addr, "--learner"];
@@ -111,7 +111,7 @@ fn a_learner_whose_leader_has_died_is_in_trouble() {
 }
 
 #[test]
-fn who_can_not_be_asked_is_named() {
+fn an_unreachable_node_is_named_in_the_error() {
     let free =
         std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let ended = status(&free, &[]);

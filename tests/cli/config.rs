@@ -19,7 +19,7 @@ fn print_with(path: &Path, variables: &[(&str, &str)], flags: &[&str]) -> Ended 
 }
 
 #[test]
-fn the_nearest_source_wins() {
+fn flags_override_variables_which_override_the_file() {
     let file = "id = \"file\"\ndata-dir = \"file\"\nlog-level = \"warn\"\ntick-ms = 40\n";
     let variables =
         [("QUORATE_ID", "env"), ("QUORATE_DATA_DIR", "env"), ("QUORATE_READ_MODE", "lease")];
@@ -39,7 +39,7 @@ fn the_nearest_source_wins() {
 }
 
 #[test]
-fn what_is_printed_can_be_given_back() {
+fn the_printed_configuration_can_be_loaded_again() {
     let flags = ["--id", "n1", "--data-dir", "d", "--join", "a:1,b:2", "--insecure"];
     let first = printed("", &[], &flags);
     let dir = Directory::new();

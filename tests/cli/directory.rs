@@ -85,7 +85,7 @@ fn a_lost_identity_beside_a_log_is_damage_and_no_foreign_directory() {
 }
 
 #[test]
-fn what_is_missing_of_a_log_is_named() {
+fn missing_parts_of_a_log_are_named() {
     let dir = Directory::new();
     let mut node = Node::start(dir.path(), &["--bootstrap"]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
@@ -111,7 +111,7 @@ fn a_directory_of_a_newer_version_stays_as_it_is() {
 }
 
 #[test]
-fn a_directory_in_use_is_refused_and_its_user_lives_on() {
+fn a_directory_in_use_is_refused_and_its_node_keeps_running() {
     let dir = Directory::new();
     let data = dir.path().join("n1");
     let node = Node::start(&data, &["--bootstrap"]);

@@ -183,7 +183,7 @@ fn only_a_node_that_stops_alone_waits_for_the_others() {
 }
 
 #[test]
-fn serve_takes_no_orders_and_has_no_drill() {
+fn serve_exposes_no_fault_injection() {
     let dir = Directory::new();
     let mut serve = quorate();
     serve.args(["serve", "--bootstrap", "--listen", "127.0.0.1:0", "--stop-on-eof", "--data-dir"]);

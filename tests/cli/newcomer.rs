@@ -53,7 +53,7 @@ fn a_node_that_was_meant_to_join_never_bootstraps_a_cluster() {
 }
 
 #[test]
-fn the_home_directory_is_meant_wherever_a_path_is_written() {
+fn the_home_directory_is_expanded_in_flags_and_in_the_configuration_file() {
     let dir = Directory::new();
     let mut node = start(dir.path(), &["--bootstrap", "--data-dir=~/q"]);
     assert_eq!(node.ask("SET k v"), "+OK");
@@ -102,7 +102,7 @@ fn members_share_a_secret_though_an_editor_has_marked_one_of_the_files() {
 }
 
 #[test]
-fn what_no_node_can_be_joined_at_is_told_soon() {
+fn an_unusable_join_address_is_reported_promptly() {
     let dir = Directory::new();
     // Like a redis-server, this listener accepts the connection and waits for more input.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

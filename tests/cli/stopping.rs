@@ -86,7 +86,7 @@ fn sighup_puts_the_log_level_of_the_file_into_force() {
 }
 
 #[test]
-fn logs_may_be_objects() {
+fn logs_can_be_formatted_as_json() {
     let dir = Directory::new();
     let mut node = Node::start(&dir.path().join("n1"), &["--bootstrap", "--log-format", "json"]);
     assert_eq!(node.process.terminate(), Some(0));

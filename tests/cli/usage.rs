@@ -40,7 +40,7 @@ fn a_node_does_not_start_unprotected_if_a_secret_is_in_a_variable() {
 }
 
 #[test]
-fn a_value_that_can_not_be_is_named_with_its_flag() {
+fn an_invalid_value_is_reported_with_its_flag() {
     let err = refused(&["--tick-ms", "0"]);
     assert!(err.contains("--tick-ms is \"0\": it must be from 5ms to 1s"), "{err}");
     let err = refused(&["--bootstrap", "--join", "127.0.0.1:1"]);
@@ -61,7 +61,7 @@ fn a_word_without_a_flag_is_named_as_the_usage_names_it() {
 }
 
 #[test]
-fn what_is_missing_is_asked_for() {
+fn missing_arguments_are_reported() {
     let ended = run(&["backup", "restore", "file"]);
     assert_eq!(ended.code, Some(2));
     assert!(ended.err.contains("--data-dir is missing"), "{}", ended.err);
@@ -87,7 +87,7 @@ fn backup_commands_use_the_location_in_the_configuration_file() {
 }
 
 #[test]
-fn listening_for_strangers_without_a_secret_is_refused() {
+fn listening_on_a_public_address_without_a_secret_is_refused() {
     let err = refused(&["--listen", "0.0.0.0:0", "--advertise", "127.0.0.1:7400"]);
     assert!(err.contains("--password-file") && err.contains("--cluster-secret-file"), "{err}");
     assert!(err.contains("--insecure"), "{err}");
@@ -117,7 +117,7 @@ fn help_lists_every_flag_with_its_variable() {
 }
 
 #[test]
-fn the_version_is_told_with_its_commit_and_is_not_that_of_a_release() {
+fn the_version_includes_its_commit_and_differs_from_a_release() {
     let ended = run(&["--version"]);
     assert_eq!(ended.code, Some(0));
     let version = ended.out.trim().strip_prefix("quorate ").unwrap();
@@ -158,7 +158,7 @@ fn a_demo_on_a_taken_port_says_so() {
 }
 
 #[test]
-fn what_is_for_programs_is_json_also_when_it_fails() {
+fn json_output_is_also_json_when_the_command_fails() {
     let nobody = "127.0.0.1:1";
     for (args, code) in [
         (&["status", "--addr", nobody][..], 1),
