@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn forbidden_arrow_is_reported() {
+    fn forbidden_dependency_is_reported() {
         let complaints = check(&workspace("quorate-consensus", "quorate-api", Scope::Product));
         assert_eq!(
             complaints,
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn allowed_arrow_is_not_reported() {
+    fn allowed_dependency_is_not_reported() {
         assert!(check(&workspace("quorate-keyspace", "quorate-engine", Scope::Product)).is_empty());
         assert!(check(&workspace("quorate-app", "quorate-embed", Scope::Product)).is_empty());
     }
@@ -264,14 +264,14 @@ mod tests {
     }
 
     #[test]
-    fn only_tests_of_real_processes_are_judged_by_sim() {
+    fn only_the_process_tests_may_import_sim() {
         assert!(check(&workspace("quorate-processes", "quorate-sim", Scope::Tests)).is_empty());
         assert_eq!(check(&workspace("quorate", "quorate-sim", Scope::Tests)).len(), 1);
         assert_eq!(check(&workspace("quorate", "quorate-sim", Scope::Product)).len(), 1);
     }
 
     #[test]
-    fn tests_follow_the_arrows_but_for_env() {
+    fn tests_follow_the_dependency_table_but_may_import_env() {
         assert!(check(&workspace("quorate-engine", "quorate-env", Scope::Tests)).is_empty());
         assert_eq!(check(&workspace("quorate-engine", "quorate-api", Scope::Tests)).len(), 1);
         assert!(check(&workspace("quorate-processes", "quorate-engine", Scope::Tests)).is_empty());
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn dependency_away_from_its_home_is_reported() {
+    fn external_dependency_outside_its_allowed_crates_is_reported() {
         let complaints = check(&workspace("quorate-node", "raft", Scope::Product));
         assert_eq!(
             complaints,
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn arrows_go_upward_only() {
+    fn crates_import_only_earlier_rows() {
         for (index, row) in CRATES.iter().enumerate() {
             for import in row.imports {
                 assert!(

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_targets_and_seconds_a_number() {
+    fn arguments_are_parsed_as_targets_and_a_number_of_seconds() {
         let options = Options::parse(&["--seconds", "5", "commands"]).unwrap();
         assert_eq!(options, Options { seconds: "5", targets: vec!["commands"] });
         assert!(Options::parse(&["--seconds"]).is_err());

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn without_docs_and_scripts_nothing_is_reported_but_said() {
+    fn missing_docs_and_scripts_are_noted_in_the_summary_but_are_not_findings() {
         let tree = Tree::of(&[("crates/api/src/command/string.rs", ROWS)]);
         assert_eq!(check(&tree), []);
         assert!(

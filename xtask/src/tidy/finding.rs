@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finding_prints_as_a_place_that_editors_open() {
+    fn finding_prints_as_a_location_that_editors_can_open() {
         assert_eq!(Finding::new("src/lib.rs", 3, "bad").to_string(), "src/lib.rs:3: bad");
         assert_eq!(Finding::new("src/utils.rs", 0, "bad").to_string(), "src/utils.rs: bad");
     }

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn words_have_borders() {
+    fn only_whole_words_match() {
         assert!(has_word("a get b", "get") && has_word("get", "get") && has_word("`get`", "get"));
         assert!(
             !has_word("getset", "get") && !has_word("mget", "get") && !has_word("get_x", "get")

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_the_book_would_lack_is_reported() {
+    fn a_page_missing_from_the_table_of_contents_is_reported() {
         let tree = Tree::of(&[(SUMMARY, ""), ("docs/design/1.md", "")]);
         assert_eq!(check(&tree), [Finding::new(SUMMARY, 0, "design/1.md has no line here")]);
     }

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_beyond_the_wall_is_reported_and_its_tests_are_not_counted() {
+    fn file_over_the_line_limit_is_reported_and_its_tests_are_not_counted() {
         let code = "fn f() {}\n".repeat(LINES_MAX);
         let tests = format!("#[cfg(test)]\nmod tests {{\n{}}}\n", "    // x\n".repeat(500));
         let good = Tree::of(&[
