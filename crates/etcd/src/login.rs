@@ -85,7 +85,7 @@ impl Tokens {
 }
 
 fn mac(key: &[u8], end: [u8; 8], way: &Way<'_>) -> Hmac<Sha256> {
-    // Include the user's creation version, so that a recreated user rejects old tokens.
+    // Include the user's creation revision, so that a recreated user rejects old tokens.
     let born = if let Caller::Known(known, _) = &way.caller { known.born } else { 0 };
     let digest = way.digest.unwrap_or_default().as_bytes();
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes any key");
