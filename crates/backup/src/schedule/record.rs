@@ -113,7 +113,7 @@ impl Record {
     fn read_own(&mut self) -> Result<(Status, BackupStatus), String> {
         let (status, backup) = self.read()?;
         let is_own = backup.history.maker.as_ref().is_some_and(|it| it.token == self.token);
-        // If this node's disk is full, the leader acknowledges writes that it has not applied yet.
+        // With a full disk, this node's state lags behind writes that the leader has acknowledged.
         if is_own || backup.version < self.written {
             return Ok((status, backup));
         }
