@@ -36,7 +36,7 @@ pub(crate) struct View<'a> {
     commit: u64,
     applied: u64,
     /// The state digest, in hexadecimal because many JSON parsers can't represent numbers above
-    /// 2^53. Like `format_highest` and `uptime_ms`, it is missing if the status comes from another
+    /// 2^53. Like `format_highest` and `uptime_ms`, it is null if the status comes from another
     /// node.
     digest: Option<String>,
     stamp_ms: u64,
