@@ -14,7 +14,7 @@ use crate::flags::table::{CommandTable, Flag, Offer, REST_SEPARATOR, ValueKind};
 use crate::flags::{COMMANDS, GROUPS, foreign};
 use crate::settings::layers::{Layer, Source, truth};
 
-/// What the user wants.
+/// A parsed command line.
 #[derive(Debug)]
 pub(crate) struct Invocation {
     /// The command.
@@ -23,19 +23,19 @@ pub(crate) struct Invocation {
     pub(crate) flags: Layer,
 }
 
-/// The purpose of clap's tree. For parsing, it has no list of allowed values: values from all
-/// sources are checked later. For other purposes it names them.
+/// The purpose for which the clap command tree is built. The tree for parsing omits the allowed
+/// values, because values from all sources are validated later. The other trees list them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Use {
-    /// To parse a command line, and to explain it.
+    /// Parses a command line, or prints help.
     Parse,
-    /// To be completed by a shell.
+    /// Generates shell completions.
     Complete,
-    /// To show the manual.
+    /// Generates the manual.
     Read,
 }
 
-/// All commands.
+/// Builds the clap tree of all commands.
 pub(crate) fn tree(purpose: Use) -> Command {
     let commands = top_level(purpose);
     Command::new("quorate")
@@ -50,7 +50,7 @@ pub(crate) fn tree(purpose: Use) -> Command {
         .subcommands(commands)
 }
 
-/// The commands in the order of the tables. A group has the place of its first command.
+/// Builds the top-level commands in table order. A group takes the position of its first command.
 fn top_level(purpose: Use) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     for table in COMMANDS {
@@ -87,7 +87,8 @@ fn subcommand(name: &'static str, table: &'static CommandTable, purpose: Use) ->
     let command = Command::new(name).about(table.about).after_long_help(after);
     let command = table.families.iter().fold(command, |command, family| {
         let arg = |flag: &'static Flag| {
-            // clap has headings of its own for words and for `--help`, and would show them twice.
+            // clap has its own headings for positional arguments and `--help`, and would print them
+            // twice.
             let has_heading = flag.kind != ValueKind::Word && family.heading != "Options";
             let heading = has_heading.then_some(family.heading);
             offered(flag, arg(table, flag), purpose).help_heading(heading)
@@ -151,10 +152,10 @@ fn offered(flag: &Flag, arg: Arg, purpose: Use) -> Arg {
 /// Parses the command line, the binary's name first.
 ///
 /// # Errors
-/// It can't be understood, or it asks for help.
+/// The command line is invalid, or requests help.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, clap::Error> {
     let mut args: Vec<OsString> = args.into_iter().collect();
-    // Many programs accept `version` as a word.
+    // Many programs accept `version` as a subcommand.
     if let [_, word] = &mut args[..]
         && word == "version"
     {
@@ -190,7 +191,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     Ok(Invocation { table, flags: layer(table, matches) })
 }
 
-/// What can be made of a command line with an argument that clap does not know.
+/// Handles an argument that clap rejected, by suggesting an alternative or by parsing again.
 fn second_reading(args: &[OsString], error: clap::Error) -> Result<ArgMatches, clap::Error> {
     let words: Vec<_> = args.iter().skip(1).take(2).filter_map(|word| word.to_str()).collect();
     if let Some(instead) = foreign::command_instead_of(&words) {
@@ -212,7 +213,7 @@ fn second_reading(args: &[OsString], error: clap::Error) -> Result<ArgMatches, c
             format!("unexpected argument {unknown:?}; pass a configuration file with --config");
         return Err(wrong_usage(table, &text));
     }
-    // Only now, because the word after a switch may be a member's name or a file.
+    // Join only after a failed parse: the word after a switch may be a member's name or a file.
     let joined = with_values_of_switches(table, args);
     if joined.len() == args.len() {
         return Err(error);
@@ -220,7 +221,7 @@ fn second_reading(args: &[OsString], error: clap::Error) -> Result<ArgMatches, c
     tree(Use::Parse).try_get_matches_from(&joined).or_else(|error| second_reading(&joined, error))
 }
 
-/// `args` with `--switch=true` for `--switch true`.
+/// Returns `args` with each `--switch true` rewritten as `--switch=true`.
 fn with_values_of_switches(table: &CommandTable, args: &[OsString]) -> Vec<OsString> {
     let is_switch = |arg: &OsString| {
         let flag = arg.to_str().and_then(|arg| table.flag(arg.strip_prefix("--")?));
@@ -257,7 +258,7 @@ fn layer(table: &CommandTable, matches: &ArgMatches) -> Layer {
     layer
 }
 
-/// One of our own errors in the form of clap's, with the usage of the command.
+/// Formats `text` as a clap error, which includes the command's usage.
 pub(crate) fn wrong_usage(table: &CommandTable, text: &str) -> clap::Error {
     let mut root = tree(Use::Parse);
     root.build();

@@ -75,7 +75,7 @@ fn prompt(consequences: &[String]) -> io::Result<String> {
     Ok(answer)
 }
 
-/// The lines may quote a node, so control characters are escaped.
+/// Prints `lines` with control characters escaped, because the lines may contain text from a node.
 fn write_lines(lines: &[String], out: &mut dyn Write) -> io::Result<()> {
     lines.iter().try_for_each(|line| writeln!(out, "{}", shown::text(line.as_bytes())))
 }

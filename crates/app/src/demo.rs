@@ -82,8 +82,7 @@ async fn play(plan: Plan, stop: &Stop, out: &mut dyn Write) -> Result<(), Failur
         }
         not_ready => not_ready.map(drop),
     };
-    // Whatever has happened, the nodes must end with the demo, even if nobody reads the output any
-    // more.
+    // Always stop the nodes, even if the output has been closed.
     drop(writeln!(out, "Stopping the nodes ..."));
     nodes.stop().await;
     outcome
@@ -113,7 +112,7 @@ async fn show(
     Ok(())
 }
 
-/// The leader's report when all nodes have a vote; `None` when the user has interrupted the wait.
+/// Waits until all nodes are ready, and returns the leader's report. Returns `None` if interrupted.
 async fn wait_until_ready(
     env: &Env,
     plan: &Plan,
@@ -130,7 +129,7 @@ async fn wait_until_ready(
             if ended.command.is_some() {
                 return Err(Failure::Other(ended.how));
             }
-            // The node was removed while it was down, and has only learnt it now.
+            // The node was removed from the cluster while it was down, and has just learned that.
             writeln!(out, "{}", ended.how)?;
             nodes.forget_removed();
         }
@@ -156,8 +155,8 @@ async fn wait_until_ready(
     }
 }
 
-/// Whether all nodes are members that can be reached. New ones must have a vote; old ones may be
-/// learners.
+/// Returns true if all nodes are reachable members. New nodes must be voters, while existing nodes
+/// may be learners.
 fn has_all(nodes: &Nodes, report: &Report) -> bool {
     nodes.iter().all(|node| {
         let member = report.members.iter().find(|member| member.id == node.id);

@@ -11,36 +11,36 @@ use quorate_client::{advice, shown};
 /// Why a command failed. This also decides its exit code.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The request was impossible: exit code 2, with the usage.
+    /// The command line is invalid. Prints the usage, and exits with code 2.
     Usage(String),
-    /// The command could not do it: exit code 1.
+    /// The command failed. Exits with code 1.
     Other(String),
     /// This exit code, with a message if there is one to report.
     Code(u8, Option<String>),
     /// The command has already reported the reason: exit code 1.
     Told,
-    /// The settings do not fit the files that they name, and the node has reported that: exit code
-    /// 2. A supervisor need not start it again before somebody has changed them.
+    /// The settings conflict with the files that they name, and the node has reported that. Exits
+    /// with code 2, so a supervisor need not restart the node until the settings change.
     Settings,
-    /// The node was removed from its cluster, and has reported that: exit code 3. It tells a
-    /// supervisor that starting the node again is useless.
+    /// The node was removed from its cluster, and has reported that. Exit code 3 tells a supervisor
+    /// that restarting the node is useless.
     Removed,
     /// The program that read the output has closed it: no more messages.
     OutputClosed,
 }
 
 impl Failure {
-    /// Wrong usage.
+    /// Creates a usage error.
     pub(crate) fn usage(text: impl Into<String>) -> Self {
         Self::Usage(text.into())
     }
 
-    /// No node has answered, for these reasons.
+    /// Creates the error for when no node responded. `why` contains the reasons.
     pub(crate) fn unanswered(why: String) -> Self {
         Self::Other(advice::on_asking(why))
     }
 
-    /// Anything else.
+    /// Creates a general error with exit code 1.
     pub(crate) fn other(text: impl Into<String>) -> Self {
         Self::Other(text.into())
     }

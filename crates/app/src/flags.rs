@@ -37,7 +37,7 @@ use self::table::CommandTable;
 
 /// Runs a node.
 pub(crate) const SERVE: &CommandTable = &serve::TABLE;
-/// Keys of a node's file that only the commands read which ask that node.
+/// The keys in a node's configuration file that only client commands read.
 pub(crate) const FOR_TOOLS: &CommandTable = &CommandTable {
     families: &[table::Family { heading: "Options", flags: &[shared::TLS_CA, shared::TLS_NAME] }],
     ..serve::TABLE
@@ -166,7 +166,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     COMPLETIONS,
     MAN,
 ];
-/// Commands with the same first word, and what they are for.
+/// The command groups, each with the first word of its commands and a description.
 pub(crate) const GROUPS: &[(&str, &str)] = &[
     ("connection", "Saves the address and login that other commands use by default"),
     ("user", "Lists, adds, changes and removes users"),

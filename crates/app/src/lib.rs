@@ -35,7 +35,8 @@ pub fn main() -> ExitCode {
     run(env!("CARGO_PKG_VERSION"))
 }
 
-/// Runs the command line of this process. `version` is what it and its nodes call themselves.
+/// Runs the command line of this process. `version` is the version that the binary and its nodes
+/// report.
 pub fn run(version: &'static str) -> ExitCode {
     let args: Vec<_> = std::env::args_os().collect();
     if redis_server::is_invoked(&args) {
@@ -50,14 +51,14 @@ fn run_command(args: Vec<std::ffi::OsString>, version: &'static str) -> ExitCode
     let invocation = match cli::parse(args) {
         Ok(invocation) => invocation,
         Err(error) if error.kind() == clap::error::ErrorKind::DisplayVersion => {
-            // If the output is closed, nobody needs this.
+            // Ignore errors, because a closed output has no reader.
             drop(writeln!(std::io::stdout(), "quorate {version}"));
             return ExitCode::SUCCESS;
         }
         Err(error) => return told(&error),
     };
     let table = invocation.table;
-    // Manual pages and completions are for everybody.
+    // Manual pages and completions must be readable by all users.
     if !["completions", "man"].contains(&table.name) {
         private::make_new_files_private();
     }
@@ -114,7 +115,7 @@ fn run_command(args: Vec<std::ffi::OsString>, version: &'static str) -> ExitCode
     if let Err(failure @ (Failure::Usage(_) | Failure::Other(_))) = &outcome
         && for_programs
     {
-        // If the output is closed, nobody needs this. Standard error gets the message, too.
+        // Ignore errors, because the message is also written to standard error.
         drop(out.fail(&failure.to_string()));
     }
     exit_code(table, outcome)

@@ -13,19 +13,19 @@ use crate::flags::table::CommandTable;
 use crate::settings;
 use crate::settings::layers::{Layer, Layers};
 
-/// The reader of the output.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// People.
+    /// Human-readable text.
     Table,
-    /// Programs.
+    /// JSON, for programs.
     Json,
 }
 
 /// The value of `--output`.
 ///
 /// # Errors
-/// It is not a format.
+/// The value is not a known format.
 pub(crate) fn chosen(layers: &Layers) -> Result<Output, Failure> {
     let words = [("table", Output::Table), ("json", Output::Json)];
     let output = layers.parse("output", |text| settings::choice(text, &words))?;
@@ -45,11 +45,11 @@ impl<W: Write> Said<W> {
         Self { inner, any: false }
     }
 
-    /// Reports why the command failed, for a program that expects JSON: it always gets exactly one
-    /// value. If there was output before, that has already reported the failure.
+    /// Writes the failure as JSON, so that a program always receives exactly one value. Writes
+    /// nothing after earlier output, which has already reported the failure.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The output can't be written.
     pub(crate) fn fail(&mut self, text: &str) -> io::Result<()> {
         if !self.any {
             writeln!(self, "{:#}", json!({ "error": text }))?;

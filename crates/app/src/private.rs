@@ -16,11 +16,11 @@ const OTHERS_ENTER: u32 = 0o001;
 /// The settings that name files with secrets.
 const SECRETS: [&str; 4] =
     ["password-file", "cluster-secret-file", "s3-credentials-file", "backup-key-file"];
-/// Those that name private keys; there may be several.
+/// The settings that name private key files. Each can list several files.
 const KEYS: [&str; 2] = ["tls-key", "peer-key"];
 
-/// From now on, only this user can read the files that this process makes. That includes those of
-/// the disk engine's library, which takes no mode. Returns the previous umask.
+/// Sets the umask so that only this user can read new files. This also covers the disk engine's
+/// library, which accepts no file mode. Returns the previous umask.
 pub(crate) fn make_new_files_private() -> Mode {
     rustix::process::umask(Mode::RWXG | Mode::RWXO)
 }
@@ -29,15 +29,16 @@ fn has(path: &Path, bits: u32) -> bool {
     fs::metadata(path).is_ok_and(|found| found.mode() & bits != 0)
 }
 
-/// True if every user has the right `bits` to `path`, and gets there. A group is the operator's own
-/// choice: systemd and Kubernetes hand out secrets that way.
+/// Returns true if all users have the permission `bits` on `path` and can traverse its parents.
+/// Group access is left to the operator, because systemd and Kubernetes distribute secrets that
+/// way.
 fn is_open(path: &Path, bits: u32) -> bool {
     let Ok(path) = fs::canonicalize(path) else { return false };
     has(&path, bits) && path.ancestors().skip(1).all(|dir| has(dir, OTHERS_ENTER))
 }
 
-/// True if every user can enter a directory of the node in `dir`, as versions up to 0.2 made them.
-/// `dir` itself may be the operator's, and has no data.
+/// Returns true if all users can enter a subdirectory of `dir`, as created by versions up to 0.2.
+/// `dir` itself is ignored, because it may belong to the operator and holds no data.
 fn has_open_data(dir: &Path) -> bool {
     let mut entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     entries.any(|entry| entry.is_dir() && is_open(&entry, OTHERS_ENTER))

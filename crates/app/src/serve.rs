@@ -41,7 +41,7 @@ use crate::settings::{REQUIREPASS, Settings, file, path};
 use crate::stop::Stop;
 use crate::{private, stop};
 
-/// How often the members of shards are asked whether they have loaded their data.
+/// How often the shard replicas are polled to see whether they have loaded their data.
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
 /// The additions that the demo and `redis-server` make to a node. `serve` has none, whatever its
@@ -56,7 +56,7 @@ pub(crate) trait Harness {
     fn configure(&self, _: &Env, _: &Server) -> Result<(), String> {
         Ok(())
     }
-    /// The node has loaded its data, and is about to run.
+    /// Called after the node has loaded its data, just before it runs.
     fn attach(&self, env: &Env, server: &Server);
     /// Runs at the beginning of a graceful shutdown, while the node still serves requests.
     fn before_shutdown<'a>(&'a self, _: &'a Server) -> Pin<Box<dyn Future<Output = ()> + 'a>> {
@@ -71,7 +71,7 @@ pub(crate) trait Harness {
 /// Runs the command.
 ///
 /// # Errors
-/// The settings are wrong, or the node can't start, or it had to stop by itself.
+/// The settings are invalid, the node can't start, or the node stopped because of a failure.
 pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> Result<(), Failure> {
     run_in(None, flags, version, out)
 }
@@ -79,7 +79,7 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
 /// As [`run`], in a harness if there is one.
 ///
 /// # Errors
-/// The same.
+/// Fails in the same cases as `run`.
 pub(crate) fn run_in(
     harness: Option<&dyn Harness>,
     flags: Layer,
@@ -133,7 +133,7 @@ pub(crate) fn run_in(
     let members = members.map(|files| (files, renewal.clone()));
     let (hangup, hangups) = mpsc::channel(1);
     let reload = Box::new(move || {
-        // If one is waiting already, that one will read the newest settings.
+        // If a reload is already queued, that reload will read the newest settings.
         hangup.try_send(()).unwrap_or_default();
         renewal.now();
     });
@@ -161,7 +161,8 @@ fn fake_formats(mut server: quorate::ServerConfig) -> Result<quorate::ServerConf
 #[cfg(debug_assertions)]
 const FAKE_FORMATS: &str = "QUORATE_TEST_FORMATS";
 
-/// Flags > environment > file > systemd's credentials > defaults.
+/// Merges the settings. Flags take precedence, followed by the environment, the configuration file,
+/// systemd credentials and defaults.
 pub(crate) fn layers(
     flags: Layer,
     variable: impl Fn(&str) -> Option<std::ffi::OsString>,
@@ -259,7 +260,7 @@ async fn serve(
     }
 }
 
-/// Tells systemd that the start is complete. The members of shards load their data after the root,
+/// Notifies systemd once the node is ready. Shard replicas load their data after the root group,
 /// and a harness can hold clients back for a few seconds.
 async fn tell_when_loaded(env: Env, api: Rc<dyn Api>) {
     while api.is_loading() || api.status().shard_members().any(|member| member.loading) {
@@ -276,7 +277,8 @@ async fn run_until(server: &Server, mut stop: Stop, harness: Option<&dyn Harness
         if let Some(harness) = harness {
             harness.before_shutdown(server).await;
         }
-        // Nobody is left to take over or to confirm a write, so a leader would wait in vain.
+        // No node remains to take over leadership or acknowledge a write, so a leader must not
+        // wait.
         if harness.is_some_and(Harness::stops_all) {
             server.node().close();
             is_closed = true;
@@ -291,7 +293,7 @@ fn is_of_settings(error: &ServeError) -> bool {
     matches!(error, ServeError::Node(error) if error.contradicts_data_directory())
 }
 
-/// Logs why the node in `dir` has ended. That is `failure`, unless the node was removed.
+/// Logs why the node in `dir` stopped. Returns `failure`, or `Failure::Removed` for a removed node.
 fn ended(dir: &Path, text: &str, failure: Failure) -> Failure {
     tracing::error!("{text}");
     if inspect::was_removed(dir) { Failure::Removed } else { failure }

@@ -148,7 +148,7 @@ impl Settings {
     }
 }
 
-/// Takes the settings that say how this node gets into its cluster.
+/// Applies the settings that determine how this node bootstraps or joins a cluster.
 fn joining(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
     server.node.entrance = entrance(layers)?;
     server.node.seeds = addrs(layers, "peers")?;
@@ -180,7 +180,7 @@ fn explain(conflict: Conflict) -> &'static str {
     }
 }
 
-/// Takes the settings that say how clients are served.
+/// Applies the settings that determine how clients are served.
 fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
     if let Some(consistency) = layers.parse("read-mode", read_mode)? {
         server.node.consistency = consistency;
@@ -222,18 +222,18 @@ fn front_threads(text: &str) -> Result<Option<usize>, String> {
     Ok(Some(usize::try_from(threads).unwrap_or(usize::MAX)))
 }
 
-/// The addresses in a list.
+/// Parses the list of addresses in the setting `name`.
 ///
 /// # Errors
-/// One of them is no address.
+/// An item is not a valid address.
 pub(crate) fn addrs(layers: &Layers, name: &str) -> Result<Vec<String>, Failure> {
     let Some(given) = layers.get(name) else { return Ok(Vec::new()) };
     let addrs = items(given.text).map(other_node);
     addrs.collect::<Result<_, _>>().map_err(|advice| given.refused(&advice))
 }
 
-/// Bootstrapping and joining exclude each other, so they are taken from the same source: a `--join`
-/// on the command line replaces a `bootstrap = true` in the file.
+/// Parses the join mode. Bootstrapping and joining are mutually exclusive, so both come from the
+/// same source: `--join` on the command line replaces `bootstrap = true` in the file.
 fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     let [bootstrap, expect, join] = layers.get_together(["bootstrap", "bootstrap-expect", "join"]);
     let bootstraps = bootstrap.map(|given| given.parse(truth)).transpose()?.unwrap_or_default();
@@ -275,27 +275,27 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     }
 }
 
-/// A number of shards.
+/// Parses a number of shards.
 ///
 /// # Errors
-/// It is none, or too high.
+/// The text is not a number, or is too high.
 pub(crate) fn shards(text: &str) -> Result<u16, String> {
     number(text, SHARDS).map(|shards| u16::try_from(shards).unwrap_or(u16::MAX))
 }
 
-/// The number of a shard; 0 is the root.
+/// Parses a shard number, where 0 is the root group.
 ///
 /// # Errors
-/// No cluster has such a shard.
+/// The text is not a valid shard number.
 pub(crate) fn shard(text: &str) -> Result<quorate_api::shards::ShardId, String> {
     let number = number(text, 0..=quorate_api::limits::SHARDS_MAX as u64)?;
     Ok(quorate_api::shards::ShardId(u16::try_from(number).unwrap_or(u16::MAX)))
 }
 
-/// A node's name.
+/// Parses a node name.
 ///
 /// # Errors
-/// It is not a valid name.
+/// The name is invalid.
 pub(crate) fn id(text: &str) -> Result<String, String> {
     check_name(text).map(|()| text.to_owned())
 }
@@ -303,10 +303,10 @@ pub(crate) fn id(text: &str) -> Result<String, String> {
 /// The default port of a node.
 const PORT: u16 = 7400;
 
-/// The address of another node. The port may be missing.
+/// Parses the address of another node. The port is optional.
 ///
 /// # Errors
-/// It is not an address that one can connect to.
+/// The text is not an address that can be connected to.
 pub(crate) fn other_node(text: &str) -> Result<String, String> {
     let (host, port) = address::split(text)?;
     let whole = Address { host, port: port.unwrap_or(PORT) }.to_string();
@@ -325,8 +325,8 @@ fn read_mode(text: &str) -> Result<Consistency, String> {
     choice(text, &[("linearizable", Consistency::Linearizable), ("lease", Consistency::Lease)])
 }
 
-/// The log filter. The library would accept any word as the name of a crate. With a misspelt one,
-/// the log would be empty, even if the node does not start.
+/// Parses the log filter, and rejects unknown crate names. The library accepts any name, so a
+/// misspelling would leave the log empty, even if the node failed to start.
 fn filter(text: &str) -> Result<EnvFilter, String> {
     let is_level = |word: &str| LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word));
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
@@ -342,7 +342,8 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     }
     // If only some crates are named, the others keep their level.
     let base = if parts.iter().any(|part| is_level(part)) { "" } else { "info," };
-    // `quorate_node` has been the name of both. Order matters: the last word for a crate counts.
+    // `quorate_node` also covers `quorate_replica`, which shared that name. Order matters: the last
+    // directive for a crate wins.
     let of_node = parts.iter().filter_map(|part| part.strip_prefix("quorate_node="));
     let replica: String = of_node.map(|level| format!("quorate_replica={level},")).collect();
     let parsed = EnvFilter::builder().parse(format!("{base}{replica}{}", parts.join(",")));
@@ -378,10 +379,11 @@ fn advice_on_levels() -> String {
     )
 }
 
-/// A time of whole seconds. It needs a unit: `--backup-every 60` could mean minutes as well.
+/// Parses a duration of whole seconds. A unit is required, because `--backup-every 60` could also
+/// mean minutes.
 ///
 /// # Errors
-/// What it must be.
+/// The duration is invalid. The error describes the accepted values.
 pub(crate) fn period(text: &str) -> Result<Duration, String> {
     duration::parse_seconds(text, None, PERIOD)
 }
@@ -389,7 +391,7 @@ pub(crate) fn period(text: &str) -> Result<Duration, String> {
 /// Sets `target` to the size in the setting `name`, if that is given.
 ///
 /// # Errors
-/// It is not a size within `range`.
+/// The value is not a size within `range`.
 pub(crate) fn set(
     layers: &Layers,
     name: &str,
@@ -429,19 +431,19 @@ fn cache_size(text: &str) -> Result<u64, String> {
     Ok(bytes)
 }
 
-/// A number within `range`.
+/// Parses a number within `range`.
 ///
 /// # Errors
-/// It is not such a number.
+/// The text is not a number within `range`.
 pub(crate) fn number(text: &str, range: std::ops::RangeInclusive<u64>) -> Result<u64, String> {
     let number = text.parse::<u64>().ok().filter(|number| range.contains(number));
     number.ok_or_else(|| format!("it must be a number from {} to {}", range.start(), range.end()))
 }
 
-/// One of several words, in upper or lower case.
+/// Returns the value for the entry of `words` that matches `text`, ignoring case.
 ///
 /// # Errors
-/// It is another word.
+/// No word matches.
 pub(crate) fn choice<T: Clone>(text: &str, words: &[(&str, T)]) -> Result<T, String> {
     let found = words.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
     found.map(|(_, meaning)| meaning.clone()).ok_or_else(|| {
@@ -450,7 +452,7 @@ pub(crate) fn choice<T: Clone>(text: &str, words: &[(&str, T)]) -> Result<T, Str
     })
 }
 
-/// The cluster's secret, with the other one that is accepted.
+/// Returns the cluster secret, including the additionally accepted secret if one is configured.
 fn secrets(layers: &Layers, own: Option<Vec<u8>>) -> Result<Secret, Failure> {
     match (own, layers.parse("accepted-cluster-secret-file", secret::cluster_secret)?) {
         (None, Some(_)) => {

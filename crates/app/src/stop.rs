@@ -14,11 +14,11 @@ use crate::serve::logging;
 
 /// The exit code after a second signal, the same as shells use for SIGINT.
 const INTERRUPTED_CODE: i32 = 130;
-/// A second signal of the same kind within this time does not count. `timeout`, for example, sends
-/// it to the process and to its group.
+/// A repeated signal of the same kind within this time is ignored. For example, `timeout` signals
+/// both the process and its group.
 const ECHO: Duration = Duration::from_millis(500);
 
-/// Tells when the process must stop.
+/// A handle that reports whether a shutdown has been requested.
 #[derive(Clone, Debug)]
 pub(crate) struct Stop {
     asked: watch::Receiver<bool>,
@@ -64,7 +64,7 @@ impl Signals {
     }
 }
 
-/// Listens for signals from now on, on a thread of its own. So a second signal ends even a node
+/// Starts handling signals on a dedicated thread, so that a second signal terminates even a node
 /// that is busy recovering its log.
 ///
 /// # Errors
@@ -95,7 +95,8 @@ pub(crate) fn on_signals(with_eof: bool, reload: Option<Reload>) -> io::Result<S
     Ok(Stop { asked })
 }
 
-/// From now on, a signal runs `clean_up`. If that returns true, the process ends at once.
+/// Runs `clean_up` when a signal arrives. If `clean_up` returns true, the process exits
+/// immediately.
 ///
 /// # Errors
 /// As [`on_signals`].

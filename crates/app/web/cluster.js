@@ -33,7 +33,7 @@ export class Cluster extends Component {
     this.setState({ chosen: id === this.state.chosen ? "" : id });
   }
 
-  /** Closes the menu of a node, and gives the focus back to that node. */
+  /** Closes a node's menu, and returns the focus to that node. */
   close = () => {
     this.stage.current.querySelector("[aria-expanded=true]")?.focus();
     this.setState({ chosen: "" });
@@ -99,7 +99,7 @@ function layout(nodes, width, height) {
   if (width === 0) return new Map();
   const first = nodes.length % 2 === 0 ? -0.5 : 0;
   const angles = nodes.map((_, at) => (2 * Math.PI * (at + first)) / nodes.length);
-  // The rest is for the captions, which have two short lines.
+  // The remaining space is for the captions, which have two short lines.
   const [across, down] = [Math.min(width - 130, height * 1.3), height - 176];
   const xs = spread(angles.map(Math.sin), width / 2, across);
   const ys = spread(

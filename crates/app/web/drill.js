@@ -26,7 +26,7 @@ class Drill extends Component {
 
   async componentDidMount() {
     for (;;) {
-      // A hidden page asks for nothing, so the cluster returns to real time.
+      // A hidden page stops polling, so the cluster returns to normal speed.
       const isAnswered = document.hidden || (await this.poll());
       await new Promise((done) => setTimeout(done, isAnswered ? POLL_MS : RETRY_MS));
     }
@@ -39,7 +39,7 @@ class Drill extends Component {
     if (!now) {
       this.setState({ isGone: true, flights: [] });
     } else if (before && before.started_us !== now.started_us) {
-      // Another demo has the port now, and its numbers begin again.
+      // A different demo is serving this port, and its sequence numbers start again.
       this.recording = new Recording();
       this.setState({ now: undefined, flights: [] });
     } else {
@@ -88,7 +88,7 @@ class Drill extends Component {
 
   /** @type {Act} */
   act = async (path) => {
-    // A fault must not hit a node that has another role than in the picture that the user saw.
+    // A fault must not hit a node whose role differs from the one that the user saw.
     const id = /^nodes\/(.+)\/(kill|pause|cut-off)$/.exec(path)?.[1];
     const [seen, present] = [this.recording.shown, this.recording.present].map((state) =>
       state?.nodes

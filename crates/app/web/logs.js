@@ -7,9 +7,9 @@ import { status, tint } from "./state.js";
 /** @import { Act, Node, Raft, State } from "./state.js" */
 
 const COLUMNS = 16;
-/** The columns for the end of a log that is far behind. */
+/** The number of columns that show the end of a log that is far behind. */
 const BEHIND_COLUMNS = 6;
-/** The columns move on by this many at a time, so that they stand still in between. */
+/** The columns scroll by this many at a time, so that they stay still in between. */
 const STEP = 4;
 
 /** @type {Record<string, string>} */
@@ -85,7 +85,7 @@ export function Logs({ now, act }) {
       <${Actions} now=${now} node=${node} act=${act} />
     </li>`;
   });
-  // Long numbers have no space above every column.
+  // Long index numbers do not fit above every column.
   const every = Math.max(...indexes) < 100 ? 1 : STEP;
   return html`<section class="card logs ${now.is_slow ? "slow" : ""}" aria-label="Logs">
     <header>

@@ -9,9 +9,9 @@ import { tint } from "./state.js";
 
 /** In real time a message arrives too soon to be seen, so it is drawn for this long. */
 const REAL_TIME_MS = 220;
-/** Without motion, one sign stands for all equal messages of this time. */
+/** With reduced motion, one symbol represents all equal messages within this time. */
 const STILL_MS = 1200;
-/** A page that was hidden gets old messages, which are not drawn. */
+/** Messages older than this, which a page receives after being hidden, are not drawn. */
 const OLD_US = 600_000;
 const FLIGHTS_MAX = 80;
 /** Keeps the two directions of a link apart. */
@@ -20,11 +20,11 @@ const LANE_PX = 7;
 const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 /**
- * The flights that have not ended, and those of the new messages.
+ * Returns the unfinished message animations, plus one for each new message.
  *
  * @param {Flight[]} flights
  * @param {State} now
- * @param {number} rate The speed of the picture.
+ * @param {number} rate The playback speed.
  */
 export function stillShown(flights, now, rate) {
   const time = now.now_us / 1000;
@@ -38,13 +38,13 @@ export function stillShown(flights, now, rate) {
       shown.set(key, { ...message, key, ms: ms / rate, until: time + ms });
     }
   }
-  // A delayed message waits in its sender, and ends with it.
+  // A delayed message is buffered in its sender, so it is lost if the sender exits.
   const down = now.nodes.filter((node) => node.process === "down").map((node) => node.id);
   return [...shown.values()].filter((flight) => !down.includes(flight.from));
 }
 
 /**
- * The point at `part` of the way, `aside` pixels to the right of it.
+ * Returns the point at the fraction `part` of the line, offset `aside` pixels to the right.
  *
  * @param {Point} from
  * @param {Point} to
@@ -58,7 +58,7 @@ export function along(from, to, part, aside = 0) {
 }
 
 /**
- * The class and the text of a message's sign.
+ * Returns the CSS class and the text of a message's symbol.
  *
  * @param {Message} message
  */

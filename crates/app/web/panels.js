@@ -37,7 +37,7 @@ export function Actions({ now, node, act }) {
 const figure = (count) => count.toLocaleString("en");
 
 /**
- * A read sees that a write is missing, but not why. So the user decides what the loss means.
+ * A read detects a missing write but not the cause, so the user decides what the loss means.
  *
  * @param {{act: Act}} props
  */

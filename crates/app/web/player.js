@@ -6,7 +6,7 @@ import { html } from "/dashboard/view.js";
  * @typedef {object} Player
  * @property {boolean} isPaused
  * @property {number} rate
- * @property {number} behindUs How far the picture is behind the cluster.
+ * @property {number} behindUs How far the playback is behind the cluster.
  * @property {() => void} pause
  * @property {() => void} play
  * @property {() => void} step

@@ -3,13 +3,13 @@
 
 /** @import { State } from "./state.js" */
 
-/** About five minutes. */
+/** The maximum number of buffered states, which covers about five minutes. */
 export const STATES_MAX = 5000;
-/** A longer time without a state is skipped: the page was hidden, or the recording was full. */
+/** Playback skips longer gaps, which occur if the page was hidden or the buffer was full. */
 const GAP_US = 2_000_000;
 
 export class Recording {
-  /** @type {State[]} Those that are not shown yet, the oldest first. */
+  /** @type {State[]} The states that have not been shown yet, oldest first. */
   ahead = [];
   /** @type {State | undefined} */
   shown;
@@ -18,11 +18,11 @@ export class Recording {
   /** @type {"playing" | "paused" | "stepping"} */
   mode = "playing";
   rate = 1;
-  /** The time that the picture has reached, by the demo's clock. */
+  /** The playback position, by the demo's clock. */
   reachedUs = 0;
 
   /**
-   * Takes the newest state in, and returns those that the picture has passed since the last call.
+   * Buffers the newest state, and returns the states played since the last call.
    *
    * @param {State} state
    */
@@ -30,7 +30,7 @@ export class Recording {
     const elapsedUs = Math.max(0, state.now_us - (this.present ?? state).now_us);
     const isLive = this.shown === this.present && this.mode === "playing" && this.rate >= 1;
     this.present = state;
-    // What follows the picture is worth more than the time just before the present.
+    // The states right after the playback position matter more than the most recent ones.
     this.ahead[Math.min(this.ahead.length, STATES_MAX - 1)] = state;
     if (isLive || !this.shown) return this.pass(this.ahead.length);
     if (this.mode === "paused") return [];
@@ -42,14 +42,14 @@ export class Recording {
     return passed;
   }
 
-  /** Goes to the next message or event, and pauses there. If there is none yet, it waits for one. */
+  /** Advances to the next message or event and pauses there, waiting for one if necessary. */
   step() {
     const next = this.ahead.findIndex((it) => it.newest !== this.shown?.newest);
     this.mode = next < 0 ? "stepping" : "paused";
     return this.pass(next < 0 ? this.ahead.length : next + 1);
   }
 
-  /** Goes to the present, and plays on from there. */
+  /** Skips to the present, and resumes playback. */
   skip() {
     this.mode = "playing";
     this.pass(this.ahead.length);

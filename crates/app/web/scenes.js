@@ -20,7 +20,7 @@ import { able, leader, majority, status } from "./state.js";
  * @property {[string, string]} [action] the button's label, and its action on the node
  * @property {string} [fault] the node's `condition` during the step; missing if it does not matter
  * @property {(play: Play) => unknown} [until] missing in the last step
- * @property {(play: Play) => string | false} [unless] why the step can't go on, apart from faults
+ * @property {(play: Play) => string | false} [unless] why the step must stop, apart from faults
  *
  * @typedef {{title: string, about: string, role: string, steps: Step[]}} Scene
  */
@@ -42,7 +42,7 @@ function leaderChanged({ now, atStep }) {
 }
 
 /**
- * A leader that gets SIGTERM hands over, and no timer runs out.
+ * A leader that receives SIGTERM transfers leadership, so no election timer expires.
  *
  * @param {Play} play
  */
@@ -66,7 +66,7 @@ const ENDING = [
     text: () => "The demo's client now reads back every acknowledged write.",
     until: ({ now, atStep }) =>
       (now.last_read?.[1] ?? 0) > atStep.now_us &&
-      // A count that has begun again has forgotten those writes.
+      // Resetting the counters discards those writes.
       now.writes.verified + now.writes.lost >=
         (now.writes.lost_before === atStep.writes.lost_before ? atStep.writes.acknowledged : 1),
   },
@@ -248,7 +248,7 @@ function surprise(step, { now, node, id, atStep }, atStart) {
     const isRestarted = step.fault === DOWN && node.process !== DOWN;
     return isRestarted ? `${id} was restarted too early` : `${id} is ${condition(node)}`;
   }
-  // The first step is about to take its node away.
+  // The first step is about to take its node down.
   const left = able(now).filter((it) => it !== node || atStep !== atStart);
   return left.length < majority(now) && "too few of the other nodes are left for a majority";
 }
@@ -260,7 +260,7 @@ function surprise(step, { now, node, id, atStep }, atStart) {
  * @property {State} atStep
  * @property {State} [seen] the last state that was looked at
  * @property {string[]} texts
- * @property {string | false} [stopped] why the scene can't go on
+ * @property {string | false} [stopped] why the scene can't continue
  *
  * @typedef {{now: State, act: Act, player: import("./player.js").Player}} Props
  * @typedef {{scene?: Scene, progress?: Progress}} Own

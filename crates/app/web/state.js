@@ -44,7 +44,7 @@
  * @property {number} voters
  * @property {Node[]} nodes
  * @property {Record<Count | "lost_before", number>} writes
- * @property {[string, number] | null} last_read who has answered it, and when
+ * @property {[string, number] | null} last_read the node that served the last read, and when
  * @property {Event[]} events
  * @property {Message[]} messages
  *

@@ -49,7 +49,8 @@ use crate::stop::{self, Stop};
 
 /// The cache of the disk engine during a restore. It can be small, because nothing is read again.
 const CACHE_BYTES: u64 = 1024 * 1024;
-/// For a user whom the node does not tell its size. With this guess, a backup may have a terabyte.
+/// The assumed data size if the node does not report its size to this user. The value allows a
+/// backup of up to a terabyte.
 const GUESSED_BYTES: u64 = 256 << 30;
 
 /// Shows the warnings that a node would log: a transfer may wait for S3 for minutes.
@@ -66,18 +67,18 @@ pub(crate) fn show_warnings() {
         }
     }
     let lines = tracing_subscriber::fmt().without_time().with_level(false).with_target(false);
-    // It fails only if they are shown already.
+    // Initialization fails only if a subscriber is already installed.
     drop(lines.with_env_filter("quorate_backup=warn").with_writer(|| Said).try_init());
 }
 
-/// True for JSON.
+/// Returns true if `--output json` is selected.
 fn wants_json(layers: &Layers) -> Result<bool, Failure> {
     let words = [("table", false), ("json", true)];
     let output = layers.parse("output", |text| settings::choice(text, &words))?;
     Ok(output.unwrap_or(false))
 }
 
-/// Shows `facts`. People get sizes with units, and programs the exact bytes.
+/// Prints `facts`. Tables show sizes with units, and JSON has exact byte counts.
 fn show(facts: &[(&str, Value)], json: bool, out: &mut dyn Write) -> Result<(), Failure> {
     let shown = facts.iter().map(|(name, value)| match (*name, value.as_u64().filter(|_| !json)) {
         ("bytes", Some(bytes)) => ("size", size::rounded(bytes).into()),
@@ -87,7 +88,8 @@ fn show(facts: &[(&str, Value)], json: bool, out: &mut dyn Write) -> Result<(), 
     output::show(&Vec::from_iter(shown), json, out)
 }
 
-/// The fact that a backup has shards. Its index, term and last write are then the root's.
+/// Returns the `shards` field for a sharded backup. The index, term and last write of such a backup
+/// refer to the root group.
 fn of_shards(shards: u16) -> Option<(&'static str, Value)> {
     (shards > 0).then(|| ("shards", shards.into()))
 }
@@ -95,7 +97,7 @@ fn of_shards(shards: u16) -> Option<(&'static str, Value)> {
 /// `quorate backup create`.
 ///
 /// # Errors
-/// There is no backup.
+/// The backup could not be created.
 pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_CREATE, flags, Protocol::Http)?;
@@ -111,7 +113,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let source =
         Source { net: Arc::clone(&env.net), server: server.clone(), stale: stale.unwrap_or(false) };
     let (begun, target) = if target.holds_files(&layers)? {
-        // The name has the index, which only the backup itself tells.
+        // The file name contains the log index, which is known only from the backup's header.
         let (begun, contents) = source.clone().begin().with_header().map_err(Failure::other)?;
         (Some(begun), target.file_for(&layers, &contents)?)
     } else {
@@ -121,7 +123,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         let transfer = begun.unwrap_or_else(|| source.begin());
         transfer.write_to(sink, &keys, &|| stop.is_some_and(Stop::is_asked)).map_err(Failure::other)
     };
-    // What is unfinished is removed before the command ends.
+    // Handle signals, so that an incomplete backup is removed before the command exits.
     let on_signals = || stop::on_signals(false, None).map_err(failed);
     let (checked, target) = match target {
         Place::Local(path) => {
@@ -161,7 +163,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// `quorate backup list`.
 ///
 /// # Errors
-/// The place can't be listed.
+/// The backup location can't be listed.
 pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_LIST, flags, Protocol::Http)?;
@@ -241,7 +243,7 @@ fn checked(backup: &Input) -> Result<Verified, Failure> {
     };
     let is_remote = backup.name.starts_with(Location::SCHEME);
     let verified = match read() {
-        // A byte that has changed on its way here must not condemn a good backup.
+        // Read again, so that corruption in transit does not make a valid backup look damaged.
         Err(RestoreError::Backup(error)) if is_remote && !is_unread(&error) => read(),
         verified => verified,
     };
@@ -251,7 +253,7 @@ fn checked(backup: &Input) -> Result<Verified, Failure> {
 /// `quorate backup verify`.
 ///
 /// # Errors
-/// It is not complete.
+/// The backup is incomplete or damaged.
 pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_VERIFY, flags, Protocol::Http)?;
@@ -268,7 +270,7 @@ pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// `quorate backup restore`.
 ///
 /// # Errors
-/// There is no new cluster.
+/// The new cluster could not be created.
 pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_RESTORE, flags, Protocol::Http)?;
@@ -320,7 +322,7 @@ struct NewNode<'a> {
     shards: Shards,
 }
 
-/// The new cluster, the facts about what it was made of, and what people must know about it.
+/// The result of a restore, the output fields that describe its source, and a notice for the user.
 type Made = (Restored, Vec<(&'static str, Value)>, String);
 
 /// Restores the file that the user has named, or the newest state of a location.
@@ -350,7 +352,8 @@ fn restore_newest(
     Ok((restored, facts, String::new()))
 }
 
-/// Restores the backup `name`, whose cluster has gone on up to `end`.
+/// Restores the backup `name`. `end` is the latest point that the old cluster is known to have
+/// reached.
 fn make_node(
     NewNode { env, config, shards }: NewNode<'_>,
     (name, (mut input, bytes)): (&str, (Box<dyn Read>, Option<u64>)),
@@ -362,7 +365,8 @@ fn make_node(
     Executor::new()?.run(restoring).map_err(|error| unusable(name, &error))
 }
 
-/// What to do after a restore. Users of etcd would restore on every machine.
+/// Returns the instructions to print after a restore. etcd users might otherwise restore on every
+/// machine.
 fn next_steps(config: Option<&str>, dir: &str, id: &str, engine: &str) -> String {
     let config = config.map(|file| format!(" --config {}", for_shell(file))).unwrap_or_default();
     format!(

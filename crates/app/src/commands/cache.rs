@@ -20,7 +20,7 @@ use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::tool;
 
-/// Longer than a node waits for a leader.
+/// The request timeout, which is longer than a node waits for a leader.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs `cache list`, `cache add` or `cache remove`.

@@ -21,19 +21,19 @@ use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{live, tool};
 
-/// Longer than a node waits for another one, or for a leader.
+/// The request timeout, which is longer than a node waits for another node or for a leader.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// For a member that the cluster counts as not alive.
+/// The request timeout for a member that the cluster considers unreachable.
 const SHORT_PATIENCE: Duration = Duration::from_millis(500);
 
 const OLDER: &str = "the node at --addr is too old to support this command; connect to a newer \
                      node, or use CONFIG GET and CONFIG SET";
 
-/// The members, and the node through which they are asked.
+/// The cluster members, and the node that forwards requests to them.
 struct Members {
     cluster: Cluster,
     through: Server,
-    /// Their names, and how long each may take.
+    /// The name and the request timeout of each member.
     all: Vec<(String, Duration)>,
     /// The version of a cluster-wide change, for each member that supports such changes.
     versions: BTreeMap<String, u64>,
@@ -42,7 +42,7 @@ struct Members {
 /// Runs one of the commands.
 ///
 /// # Errors
-/// No node answers, or a change is refused, or has not reached all members.
+/// No node responds, or a change is rejected or has not reached all members.
 pub(crate) fn run(
     table: &'static CommandTable,
     flags: Layer,
@@ -105,7 +105,7 @@ impl Members {
         Ok(Self { cluster, through, all, versions: BTreeMap::new() })
     }
 
-    /// Sends a request for `/v1/settings` and `rest` to all members at once.
+    /// Sends a request to all members concurrently. The path is `/v1/settings` followed by `rest`.
     async fn ask(&self, method: &str, rest: &str, body: &Value) -> Answers {
         let ask = |(id, patience): &(String, Duration)| {
             let version = self.versions.get(id).map(|version| format!("&version={version}"));
@@ -150,7 +150,7 @@ impl Members {
         let (action, body) =
             value.map_or(("/reset", Value::Null), |it| ("", json!({ "value": it })));
         let rest = format!("/{}{action}?force={}", http::segment(name), layers.is_on("force")?);
-        // A member that is silent would cost its time again, and was not asked whether it agrees.
+        // Skip unreachable members: they would time out again, and have not validated the change.
         self.all.retain(|(id, _)| before.has_answer_of(id));
         if layers.get("node").is_none() {
             self.versions = before.change_versions();
@@ -165,7 +165,7 @@ impl Members {
         Ok(before)
     }
 
-    /// Changes a setting that is in the log.
+    /// Changes a setting that is replicated through the Raft log.
     async fn change_shared(
         &self,
         name: &str,
@@ -207,7 +207,7 @@ fn settings_in(answer: http::Answer) -> Result<Settings, Miss> {
         404 => Err(Miss::Silent(OLDER.to_owned())),
         status => {
             let miss = if status < 500 { Miss::Refused } else { Miss::Silent };
-            // That is true of this member only.
+            // "Nothing was changed" is true only for this member, so remove the phrase.
             let of_member = |why: String| miss(why.replace("Nothing was changed: ", ""));
             let body = answer.success().map_err(of_member)?;
             serde_json::from_value(body).map_err(|error| Miss::Silent(error.to_string()))

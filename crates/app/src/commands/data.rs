@@ -41,7 +41,7 @@ fn print(value: &[u8], out: &mut dyn Write) -> io::Result<()> {
 /// `quorate get`.
 ///
 /// # Errors
-/// There is no such string or JSON document.
+/// The key does not exist, or holds neither a string nor a JSON document.
 pub(crate) fn get(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(GET, flags, Protocol::Resp)?;
     let (key, is_prefix) = (words(&layers, "key")?.concat(), layers.is_on("prefix")?);
@@ -93,7 +93,7 @@ fn read_other_type(nodes: &mut Cluster, key: &[u8]) -> Result<Value, Failure> {
 /// `quorate set`.
 ///
 /// # Errors
-/// It has not taken effect, or may not have.
+/// The write failed, or its outcome is unknown.
 pub(crate) fn set(flags: Layer) -> Result<(), Failure> {
     let layers = tool::layers(SET, flags, Protocol::Resp)?;
     let (key, mut nodes) = (words(&layers, "key")?.concat(), tool::redis(&layers)?);
@@ -134,14 +134,14 @@ fn standard_input(advice: &str) -> Result<Vec<u8>, Failure> {
 /// `quorate del`.
 ///
 /// # Errors
-/// It has not taken effect, or may not have.
+/// The deletion failed, or its outcome is unknown.
 pub(crate) fn del(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(DEL, flags, Protocol::Resp)?;
     let (keys, is_prefix) = (words(&layers, "key")?, layers.is_on("prefix")?);
     let selected = Vec::from_iter(keys.iter().map(|key| Selection::of_key(key.clone(), is_prefix)));
     let mut nodes = tool::redis(&layers)?;
     let count = if is_versioned(&layers)? {
-        // In a script, that is what a variable without a value gives.
+        // In a script, an unset variable produces an empty key.
         if is_prefix && keys.iter().any(Vec::is_empty) {
             return Err(Failure::usage(
                 "KEY is empty, so --prefix would delete all versioned keys; specify a non-empty \

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::settings::layers::Layers;
 use crate::settings::path;
 
-/// Standard input or output.
+/// The file name that selects standard input or output.
 pub(crate) const STANDARD: &str = "-";
 
 const LOCAL_ONLY: &str = "specify a path on this machine, or use - and pipe the output to an \
@@ -32,8 +32,8 @@ pub(crate) fn within(path: &Path, error: &io::Error) -> Failure {
     Failure::other(format!("{}: {error}", path.display()))
 }
 
-/// Has `fill` write `what` to the file `name`. Returns `None` for standard output, where messages
-/// would mix with the file.
+/// Calls `fill` to write the file `name`. `what` describes the content in errors. Returns `None`
+/// for standard output, where messages would mix with the data.
 pub(crate) fn write<T>(
     name: &str,
     what: &str,
@@ -96,7 +96,7 @@ impl Partial {
 impl Drop for Partial {
     fn drop(&mut self) {
         if !self.whole {
-            // The file is useless. If it can't be removed, its name shows that.
+            // Ignore a failure to remove the incomplete file, whose name marks it as incomplete.
             drop(fs::remove_file(&self.path));
         }
     }

@@ -32,19 +32,19 @@ use crate::settings::{path, tls, tool};
 /// A member that was asked: its report, and how its clock compares with ours.
 #[derive(Clone, Debug)]
 struct MemberReport {
-    /// Its number.
+    /// The member's numeric node ID.
     node: u64,
     id: String,
     addr: String,
     report: Result<Report, String>,
-    /// By how many milliseconds its wall clock is ahead of ours, and how uncertain that is.
+    /// How far the member's wall clock is ahead of ours, and the uncertainty, in milliseconds.
     ahead_ms: Option<(i64, u64)>,
 }
 
 /// Runs the command.
 ///
 /// # Errors
-/// The flags are wrong, the node can't be asked, or there is a problem.
+/// The flags are invalid, the node can't be queried, or a check found a problem.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let advice = Advice::of(DOCTOR, &flags);
     let layers = tool::layers(DOCTOR, flags, Protocol::Resp)?;
@@ -103,7 +103,7 @@ fn show(findings: &[Finding], output: Output, out: &mut dyn Write) -> Result<(),
     Ok(())
 }
 
-/// Each advice with the names of the findings that give it.
+/// Returns each distinct piece of advice with the names of the findings that contain it.
 fn advice_once(findings: &[Finding]) -> Vec<(Vec<&str>, &str)> {
     let mut all: Vec<(Vec<&str>, &str)> = Vec::new();
     for it in findings.iter().filter(|it| !it.advice.is_empty()) {
@@ -142,11 +142,11 @@ async fn meet(
     addrs: &[String],
     login: Option<&Login>,
 ) -> Result<(Report, Vec<MemberReport>), String> {
-    // It is asked once more, because its clock is read against the time that one answer takes.
+    // Query the node again, because its clock offset is measured against a single round trip.
     let (addr, _) = report::of_first(env, addrs, login).await?;
     let (from, ahead_ms) = ask(env, &addr, login).await;
     let from = from?;
-    // All at once, or each silent member would add its timeout.
+    // Query concurrently, or each unreachable member would add its timeout.
     let own = &from;
     let asking = own.members.iter().enumerate().map(|(at, member)| {
         Box::pin(async move {
@@ -177,7 +177,7 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
     let (mut members, mut strangers) = (Vec::new(), Vec::new());
     for one in met {
         match another_node(from, one) {
-            // What it says is not about this cluster.
+            // The report comes from another node, so it does not describe this cluster.
             Some(finding) => strangers.push(finding),
             None => members.push(one.clone()),
         }
@@ -185,7 +185,7 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
     let met = members.as_slice();
     findings.extend(met.iter().map(answers).chain(strangers));
     let mut answered = Vec::from_iter(met.iter().filter_map(|met| met.report.as_ref().ok()));
-    // A new member does not know even itself as one until it has a snapshot.
+    // A new member does not list itself as a member until it has received a snapshot.
     if answered.iter().all(|report| report.node != from.node) {
         answered.push(from);
     }
@@ -195,7 +195,7 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
     findings
 }
 
-/// The finding if another node than the member answers at the member's address.
+/// Returns a finding if a different node responds at the member's address.
 fn another_node(from: &Report, met: &MemberReport) -> Option<Finding> {
     let (report, id) = (met.report.as_ref().ok()?, &met.id);
     let (found, advice) = if report.cluster.is_empty() {

@@ -30,7 +30,7 @@ const APPEND_ONLY_NOTE: &str = "a server with `appendonly yes` ignores this file
     old append-only file. Start the server with --appendonly no, run CONFIG SET appendonly yes, \
     and wait for the rewrite to finish before any restart";
 
-/// What a complete file has.
+/// A summary of a completed export file.
 #[derive(Default)]
 struct Contents {
     version: String,
@@ -38,7 +38,7 @@ struct Contents {
     keys: u64,
     libraries: u64,
     bytes: u64,
-    /// How many versioned keys it lacks.
+    /// The number of versioned keys that the file omits.
     left_out: Option<u64>,
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn coverage(content: Content) -> Coverage {
 /// `quorate export`.
 ///
 /// # Errors
-/// There is no complete file.
+/// The export could not be completed.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(EXPORT, flags, Protocol::Resp)?;
     let (name, output) = (destination::name(&layers)?, output::chosen(&layers)?);
@@ -111,7 +111,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     Ok(notes.iter().try_for_each(|note| writeln!(out, "note: {note}"))?)
 }
 
-/// A connection on which the file is about to arrive.
+/// Requests an export, and returns the connection on which the file will arrive.
 fn ask(node: &Endpoint, target: Target, consistency: &str) -> Outcome<Connection> {
     let mut connection = node.connect()?;
     let options =
@@ -137,7 +137,7 @@ fn ask(node: &Endpoint, target: Target, consistency: &str) -> Outcome<Connection
     Ok(connection)
 }
 
-/// Writes the file to `sink`, and reads it on the way as a server would.
+/// Writes the export to `sink`, and parses the data in passing as a Redis server would.
 fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outcome<Contents> {
     let addr = from.addr.clone();
     let transfer = Transfer::begin(from)?;
@@ -169,7 +169,7 @@ fn is_broken_off(read: &Result<Contents, quorate_rdb::Error>) -> bool {
     read.as_ref().is_err_and(|error| matches!(error.cause, Cause::BrokenOff(_)))
 }
 
-/// Ends early if no server is left that would load the file.
+/// Parses the export. Stops early once no target server could load the file.
 fn read(input: &mut Passing<'_>, target: Target) -> Result<Contents, quorate_rdb::Error> {
     let mut reader = Reader::new(BufReader::new(input))?;
     let (version, servers) = (reader.version().to_string(), Servers::of(reader.version(), target));
@@ -204,7 +204,7 @@ fn unwritable(error: &io::Error) -> Halt {
     Halt::Failed(format!("can't write the file: {error}"))
 }
 
-/// Copies to `sink` what is read of a transfer.
+/// A reader that copies all data it reads from a transfer to `sink`.
 struct Passing<'a> {
     transfer: Transfer<'a>,
     sink: &'a mut dyn Write,

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Runs the command.
 ///
 /// # Errors
-/// The flags are wrong, or the node is not healthy or does not answer.
+/// The flags are invalid, or the node is unhealthy or does not respond.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(HEALTH, flags, Protocol::Http)?;
     let addrs = tool::addrs(&layers)?;

@@ -45,7 +45,7 @@ const DESTRUCTIVE_FLAGS: [(&str, &str); 3] = [
 /// `quorate import`.
 ///
 /// # Errors
-/// Not everything has arrived, or `--check` has found something.
+/// The import is incomplete, or `--check` found a problem.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(IMPORT, flags, Protocol::Resp)?;
     let as_json = output::chosen(&layers)? == Output::Json;
@@ -53,7 +53,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         return backup::run(&layers, as_json, out);
     }
     let mut options = options(&layers)?;
-    // Order matters: Ctrl-C must still end the process at the question.
+    // Order matters: Ctrl-C must still terminate the process at the confirmation prompt.
     confirm(&layers)?;
     let stop = on_signals()?;
     let has_addr = layers.get("addr").is_some_and(|given| *given.source != Source::Default);
@@ -204,7 +204,8 @@ fn list(text: &str) -> Vec<String> {
     items(text).map(str::to_owned).collect()
 }
 
-/// An empty value is refused: it is a variable that was not set, and would mean all keys.
+/// Parses the key mapping flags. Rejects empty values, which probably come from an unset variable
+/// and would select all keys.
 fn mapping(layers: &Layers) -> Result<Mapping, Failure> {
     let empty = || "it must not be empty".to_owned();
     let matches = |text: &str| Some(list(text)).filter(|it| !it.is_empty()).ok_or_else(empty);
@@ -243,7 +244,7 @@ fn databases(text: &str) -> Result<BTreeMap<u64, u64>, String> {
     if all.is_empty() { Err(forms()) } else { Ok(all) }
 }
 
-/// A file has either keys or users.
+/// Parses the options for importing users. A source file contains either keys or users, not both.
 fn users(layers: &Layers, is_file: bool) -> Result<Option<UserOptions>, Failure> {
     let (are_alone, replaces) = (layers.is_on("only-users")?, layers.is_on("replace-users")?);
     let skipped = list(layers.get("skip-user").map_or("", |given| given.text));
@@ -256,7 +257,8 @@ fn users(layers: &Layers, is_file: bool) -> Result<Option<UserOptions>, Failure>
     }
 }
 
-/// A text that names no file may be a server with its password, which no error may repeat.
+/// Resolves SOURCE as a file. Errors must not quote a value that could be a server address with a
+/// password.
 fn file(text: &str, has_users: bool) -> Result<PathBuf, Failure> {
     let path = PathBuf::from(path::resolve(text).map_err(Failure::usage)?);
     let is_of_users = |path: &Path| path.extension().is_some_and(|it| it == "acl" || it == "conf");
@@ -271,7 +273,7 @@ fn file(text: &str, has_users: bool) -> Result<PathBuf, Failure> {
     Ok(path)
 }
 
-/// Where the import does not do what the URL tells the application's client.
+/// Returns a note for each part of `url` that the import treats differently from a Redis client.
 fn notes(url: &Url, has_all_databases: bool) -> impl Iterator<Item = String> {
     let db = url.db.filter(|_| has_all_databases).map(|db| {
         let flag = if db < DATABASES.into() { db.to_string() } else { format!("{db}:0") };
@@ -290,7 +292,7 @@ fn notes(url: &Url, has_all_databases: bool) -> impl Iterator<Item = String> {
     [db, checks, ignored].into_iter().flatten().map(|note| format!("note: {note}"))
 }
 
-/// A flag counts before what the URL says.
+/// Returns the source server's endpoint. Flags override the values in `url`.
 fn server(layers: &Layers, url: &Url) -> Result<Endpoint, Failure> {
     let password = layers.parse("source-password-file", secret::password)?;
     let login = match (url.user.as_deref(), password.or_else(|| url.password.clone())) {

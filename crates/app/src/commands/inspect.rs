@@ -18,7 +18,7 @@ use crate::output::{self, moment, table};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, path};
 
-/// More entries would be too many to look at.
+/// The maximum value of `--count`. More entries would be too many to read.
 const COUNT_MAX: u64 = 1_000_000;
 /// How much of an entry's content is shown in a table.
 const CONTENT_CHARS: usize = 100;
@@ -54,14 +54,14 @@ fn question(table: &'static CommandTable, flags: Layer) -> Result<Question, Fail
     Ok(Question { dir, json: json.unwrap_or(false), layers })
 }
 
-/// Whether the node in `dir` knows that it was removed from its cluster for good, or that its
+/// Returns true if the node in `dir` has recorded that it was permanently removed, or that its
 /// cluster was taken over. Such a node never starts again.
 pub(crate) fn was_removed(dir: &Path) -> bool {
     let owner = inspect::owner(&quorate::env::real::env(), dir);
     owner.is_ok_and(|owner| owner.is_some_and(|owner| owner.removed))
 }
 
-/// Runs `work` in the environment that a node's own code needs.
+/// Runs `work` inside an executor with the real environment, as node code requires.
 fn look<T>(work: impl FnOnce(&quorate::Env) -> Result<T, InspectError>) -> Result<T, Failure> {
     let executor = Executor::new()?;
     let env = quorate::env::real::env();
@@ -114,7 +114,7 @@ fn members_lines(members: &[Member]) -> Vec<String> {
         vec![member.id.clone(), member.node.to_string(), votes.to_owned(), member.peer_addr.clone()]
     };
     let rows: Vec<_> = members.iter().map(row).collect();
-    // A directory does not know who leads. Entries of the log name members by their numbers.
+    // A data directory does not record the leader. Log entries identify members by number.
     table::lines(&["ID", "NUMBER", "VOTES", "ADDRESS"], &rows)
 }
 

@@ -29,16 +29,16 @@ use crate::output::{self, Output, table};
 use crate::settings::layers::Layers;
 use crate::settings::{self, tls, tool};
 
-/// The rows of a table, unless the user says otherwise.
+/// The default number of table rows.
 const ROWS: usize = 20;
 
-/// An entry of a list, or a total, with the fields that programs get.
+/// A list entry or a total, with the fields of the JSON output.
 type Row = serde_json::Value;
 
-/// A heading, the field of a row, and how people read it.
+/// A table column: its heading, the row field to show, and the function that formats the field.
 type Column<'a> = (&'a str, &'a str, fn(&Row) -> String);
 
-/// The members that the user means.
+/// Returns all members, or only the member selected by `--node`.
 async fn members(layers: &Layers) -> Result<Members, Failure> {
     let (env, addrs, login) = (tls::env(layers)?, tool::addrs(layers)?, tool::login(layers)?);
     let found = Members::find(&env, &addrs, login.as_ref()).await;
@@ -49,10 +49,10 @@ async fn members(layers: &Layers) -> Result<Members, Failure> {
     Ok(members)
 }
 
-/// What the user wants to see of a list.
+/// The output options for a list.
 struct Wanted {
     output: Output,
-    /// The field by which rows are added up.
+    /// The field by which rows are grouped and summed.
     by: Option<&'static str>,
     limit: usize,
 }
@@ -72,12 +72,13 @@ impl Wanted {
 /// The rows of all members.
 struct List {
     rows: Vec<Row>,
-    /// The members without rows, and why.
+    /// The members that returned no usable reply, each with the reason.
     unanswered: Vec<(String, String)>,
 }
 
 impl List {
-    /// `read` makes rows of a member's name and replies, or returns the reply that it can't read.
+    /// Collects the members' rows. `read` converts a member's name and replies to rows, or returns
+    /// the reply that it can't parse.
     fn of(
         all: Vec<Asked>,
         read: impl for<'a> Fn(&str, &'a [Value]) -> Result<Vec<Row>, &'a Value>,
@@ -100,9 +101,9 @@ impl List {
         Err(Failure::other(reasons.join("; ")))
     }
 
-    /// Replaces the rows by one for each value of `by`, with their `count` and these `sums`. A sum
-    /// is null if no row has a figure for it. If `sums` includes `count`, that sum replaces the
-    /// number of rows.
+    /// Groups the rows by `by`, and replaces each group with one row that contains `count` and the
+    /// `sums`. A sum is null if no row has that field. If `sums` includes `count`, that sum
+    /// replaces the number of rows.
     fn add_up(&mut self, by: &str, sums: &[&str]) {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for row in &self.rows {
@@ -119,8 +120,8 @@ impl List {
         self.rows = groups.into_iter().map(total).collect();
     }
 
-    /// Puts the rows with the highest figures in these fields first. Where `first` is not known,
-    /// `second` stands for it.
+    /// Sorts the rows in descending order of `first`, then `second`. If a row has no `first`, its
+    /// `second` is used instead.
     fn sort(&mut self, [first, second]: [&str; 2]) {
         self.rows.sort_by_cached_key(|row| {
             let second = row[second].as_u64();
@@ -152,12 +153,12 @@ impl List {
     }
 }
 
-/// A client is known by its name. Without one, by its host: each connection has another port.
+/// Identifies a client by its name, or else by its host, because each connection has another port.
 fn client<'a>(name: &'a str, addr: &'a str) -> &'a str {
     if name.is_empty() { addr.rsplit_once(':').map_or(addr, |(host, _)| host) } else { name }
 }
 
-/// A number, or a text that a client has chosen.
+/// Formats a number, or escapes a client-supplied string, for a table cell.
 fn plain(field: &Row) -> String {
     match field {
         Row::String(text) if !text.is_empty() => shown::plain(text.as_bytes()),

@@ -48,22 +48,22 @@ struct Order {
     removes: Option<String>,
     /// The address of the node that replaces a member.
     successor: Option<String>,
-    /// The message when it is done.
+    /// The message to print on completion.
     done: String,
-    /// What must happen before it is done.
+    /// The condition to wait for before the command completes.
     until: Option<Until>,
 }
 
-/// What to wait for.
+/// The condition for which a membership command waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Until {
     /// The member (name or address) has a vote.
     Votes(String),
     /// The member is a learner that has caught up.
     Follows(String),
-    /// The member has the role of the one that it replaces: a learner stays a learner.
+    /// The member has the role of the member that it replaces. A learner is replaced by a learner.
     Succeeds(String),
-    /// The member has no vote, which the root has taken when it answers.
+    /// The member has no vote. The root group has already demoted the member when it responds.
     Yields(String),
 }
 
@@ -80,12 +80,12 @@ impl Until {
         name
     }
 
-    /// Returns true if the wait for `member` is over. `follows` is true once it has caught up.
+    /// Returns true if the wait for `member` is over. `follows` is true if the member has caught
+    /// up.
     fn is_reached(&self, member: &Member, follows: bool) -> bool {
         match self {
             Self::Succeeds(_) if member.stays_learner() => follows,
-            // When a node replaces the only voter, it gets its vote first, and then the old one
-            // leaves.
+            // A node that replaces the only voter is promoted first, and then the old voter leaves.
             Self::Votes(_) | Self::Succeeds(_) => member.voter && member.replaces.is_none(),
             Self::Follows(_) | Self::Yields(_) => follows,
         }
@@ -154,8 +154,8 @@ fn require<'a>(view: &'a Membership, name: &str) -> Result<&'a Member, Failure> 
     view.find(name).ok_or_else(unknown)
 }
 
-/// The request that a command makes. `None`: it only shows the members, or it needs `at`, the
-/// address of the member that it names.
+/// Builds the command's request. Returns `None` if the command only lists members, or if it needs
+/// `at`, the address of the named member, and `at` is missing.
 fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> {
     let addr = |name: &str| {
         layers.require(name, settings::other_node, "specify the address of the new node")
@@ -252,7 +252,7 @@ async fn carry_out(
     Ok(())
 }
 
-/// A warning if the cluster in `view` survives no failure once `member` has lost its vote.
+/// Returns a warning if the cluster can't tolerate a voter failure once `member` loses its vote.
 fn voters_left(view: &Membership, member: &str) -> Option<String> {
     view.find(member).filter(|it| it.voter && !has_spare(view))?;
     let left = match view.voters().count() {
@@ -265,7 +265,7 @@ fn voters_left(view: &Membership, member: &str) -> Option<String> {
     ))
 }
 
-/// True if the policy has a member to which it can give a vote.
+/// Returns true if the member policy has a live spare that it can promote.
 fn has_spare(view: &Membership) -> bool {
     let Some(policy) = view.known_policy() else { return false };
     view.members.iter().any(|it| it.spare && it.alive && policy.may_vote_in(it.zone_name()))
@@ -285,14 +285,14 @@ async fn kept_as_spare(watch: &Watch<'_>, member: &Member, name: &str) -> Option
     })
 }
 
-/// Waits until a member has what it should get, and shows the progress. Returns a message if the
-/// policy has given it something else.
+/// Waits until the member has the requested role, and shows the progress. Returns a message if the
+/// member policy assigned a different role.
 async fn wait(watch: &mut Watch<'_>, until: &Until) -> Result<Option<String>, Failure> {
     let (env, name) = (watch.env, until.member());
     let (mut last_state, mut moved_at) = (None, env.clock.now());
     let mut progress = Progress::new();
     loop {
-        // There may be no answer while leadership moves.
+        // The request may fail during a leadership change.
         let view = watch.members().await.unwrap_or_default();
         let mut state = None;
         if let Some(member) = view.find(name) {
@@ -305,11 +305,12 @@ async fn wait(watch: &mut Watch<'_>, until: &Until) -> Result<Option<String>, Fa
             }
             let mut arriving = None;
             if member.matched == 0 {
-                // Until it has a complete snapshot, only the member itself knows its progress.
+                // Until the snapshot is complete, only the receiving member knows the progress.
                 let node = ask_member(watch, member, &operations::node()).await;
                 arriving = node.and_then(|node| node.snapshot.arriving);
             }
-            // A successor gets its place in the root only when the shards have given it theirs.
+            // A replacement gets its role in the root group only after it has its roles in the
+            // shards.
             let changes = if follows { watch.view(&operations::changes()).await } else { None };
             let changes = changes.filter(|changes| !changes.machines.is_empty());
             if let Some(changes) = &changes {
@@ -459,10 +460,10 @@ pub(crate) fn add_zones(headings: &mut Vec<&str>, rows: &mut [Vec<String>], zone
     }
 }
 
-/// A member that was silent for this long is mentioned.
+/// A member that has been unreachable for this long is reported.
 const SILENT_MS: u64 = 10_000;
 
-/// Advice about present problems.
+/// Returns advice for the membership problems in `view`.
 fn remedies(view: &Membership) -> Vec<String> {
     let mut advice = Vec::new();
     let voters = view.voters().count();

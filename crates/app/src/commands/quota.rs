@@ -18,7 +18,7 @@ use crate::output::{self, Output, table};
 use crate::settings::layers::Layer;
 use crate::settings::tool;
 
-/// Longer than a node waits for a leader and retries a change of the layout.
+/// The request timeout, which is longer than a node waits for a leader and retries a layout change.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `quota list`, `quota set` or `quota remove`. Each command prints the resulting quotas.

@@ -20,12 +20,12 @@ use crate::output::{self, Output, moment, table};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, path};
 
-/// What the operator has asked for.
+/// The parsed options of a recovery.
 #[derive(Clone, Copy, Debug)]
 struct Order {
     confirmation: Confirmation,
     options: Options,
-    /// Only this shard is recovered.
+    /// If set, only this shard is recovered.
     shard: Option<u16>,
 }
 
@@ -191,7 +191,8 @@ fn whose(it: &Survivor) -> String {
     format!("{} of cluster {}, {others}", it.id, it.cluster)
 }
 
-/// A row for each group. An interrupted recovery shows no shards, so this is none.
+/// Formats a table with one row per Raft group. An interrupted recovery reports no shards, so it
+/// never reaches this function.
 fn lines_with_shards(it: &Survivor, now_ms: u64) -> Vec<String> {
     let groups = || [it].into_iter().chain(&it.shards).map(|group| (group, ShardId(group.shard)));
     let row = |(group, shard): (&Survivor, ShardId)| {
@@ -267,7 +268,7 @@ fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
     lines
 }
 
-/// Names a cluster that may serve beside the new one, although the operator may not expect that.
+/// Returns a warning if another cluster may unexpectedly keep serving alongside the recovered one.
 fn rival(it: &Survivor, takes_over: bool) -> Option<String> {
     match &it.taken_over_by {
         Some(by) => Some(format!(

@@ -29,7 +29,7 @@ const OF_MACHINES: [&str; 7] =
 /// Runs the command.
 ///
 /// # Errors
-/// The flags are wrong, or no node answers.
+/// The flags are invalid, or no node responds.
 pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(SHARD_LIST, flags, Protocol::Http)?;
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);

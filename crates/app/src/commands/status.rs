@@ -32,15 +32,15 @@ use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{tls, tool};
 
-/// The request of the user.
+/// The options of `quorate status`.
 pub(crate) struct Question {
-    /// The addresses of the nodes that can be asked.
+    /// The addresses of the nodes to query.
     pub(crate) addrs: Vec<String>,
     /// The user and its password.
     pub(crate) login: Option<Login>,
     /// The only member that is to be shown.
     pub(crate) node: Option<String>,
-    /// The format of the answer.
+    /// The output format.
     pub(crate) output: Output,
     /// The pause between two updates; `None`: shows the status only once.
     pub(crate) interval: Option<Duration>,
@@ -78,14 +78,14 @@ fn check(layers: &Layers) -> Result<Question, Failure> {
     Ok(Question { addrs, login, node, output, interval })
 }
 
-/// What is shown of a cluster.
+/// The cluster status that the command displays.
 #[derive(Debug)]
 pub(crate) struct View {
-    /// The node that was asked.
+    /// The report of the contacted node.
     asked: Report,
-    /// The report of its leader, if that is another node and has answered.
+    /// The leader's report, if the leader is another node and has responded.
     leader: Option<Report>,
-    /// The members that were asked about themselves.
+    /// The status that each queried member reported about itself.
     rows: Vec<Row>,
 }
 
@@ -109,7 +109,7 @@ impl View {
     /// The members, by name.
     fn members(&self) -> Vec<&Member> {
         let mut members: Vec<&Member> = self.best().members.iter().collect();
-        // Where one member was asked, only that one is shown.
+        // If only one member was queried, show only that member.
         members.retain(|it| self.rows.len() != 1 || self.row_of(it).is_some());
         members.sort_by(|a, b| a.id.cmp(&b.id));
         members
@@ -119,17 +119,18 @@ impl View {
         self.rows.iter().find(|row| row.id == member.id)
     }
 
-    /// The report of the node that knows most: the leader, if possible.
+    /// Returns the most complete report: the leader's if available.
     fn best(&self) -> &Report {
         self.leader.as_ref().unwrap_or(&self.asked)
     }
 
-    /// The reports of all nodes that have answered. That of the asked one may be there twice.
+    /// Returns the reports of all nodes that responded. The contacted node's report may appear
+    /// twice.
     fn reports(&self) -> Vec<&Report> {
         self.rows.iter().filter_map(Row::report).chain([&self.asked]).collect()
     }
 
-    /// The lines for people.
+    /// Formats the status as text.
     pub(crate) fn lines(&self) -> Vec<String> {
         let best = self.best();
         if self.asked.node == 0 {
@@ -188,7 +189,7 @@ impl View {
         };
         let alive = if member.alive { "yes" } else { "no" };
         let row = self.row_of(member);
-        // Only a candidate itself knows that it is one.
+        // Only a candidate's own report shows that it is a candidate.
         let is_candidate = row.and_then(Row::report).is_some_and(|it| it.role == "candidate");
         let is_shard_voter = !member.voter && !shards::votes_of(member, &self.reports()).is_empty();
         let mut cells = vec![
@@ -202,7 +203,7 @@ impl View {
             }
             .to_owned(),
             known(member.matched),
-            // Only the leader knows how many entries the others lack.
+            // Only the leader knows how far the other members lag.
             if self.best().is_leaders() { known(member.lag) } else { "-".to_owned() },
             alive.to_owned(),
         ];
@@ -210,7 +211,7 @@ impl View {
         cells
     }
 
-    /// The same for programs.
+    /// Formats the status as JSON.
     fn json(&self) -> serde_json::Value {
         let best = self.best();
         let number = |member: &Member, number: u64| (member.matched != 0).then_some(number);

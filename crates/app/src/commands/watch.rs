@@ -44,8 +44,8 @@ struct Rates {
 }
 
 impl Rates {
-    /// Computed from the members that have answered both times. Each member applies all writes of
-    /// its shards, but serves only its own reads.
+    /// Computes the rates from the members that responded in both rounds. Each member applies all
+    /// writes of its shards, but serves only its own reads.
     fn between(before: &Look, now: &Look) -> Self {
         let (mut rates, mut led) = (Self { writes: 0, reads: 0 }, 0);
         for report in now.reports() {
@@ -87,7 +87,8 @@ pub(crate) async fn run(
             (Err(text), true) => return Err(Failure::unanswered(text.clone())),
             (Ok(look), _) => {
                 look.rates = before.as_ref().map(|before| Rates::between(before, look));
-                // The node that was asked first may be removed, but the others know as much.
+                // The first contacted node may be removed, so remember the other members'
+                // addresses.
                 known.clone_from(&question.addrs);
                 let members = look.from.members.iter().map(|member| member.addr.clone());
                 known.extend(members.filter(|addr| !question.addrs.contains(addr)));
@@ -147,8 +148,8 @@ impl Look {
         self.rows.iter().filter_map(Row::report)
     }
 
-    /// The entries that any member has, and that the one with `report` has not applied; with
-    /// shards, those of all its groups together.
+    /// Returns how many entries exist on any member but are not yet applied by the member with
+    /// `report`, summed over all of its Raft groups.
     fn lag(&self, report: &Report) -> u64 {
         let all = || self.reports().chain([&self.from]);
         let of_shards = report.shards.iter().filter(|it| it.has_member()).map(|own| {
@@ -220,7 +221,7 @@ impl Look {
     }
 }
 
-/// A member's line.
+/// Returns the table cells for one member.
 fn cells(row: &Row, look: &Look) -> Vec<String> {
     let figures = |it: &Report| {
         let us = it.fsync_p99_us;

@@ -31,21 +31,21 @@ use crate::settings::layers::Layer;
 use clock::{SlowClock, Speed};
 use net::FaultyNet;
 
-/// The command. It is in no table, so that neither help nor completions offer it.
+/// The name of the hidden subcommand. It has no flag table, so help and completions omit it.
 pub(super) const COMMAND: &str = "demo-node";
 /// How many times slower timers run in slow motion.
 pub(super) const SLOWDOWN: u32 = 10;
 /// How long a message travels in slow motion. A round trip must stay far below an election timeout.
 pub(super) const LINK_DELAY: Duration = Duration::from_millis(450);
 
-/// The time between samples while a page is open, and otherwise.
+/// The sampling interval while the web page is open. The next constant applies otherwise.
 const WATCHED_PAUSE: Duration = Duration::from_millis(25);
 const UNWATCHED_PAUSE: Duration = Duration::from_millis(250);
-/// If the demo does not read, samples beyond this number are dropped, and the node goes on.
+/// The sample queue limit. If the demo stops reading, the node drops samples instead of blocking.
 const SAMPLES_QUEUED_MAX: usize = 16;
 
-/// The command line with `serve` in place of [`COMMAND`], whose flags are the same, and whether it
-/// was there.
+/// Replaces [`COMMAND`] in `args` with `serve`, which has the same flags. Also returns whether a
+/// replacement was made.
 pub(crate) fn as_serve(mut args: Vec<OsString>) -> (Vec<OsString>, bool) {
     let command = args.get_mut(1).filter(|command| *command == COMMAND);
     let is_demo_node = command.map(|command| *command = "serve".into()).is_some();
@@ -55,14 +55,15 @@ pub(crate) fn as_serve(mut args: Vec<OsString>) -> (Vec<OsString>, bool) {
 /// Runs the command.
 ///
 /// # Errors
-/// The demo has not started it, or those of `serve`.
+/// The process was not started by the demo, or `serve` fails.
 pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> Result<(), Failure> {
-    // Order matters: this may execute the binary again, which would forget the orders it has read.
+    // Order matters: this may re-execute the binary, which would lose control messages already
+    // read.
     allocator::tune();
     let failed = |error: io::Error| Failure::Other(format!("can't connect to the demo: {error}"));
     // If the demo is killed while this node is paused, the node must wake up to see that.
     platform::resume_when_parent_exits().map_err(failed)?;
-    // A node that is restarted while it is cut off must know that before it dials.
+    // A node that restarts during a partition must learn of it before connecting to its peers.
     let first = next_orders().ok_or_else(|| {
         Failure::other(
             "only `quorate demo` can run this internal command; to start a node, use `quorate \
@@ -75,7 +76,7 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
     // The main thread holds the lock of standard output.
     let mut output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(failed)?);
     let (samples, queued) = mpsc::sync_channel::<Vec<u8>>(SAMPLES_QUEUED_MAX);
-    // The write fails when the demo has ended, and then the input ends, too.
+    // A write fails only if the demo has exited, which also closes standard input.
     spawn("samples", move || drop(queued.iter().try_for_each(|line| output.write_all(&line))))
         .map_err(failed)?;
     serve::run_in(Some(&DemoHarness { orders, speed, samples }), flags, version, out)
@@ -144,7 +145,7 @@ impl Harness for DemoHarness {
 fn named(sample: trace::Sample, orders: &Orders, at_us: u64) -> Sample {
     let status = &sample.status;
     let member = |node: u64| status.members.iter().find(|member| member.node == node);
-    // A node that joins answers its leader before it has learnt any name.
+    // A joining node replies to its leader before it knows any member names.
     let messages = sample.messages.iter().filter_map(|&trace::Message { at_us, sent, is_lost }| {
         let to = member(sent.to.0)?;
         Some(Message {

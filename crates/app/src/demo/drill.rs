@@ -20,12 +20,12 @@ use super::plan::{NODES_MAX, Plan};
 /// A page counts as open for this long after it has asked for the state.
 const WATCHED_TIME: Duration = Duration::from_secs(3);
 const TEND_PAUSE: Duration = Duration::from_millis(50);
-/// How often members are asked that the demo does not run.
+/// How often the demo polls members that it did not start.
 const FOREIGN_PAUSE: Duration = Duration::from_millis(250);
-/// The most lines that wait for the terminal.
+/// The maximum number of lines queued for the terminal.
 const NEWS_MAX: usize = 100;
 
-/// The drill, for all tasks. Nobody holds it across an `await`.
+/// The drill state shared by all tasks. It must not be borrowed across an `await`.
 pub(super) type SharedDrill = Rc<RefCell<Drill>>;
 
 /// What the user can do to a node.
@@ -44,15 +44,16 @@ pub(super) struct Drill {
     pub(super) nodes: Nodes,
     pub(super) history: History,
     pub(super) ledger: Ledger,
-    /// The speed that the user has chosen for the time that a page is open.
+    /// True if the user has selected slow motion, which applies only while the web page is open.
     pub(super) wants_slow: bool,
-    /// Members that somebody else has started, with what INFO tells about them. They take no
-    /// orders, so there are no cuts and no slow motion while they run.
+    /// The state, from INFO, of members that the demo did not start. They accept no control
+    /// messages, so partitions and slow motion are unavailable while they run.
     pub(super) foreign: BTreeMap<String, State>,
-    /// The same, but it stays when they stop answering. It is newer than what the demo's own
-    /// process of that name has said.
+    /// The last known state of each `foreign` member, kept after it stops responding. It supersedes
+    /// the state reported by the demo's own process of the same name.
     pub(super) last_foreign: BTreeMap<String, State>,
-    /// When it began, in Unix microseconds. A page tells demos apart by it.
+    /// The demo's start time in Unix microseconds, which the web page uses to distinguish demo
+    /// runs.
     pub(super) started_us: u64,
     plan: Plan,
     watched_at: Option<Instant>,
@@ -100,7 +101,7 @@ pub(super) fn now_us() -> u64 {
 }
 
 impl Drill {
-    /// A drill for `nodes`, which run.
+    /// Creates a drill for `nodes`, which are already running.
     pub(super) fn new(plan: Plan, nodes: Nodes) -> Self {
         let started_us = now_us();
         Self {
@@ -134,7 +135,7 @@ impl Drill {
         self.wants_slow && self.is_watched() && self.foreign.is_empty()
     }
 
-    /// Returns to real time, and starts no node any more.
+    /// Restores normal speed, and prevents further nodes from starting.
     pub(super) fn end(&mut self) {
         self.has_ended = true;
         self.tend();
@@ -145,7 +146,7 @@ impl Drill {
         std::mem::take(&mut self.news)
     }
 
-    /// The members, according to the node that knows most of the log.
+    /// Returns the members according to the node with the highest commit index.
     pub(super) fn members(&self) -> &[Member] {
         let states = self.nodes.iter().filter_map(|node| node.state.as_ref());
         states.max_by_key(|state| state.commit).map_or(&[], |state| &state.members)
@@ -166,7 +167,7 @@ impl Drill {
         self.nodes.iter().any(|node| node.id == id && node.process() != Process::Down)
     }
 
-    /// Takes in what the nodes have reported, and gives them their orders.
+    /// Processes the nodes' samples and exits, and sends each node its control message.
     pub(super) fn tend(&mut self) {
         for node in self.nodes.iter_mut() {
             for sample in node.samples() {
@@ -229,10 +230,10 @@ impl Drill {
         self.print(text);
     }
 
-    /// Does something to the node `id`.
+    /// Applies `action` to the node `id`.
     ///
     /// # Errors
-    /// It is not possible now; the text gives the reason.
+    /// The action is not currently possible. The error text contains the reason.
     pub(super) fn act(&mut self, id: &str, action: Action) -> Result<(), String> {
         self.tend();
         let by_hand = |id: &str| {
@@ -246,7 +247,7 @@ impl Drill {
         let node = node.ok_or_else(|| format!("the demo manages no node {id}"))?;
         let (kind, what) = match action {
             Action::Kill => return node.signal(Signal::KILL),
-            // Before its first sample it has not arranged to wake up when the demo is killed.
+            // Until its first sample, the node may not be set up to resume when the demo is killed.
             Action::Pause if node.state.is_none() => {
                 return Err(format!("{id} is still starting; try again in a moment"));
             }
@@ -274,10 +275,10 @@ impl Drill {
         Ok(())
     }
 
-    /// Sets the writer's figures to zero.
+    /// Resets the test writer's counters.
     ///
     /// # Errors
-    /// No write is lost.
+    /// No write has been lost, so there is nothing to reset.
     pub(super) fn count_again(&mut self) -> Result<(), String> {
         let lost = self
             .ledger
@@ -301,7 +302,7 @@ impl Drill {
     /// Starts a new node, which asks to be added.
     ///
     /// # Errors
-    /// It is not possible now; the text gives the reason.
+    /// A node can't currently be added. The error text contains the reason.
     pub(super) fn add(&mut self) -> Result<(), String> {
         if !self.has_space() {
             return Err(format!("a cluster has at most {NODES_MAX} voters; remove one first"));
@@ -329,7 +330,8 @@ impl Drill {
                 self.plan.port(number)
             ));
         }
-        // In slow motion a node waits long for an address that does not answer.
+        // List reachable nodes first, because an unreachable address causes a long wait in slow
+        // motion.
         let mut others: Vec<_> = self.nodes.iter().filter(|node| node.number != number).collect();
         others.sort_by_key(|node| node.is_cut_off || node.process() != Process::Running);
         let addrs: Vec<_> = others.iter().map(|node| node.addr.as_str()).collect();

@@ -13,12 +13,12 @@ use super::pipe::{Message, Sample, State};
 const EVENTS_MAX: usize = 100;
 const MESSAGES_MAX: usize = 256;
 
-/// Something that a reader should be told.
+/// An event to show on the web page, such as an election.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Event {
     /// When it happened, in Unix microseconds.
     at_us: u64,
-    /// The scenes wait for these.
+    /// The event type, for which the page's guided scenes wait.
     kind: &'static str,
     /// The node that it is about.
     node: String,
@@ -35,7 +35,7 @@ pub(super) struct Numbered<T> {
 
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// The last number that was given.
+    /// The most recently assigned sequence number.
     pub(super) newest: u64,
     events: VecDeque<Numbered<Event>>,
     messages: VecDeque<Numbered<Message>>,
@@ -48,7 +48,7 @@ impl History {
         push(&mut self.events, &mut self.newest, event, EVENTS_MAX);
     }
 
-    /// Takes in a sample of the node `id`, whose last one had the state `before`.
+    /// Records a sample from the node `id`. `before` is the state in the node's previous sample.
     pub(super) fn record(&mut self, id: &str, before: Option<&State>, sample: &Sample) {
         for message in &sample.messages {
             if let Some((kind, text)) = about_election(message)
@@ -66,7 +66,8 @@ impl History {
         }
     }
 
-    /// A request goes to every member, and a node that is cut off asks again and again.
+    /// Returns true if `text` repeats the node's last event. Repeats occur because a vote request
+    /// goes to every member, and a partitioned node keeps retrying.
     fn repeats(&self, id: &str, text: &str) -> bool {
         let last = self.events.iter().rev().find(|event| event.item.node == id);
         last.is_some_and(|last| last.item.text == text)
@@ -115,7 +116,7 @@ fn changes(id: &str, before: &State, now: &State) -> Vec<(&'static str, String)>
         };
         changes.push(("stepped-down", text));
     }
-    // An entry that is too old to be in the new sample tells nothing.
+    // Ignore entries that are too old to appear in the new sample.
     let is_replaced = |index: &u64| {
         let (old, new) = (before.term_at(*index), now.term_at(*index));
         old.is_some() && (*index > now.last || new.is_some_and(|new| Some(new) != old))

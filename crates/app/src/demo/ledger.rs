@@ -12,13 +12,13 @@ const KEPT: u64 = 1000;
 /// Older writes are deleted this many at a time.
 const TRIM_STEP: u64 = 100;
 
-/// The answer to a write.
+/// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Acknowledged,
-    /// It may have taken effect, or may yet.
+    /// The write may have taken effect, or may take effect later.
     Unknown,
-    /// It has not taken effect, and never will.
+    /// The write has not taken effect, and never will.
     Refused,
 }
 
@@ -30,7 +30,8 @@ enum Status {
     Lost,
 }
 
-/// The figures on the page. Acknowledged writes are verified, lost, or not read back yet.
+/// The counters shown on the web page. An acknowledged write is verified, lost, or not yet read
+/// back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Counts {
     pending: u64,
@@ -39,7 +40,7 @@ pub(super) struct Counts {
     refused: u64,
     verified: u64,
     lost: u64,
-    /// All that were lost before the user had the count begin again.
+    /// The number of writes lost before the user last reset the counters.
     lost_before: u64,
 }
 
@@ -58,7 +59,8 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// `first` must be above the numbers of earlier demos, or their writes would be taken for ours.
+    /// Creates a ledger. `first` must exceed the sequence numbers of earlier demos, or their writes
+    /// would be mistaken for ours.
     pub(super) fn new(first: u64) -> Self {
         Self {
             counts: Counts::default(),
@@ -81,7 +83,8 @@ impl Ledger {
         self.counts.pending > 0
     }
 
-    /// The number for a new write; `None` while too many old ones are not checked and deleted.
+    /// Returns the sequence number for a new write, or `None` while too many old writes remain
+    /// unchecked or undeleted.
     pub(super) fn begin_write(&mut self) -> Option<u64> {
         let number = self.next;
         if number - self.trimmed.max(self.first) >= 2 * KEPT {
@@ -93,7 +96,7 @@ impl Ledger {
         Some(number)
     }
 
-    /// Notes the answer to a write.
+    /// Records the outcome of a write.
     pub(super) fn end_write(&mut self, number: u64, outcome: Outcome) {
         self.counts.pending -= 1;
         self.writes.remove(&number);
@@ -128,8 +131,8 @@ impl Ledger {
         }
     }
 
-    /// Forgets all writes that have an answer, and returns how many of them were lost. Changes
-    /// nothing if none was.
+    /// Forgets all completed writes, and returns how many were lost. Returns `None` and changes
+    /// nothing if none was lost.
     ///
     /// Only the user may ask for this: a read can't tell a client's FLUSHALL from a real loss.
     pub(super) fn count_again(&mut self) -> Option<u64> {

@@ -20,7 +20,7 @@ use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::platform;
 
-/// If a node on this machine takes longer, it counts as not answering.
+/// The request timeout for the demo's local nodes.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// How long a node may need to shut down. One that is starting first loads its data.
 const STOP_TIME: Duration = Duration::from_secs(15);
@@ -32,24 +32,24 @@ const LAST_LINES: usize = 5;
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Node {
-    /// Its name.
+    /// The node's name.
     pub(super) id: String,
-    /// Its process.
+    /// The process ID.
     pub(super) pid: u32,
-    /// True if it did not exist before.
+    /// True if the node did not exist in an earlier run of the demo.
     pub(super) is_new: bool,
-    /// Its number in the plan.
+    /// The node's number in the plan.
     pub(super) number: usize,
-    /// Where it listens.
+    /// The listen address.
     pub(super) addr: String,
-    /// True while it can exchange nothing with other members.
+    /// True while the node is partitioned from all other members.
     pub(super) is_cut_off: bool,
-    /// What this process has last said about itself.
+    /// The state in the most recent sample from this process.
     pub(super) state: Option<State>,
     pipes: Option<Pipes>,
     dir: PathBuf,
     log: PathBuf,
-    /// The command that starts it by hand.
+    /// The command line that starts the node manually.
     command: String,
     child: Child,
     has_ended: bool,
@@ -60,13 +60,13 @@ pub(super) struct Node {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Process {
-    /// It runs.
+    /// The process is running.
     Running,
-    /// It has got SIGSTOP.
+    /// The process was stopped by SIGSTOP.
     Paused,
-    /// It has ended.
+    /// The process has exited.
     Down,
-    /// It runs, but somebody else has started it.
+    /// The node is running in a process that the demo did not start.
     Foreign,
 }
 
@@ -75,10 +75,10 @@ pub(super) enum Process {
 pub(super) struct Ended {
     /// The node's name.
     pub(super) id: String,
-    /// How it ended, with the node's name.
+    /// A message that names the node and describes how it exited.
     pub(super) how: String,
-    /// The command that starts it again by hand. `None` if it was removed from the cluster and can
-    /// never start again.
+    /// The command line that restarts the node manually. `None` if the node was removed from the
+    /// cluster and can never start again.
     pub(super) command: Option<String>,
 }
 
@@ -87,10 +87,11 @@ pub(super) struct Ended {
 pub(super) struct Nodes(Vec<Node>);
 
 impl Node {
-    /// Starts a process, with the flags in `entrance` and its first orders.
+    /// Starts a node process with the bootstrap or join flags in `entrance`, and sends it the
+    /// initial control message.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// The process can't be started.
     pub(super) fn start(
         plan: &Plan,
         number: usize,
@@ -151,7 +152,7 @@ impl Node {
     /// Sends a signal to the process.
     ///
     /// # Errors
-    /// It has ended, so that its number may be another program's by now.
+    /// The process has exited, so its process ID may belong to another program.
     pub(super) fn signal(&mut self, signal: Signal) -> Result<(), String> {
         if !matches!(self.child.try_wait(), Ok(None)) {
             return Err(format!("{} is down; restart it first", self.id));
@@ -160,7 +161,7 @@ impl Node {
             .map_err(|error| format!("can't signal {}: {error}", self.id))
     }
 
-    /// Sends `orders` if they are new.
+    /// Sends the control message `orders`, unless it is unchanged.
     pub(super) fn order(&mut self, orders: &Orders) {
         if let Some(pipes) = &mut self.pipes {
             pipes.send(orders);
@@ -172,7 +173,7 @@ impl Node {
         self.pipes.as_mut().map(Pipes::receive).unwrap_or_default()
     }
 
-    /// When the process has ended: how. Reported only once.
+    /// Returns how the process exited, if it has. Each exit is reported only once.
     fn ended(&mut self) -> Option<Ended> {
         if self.has_ended {
             return None;
@@ -206,7 +207,7 @@ impl Nodes {
     /// Starts all nodes of the plan.
     ///
     /// # Errors
-    /// A process can't be started; those already started end by themselves.
+    /// A process can't be started. The processes already started then exit automatically.
     pub(super) fn start(plan: &Plan) -> Result<Self, Failure> {
         let nodes = plan
             .nodes
@@ -220,7 +221,7 @@ impl Nodes {
         self.0.iter()
     }
 
-    /// The same, to change them.
+    /// Iterates mutably over the nodes.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Node> {
         self.0.iter_mut()
     }
@@ -251,13 +252,14 @@ impl Nodes {
         let deadline = Instant::now() + STOP_TIME;
         for node in &mut self.0 {
             node.pipes = None;
-            // A paused node would not see the end of its input. One that has ended needs nothing.
+            // Resume a paused node so that it sees the end of its input. An exited node needs no
+            // signal.
             drop(node.signal(Signal::CONT));
         }
         for node in &mut self.0 {
             while matches!(node.child.try_wait(), Ok(None)) {
                 if Instant::now() > deadline {
-                    // It may have ended by itself in the meantime.
+                    // The process may have exited in the meantime.
                     drop(node.child.kill());
                 }
                 tokio::time::sleep(STOP_PAUSE).await;
@@ -269,12 +271,12 @@ impl Nodes {
 /// The report of the node at `addr` about itself.
 ///
 /// # Errors
-/// It does not answer.
+/// The node does not respond.
 pub(super) async fn report(env: &Env, addr: &str) -> Result<Report, String> {
     report::ask(env, addr, None, PATIENCE).await
 }
 
-/// True if each of `voters` has its vote in all shards, as far as the node at `addr` knows.
+/// Returns true if every shard has at least `voters` voters, according to the node at `addr`.
 pub(super) async fn vote_in_all_shards(env: &Env, addr: &str, voters: usize) -> bool {
     let server = Server { addr: addr.to_owned(), login: None };
     let has_all = |shard: &Shard| shard.members.iter().filter(|it| it.voter).count() >= voters;

@@ -86,8 +86,8 @@ fn answer(drill: &mut Drill, path: &str) -> Result<Value, Denial> {
     Ok(json!({}))
 }
 
-/// All that the page draws, with the events and messages after the number `seen`. `web/state.js`
-/// has the types.
+/// Returns the state that the page renders, with the events and messages after sequence number
+/// `seen`. `web/state.js` defines the types.
 fn state(drill: &Drill, seen: u64) -> Value {
     let own = drill.nodes.iter().map(|node| {
         let foreign = drill.foreign.get(&node.id);

@@ -10,14 +10,15 @@ use serde::{Deserialize, Serialize};
 /// How much is read from a node at once.
 const READ_BYTES_MAX: u64 = 256 * 1024;
 
-/// The conditions in which a node runs. Each line has all of them.
+/// A control message that specifies a node's speed and faults. Each message contains the full
+/// state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Orders {
-    /// A page is open, so samples are wanted often.
+    /// True while the web page is open, which makes the node send samples more often.
     pub(super) is_watched: bool,
     /// Slow motion.
     pub(super) is_slow: bool,
-    /// The addresses that it can't reach.
+    /// The addresses from which the node is partitioned.
     pub(super) unreachable: Vec<String>,
 }
 
@@ -28,24 +29,24 @@ pub(super) struct Sample {
     pub(super) at_us: u64,
     pub(super) state: State,
     pub(super) messages: Vec<Message>,
-    /// When it has won an election, and for which term.
+    /// The time and term of the node's election win, if there was one.
     pub(super) elected: Option<(u64, u64)>,
 }
 
 /// The Raft state of a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct State {
-    /// As in INFO, or `pre-candidate`.
+    /// The role as INFO reports it, or `pre-candidate`.
     pub(super) role: String,
     pub(super) term: u64,
-    /// Who got its vote in this term.
+    /// The node that this node voted for in the current term.
     pub(super) vote: Option<String>,
-    /// The ticks that its election timer has counted, and the ticks at which it runs out.
+    /// The elapsed ticks of the election timer, and the tick count at which the timer expires.
     pub(super) timer: (usize, usize),
     pub(super) commit: u64,
-    /// The index of its last entry.
+    /// The index of the last log entry.
     pub(super) last: u64,
-    /// The terms of its newest entries, up to `last`.
+    /// The terms of the newest log entries, up to `last`.
     pub(super) terms: Vec<u64>,
     /// How many snapshots this process has received.
     pub(super) snapshots: u64,
@@ -84,11 +85,11 @@ pub(super) struct Message {
     pub(super) entries: usize,
     pub(super) is_response: bool,
     pub(super) is_rejection: bool,
-    /// It will not arrive, because its link is down or cut.
+    /// True if the message will not arrive, because its link is down or partitioned.
     pub(super) is_lost: bool,
 }
 
-/// `value` as a line.
+/// Serializes `value` as one line of JSON.
 pub(super) fn line(value: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(value).expect("plain structs are always JSON");
     line.push(b'\n');
@@ -108,7 +109,7 @@ impl Pipes {
     /// Takes the pipes of `child`.
     ///
     /// # Errors
-    /// It has none.
+    /// `child` has no pipes, or they can't be made non-blocking.
     pub(super) fn of(child: &mut Child) -> io::Result<Self> {
         let pipes = child.stdin.take().zip(child.stdout.take());
         let (input, output) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
@@ -117,7 +118,7 @@ impl Pipes {
         Ok(Self { input, output, sent: None, unread: Vec::new() })
     }
 
-    /// Sends `orders` unless the node has them. If the pipe is full, the next call tries again.
+    /// Sends `orders` unless they are unchanged. If the pipe is full, the next call tries again.
     pub(super) fn send(&mut self, orders: &Orders) {
         // A pipe write is atomic up to PIPE_BUF: 4 KiB on Linux, and 512 bytes on macOS.
         if self.sent.as_ref() != Some(orders) && self.input.write_all(&line(orders)).is_ok() {

@@ -15,22 +15,22 @@ use crate::settings::{self, path};
 const PORT: u16 = 7400;
 /// The default for the port of the drill's page.
 const DRILL_PORT: u16 = 7399;
-/// The largest number of nodes, which is that of voters in a cluster.
+/// The maximum number of nodes, which equals the maximum number of voters in a cluster.
 pub(super) const NODES_MAX: usize = quorate_api::limits::VOTERS_MAX;
 /// The default for the number of nodes.
 const NODES: usize = 3;
 /// The highest number of a node. Names and ports of removed nodes are not used again.
 const NUMBER_MAX: usize = 64;
-/// Members know each other by their ports, so a demo must keep them. This file in its directory has
-/// the first one.
+/// The file in the demo's directory that records the first port. Members identify each other by
+/// address, so a resumed demo must reuse its ports.
 const PORT_FILE: &str = "port";
 
 /// A demo to run.
 #[derive(Debug)]
 pub(super) struct Plan {
-    /// The numbers of its nodes, in order.
+    /// The numbers of the demo's nodes, in order.
     pub(super) nodes: Vec<usize>,
-    /// The directory for their data and logs.
+    /// The directory for the nodes' data and logs.
     pub(super) dir: PathBuf,
     /// Each node's share of the memory.
     pub(super) max_memory_bytes: u64,
@@ -59,7 +59,7 @@ impl Plan {
     /// is in use, nothing is changed.
     ///
     /// # Errors
-    /// The demo can't be started like this.
+    /// The settings are invalid, a port is in use, or the directory can't be prepared.
     pub(super) fn make(layers: &Layers) -> Result<Self, Failure> {
         let plan = Self::of(layers)?;
         plan.check_ports()?;
@@ -168,7 +168,7 @@ impl Plan {
         let listen = |port: u16| env.net.listen(&format!("{}:{port}", Ipv4Addr::LOCALHOST));
         let listener = match self.drill_port {
             Some(port) => listen(port),
-            // A node that is added later may need it.
+            // Avoid the default port, because a node that is added later may need it.
             None if (self.port(1)..=self.port(NUMBER_MAX)).contains(&DRILL_PORT) => listen(0),
             None => listen(DRILL_PORT).or_else(|_| listen(0)),
         };

@@ -14,12 +14,12 @@ use crate::commands::status::shards;
 /// The last known state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum NodeState {
-    /// Not checked yet.
+    /// The node has not been polled yet.
     #[default]
     Never,
-    /// It does not answer.
+    /// The node does not respond.
     Silent,
-    /// It answers, and has this role.
+    /// The node responds, and has this role.
     As(String),
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Watch {
     since: Instant,
     seen: BTreeMap<String, NodeState>,
     members: Members,
-    /// Who led the shards at the last look.
+    /// The summary of shard leaders from the previous poll.
     leaders: Option<String>,
 }
 
@@ -48,7 +48,7 @@ impl Members {
         Self { applied: report.applied, voters: members.collect() }
     }
 
-    /// Messages about members that were added or removed since.
+    /// Returns messages about the membership changes since the previous report.
     fn news(&mut self, report: &Report) -> Vec<String> {
         if !report.is_leaders() || report.applied < self.applied {
             return Vec::new();

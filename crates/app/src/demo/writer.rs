@@ -13,22 +13,24 @@ use tokio::time::sleep;
 use super::drill::SharedDrill;
 use super::ledger::Outcome;
 
-/// The last database, so that KEYS and DBSIZE in the usual one show only the user's keys.
+/// The test writer uses the last database, so that KEYS and DBSIZE in database 0 show only the
+/// user's keys.
 const DATABASE: &str = "15";
 const KEY: &str = "quorate:drill";
 
-/// The time between writes. In real time it is below an election timeout, so that a leader which
-/// is cut off gets one before it steps down.
+/// The interval between writes at normal speed. It is below the election timeout, so that a
+/// partitioned leader receives a write before it steps down.
 const WRITE_PAUSE: Duration = Duration::from_millis(200);
 const SLOW_WRITE_PAUSE: Duration = Duration::from_millis(1500);
 const READ_PAUSE: Duration = Duration::from_millis(500);
 const SLOW_READ_PAUSE: Duration = Duration::from_secs(2);
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
-/// The most writes that wait for one node.
+/// The maximum number of pending writes per node.
 const PENDING_MAX: usize = 4;
-/// Longer than a node waits for a majority in slow motion, so that the node decides the outcome.
+/// The write timeout. It exceeds a node's wait for a majority in slow motion, so that the node
+/// decides the outcome.
 const WRITE_PATIENCE: Duration = Duration::from_secs(40);
-/// A read can be repeated, so it need not wait long for a leader that is cut off.
+/// The read timeout. Reads can be retried, so they need not wait long for a partitioned leader.
 const READ_PATIENCE: Duration = Duration::from_secs(4);
 /// How long the demo waits at shutdown for the key to be deleted. On a busy machine, one sync of
 /// the log can take more than a second.
@@ -40,7 +42,8 @@ pub(super) fn start(env: &Env, drill: &SharedDrill) {
     env.tasks.spawn(Box::pin(keep_reading(env.clone(), Rc::clone(drill))));
 }
 
-/// Deletes the key. Without a majority it stays, until the next demo's writer deletes its content.
+/// Deletes the test key. Without a majority the key remains, until the next demo's writer deletes
+/// its content.
 pub(super) async fn clean_up(env: &Env, drill: &SharedDrill) {
     if !drill.borrow().ledger.has_written() {
         return;
@@ -108,7 +111,7 @@ async fn keep_reading(env: Env, drill: SharedDrill) {
         let leader = drill.borrow().leaders().pop().filter(|_| drill.borrow().is_watched());
         let Some((id, addr)) = leader else { continue };
         let expected = drill.borrow().ledger.expected();
-        // A read that fails proves nothing. The page shows how old the last proof is.
+        // A failed read verifies nothing. The page shows the age of the last successful read.
         let reply = call(&env, &addr, &["ZRANGE", KEY, "0", "-1"], READ_PATIENCE).await;
         let Ok(Value::Array(members)) = reply else { continue };
         let trim = {

@@ -32,7 +32,7 @@ const PLACE: Flag = Flag::word(
 )
 .offer(Offer::Directory)
 .optional();
-/// The node that `list` and `log` ask if they have no location.
+/// The flags for the node that `list` and `log` query if no backup location is given.
 const CONNECTION: Family = Family {
     heading: "Connection",
     flags: &[

@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::SERVE;
 use super::table::{Flag, Offer, ValueKind};
 
-/// The chart decides how its pods find, reach and trust each other, and they can write no file
-/// outside of the data directory.
+/// The flags that the chart does not expose. The chart decides how its pods find, reach and trust
+/// each other, and pods can't write files outside the data directory.
 const NOT_OFFERED: &str = "bootstrap peers join learner print-config stop-on-eof resp-listen \
     http-listen peer-listen metrics-listen peer-advertise accepted-cluster-secret-file insecure \
     tls tls-ca tls-name tls-client-ca tls-client-auth tls-client-crl tls-client-user peer-cert \

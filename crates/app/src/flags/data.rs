@@ -44,7 +44,7 @@ const CLUSTER: Family = Family {
     ],
 };
 
-/// Versioned keys are in no database.
+/// The connection flags without `--db`, because versioned keys belong to no database.
 const VERSIONED_CLUSTER: Family = Family {
     heading: CLUSTER.heading,
     flags: &[REDIS_ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY],

@@ -11,7 +11,7 @@ pub(crate) const KEY_FILE: Flag = Flag::file(
 )
 .reloaded_on_sighup();
 
-/// For the commands that read backups.
+/// The decryption flags of the commands that read backups.
 pub(super) const DECRYPTION: Family = Family {
     heading: "Encryption",
     flags: &[

@@ -7,7 +7,7 @@ use quorate_api::{glob, settings};
 use super::COMMANDS;
 use super::table::CommandTable;
 
-/// The names of others; the setting that does the same; and what else one must know.
+/// Each row has a setting's names in other programs, the equivalent Quorate setting, and a hint.
 const NAMES: &[(&[&str], &str, &str)] = &[
     (&["port", "bind", "host", "listen-client-urls"], "listen", ", with HOST:PORT"),
     (&["port", "host", "endpoints"], "addr", ", with HOST:PORT"),
@@ -151,7 +151,8 @@ pub(crate) fn check_ignorable(name: &str, value: &str) -> Result<(), &'static st
     }
 }
 
-/// What `table` has for the setting that others call `name`, without leading dashes.
+/// Returns the flag in `table`, with any hint, that corresponds to the setting `name` of another
+/// program. Names have no leading dashes.
 pub(crate) fn instead_of(table: &CommandTable, name: &str) -> Option<String> {
     if let Some(definition) = settings::find_by_redis_name(name)
         && definition.name != name

@@ -18,8 +18,8 @@ const NO_WAIT: Flag = Flag::switch(
     "Return once the change is committed, without waiting for the node to catch up.",
 )
 .on_command_line_only();
-/// Never from the environment: the variables may be those that start a node, and would name that
-/// node.
+/// The new node's name. It is never read from the environment, whose variables may configure a
+/// local node and would name that node.
 const ID: Flag = Flag::value(
     "id",
     "NAME",

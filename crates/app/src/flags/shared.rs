@@ -24,7 +24,7 @@ pub(super) const DATABASE: Flag = Flag::repeated(
 pub(super) const DRY_RUN: Flag =
     Flag::switch("dry-run", "Show the consequences without changing anything.")
         .on_command_line_only();
-/// The nodes to ask.
+/// The HTTP addresses of the nodes to contact.
 pub(super) const ADDR: Flag = Flag::list(
     "addr",
     "HOST[:PORT]",
@@ -32,7 +32,7 @@ pub(super) const ADDR: Flag = Flag::list(
      available node.",
 )
 .default("127.0.0.1:7400");
-/// The same for commands that speak the Redis protocol.
+/// The node addresses, for commands that use the Redis protocol.
 pub(super) const REDIS_ADDR: Flag = Flag::list(
     "addr",
     "HOST[:PORT]",
@@ -40,7 +40,8 @@ pub(super) const REDIS_ADDR: Flag = Flag::list(
      available node.",
 )
 .default("127.0.0.1:7400");
-/// Never from the environment: the variable may be that of a node, whose files others can't read.
+/// The configuration file. It is never read from the environment, where the variable may refer to a
+/// node's file that other users can't read.
 pub(super) const CONFIG: Flag = Flag::file(
     "config",
     "A TOML file with connection settings: addr, user, password-file and the TLS settings. You \
@@ -56,7 +57,7 @@ pub(super) const USER: Flag = Flag::value(
 );
 /// The password, for commands that connect to a node.
 pub(super) const PASSWORD: Flag = Flag::file("password-file", "A file that contains the password.");
-/// Whether to use TLS. If the environment has a node's own settings, these work as well.
+/// Enables TLS. A node's own TLS settings in the environment are accepted too.
 pub(super) const TLS: Flag = Flag::switch("tls", "Connect with TLS.");
 /// The CAs to trust.
 pub(super) const TLS_CA: Flag = Flag::file(

@@ -6,20 +6,20 @@ use quorate_http::settings::Change;
 /// The kind of value that a flag has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueKind {
-    /// None, or `=true` or `=false`.
+    /// A boolean flag, given either without a value or with `=true` or `=false`.
     Switch,
     /// A value.
     Value,
     /// Several values, separated by commas or given one by one.
     List,
-    /// A word in a fixed place, without a name in front of it.
+    /// A positional argument.
     Word,
 }
 
 /// The values that a shell can complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Offer {
-    /// None: only the user knows the value.
+    /// No completions, because only the user knows the value.
     Nothing,
     /// These words; no others are allowed.
     OneOf(&'static [&'static str]),
@@ -31,34 +31,34 @@ pub(crate) enum Offer {
     Directory,
 }
 
-/// Stands between the words of a [`Flag::many`]. No argument of a process can contain it.
+/// Separates the values of a [`Flag::many`]. A process argument can't contain this character.
 pub(crate) const REST_SEPARATOR: &str = "\0";
 
 /// One flag.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent properties, set by name")]
 pub(crate) struct Flag {
-    /// Its name, without the dashes.
+    /// The flag's name, without the dashes.
     pub(crate) name: &'static str,
-    /// The kind of its value.
+    /// The kind of value that the flag accepts.
     pub(crate) kind: ValueKind,
-    /// The name of its value in the help.
+    /// The placeholder for the value in the help.
     pub(crate) value: &'static str,
-    /// The values that a shell offers for it.
+    /// The values that shell completion offers.
     pub(crate) offer: Offer,
     /// The default value; empty if there is none, or if it depends on the machine.
     pub(crate) default: &'static str,
-    /// True for a word without a default that may be left out.
+    /// True for an optional positional argument without a default.
     pub(crate) is_optional: bool,
-    /// True if it may be repeated, and [`REST_SEPARATOR`] separates the values.
+    /// True if the flag accepts several values, which [`REST_SEPARATOR`] separates.
     pub(crate) is_many: bool,
-    /// True for all the words after `--`.
+    /// True if the flag collects all arguments after `--`.
     pub(crate) is_rest: bool,
-    /// True when it may be given only on the command line.
+    /// True if the flag can't be set by an environment variable or a configuration file.
     pub(crate) on_command_line_only: bool,
     /// How a running node can adopt a new value.
     pub(crate) change: Change,
-    /// What it does, and what the user must know about it.
+    /// The help text.
     pub(crate) help: &'static str,
 }
 
@@ -124,12 +124,12 @@ impl Flag {
         Self { is_many: true, ..Self::list(name, value, help).on_command_line_only() }
     }
 
-    /// All the words after `--`.
+    /// A positional argument that collects everything after `--`.
     pub(super) const fn rest(name: &'static str, value: &'static str, help: &'static str) -> Self {
         Self { is_rest: true, ..Self::many(name, value, help) }
     }
 
-    /// Several words. Flags may stand between them.
+    /// A positional argument with several values. Flags may appear between the values.
     pub(super) const fn many(name: &'static str, value: &'static str, help: &'static str) -> Self {
         Self { is_many: true, ..Self::word(name, value, help) }
     }
@@ -171,7 +171,7 @@ impl Flag {
 /// Flags that the help shows together.
 #[derive(Debug)]
 pub(crate) struct Family {
-    /// Their heading.
+    /// The heading in the help.
     pub(crate) heading: &'static str,
     /// The flags.
     pub(crate) flags: &'static [Flag],
@@ -180,15 +180,16 @@ pub(crate) struct Family {
 /// A command of the binary.
 #[derive(Debug)]
 pub(crate) struct CommandTable {
-    /// Its name. It has two words if it belongs to one of the [`super::GROUPS`].
+    /// The command's name, which has two words if the command belongs to one of the
+    /// [`super::GROUPS`].
     pub(crate) name: &'static str,
-    /// What it does, in a line.
+    /// A one-line description of the command.
     pub(crate) about: &'static str,
-    /// The text after the flags in its long help.
+    /// The text that follows the flags in the long help.
     pub(crate) after: &'static str,
-    /// The prefix of its environment variables.
+    /// The prefix of the command's environment variables.
     pub(crate) env_prefix: &'static str,
-    /// Its flags.
+    /// The command's flags, grouped by heading.
     pub(crate) families: &'static [Family],
 }
 

@@ -17,7 +17,8 @@ use crate::flags::s3::S3;
 use crate::flags::table::{CommandTable, Flag, ValueKind};
 use crate::settings::layers::Layer;
 
-/// The flags that lead to a cluster, and into its backups. Those of [`S3`] lead to them.
+/// The flags that specify how to reach a cluster and read its backups. The [`S3`] flags are passed
+/// on too.
 const WAY_IN: [&str; 11] = [
     "config",
     "addr",
@@ -32,18 +33,18 @@ const WAY_IN: [&str; 11] = [
     "backup-key-file",
 ];
 
-/// The names of such flags on the command line, each with the words for a shell. Variables are
-/// left out, because the next command has them, too.
+/// The connection flags on the user's command line, each with its name and shell-quoted form.
+/// Environment variables are omitted, because the next command inherits them.
 #[derive(Debug, Default)]
 pub(crate) struct Advice(Vec<(&'static str, String)>);
 
-/// `serve` has flags with the same names, which mean something else.
+/// Returns false for `serve`, whose flags have the same names but different meanings.
 fn is_client(table: &CommandTable) -> bool {
     table.name != "serve"
 }
 
 impl Advice {
-    /// For the command `table`, which was given `flags`.
+    /// Collects the connection flags from the `flags` given to the command `table`.
     pub(crate) fn of(table: &CommandTable, flags: &Layer) -> Self {
         let leads_in = |flag: &&Flag| {
             WAY_IN.contains(&flag.name) || S3.flags.iter().any(|it| it.name == flag.name)
@@ -61,8 +62,8 @@ impl Advice {
         Self(table.flags().filter(leads_in).filter_map(spelled).collect())
     }
 
-    /// `text`, in which each whole command has the flags that it takes and lacks. A command that
-    /// is only mentioned, without its arguments, stays as it is.
+    /// Returns `text` with the missing connection flags added to each suggested command that
+    /// accepts them. A command that is only mentioned, without its arguments, is left unchanged.
     pub(crate) fn completed(&self, text: &str) -> String {
         let mut parts = text.split("`quorate ");
         let mut all = parts.next().unwrap_or_default().to_owned();
@@ -75,7 +76,7 @@ impl Advice {
         all
     }
 
-    /// The same for the message of a failure.
+    /// Adds the connection flags to the commands suggested in a failure's message.
     pub(crate) fn on(&self, failure: Failure) -> Failure {
         match failure {
             Failure::Other(text) => Failure::Other(self.completed(&text)),

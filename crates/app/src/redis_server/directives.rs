@@ -9,7 +9,7 @@ use quorate_api::glob;
 use quorate_resp::words_of;
 
 const COMMAND_LINE: &str = "the command line";
-/// Only a file that includes itself is nested more deeply.
+/// The include depth limit, which in practice only a file that includes itself exceeds.
 const INCLUDE_DEPTH_MAX: usize = 16;
 const WILDCARDS: [char; 3] = ['*', '?', '['];
 

@@ -34,7 +34,7 @@ pub(super) struct KnownFiles {
     original: Option<String>,
     /// The fingerprint of the last saved RDB file. During a save, both versions are listed.
     saved: Vec<String>,
-    /// The same for the append-only file.
+    /// The fingerprints of the saved append-only file, like `saved`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     saved_append_only: Vec<String>,
 }

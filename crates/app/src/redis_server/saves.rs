@@ -65,7 +65,8 @@ impl DataFiles {
         saved
     }
 
-    /// Order matters: after a crash at any point, the next start must know the published files.
+    /// Replaces the files of this `kind` with `export`. Order matters: after a crash at any point,
+    /// the next start must recognize the published files.
     pub(super) fn publish(&self, kind: FileKind, export: &Path) -> Result<(), String> {
         let Replacement { partial, target, superseded } = self.prepare_replacement(kind, export)?;
         fs::rename(partial, &target).map_err(at(&target))?;
@@ -207,7 +208,8 @@ fn unused_name(source: &Path) -> Result<PathBuf, String> {
     Err(format!("remove some of the files {}.before-quorate-*", source.display()))
 }
 
-/// Some volumes do not support links, and the append-only directory can be on another volume.
+/// Creates a hard link, or else a copy. Some volumes do not support links, and the append-only
+/// directory can be on another volume.
 fn link_or_copy(from: &Path, to: &Path) -> Result<(), String> {
     if fs::hard_link(from, to).is_ok() {
         return Ok(());

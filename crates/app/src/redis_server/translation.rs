@@ -179,7 +179,8 @@ impl RedisConfig {
         Ok(())
     }
 
-    /// As in Redis, the first directive replaces the default rules, and an empty one removes all.
+    /// Adds a `save` directive. As in Redis, the first directive replaces the default rules, and an
+    /// empty one removes all rules.
     fn add_save_rules(&mut self, text: &str) -> Result<(), String> {
         let earlier = self.save_rules.as_ref().filter(|_| !text.trim().is_empty());
         let earlier = earlier.map(SaveRules::to_string).unwrap_or_default();

@@ -4,7 +4,7 @@
 use quorate::{IdentityError, ServeError, StartError};
 use quorate_env::net::UNIX_SCHEME;
 
-/// Why a node does not start, and which flag changes that.
+/// Describes a startup error, and names the flag that can fix it.
 pub(crate) fn on(error: &ServeError) -> String {
     match flag(error) {
         Some(flag) => format!("{error} (--{flag})"),

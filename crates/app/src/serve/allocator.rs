@@ -16,20 +16,20 @@ use std::process::Command;
 use crate::serve::memory;
 
 const OPTIONS: &str = "_RJEM_MALLOC_CONF";
-/// A thread of the allocator gives free pages back, also while the node is idle. A page that is
-/// needed again within the decay time costs no fault. Threads trim their caches less often than
-/// usual, which would be several times for each script.
+/// The jemalloc options used on every host. A background thread releases free pages, even while the
+/// node is idle. A page that is reused within the decay time causes no page fault. Threads trim
+/// their caches less often than by default, which would be several times per script.
 const FIXED: &str = "background_thread:true,max_background_threads:1,dirty_decay_ms:2000,\
                      tcache_gc_incr_bytes:524288";
-/// What a thread frees in its arena is of no use to the threads of another one. With little memory
-/// that matters more than threads that wait for each other.
+/// Hosts with at most this much memory use a single arena. Memory freed in one arena is unavailable
+/// to the others, and on small hosts that matters more than lock contention.
 const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
 const ARENAS: u32 = 4;
 /// Without this file, the kernel has no huge pages.
 const HUGE_PAGES_POLICY: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 
-/// Starts again if the options are missing. If that fails, the process goes on: it is only slower,
-/// and gives memory back later.
+/// Re-executes the process if the allocator options are not set. If that fails, the process
+/// continues, but is slower and releases memory later.
 pub(crate) fn tune() {
     if !cfg!(target_os = "linux") {
         return;
@@ -41,8 +41,8 @@ pub(crate) fn tune() {
     tracing::warn!(%error, "the allocator is not tuned");
 }
 
-/// The new value of the variable; `None` if it has been set already. The user's options come last,
-/// so they count.
+/// Returns the new value of jemalloc's options variable, or `None` if it is already tuned. The
+/// user's options come last, so they take precedence.
 fn options(memory_bytes: u64, policy: &str, set: &OsStr) -> Option<OsString> {
     if set.as_encoded_bytes().starts_with(FIXED.as_bytes()) {
         return None;
@@ -66,25 +66,26 @@ fn start_again(options: &OsStr) -> io::Result<Infallible> {
     Err(command.args(args).env(OPTIONS, options).exec())
 }
 
-/// From now on, the process gets no new huge pages while it is well beyond `max_memory_bytes`. It
-/// keeps those that it has.
+/// Disables new huge pages whenever the process is well above `max_memory_bytes`. Existing huge
+/// pages are kept.
 #[cfg(target_os = "linux")]
 pub(crate) fn limit_huge_pages(max_memory_bytes: u64) {
     use nix::sys::prctl::{get_thp_disable, set_thp_disable};
     use std::time::Duration;
 
-    /// New huge pages may take the process so far beyond `--max-memory`, as a fraction of it.
+    /// Huge pages may raise the memory usage above `--max-memory` by that limit divided by this
+    /// number.
     const SPARE_SHARE: u64 = 8;
     const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-    // Whoever has started the process may have turned them off for good.
+    // The parent process may have disabled huge pages permanently.
     let (Some(empty), Ok(false)) = (resident_bytes(), get_thp_disable()) else { return };
     let allowed = max_memory_bytes.saturating_add(max_memory_bytes / SPARE_SHARE);
     let watch = move || {
         let mut are_off = false;
         loop {
             std::thread::sleep(LOOK_EVERY);
-            // It fails while the process can open no more files.
+            // The read fails while the process is out of file descriptors.
             let Some(now) = resident_bytes() else { continue };
             let is_beyond = now.saturating_sub(empty) > allowed;
             if std::mem::replace(&mut are_off, is_beyond) != is_beyond
@@ -108,7 +109,7 @@ fn resident_bytes() -> Option<u64> {
     Some(pages * rustix::param::page_size() as u64)
 }
 
-/// Other systems give none.
+/// Does nothing, because huge pages are used only on Linux.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn limit_huge_pages(_: u64) {}
 
@@ -118,7 +119,7 @@ mod tests {
 
     const ON_REQUEST: &str = "always [madvise] never\n";
 
-    /// What follows the options that every start gets.
+    /// Returns the options that follow the fixed ones.
     fn added(memory_bytes: u64, policy: &str, set: &str) -> String {
         let options = options(memory_bytes, policy, OsStr::new(set)).unwrap();
         options.to_str().unwrap().strip_prefix(FIXED).unwrap().to_owned()

@@ -21,11 +21,11 @@ pub(crate) const MULTI_NODE_SETTINGS: [&str; 6] =
 const NOT_ALONE: [&str; 5] =
     ["data-dir", "bootstrap", "advertise", "peer-advertise", "peer-listen"];
 const LISTENERS: [&str; 3] = ["listen", "resp-listen", "http-listen"];
-/// The name of a node on a machine without a name.
+/// The node name to use if the host name is not a valid node name.
 const FALLBACK_ID: &str = "n1";
 
-/// The lowest layers, for settings that are not in `given`: what the data directory knows, then the
-/// defaults. `strange` are variables that look like settings but are not.
+/// Returns the lowest-precedence layers: the values stored in the data directory, then the
+/// defaults. `strange` lists the variables that look like settings but are not.
 pub(crate) fn below(given: &Layers, strange: &[String]) -> Vec<Layer> {
     let mut defaults = Layer::of_defaults(SERVE);
     defaults.put("id", host_name());
@@ -35,7 +35,7 @@ pub(crate) fn below(given: &Layers, strange: &[String]) -> Vec<Layer> {
         .is_ok_and(|dir| Path::new(&dir).join(memory::IGNORES_HIGH_FILE).exists());
     let limit =
         if ignores_high { memory::earlier_default_limit() } else { memory::default_limit() };
-    // In whole megabytes, so that it can be read.
+    // Round down to whole megabytes, for readability.
     defaults.put("max-memory", size::show(limit >> 20 << 20));
     // If something is wrong with the directory, opening it will report that.
     let owner = path::resolve(&dir)
@@ -53,8 +53,8 @@ pub(crate) fn below(given: &Layers, strange: &[String]) -> Vec<Layer> {
     vec![kept, defaults]
 }
 
-/// Whether no setting mentions other nodes, or a place for this one. Then the user can only mean a
-/// cluster of this single node, for this machine.
+/// Returns true if no setting mentions other nodes, a data directory or a non-local address. The
+/// user can then only mean a local single-node cluster.
 fn is_alone(given: &Layers) -> bool {
     let is_local = |name| {
         let address = given.get(name).map(|given| Address::parse(given.text));

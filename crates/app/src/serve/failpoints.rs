@@ -57,10 +57,10 @@ struct Points {
     counts: Mutex<BTreeMap<String, u64>>,
 }
 
-/// `env` with a disk that has these points.
+/// Returns `env` with a disk that has failpoints.
 ///
 /// # Errors
-/// The variables do not name a point, or a file that can be written.
+/// The variables name an invalid failpoint, or a file that can't be written.
 pub(crate) fn armed(env: Env, data_dir: &Path) -> io::Result<Env> {
     let armed = std::env::var(ARMED).ok().map(|text| parse(&text)).transpose()?;
     let open = |path| OpenOptions::new().create(true).append(true).open(path).map(Mutex::new);
@@ -114,7 +114,7 @@ impl Points {
         self.armed.as_ref().is_some_and(|(armed, _)| *armed == point)
     }
 
-    /// The name of the file at `path` in points.
+    /// Returns the name of the file at `path` as it appears in failpoint names.
     fn file(&self, path: &Path) -> String {
         let below = path.strip_prefix(&self.data_dir).unwrap_or(path);
         let names: Vec<String> =
@@ -282,8 +282,8 @@ impl DiskFile for DyingFile {
 }
 
 impl DyingFile {
-    /// The same blocks as a device leaves them when it stops in the middle, and even in the middle
-    /// of a block: the second half has its present content.
+    /// Returns the blocks as a torn write leaves them, even in the middle of a block: the first
+    /// half is new, and the second half has the file's current content.
     fn half_of(&self, blocks: &Blocks, offset: u64) -> io::Result<Blocks> {
         let whole = blocks.filled();
         let (first, second) = whole.split_at(whole.len() / 2);

@@ -14,13 +14,13 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The stage that a new node has reached.
 #[derive(Debug, PartialEq, Eq)]
 enum Stage {
-    /// It is in no cluster; the log gives the reason.
+    /// The node is not in a cluster yet. The log shows the reason.
     Outside,
-    /// It receives a snapshot: the bytes so far, and the total if known.
+    /// The node is receiving a snapshot. Holds the bytes received, and the total if known.
     Snapshot(u64, Option<u64>),
-    /// It reads the log; the number of entries so far.
+    /// The node is applying the log. Holds the number of applied entries.
     Log(u64),
-    /// It has reached its final role.
+    /// The node has reached its final role.
     Done,
 }
 

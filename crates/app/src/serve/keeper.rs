@@ -42,18 +42,18 @@ pub(crate) struct Sources {
     pub(crate) base: Layers,
     /// The values of `quorate config set` that are in force.
     pub(crate) stored: Stored,
-    /// Those in the data directory.
+    /// The values of `quorate config set` as last written to the data directory.
     pub(crate) on_disk: Stored,
     /// The cluster-wide updates that this node has processed.
     pub(crate) cluster_wide: ClusterWide,
-    /// Has an item after SIGHUP.
+    /// Receives a message for each SIGHUP.
     pub(crate) hangups: mpsc::Receiver<()>,
 }
 
 /// The state of the task.
 pub(crate) struct Keeper {
     sources: Sources,
-    /// The settings at the start, which hold for all that needs a restart.
+    /// The settings at startup, which remain in effect for every setting that requires a restart.
     started: Layers,
     running: Running,
     dir: PathBuf,
@@ -82,7 +82,7 @@ enum Origin {
     Member,
 }
 
-/// Runs `work` on a thread of its own: a file may be on a disk that hangs.
+/// Runs `work` on a separate thread, because file I/O can hang.
 async fn elsewhere<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
@@ -97,7 +97,8 @@ fn shown(layers: &Layers, name: &str) -> String {
     live::normal(name, layers.get(name).map_or("", |given| given.text))
 }
 
-/// True if the flag has different values. A default that only a first start has is no change.
+/// Returns true if the flag's value differs between `old` and `new`. A default that applies only to
+/// the first start does not count as a change.
 fn differs(name: &str, old: &Layers, new: &Layers) -> bool {
     let is_given = |it: &Layers| it.get(name).is_some_and(|it| *it.source != Source::Default);
     let is_live = SERVE.flag(name).is_some_and(|flag| flag.change != Change::Restart);
@@ -112,7 +113,7 @@ struct Reloaded {
     effects: Vec<(&'static str, Effect)>,
 }
 
-/// `key_ids` are those of the keys with which backups are made now.
+/// Reloads and validates the settings. `key_ids` identifies the current backup encryption keys.
 fn read_again(
     flags: Layer,
     stored: &Stored,
@@ -128,7 +129,7 @@ fn read_again(
             effects.push((flag.name, Effect::of(flag.name, &new)?));
         }
     }
-    // A file of the same name may have other keys.
+    // The key file may contain different keys even though its name is unchanged.
     let plan = plan::of_node(&new)?.filter(|plan| plan.destination.key_ids() != key_ids);
     if plan.is_some() && !effects.iter().any(|(_, effect)| matches!(effect, Effect::Backups(_))) {
         effects.push(("backup-key-file", Effect::Backups(plan)));
@@ -139,7 +140,7 @@ fn read_again(
     Ok(Reloaded { base, stored, effects })
 }
 
-/// What is stored, and what must be done, if the flag `name` gets `value`.
+/// Returns the new stored settings and the effect of setting the flag `name` to `value`.
 fn with_flag(
     (name, value): (&str, Option<&str>),
     needs_location: bool,
@@ -147,7 +148,7 @@ fn with_flag(
     base: &Layers,
     stored: &Stored,
 ) -> Result<(Stored, Effect), Failure> {
-    // An edit of the file that no SIGHUP has followed is still the earlier change.
+    // Reread the file: an edit that was not yet reloaded still predates this change.
     let present = super::layers(flags, |name| std::env::var_os(name));
     let stored = stored.with(name, value, present.as_ref().unwrap_or(base));
     let effect = stored.effect(name, base)?;
@@ -161,8 +162,8 @@ fn with_flag(
 }
 
 impl Keeper {
-    /// Puts the stored settings into force that have no flag, and returns the rest of the work,
-    /// which never ends.
+    /// Applies the stored settings that have no flag, and returns the task's future, which never
+    /// completes.
     pub(crate) fn start<T>(
         sources: Sources,
         running: Running,
@@ -254,8 +255,8 @@ impl Keeper {
         .await
     }
 
-    /// Brings the files up to date, or says why that fails. A full disk must not keep an operator
-    /// from changing a limit, so the settings stay in force.
+    /// Writes the settings files, and returns a warning on failure. The settings stay in effect
+    /// anyway, because a full disk must not prevent an operator from changing a limit.
     async fn store(&mut self) -> Option<String> {
         let why = self.write_files().await.err()?;
         let warning = format!("the settings can't be stored in the data directory: {why}");
@@ -337,8 +338,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Wrong settings change nothing. Only what has changed is applied, so that a SIGHUP for new
-    /// certificates does not undo a CONFIG SET.
+    /// Reloads the configuration. Invalid settings change nothing. Only changed settings are
+    /// applied, so that a SIGHUP for new certificates does not undo a CONFIG SET.
     async fn reload(&mut self) -> Result<(), String> {
         let Sources { flags, base, stored, .. } = &self.sources;
         let (flags, stored, old) = (flags.clone(), stored.clone(), stored.over(base));

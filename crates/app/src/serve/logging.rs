@@ -13,10 +13,10 @@ use tracing_subscriber::reload;
 /// The format of a line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// For programs: one object per line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -25,7 +25,7 @@ impl Format {
     pub(crate) const NAMES: &[(&str, Self)] = &[("text", Self::Text), ("json", Self::Json)];
 }
 
-/// What is logged, and in which format.
+/// The log filter and format.
 #[derive(Debug, Default)]
 pub(crate) struct Logging {
     /// For each crate, the level from which its messages are logged.
@@ -55,8 +55,8 @@ const PANIC_CODE: i32 = 101;
 /// Replaces the filter.
 pub(crate) type Refilter = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send>;
 
-/// Starts the log. From now on, a panic in any thread ends the process. The result can change the
-/// filter later.
+/// Starts logging, and makes a panic in any thread terminate the process. Returns a function that
+/// replaces the log filter.
 pub(crate) fn start(logging: Logging) -> Refilter {
     let is_terminal = std::io::stderr().is_terminal();
     // https://no-color.org
@@ -85,7 +85,8 @@ pub(crate) fn start(logging: Logging) -> Refilter {
         }
     };
     std::panic::set_hook(Box::new(|panic| {
-        // Ending here would keep the node from noting the damage, and each start would end alike.
+        // Exiting here would prevent the node from recording the corruption, so every restart would
+        // panic again.
         if panic.location().is_some_and(DiskFactory::takes_for_damage) {
             return;
         }
@@ -96,7 +97,7 @@ pub(crate) fn start(logging: Logging) -> Refilter {
     refilter
 }
 
-/// Ends the process at once. The data on the disk are always safe.
+/// Exits the process immediately, which never endangers the data on disk.
 #[expect(clippy::exit, reason = "half a node, with a thread missing, must not go on answering")]
 pub(crate) fn end(code: i32) -> ! {
     std::process::exit(code)

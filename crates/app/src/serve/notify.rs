@@ -9,13 +9,13 @@ use crate::platform;
 /// The state to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// It serves clients, with or without a majority.
+    /// The node serves clients, with or without a majority.
     Ready,
-    /// It is shutting down.
+    /// The node is shutting down.
     Stopping,
 }
 
-/// Reports `state`. Does nothing if the variable is missing.
+/// Reports `state` to systemd. Does nothing unless `NOTIFY_SOCKET` is set.
 pub(crate) fn tell(state: State) {
     let Some(socket) = env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(socket.as_bytes(), state) {
@@ -23,7 +23,7 @@ pub(crate) fn tell(state: State) {
     }
 }
 
-/// A name that begins with `@` is not a file.
+/// Sends `state` to `socket`. A name that begins with `@` is an abstract socket address.
 fn send(socket: &[u8], state: State) -> io::Result<()> {
     let address = match socket.strip_prefix(b"@") {
         Some(name) => platform::abstract_socket_addr(name)?,

@@ -72,7 +72,7 @@ async fn store(
     Ok(())
 }
 
-/// A node must start on a full disk, so a failure is only logged.
+/// Records the password hash. A failure is only logged, because a node must start on a full disk.
 fn record(dir: &Path, hash: &str) {
     if let Err(error) = write_json(dir, RECORD, &hash) {
         tracing::error!(

@@ -7,7 +7,8 @@ use crate::flags::{COMMANDS, SERVE, foreign};
 use crate::settings::layers::Layers;
 use crate::settings::tool::saved;
 
-/// The ones of this process. Each comes with the variable that was probably meant, if there is one.
+/// Returns the unknown `QUORATE_` variables of this process, each with the variable that was
+/// probably meant, if any.
 pub(crate) fn strange() -> Vec<String> {
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     strange_among(names)
@@ -60,7 +61,8 @@ fn strange_among(names: impl Iterator<Item = String>) -> Vec<String> {
     strange
 }
 
-/// `QUORATE_MAXMEMORY` for `QUORATE_MAX_MEMORY`, `QUORATE_PASSWORD` for `QUORATE_PASSWORD_FILE`.
+/// Returns true if `name` is a likely mistake for `known`, such as `QUORATE_MAXMEMORY` for
+/// `QUORATE_MAX_MEMORY`, or `QUORATE_PASSWORD` for `QUORATE_PASSWORD_FILE`.
 fn is_meant(name: &str, known: &str) -> bool {
     let letters = |text: &str| text.replace('_', "").to_ascii_uppercase();
     letters(name) == letters(known) || known.strip_suffix("_FILE") == Some(name)

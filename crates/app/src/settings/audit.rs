@@ -7,7 +7,7 @@ use crate::settings::layers::Layers;
 use crate::settings::{self, path};
 
 const FILE_BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=u64::MAX;
-/// Each rotation renames all of them.
+/// The allowed number of old audit log files. It is limited because each rotation renames them all.
 const OLD_FILES: std::ops::RangeInclusive<u64> = 1..=1000;
 
 /// The settings of the audit log; `None` if the node keeps none.
@@ -16,7 +16,7 @@ const OLD_FILES: std::ops::RangeInclusive<u64> = 1..=1000;
 /// A setting is not valid.
 pub(crate) fn of_node(layers: &Layers) -> Result<Option<AuditLog>, Failure> {
     let file = layers.parse("audit-log", path::resolve)?;
-    // The other settings are checked even without a file: a typo must not wait until there is one.
+    // Validate the other settings even without a file, to report typos early.
     let mut log = AuditLog::new(file.clone().unwrap_or_default());
     log.writes = layers.is_on("audit-writes")?;
     settings::set(layers, "audit-log-size", FILE_BYTES, &mut log.file_bytes)?;

@@ -11,7 +11,7 @@ use crate::settings::path;
 /// Reads the file called `name`, which may have the settings of all `tables`.
 ///
 /// # Errors
-/// It can't be read or is not valid.
+/// The file can't be read or is invalid.
 pub(crate) fn read(tables: &[&CommandTable], name: &str) -> Result<Layer, Failure> {
     let refused = |why: String| Failure::usage(format!("--config is {name:?}: {why}"));
     let file = path::resolve(name).map_err(refused)?;
@@ -22,7 +22,7 @@ pub(crate) fn read(tables: &[&CommandTable], name: &str) -> Result<Layer, Failur
 /// The settings in `text`, the content of the file called `name`.
 ///
 /// # Errors
-/// It is not TOML, or has keys that are not flags, or values of the wrong type.
+/// The text is not TOML, has keys that are not flags, or has values of the wrong type.
 pub(crate) fn layer(tables: &[&CommandTable], name: &str, text: &str) -> Result<Layer, Failure> {
     let document = text.parse::<toml::Table>();
     let document = document.map_err(|error| Failure::usage(no_toml(name, text, &error)))?;
@@ -43,8 +43,8 @@ pub(crate) fn layer(tables: &[&CommandTable], name: &str, text: &str) -> Result<
     Ok(layer)
 }
 
-/// Why `text` is no TOML. Text from a web page or a word processor has characters that look right
-/// in the parser's own message.
+/// Explains why `text` is not valid TOML. Text pasted from a web page or a word processor can
+/// contain lookalike characters that the parser's own message does not reveal.
 fn no_toml(name: &str, text: &str, error: &toml::de::Error) -> String {
     let at = error.span().map_or(0, |span| span.start);
     let number = text.get(..at).unwrap_or_default().matches('\n').count();

@@ -109,13 +109,13 @@ impl Layer {
 pub(crate) struct Given<'a> {
     /// The value.
     pub(crate) text: &'a str,
-    /// Its source.
+    /// The source of the value.
     pub(crate) source: &'a Source,
     /// The name of the setting, in the form in which it was given.
     pub(crate) place: String,
 }
 
-/// All sources, the strongest first.
+/// All sources of settings, in descending order of precedence.
 #[derive(Clone, Debug)]
 pub(crate) struct Layers {
     /// The command with these flags.
@@ -124,28 +124,28 @@ pub(crate) struct Layers {
 }
 
 impl Layers {
-    /// The layers of `table`, the strongest first.
+    /// Creates the layers for `table`, in descending order of precedence.
     pub(crate) fn new(table: &'static CommandTable, layers: Vec<Layer>) -> Self {
         Self { table, layers }
     }
 
-    /// Adds a source that is weaker than all others.
+    /// Adds a source with the lowest precedence.
     pub(crate) fn push(&mut self, layer: Layer) {
         self.layers.push(layer);
     }
 
-    /// These sources below a stronger one.
+    /// Returns a copy with `layer` added at the highest precedence.
     pub(crate) fn below(&self, layer: Layer) -> Self {
         Self::new(self.table, [layer].into_iter().chain(self.layers.clone()).collect())
     }
 
-    /// The value of `name` from the strongest source that has one.
+    /// Returns the value of `name` from the highest-precedence source that has one.
     pub(crate) fn get(&self, name: &str) -> Option<Given<'_>> {
         self.layers.iter().find_map(|layer| self.given(layer, name))
     }
 
-    /// The values of `names` from the strongest source that has any of them. For settings that
-    /// exclude each other.
+    /// Returns the values of `names` from the highest-precedence source that has any of them. Use
+    /// this for mutually exclusive settings.
     pub(crate) fn get_together<const N: usize>(&self, names: [&str; N]) -> [Option<Given<'_>>; N] {
         let has_any = |layer: &&Layer| names.iter().any(|name| layer.get(name).is_some());
         let winner = self.layers.iter().find(has_any);
@@ -158,7 +158,7 @@ impl Layers {
             (Source::Env, Some(flag)) => self.table.env(flag),
             (Source::File(file), _) => format!("{name} in {file}"),
             (Source::Stored, _) => name.to_owned(),
-            // It has no name on the command line.
+            // A positional argument has no flag name, so use its placeholder.
             (_, Some(flag)) if flag.kind == ValueKind::Word => flag.value.to_owned(),
             _ => format!("--{name}"),
         };
@@ -168,7 +168,7 @@ impl Layers {
     /// The value of `name`, parsed; `None` when no source has it.
     ///
     /// # Errors
-    /// `parse` refuses it, and tells what it must be.
+    /// `parse` rejects the value. The error includes its advice.
     pub(crate) fn parse<T>(
         &self,
         name: &str,
@@ -180,7 +180,7 @@ impl Layers {
     /// As [`Layers::parse`], for a setting that is required.
     ///
     /// # Errors
-    /// It is missing, or `parse` refuses it.
+    /// The setting is missing, or `parse` rejects the value.
     pub(crate) fn require<T>(
         &self,
         name: &str,
@@ -199,8 +199,8 @@ impl Layers {
         Ok(self.parse(name, truth)?.unwrap_or_default())
     }
 
-    /// A warning for each empty string in a file. Templates leave them for what is not set, so they
-    /// are no error. But an empty `password-file` may be a password that was meant to be there.
+    /// Returns a warning for each empty string in a file. Templates produce these for unset values,
+    /// so they are not errors, but an empty `password-file` may mean that a password is missing.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let of_layer = |layer: &Layer| match &layer.source {
             Source::File(file) => {
@@ -243,7 +243,7 @@ impl Given<'_> {
     /// The value, parsed.
     ///
     /// # Errors
-    /// `parse` refuses it, and tells what it must be.
+    /// `parse` rejects the value. The error includes its advice.
     pub(crate) fn parse<T>(
         &self,
         parse: impl FnOnce(&str) -> Result<T, String>,
@@ -251,7 +251,7 @@ impl Given<'_> {
         parse(self.text).map_err(|advice| self.refused(&advice))
     }
 
-    /// The flag, the variable or the file that has it.
+    /// Names the flag, variable or file that provides the value.
     pub(crate) fn origin(&self) -> String {
         match self.source {
             Source::Flag | Source::Env => self.place.clone(),

@@ -10,7 +10,7 @@ use quorate_env::net::EXACT_SCHEME;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
 
-/// For each protocol the flag for a listener of its own. `--listen` then does not accept that
+/// The flag that gives each protocol a dedicated listener. `--listen` then does not accept that
 /// protocol.
 const OWN: [(&str, Protocol); 3] = [
     ("resp-listen", Protocol::Resp),
@@ -32,9 +32,9 @@ const WORDS: Words = Words {
 pub(crate) struct Addresses {
     /// The listeners.
     pub(crate) listeners: Vec<Listen>,
-    /// The address for clients; empty: the one where the node listens.
+    /// The address advertised to clients. If empty, the listen address is used.
     pub(crate) client_addr: String,
-    /// The address for other members; empty: the one where the node listens.
+    /// The address advertised to other members. If empty, the listen address is used.
     pub(crate) peer_addr: String,
     /// Host names that HTTP clients may use.
     pub(crate) http_hosts: Vec<String>,
@@ -44,7 +44,7 @@ impl Addresses {
     /// Checks the settings in `layers`.
     ///
     /// # Errors
-    /// An address is malformed or missing, or strangers could reach it.
+    /// An address is malformed or missing, or would be exposed without authentication.
     pub(crate) fn check(layers: &Layers, guards: Guards) -> Result<Self, Failure> {
         let mut exposures = exposures(layers)?;
         let exact = layers.parse(super::BIND, addresses)?.unwrap_or_default();
@@ -133,7 +133,7 @@ fn exposures(layers: &Layers) -> Result<Vec<Exposure>, Failure> {
     Ok(exposures)
 }
 
-/// The addresses for others. Fails if strangers could reach one of these listeners.
+/// Returns the advertised addresses. Fails if a listener would be exposed without authentication.
 fn advertised(
     layers: &Layers,
     exposures: &[Exposure],

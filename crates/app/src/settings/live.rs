@@ -24,7 +24,7 @@ use crate::settings::{self, MB};
 const MILLISECONDS: RangeInclusive<Duration> =
     Duration::ZERO..=Duration::from_millis(i64::MAX.unsigned_abs());
 
-/// What must be done to put a setting into force.
+/// The action that applies a changed setting to a running node.
 pub(crate) enum Effect {
     /// A new memory limit, which the node checks against its data and the other members.
     Memory(u64),
@@ -140,10 +140,10 @@ pub(crate) fn normal(name: &str, text: &str) -> String {
     normal.unwrap_or_else(|_| text.to_owned())
 }
 
-/// `text` as CONFIG takes it for `name`: a time has no unit there.
+/// Converts `text` to the form that CONFIG accepts for `name`, in which durations have no unit.
 ///
 /// # Errors
-/// It has a unit, but is not a time that the setting can have.
+/// `text` has a unit, but is not a valid duration for the setting.
 pub(crate) fn for_config(name: &str, text: &str) -> Result<String, String> {
     let unit = find(name).and_then(|definition| definition.redis_unit);
     let Some(unit) = unit.filter(|_| text.contains(char::is_alphabetic)) else {

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 /// Names for the home directory at the beginning of a path.
 const HOMES: [&str; 3] = ["~", "$HOME", "${HOME}"];
 
-/// The path that `text` means.
+/// Expands a leading reference to the home directory in `text`.
 ///
 /// # Errors
-/// It is empty, or has a part that only a shell would replace.
+/// The path is empty, or contains something that only a shell would expand.
 pub(crate) fn resolve(text: &str) -> Result<String, String> {
     let home = std::env::var("HOME").ok().filter(|home| !home.is_empty());
     meant(text, home.as_deref(), |path| Path::new(path).exists())
@@ -53,14 +53,14 @@ fn names_a_variable(text: &str) -> bool {
     text.split('$').skip(1).any(|rest| rest.starts_with(begins))
 }
 
-/// True if `text` is how another program names a place on another machine: `nas:/srv`,
-/// `me@nas:backups`, `arn:aws:s3:::bucket`, `\\nas\share`. As a relative path, it would keep on
-/// this machine what was meant to leave it.
+/// Returns true if `text` looks like a remote location in another program's syntax: `nas:/srv`,
+/// `me@nas:backups`, `arn:aws:s3:::bucket`, `\\nas\share`. Treating it as a relative path would
+/// keep data on this host that was meant to leave it.
 pub(crate) fn looks_remote(text: &str) -> bool {
     let first = text.split('/').next().unwrap_or_default();
     let digits =
         |chars: &mut dyn Iterator<Item = char>| chars.take_while(char::is_ascii_digit).count();
-    // The name of a file often has a time of day.
+    // Colons in a file name are often part of a time of day.
     let is_in_time = |(at, _): (usize, &str)| {
         let (before, after) = first.split_at(at);
         digits(&mut before.chars().rev()) >= 2 && digits(&mut after.chars().skip(1)) == 2

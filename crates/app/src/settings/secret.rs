@@ -42,8 +42,8 @@ pub(crate) fn password(file: &str) -> Result<String, String> {
     Ok(password.to_owned())
 }
 
-/// The cluster's secret in `file`, which may be any bytes. A byte-order mark stays, because members
-/// of older versions have it in their secret. Handshakes accept both forms.
+/// Reads the cluster secret, which may be any bytes, from `file`. A byte-order mark is kept,
+/// because older versions include it in their secret. Handshakes accept both forms.
 ///
 /// # Errors
 /// There is no secret, or it is too short.
@@ -65,10 +65,10 @@ pub(crate) fn random() -> String {
     format!("{:016x}{:016x}", rng.next_u64(), rng.next_u64())
 }
 
-/// The keys of backups in `file`.
+/// Reads the backup encryption keys from `file`.
 ///
 /// # Errors
-/// It has none, or something else.
+/// The file contains no keys, or contains something other than keys.
 pub(crate) fn backup_keys(file: &str) -> Result<Keys, String> {
     let bytes = read(file)?;
     if Keys::is_encrypted(&bytes) || bytes.trim_ascii_start().starts_with(AGE_ARMOR) {

@@ -30,7 +30,7 @@ pub(crate) struct Stored(BTreeMap<String, Entry>);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
     value: String,
-    /// What flags, variables and file said when it was set.
+    /// The value in the flags, variables or file at the time when this value was stored.
     instead_of: Option<String>,
     /// A backup setting that arrived while the node had no `backup-to`. Adding the location and the
     /// node's own backup settings does not count as a later change, which could delete backups.
@@ -38,7 +38,8 @@ struct Entry {
     awaits_location: bool,
 }
 
-/// Defaults don't count: they depend on the version and the machine.
+/// Returns the explicitly configured value of `name`. Defaults are ignored, because they depend on
+/// the version and the host.
 fn given(base: &Layers, name: &str) -> Option<String> {
     let given = base.get(name).filter(|given| *given.source != Source::Default);
     given.map(|given| live::normal(name, given.text))
@@ -75,10 +76,10 @@ pub(crate) fn write_json(dir: &Path, name: &str, content: &impl Serialize) -> io
 }
 
 impl Stored {
-    /// Those in the data directory `dir`.
+    /// Reads the stored settings from the data directory `dir`.
     ///
     /// # Errors
-    /// The file can't be read. To go on without it could remove backups that were to be kept.
+    /// The file can't be read. Continuing without it could delete backups that should be retained.
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
         read_json(dir, FILE)
     }
@@ -86,7 +87,7 @@ impl Stored {
     /// Replaces the file in `dir`, atomically and durably.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The file can't be written.
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
         write_json(dir, FILE, self)
     }
@@ -96,7 +97,7 @@ impl Stored {
         self.0.get(name).map(|entry| entry.value.as_str())
     }
 
-    /// These settings with `value` for `name`, or without `name`.
+    /// Returns a copy in which `name` is set to `value`, or removed if `value` is `None`.
     pub(crate) fn with(&self, name: &str, value: Option<&str>, base: &Layers) -> Self {
         let mut all = self.0.clone();
         all.remove(name);
@@ -110,7 +111,7 @@ impl Stored {
         Self(all)
     }
 
-    /// `base` with these settings as its strongest source.
+    /// Returns `base` with the stored settings added at the highest precedence.
     pub(crate) fn over(&self, base: &Layers) -> Layers {
         let mut layer = Layer::new(Source::Stored);
         for flag in SERVE.flags().filter(|flag| flag.change == Change::Node) {
@@ -122,11 +123,11 @@ impl Stored {
     /// The effect of the flag `name`, with these settings over `base`. May read files.
     ///
     /// # Errors
-    /// Its value is not valid.
+    /// The flag's value is invalid.
     pub(crate) fn effect(&self, name: &str, base: &Layers) -> Result<Effect, Failure> {
         let (effect, most) = (Effect::of(name, &self.over(base))?, memory::in_all());
         match (&effect, self.get(name)) {
-            // The kernel would end this node, and all others at the same time.
+            // The kernel's OOM killer would terminate this node, and all others at the same time.
             (Effect::Memory(bytes), Some(text)) if *bytes > most => Err(Failure::usage(format!(
                 "max-memory is {text:?}, but this machine has only {}",
                 size::rounded(most)
@@ -140,7 +141,8 @@ impl Stored {
         plan::check_keeps(plan::of_node(&self.over(base))?.as_ref(), plan::of_node(base)?.as_ref())
     }
 
-    /// Those that still hold with `base`, which must be valid, and a warning for each other one.
+    /// Returns the stored settings that still apply with `base`, which must be valid, and a warning
+    /// for each discarded setting.
     pub(crate) fn still_holding(&self, base: &Layers) -> (Self, Vec<String>) {
         let (mut holding, mut warnings) = (Self::default(), Vec::new());
         for (name, entry) in &self.0 {

@@ -16,7 +16,7 @@ use crate::settings::{self, path};
 /// The settings contradict each other. The files themselves are checked when the node starts.
 pub(crate) fn of_node(layers: &Layers) -> Result<Option<Tls>, Failure> {
     let modes = [("required", false), ("optional", true)];
-    // Checked even where nothing is asked of clients: a typo must not wait until that day.
+    // Validate this even if client certificates are not requested, to report typos early.
     let optional = layers.parse("tls-client-auth", |text| settings::choice(text, &modes))?;
     let fields = [("cn", UserField::CommonName), ("dns", UserField::Dns), ("uri", UserField::Uri)];
     let user = layers.parse("tls-client-user", |text| settings::choice(text, &fields))?;
@@ -146,7 +146,7 @@ pub(crate) fn env(layers: &Layers) -> Result<Env, Failure> {
     let connector = Connector::new(ca.as_deref(), pair.as_ref());
     let mut connector = connector.map_err(|error| Failure::usage(error.to_string()))?;
     if let Some(name) = layers.get("tls-name") {
-        // Commands go on to other members, whose certificates may have names of their own.
+        // Commands also contact other members, whose certificates may have different names.
         let asked = layers.get("addr").and_then(|given| items(given.text).next());
         connector = match asked.map(settings::other_node) {
             Some(Ok(addr)) => connector.named_at(addr, name.text),

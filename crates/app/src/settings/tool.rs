@@ -22,7 +22,8 @@ use crate::flags::{
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{self, file, secret, tls};
 
-/// Flags > environment > file > saved connection > defaults, for a command that speaks `protocol`.
+/// Merges the settings of a command that uses `protocol`. Flags take precedence, followed by the
+/// environment, the file, the saved connection and defaults.
 ///
 /// # Errors
 /// The environment or the file can't be read.
@@ -97,7 +98,7 @@ fn has_only_backup_settings(file: &Layer, table: &CommandTable) -> bool {
 /// The addresses in `--addr`; at least one.
 ///
 /// # Errors
-/// One of them is no address.
+/// The list is empty, or an item is not a valid address.
 pub(crate) fn addrs(layers: &Layers) -> Result<Vec<String>, Failure> {
     let addrs = settings::addrs(layers, "addr")?;
     if addrs.is_empty() {
@@ -149,7 +150,7 @@ pub(crate) fn http(layers: &Layers) -> Result<http::Cluster, Failure> {
     Ok(http::Cluster { env: tls::env(layers)?, nodes, login })
 }
 
-/// What `file` says about the way to a node. `given` are the stronger sources.
+/// Extracts the connection settings from `file`. `given` has the sources with higher precedence.
 fn of_file(file: &Layer, name: &str, given: &Layers, protocol: Protocol) -> Layer {
     let mut layer = Layer::new(Source::File(name.to_owned()));
     let mut put = |name, text: Option<&str>| text.into_iter().for_each(|it| layer.put(name, it));
@@ -157,7 +158,7 @@ fn of_file(file: &Layer, name: &str, given: &Layers, protocol: Protocol) -> Laye
     let listen = file.get(own).or(file.get("listen"));
     if given.get("addr").is_none() && file.get("addr").is_none() {
         put("addr", listen.map(on_this_machine).as_deref());
-        // A certificate has the name under which others know the node.
+        // The certificate contains the node's advertised name.
         let advertised = file.get("advertise").and_then(|text| address::split(text).ok());
         put("tls-name", advertised.map(|(host, _)| host).as_deref());
     }
@@ -169,7 +170,7 @@ fn of_file(file: &Layer, name: &str, given: &Layers, protocol: Protocol) -> Laye
         put(name, file.get(name));
     }
     S3.flags.iter().for_each(|flag| put(flag.name, file.get(flag.name)));
-    // Few may read a node's key, so it is used only if the node asks clients for a certificate.
+    // Few users can read a node's key, so use it only if the node requests client certificates.
     let is_nodes = ["data-dir", "listen", own].iter().any(|name| file.get(name).is_some());
     if !is_nodes || file.get("tls-client-ca").is_some() {
         put("tls-cert", file.get("tls-cert"));
@@ -202,7 +203,7 @@ fn on_this_machine(listen: &str) -> String {
             let host = if host.contains(':') { "::1" } else { "127.0.0.1" };
             Address { host: host.to_owned(), port }.to_string()
         }
-        // What is wrong with it is reported when `addr` is checked.
+        // An invalid address is reported when `addr` is validated.
         Ok(_) | Err(_) => listen.to_owned(),
     }
 }

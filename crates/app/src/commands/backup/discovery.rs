@@ -14,8 +14,8 @@ use crate::settings::{tls, tool};
 /// Returns `layers` with the cluster's `backup-to` as the location, unless they have a location.
 ///
 /// # Errors
-/// There is no node to ask, the node makes no backups, or it uses an S3 endpoint that this command
-/// does not have.
+/// No node can be queried, the node has no backups configured, or the node uses an S3 endpoint that
+/// is not configured for this command.
 pub(super) fn with_location(layers: Layers) -> Result<Layers, Failure> {
     if layers.get("place").is_some() {
         return Ok(layers);

@@ -15,17 +15,18 @@ use quorate_env::{Net, Stream};
 use quorate_offline::backup::{self, BackupError, Checked, Contents, Unpacker};
 use tokio::io::AsyncReadExt as _;
 
-/// A node that sends nothing for this long counts as gone.
+/// The download fails if the node sends nothing for this long.
 const PATIENCE: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 256 * 1024;
-/// How often a command that waits for the node looks for a signal.
+/// How often the command checks for a signal while it waits for the node.
 const TICK: Duration = Duration::from_millis(100);
-/// So much is fetched ahead of what is written, as fast as the node sends.
+/// How many bytes are downloaded ahead of the writer at full speed.
 const AHEAD_BYTES: usize = 8 << 20;
-/// Beyond that, fetching slows down but goes on: a node closes a connection on which nothing moves,
-/// and notices a reader only when megabytes have left the kernel's buffers.
+/// The download rate beyond `AHEAD_BYTES`. The download must not stop, because a node closes a
+/// stalled connection, and sees progress only after megabytes have left the kernel's buffers.
 const SLOW_BYTES_PER_SECOND: u32 = 128 << 10;
-/// This lasts for longer than a request to S3 is repeated.
+/// The read-ahead limit. At the reduced rate, reaching it takes longer than S3 requests are
+/// retried.
 const AHEAD_BYTES_MAX: usize = 128 << 20;
 
 /// The node that sends the backup.
@@ -36,21 +37,22 @@ pub(super) struct Source {
     pub(super) stale: bool,
 }
 
-/// For how long fetching waits for the writer after a piece of `bytes`; `None` for no limit.
+/// Returns how long the download waits for the writer after a chunk of `bytes`, or `None` to wait
+/// indefinitely.
 fn pause(ahead_bytes: usize, bytes: usize) -> Option<Duration> {
     let slowly = Duration::from_secs(bytes as u64) / SLOW_BYTES_PER_SECOND;
     let pause = if ahead_bytes > AHEAD_BYTES { slowly } else { Duration::ZERO };
     (ahead_bytes < AHEAD_BYTES_MAX).then_some(pause)
 }
 
-/// The node's answer, which the check reads like a file. The writer gets a copy of each piece.
+/// The node's response as a reader for the verifier. The writer receives a copy of each chunk.
 struct Fetching<'a> {
     executor: &'a Executor,
     stream: Box<dyn Stream>,
-    /// What came with the answer's headers.
+    /// The body bytes that arrived together with the response headers.
     first: io::Cursor<Vec<u8>>,
     pieces: Sender<Vec<u8>>,
-    /// The size of each piece that is written.
+    /// Receives the size of each chunk that the writer has written.
     written: Receiver<usize>,
     ahead_bytes: usize,
 }
@@ -94,13 +96,13 @@ impl Read for Fetching<'_> {
     }
 }
 
-/// A backup on its way. Another thread reads from the node, so that a sink that stalls does not
-/// cost the connection. After a failure nobody waits for it: it ends with its next piece.
+/// A download in progress. A separate thread reads from the node, so that a stalled sink does not
+/// cause a disconnect. After a failure the thread is not joined: it exits at its next chunk.
 pub(super) struct Transfer {
     fetching: JoinHandle<Result<Checked, String>>,
     pieces: Receiver<Vec<u8>>,
     written: Sender<usize>,
-    /// What was taken from `pieces` for the header.
+    /// The bytes already consumed from `pieces` to parse the header.
     start: Vec<u8>,
 }
 
@@ -114,9 +116,10 @@ impl Transfer {
     /// Waits for the header of the backup.
     ///
     /// # Errors
-    /// It could not be fetched; the text gives the reason.
+    /// The download failed. The error text contains the reason.
     pub(super) fn with_header(mut self) -> Result<(Self, Contents), String> {
-        // The other thread ends if the header is wrong, so here it can only be incomplete.
+        // The download thread exits on an invalid header, so an error here means more data is
+        // needed.
         while let Ok(piece) = self.pieces.recv() {
             self.start.extend(piece);
             let contents = Unpacker::new(self.start.as_slice()).map(|it| it.contents().clone());
@@ -127,11 +130,11 @@ impl Transfer {
         Err(outcome(self.fetching).err().unwrap_or_else(|| BackupError::Short.to_string()))
     }
 
-    /// Writes the backup into `sink`, and checks that it is complete. Its `file_bytes` are those
-    /// that `sink` has got.
+    /// Writes the backup to `sink`, and verifies that the backup is complete. The returned
+    /// `file_bytes` is the number of bytes written to `sink`.
     ///
     /// # Errors
-    /// It is not complete, or could not be fetched; the text gives the reason.
+    /// The backup is incomplete or the download failed. The error text contains the reason.
     pub(super) fn write_to(
         self,
         sink: &mut dyn Write,
@@ -155,7 +158,8 @@ impl Transfer {
             sink.write_all(&piece).map_err(unwritten)?;
             bytes += piece.len() as u64;
             progress.show("fetched", Unit::Bytes, bytes, None);
-            // The other thread ends before the last pieces are written.
+            // The send may fail, because the download thread exits before the last chunks are
+            // written.
             written.send(piece.len()).unwrap_or_default();
         }
         let checked = outcome(fetching)?;

@@ -16,7 +16,7 @@ use crate::settings::secret;
 /// The keys of `--backup-key-file`; none without it.
 pub(super) fn keys(layers: &Layers) -> Result<Keys, Failure> {
     let Some(given) = layers.get(KEY_FILE.name) else { return Ok(Keys::default()) };
-    // Any other error would repeat the value.
+    // Detect an inline key first, because any other error message would print the secret.
     if given.text.to_ascii_uppercase().contains(&format!("{}1", Keys::PREFIX)) {
         let place = given.place;
         return Err(Failure::usage(format!(
@@ -36,7 +36,7 @@ pub(crate) fn keygen(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let name = destination::name(&Layers::new(BACKUP_KEYGEN, vec![flags]))?;
     let fill = |sink: &mut dyn Write| Ok(sink.write_all(Keys::generate().as_bytes())?);
     if name == STANDARD {
-        // It may be appended to a file whose last line has no end, as stores of secrets give it.
+        // The key may be appended to a file without a final newline, as secret stores produce.
         writeln!(out)?;
         return fill(out);
     }

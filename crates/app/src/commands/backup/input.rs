@@ -21,28 +21,30 @@ const NEEDS_LOCATION: &str =
     "this flag requires a backup directory or an S3 prefix, not a single backup file";
 
 pub(crate) struct Input {
-    /// Its path or URL.
+    /// The path or URL of the backup.
     pub(crate) name: String,
-    /// `None` for a file of this machine that was named, which may be a pipe.
+    /// The backup's location and file. `None` for an explicitly named local file, which may be a
+    /// pipe.
     pub(super) stored: Option<(Box<dyn Destination>, File)>,
-    /// What its name says, if it was chosen as the newest.
+    /// The parsed file name, if the backup was selected as the newest.
     pub(super) chosen: Option<Name>,
-    /// If it was chosen as the newest: the others, the oldest first.
+    /// The other backups, oldest first, if this backup was selected as the newest.
     pub(super) earlier: Vec<(Name, File)>,
-    /// For a file that is not `stored`.
+    /// The decryption keys, used if `stored` is `None`.
     pub(super) keys: Keys,
 }
 
-/// Which backup is the newest, if there are some of several clusters.
+/// How to select the newest backup if a location contains backups of several clusters.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Newest {
     OfAll,
-    /// None. After a disaster, the newest may be that of a new, empty cluster.
+    /// Never choose between clusters. After a disaster, the newest backup may belong to a new,
+    /// empty cluster.
     OfOneCluster,
 }
 
 impl Input {
-    /// The backup that the argument `word` means.
+    /// Selects the backup specified by the positional argument `word`.
     pub(crate) fn of(layers: &Layers, word: &str, newest: Newest) -> Result<Self, Failure> {
         let missing = || Failure::usage(NO_BACKUP);
         let place = Place::of(layers, word)?.ok_or_else(missing)?;
@@ -61,7 +63,7 @@ impl Input {
         }
         let destination = place.destination(layers)?;
         let mut backups = place::backups_in(&*destination)?;
-        // Order matters: whoever may list a prefix may have no right to look above it.
+        // Order matters: a user who may list a prefix may not have permission to list its parent.
         if let Place::S3(location) = &place
             && backups.is_empty()
         {
@@ -101,7 +103,7 @@ impl Input {
         }
     }
 
-    /// Its size as it is stored, if that is known.
+    /// Returns the stored size of the backup, if known.
     pub(crate) fn bytes(&self) -> Option<u64> {
         match &self.stored {
             Some((_, file)) => Some(file.bytes),
@@ -110,7 +112,7 @@ impl Input {
         }
     }
 
-    /// Opens its content for reading.
+    /// Opens the backup for reading, and decrypts it if necessary.
     pub(crate) fn open(&self) -> Result<Box<dyn Read>, BackupError> {
         Ok(match &self.stored {
             Some((destination, file)) => destination.open(file)?,

@@ -15,15 +15,15 @@ use crate::output::moment;
 use crate::settings::layers::{Layers, Source};
 use crate::settings::path;
 
-/// An earlier backup has far more keys if it has more than this many times as many.
+/// A restore warns if an earlier backup has more than this multiple of the newest backup's keys.
 const FAR_MORE: u64 = 2;
-/// A restore looks at this many earlier backups, because each may cost a megabyte.
+/// The maximum number of earlier backups to check, because each check may read a megabyte.
 const EARLIER_MAX: usize = 200;
 
-/// Counts the keys of one backup after the other, and says why if it can't.
+/// Counts the keys in successive backups, and prints the reason if counting fails.
 pub(super) struct Counter<'a> {
     destination: &'a dyn Destination,
-    /// The destination has failed. Each further attempt might take minutes.
+    /// True after the destination has failed. Each further attempt might take minutes.
     has_given_up: bool,
 }
 
@@ -46,7 +46,7 @@ impl<'a> Counter<'a> {
     }
 }
 
-/// The kind of keys of which `earlier` has far more, with both numbers.
+/// Returns the kind of keys of which `earlier` has far more than `newest`, and both counts.
 fn loss(earlier: KeyCounts, newest: KeyCounts) -> Option<(&'static str, (u64, u64))> {
     let versioned = earlier.versioned_keys.zip(newest.versioned_keys).unwrap_or_default();
     let both = [("keys", (earlier.keys, newest.keys)), ("versioned keys", versioned)];
@@ -66,7 +66,7 @@ pub(super) fn warn_of_loss(layers: &Layers, backup: &Input, dir: &str) {
     let found = earlier.find_map(|it| Some((it, loss(counter.count(&it.1)?, counts)?)));
     let Some(((name, file), (kind, (then, now)))) = found else { return };
     let taken = moment::show(name.at_ms, quorate::env::real::env().clock.wall_ms());
-    // This restore goes on, so its own directory will be occupied.
+    // The current restore continues and fills `dir`, so suggest another directory.
     let dir = path::in_full(Path::new(dir)).display().to_string();
     let dir = format!("{}-{}", dir.trim_end_matches('/'), name.index);
     let command = restore_command(layers, &place::within(&**destination, &file.name), &dir);
@@ -78,7 +78,7 @@ pub(super) fn warn_of_loss(layers: &Layers, backup: &Input, dir: &str) {
     ));
 }
 
-/// The command that was given, for another `file` and `dir`.
+/// Returns the user's restore command with `file` and `dir` substituted.
 fn restore_command(layers: &Layers, file: &str, dir: &str) -> String {
     let mut command =
         format!("quorate backup restore {} --data-dir {}", for_shell(file), for_shell(dir));
@@ -86,7 +86,7 @@ fn restore_command(layers: &Layers, file: &str, dir: &str) -> String {
         layers.table.flags().filter(|flag| !matches!(flag.name, "file" | "data-dir" | "cluster"));
     let given = others.filter_map(|flag| layers.get(flag.name));
     for given in given.filter(|given| *given.source == Source::Flag) {
-        // A switch takes its value only in this form.
+        // A switch accepts a value only as `--flag=value`.
         let between = if matches!(given.text, "true" | "false") { "=" } else { " " };
         command.extend([" ", given.place.as_str(), between, for_shell(given.text).as_str()]);
     }

@@ -20,7 +20,7 @@ use crate::output::{self, moment};
 use crate::settings::layers::Layer;
 use crate::settings::tool;
 
-/// A line has so many of its entry's writes.
+/// The maximum number of writes shown for one log entry.
 const WRITES_MAX: usize = 16;
 /// The search skips this many unreadable files of a group. Each may take several timeouts.
 const SKIPPED_MAX: usize = 10;
@@ -28,7 +28,7 @@ const SKIPPED_MAX: usize = 10;
 /// Runs the command.
 ///
 /// # Errors
-/// The place has no archive, or one of its files is missing or unreadable.
+/// The location has no archive, or an archive file is missing or unreadable.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_LOG, flags, Protocol::Http)?;
@@ -59,7 +59,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     };
     let (end, last) = ends.max_by_key(|(end, _)| end.at_ms).ok_or_else(none)?;
     out.flush()?;
-    // Retention or a gap may have taken the start of the time that was asked for.
+    // Retention or a gap may have removed the start of the requested time range.
     let firsts = logs.iter().filter_map(|log| Some((log.first?, log)));
     let began =
         firsts.min_by_key(|(first, _)| first.at_ms).map_or_else(String::new, |(it, log)| {
@@ -93,7 +93,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 struct Log<'a> {
     group: &'a Group,
     entries: Entries<'a>,
-    /// The first entry that was looked at.
+    /// The first entry that was read.
     first: Option<Point>,
     next: Option<Line>,
     /// The number of files that could not be read.
@@ -110,7 +110,7 @@ struct Line {
 }
 
 impl Log<'_> {
-    /// An entry, as `--before` takes it.
+    /// Formats an entry's index in the syntax of `--before`.
     fn name(&self, index: u64) -> String {
         self.group.label().map_or_else(|| index.to_string(), |shard| format!("{shard}:{index}"))
     }
@@ -131,7 +131,7 @@ impl Log<'_> {
         }
     }
 
-    /// Finds the next entry with a write that `filter` lets through.
+    /// Advances to the next entry with a write that matches `filter`.
     fn advance(&mut self, filter: &Filter) -> Result<(), Failure> {
         self.next = None;
         while self.next.is_none()

@@ -15,13 +15,13 @@ use crate::settings::{self, period};
 const KEPT: std::ops::RangeInclusive<u64> = 1..=100_000;
 const PERIODS: std::ops::RangeInclusive<u64> = 0..=10_000;
 
-/// The plan of a node; `None` if it makes no backups. The destination is not touched: its outage
-/// must not keep the database from starting.
+/// Returns the node's backup plan, or `None` if backups are disabled. The destination is not
+/// accessed, because its outage must not prevent the database from starting.
 ///
 /// # Errors
 /// A setting is not valid.
 pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
-    // A typo must not wait until there is a bucket.
+    // Validate the S3 settings even if no bucket is configured, to report typos early.
     place::style(layers)?;
     place::role_source(layers)?;
     place::encryption(layers)?;
@@ -36,9 +36,10 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
             "backup-max-age",
             "archive-every",
         ];
-        // A file that `--print-config` has written names the defaults, too.
+        // A file written by `--print-config` also lists the defaults, so ignore default values.
         let defaults = Layer::of_defaults(SERVE);
-        // A stored value must outlast a pause of the backups, or the next one removes too many.
+        // Allow stored values while backups are disabled. If they had to be reset, the next backup
+        // would remove too many older ones.
         let given = |name| layers.get(name).filter(|it| *it.source != Source::Stored);
         let changed = |name| given(name).filter(|it| Some(it.text) != defaults.get(name));
         return match names.into_iter().find_map(changed) {
@@ -76,11 +77,12 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     Ok(Some(Plan { destination, every, retention, archive_every }))
 }
 
-/// Refuses a `plan` that removes backups sooner than `least`, that of the node's own settings. With
-/// a stolen password, one could otherwise empty the store and then remove its backups.
+/// Rejects a `plan` that removes backups sooner than `least`, the plan from the node's own
+/// settings. Otherwise, an attacker with a stolen password could erase the data and then its
+/// backups.
 ///
 /// # Errors
-/// It does, or there are no backups.
+/// `plan` has a shorter retention than `least`, or backups are not configured.
 pub(crate) fn check_keeps(plan: Option<&Plan>, least: Option<&Plan>) -> Result<(), Failure> {
     let (Some(plan), Some(least)) = (plan, least) else {
         return Err(Failure::usage(

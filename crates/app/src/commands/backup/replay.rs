@@ -17,7 +17,8 @@ use crate::output::table;
 use crate::settings::layers::Layers;
 use crate::settings::{self, path};
 
-/// Makes a node of the state at `target`. It is checked before the directory is touched.
+/// Creates a node from the state at `target`. The state is verified before the data directory is
+/// modified.
 pub(super) fn restore(
     layers: &Layers,
     (target, json): (Target, bool),
@@ -25,12 +26,13 @@ pub(super) fn restore(
 ) -> Result<Made, Failure> {
     let config = node.config;
     let destination = state::destination(layers, "file")?;
-    // That volume must have space for the data anyway, and the temporary directory may be memory.
+    // Use the data volume, which must fit the data anyway. The temporary directory may be in
+    // memory.
     let dir = path::in_full(&config.data_dir);
     let parent = dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
     let scratch = Scratch { parent, is_on_disk: config.keeps_on_disk(), handles_signals: false };
     let state = State::build(layers, &*destination, target, scratch)?;
-    // Order matters: the old cluster may have gone on during the replay.
+    // Order matters: the old cluster may have archived more entries during the replay.
     let end = archive::end_of_all(&*destination).map_err(failed)?;
     let restored = make_node(node, ("the replayed state", state.open()?), end)?;
     let Built { header, digest, ref backup, entries, end, .. } = state.built.root;
@@ -68,7 +70,7 @@ pub(super) fn restore(
     Ok((restored, facts, notice))
 }
 
-/// Where each shard has stopped, for programs and for people.
+/// Returns the final position of each shard as a JSON array and as a table.
 fn of_shards(shards: &[Built], parts: &[Part]) -> (Value, String) {
     let (mut objects, mut rows) = (Vec::new(), Vec::new());
     for ((built, Part { state, keys }), shard) in shards.iter().zip(parts).zip(1_u64..) {
@@ -129,7 +131,7 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
     )))
 }
 
-/// What the replay of one group has found.
+/// Returns the output fields for the replay of one Raft group.
 fn facts(replayed: &Replayed, json: bool) -> Vec<(&'static str, Value)> {
     let Replayed { from, to, digest, backups, backups_after_end, files, entries, .. } = *replayed;
     let mut facts = vec![

@@ -20,7 +20,8 @@ use crate::settings::path;
 /// The ids of clusters, and how many shards each has.
 type Clusters = BTreeMap<String, u16>;
 
-/// A policy from before the archive may allow only the names of backups.
+/// Treats a denied listing as empty, because an access policy that predates the archive may allow
+/// only the names of backups.
 fn unless_forbidden<T: Default>(listed: io::Result<T>) -> Result<T, Failure> {
     match listed {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
@@ -39,10 +40,10 @@ fn of_all<'a>(
     for (cluster, shards) in clusters {
         let has_shards = *shards > 0 || archive::has_split(destination, cluster).unwrap_or(false);
         let spans = match has_shards {
-            // A place that can't be listed is reported here.
+            // An inaccessible location is reported here.
             false => unless_forbidden(archive::spans(destination, cluster))?,
-            // They need the contents of files, and a list must work without the right to read
-            // those.
+            // These spans require reading files, and `backup list` must work without read
+            // permission.
             true => archive::spans_with_shards(destination, cluster).unwrap_or_else(|error| {
                 progress::say(&format!(
                     "can't list the restorable time ranges of cluster {cluster}: {error}"
@@ -56,7 +57,7 @@ fn of_all<'a>(
     Ok(all)
 }
 
-/// The spans of `clusters`, for programs.
+/// Returns the restorable time ranges of `clusters` as JSON.
 pub(super) fn as_json(
     destination: &dyn Destination,
     clusters: &Clusters,
@@ -71,7 +72,7 @@ pub(super) fn as_json(
     Ok(of_all(destination, clusters)?.into_iter().map(object).collect())
 }
 
-/// The same for people; nothing if there are none.
+/// Prints the restorable time ranges of `clusters` as a table, or nothing if there are none.
 pub(super) fn show(
     destination: &dyn Destination,
     clusters: &Clusters,
@@ -95,7 +96,7 @@ pub(super) fn show(
 pub(crate) fn is_outdated(backup: &Input) -> Result<bool, Failure> {
     let Some(((destination, file), name)) = backup.stored.as_ref().zip(backup.chosen.as_ref())
     else {
-        // A file that was named must be restorable without access to the files around it.
+        // An explicitly named file must be restorable without access to the files next to it.
         if let Err(error) = warn_about_named(backup) {
             progress::say(&format!("can't check the backup location for a log archive: {error}"));
         }
@@ -104,7 +105,8 @@ pub(crate) fn is_outdated(backup: &Input) -> Result<bool, Failure> {
     unless_forbidden(archive::goes_on_after(&**destination, &(name.clone(), file.clone())))
 }
 
-/// How far the clusters have gone whose files are beside `backup`, if it was chosen as the newest.
+/// Returns the latest point reached by any cluster in the location of `backup`, if `backup` was
+/// selected as the newest.
 pub(super) fn end_beside(backup: &Input) -> Result<Point, Failure> {
     match backup.stored.as_ref().filter(|_| backup.chosen.is_some()) {
         Some((destination, _)) => unless_forbidden(archive::end_of_all(&**destination)),

@@ -29,9 +29,9 @@ use crate::{settings, stop};
 
 pub(super) const NO_LOCATION: &str =
     "specify a directory or s3://BUCKET/PREFIX, or pass --config with a file that sets backup-to";
-/// How the names of scratch files and directories begin.
+/// The name prefix of temporary files and directories.
 const SCRATCH: &str = "quorate-replay-";
-/// How often a directory is removed while a replay may still write into it.
+/// The number of attempts to remove a directory into which a replay may still be writing.
 const REMOVALS_MAX: usize = 3;
 
 impl From<ArchiveError> for Failure {
@@ -48,7 +48,7 @@ pub(crate) fn refuse(layers: &Layers, names: &[&str], advice: &str) -> Result<()
 /// The target in `--before` or `--until`, if there is one.
 ///
 /// # Errors
-/// It is malformed, or there are two.
+/// The target is malformed, or both flags are given.
 pub(crate) fn target(layers: &Layers) -> Result<Option<Target>, Failure> {
     let until = layers.parse("until", |text| match text {
         "end" => Ok(Target::End),
@@ -60,7 +60,7 @@ pub(crate) fn target(layers: &Layers) -> Result<Option<Target>, Failure> {
     Ok(until.or(layers.parse("before", before)?))
 }
 
-/// An entry as `backup log` prints it: its INDEX, its SHARD:INDEX, or its time.
+/// Parses an entry as `backup log` prints it: INDEX, SHARD:INDEX, or a timestamp.
 fn before(text: &str) -> Result<Target, String> {
     if let Ok(at_ms) = archive::parse_time(text) {
         return Ok(Target::Until(at_ms.saturating_sub(1)));
@@ -129,14 +129,14 @@ pub(super) fn cluster(layers: &Layers, destination: &dyn Destination) -> Result<
     }))
 }
 
-/// Where a replay may keep what it needs.
+/// The temporary storage for a replay.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scratch<'a> {
     /// A directory that exists.
     pub(crate) parent: &'a Path,
-    /// The state is on the disk there, and not in memory.
+    /// True to keep the replayed state on disk in `parent` instead of in memory.
     pub(crate) is_on_disk: bool,
-    /// After the replay, the command ends by itself at a signal.
+    /// True if the command handles signals itself after the replay.
     pub(crate) handles_signals: bool,
 }
 
@@ -144,34 +144,35 @@ fn scratch_path(parent: &Path) -> PathBuf {
     parent.join(format!("{SCRATCH}{:016x}", quorate::env::real::env().rng.next_u64()))
 }
 
-/// A file without a name, so that nothing is left of it, however the process ends.
+/// Creates an unlinked temporary file, which disappears regardless of how the process exits.
 ///
 /// # Errors
-/// It can't be made in `parent`.
+/// The file can't be created in `parent`.
 pub(crate) fn unlinked_file(parent: &Path) -> Result<fs::File, Failure> {
     let (path, mut options) = (scratch_path(parent), OpenOptions::new());
     let file = options.read(true).write(true).create_new(true).mode(0o600).open(&path);
     file.and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(|it| within(parent, &it))
 }
 
-/// The private directory of a replay on the disk. Dropping it removes it, and so does a signal,
-/// which then ends the process: the state in it is not encrypted.
+/// The private directory of an on-disk replay. Its contents are unencrypted, so the directory is
+/// removed on drop, and also on a signal, which then terminates the process.
 pub(crate) struct EngineDir {
     path: PathBuf,
-    /// Has `path`, and the lock beside it.
+    /// The directory that contains `path` and the lock file.
     scratch: PathBuf,
     _lock: Box<dyn DirLock>,
 }
 
 impl EngineDir {
-    /// `None` for a replay in memory. Removes the directories of replays that were killed.
+    /// Creates the directory, or returns `None` for an in-memory replay. Also removes directories
+    /// left by replays that were killed.
     ///
     /// # Errors
-    /// It can't be made.
+    /// The directory can't be created.
     pub(crate) fn new(
         Scratch { parent, is_on_disk, handles_signals }: Scratch<'_>,
     ) -> Result<Option<Self>, Failure> {
-        // Whatever can't be locked is in use, or is another user's.
+        // A directory that can't be locked is in use or belongs to another user.
         for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
             if entry.file_name().to_string_lossy().starts_with(SCRATCH)
                 && entry.file_type().is_ok_and(|kind| kind.is_dir())
@@ -184,7 +185,7 @@ impl EngineDir {
             let signalled = path.clone();
             stop::at_signal(move || {
                 let is_replaying = signalled.exists();
-                // The replay goes on meanwhile, and may add a file.
+                // The replay is still running and may add a file, so repeat the removal.
                 (0..REMOVALS_MAX).for_each(|_| drop(fs::remove_dir_all(&signalled)));
                 is_replaying || !handles_signals
             })?;
@@ -214,7 +215,7 @@ impl Drop for EngineDir {
     }
 }
 
-/// Shows how far a replay is.
+/// Returns a callback that displays the progress of a replay.
 pub(crate) fn progress() -> impl FnMut(Step) {
     let mut progress = Progress::new();
     move |step| match step {
@@ -224,8 +225,8 @@ pub(crate) fn progress() -> impl FnMut(Step) {
     }
 }
 
-/// Shows the state of each group in `backup` to `take`, the root's first. Returns the root's
-/// header. What `take` makes of them counts only if this succeeds.
+/// Calls `take` with the state of each group in `backup`, root group first, and returns the root
+/// group's header. The results of `take` are valid only if this function succeeds.
 ///
 /// # Errors
 /// The backup can't be read or is damaged, or `take` has failed.
@@ -247,11 +248,12 @@ pub(crate) fn visit_backup(
     }
 }
 
-/// Builds the state of each group at `target`, and shows it to `take`, the root's first. What
-/// `take` makes of them counts only if this succeeds, because the digests are compared afterwards.
+/// Builds the state of each group at `target` and passes it to `take`, root group first. The
+/// results of `take` are valid only if this function succeeds, because digests are compared
+/// afterwards.
 ///
 /// # Errors
-/// A file is missing, damaged or foreign, or the archive does not have the target.
+/// A file is missing, damaged or from another cluster, or the archive does not contain the target.
 pub(crate) fn visit(
     layers: &Layers,
     destination: &dyn Destination,
@@ -309,13 +311,13 @@ fn warn_if_log_is_ahead(
 pub(crate) struct State {
     pub(crate) built: BuiltCluster,
     pub(crate) contents: Contents,
-    /// The part of each group.
+    /// The serialized states of the Raft groups, one after another.
     file: fs::File,
 }
 
 impl State {
     /// # Errors
-    /// As [`visit`].
+    /// Builds the state like [`visit`], and writes it to a temporary file.
     pub(crate) fn build(
         layers: &Layers,
         destination: &dyn Destination,
@@ -339,10 +341,11 @@ impl State {
         Ok(Self { built, contents, file })
     }
 
-    /// The backup from its start, and its size. An earlier reader must not be used any more.
+    /// Returns a reader at the start of the backup, and the backup's size. Invalidates earlier
+    /// readers.
     ///
     /// # Errors
-    /// The device failed.
+    /// An I/O error occurred.
     pub(crate) fn open(&self) -> Result<(Box<dyn Read>, Option<u64>), Failure> {
         let mut file = self.file.try_clone().map_err(failed)?;
         let bytes = file.rewind().and_then(|()| file.metadata()).map_err(failed)?.len();

@@ -21,7 +21,7 @@ pub(super) fn facts(restored: &Restored, json: bool) -> Vec<(&'static str, Value
     facts
 }
 
-/// Returns the paragraph for people.
+/// Returns the notice that the text output includes.
 pub(super) fn notice(restored: &Restored) -> String {
     let mut text = if restored.verified.shards == 0 { NO_EFFECT } else { MERGED }.to_owned();
     text.extend(notes(&restored.omissions).iter().map(|note| format!("Omitted: {note}\n")));
@@ -55,7 +55,7 @@ fn notes_about(content: Content, omissions: &Omissions) -> Vec<String> {
         | Content::ReplicatedSettings
         | Content::MemberPolicy => Vec::new(),
         Content::Quotas => omissions.quotas.iter().map(describe_quota).collect(),
-        // No restore keeps the first two, and the user has asked to remove the layout.
+        // No restore keeps node settings or members, and the user has asked to remove the layout.
         Content::NodeSettings | Content::Members | Content::ShardLayout => Vec::new(),
     }
 }

@@ -13,18 +13,18 @@ use crate::failure::Failure;
 use crate::settings::layers::Layers;
 use crate::stop::Stop;
 
-/// The place of a new object.
+/// The location of the S3 object to create.
 pub(super) struct Target {
     bucket: Bucket,
     name: String,
     url: String,
-    /// For reading back.
+    /// The keys that decrypt the object when it is read back.
     keys: Keys,
 }
 
 impl Target {
     /// # Errors
-    /// The bucket can't be used, or has the object already.
+    /// The bucket is inaccessible, or the object already exists.
     pub(super) fn of(layers: &Layers, location: &Location, keys: Keys) -> Result<Self, Failure> {
         let (parent, name) = place::split(location);
         let bucket = place::bucket(layers, parent)?;
@@ -37,8 +37,8 @@ impl Target {
         Ok(Self { bucket, name: name.to_owned(), url: location.to_string(), keys })
     }
 
-    /// Has `fetch` write the object, which appears only if that succeeds. It returns the size
-    /// of the object as `file_bytes`.
+    /// Calls `fetch` to write the object, which becomes visible only if `fetch` succeeds. `fetch`
+    /// returns the object's size as `file_bytes`.
     pub(super) fn upload(
         mut self,
         expected_bytes: u64,
@@ -47,9 +47,9 @@ impl Target {
     ) -> Result<Checked, Failure> {
         self.bucket.stop_when(move || stop.is_asked());
         let written = self.write(expected_bytes, fetch);
-        // A command that was killed has left one, and so has a beginning whose answer was lost.
+        // A killed command, or a lost response to starting an upload, leaves an incomplete upload.
         let aborted = self.bucket.abort_uploads(&self.name, &|name| name == self.name);
-        // Whoever may only write must not be warned each time.
+        // Do not warn on every run if the user only has write permission.
         if let Some(error) = aborted.err().filter(|it| it.kind() != ErrorKind::PermissionDenied) {
             progress::say(&format!(
                 "can't clean up incomplete multipart uploads in the bucket: {error}"
@@ -80,7 +80,7 @@ impl Target {
         format!("`quorate backup verify {}` checks whether the backup is intact", self.url)
     }
 
-    /// Not every server compares the checksums that it is sent.
+    /// Downloads and verifies the object, because not every S3 server validates upload checksums.
     fn read_back(&self, sent: &Checked) -> Result<(), Failure> {
         let (url, file) = (&self.url, File { name: self.name.clone(), bytes: sent.file_bytes });
         let read = || {
@@ -89,7 +89,7 @@ impl Target {
             let found = backup::check(&mut self.keys.decrypt(object)?);
             found.map(|found| Checked { file_bytes: file.bytes, ..found })
         };
-        // The way back may change a byte, too.
+        // Retry once, because the download itself may have corrupted the data.
         let outcome = read().or_else(|it| if is_unread(&it) { Err(it) } else { read() });
         let why = match outcome {
             Ok(found) if found == *sent => return Ok(()),
@@ -123,7 +123,7 @@ impl Target {
     }
 }
 
-/// Shows how much of an object is read.
+/// A reader that displays the progress of an object's download.
 struct Shown {
     object: Box<dyn Read>,
     progress: Progress,
@@ -138,7 +138,7 @@ impl Read for Shown {
     }
 }
 
-/// True if the error says nothing about the backup's bytes.
+/// Returns true for an I/O error, which does not imply that the backup is damaged.
 pub(super) fn is_unread(error: &BackupError) -> bool {
     matches!(error, BackupError::Io(_))
 }

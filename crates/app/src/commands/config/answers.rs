@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use crate::failure::Failure;
 use crate::output::table;
 
-/// Why a member has not answered with settings.
+/// The reason why a member did not return its settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Miss {
     Refused(String),
-    /// It can't be reached, or does not know the request.
+    /// The member is unreachable, or does not support the request.
     Silent(String),
 }
 
@@ -33,11 +33,11 @@ pub(super) enum Scope {
     Members,
 }
 
-/// The answers by the members' names.
+/// Each member's response, keyed by member name.
 #[derive(Debug, Default)]
 pub(super) struct Answers(pub(super) BTreeMap<String, Result<Settings, Miss>>);
 
-/// Each different text once, after the members that it is about.
+/// Returns one line for each distinct text, prefixed with the members to which the text applies.
 fn once_each<'a>(texts: impl Iterator<Item = (&'a String, &'a str)>) -> Vec<String> {
     let mut members = BTreeMap::<_, Vec<&str>>::new();
     texts.for_each(|(id, text)| members.entry(text).or_default().push(id));
@@ -112,7 +112,7 @@ impl Answers {
         json!({ "members": members, "different": self.different() })
     }
 
-    /// Members that agree in all about a setting share a row.
+    /// Returns the table rows. Members that report identical details for a setting share a row.
     fn rows(&self) -> Vec<Vec<String>> {
         let mut members = BTreeMap::<_, Vec<&str>>::new();
         for (id, Setting { name, value, source, after_restart, change, .. }) in self.settings() {

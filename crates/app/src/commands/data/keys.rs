@@ -22,7 +22,7 @@ use crate::output::table;
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::tool;
 
-/// How many of the largest or hottest are shown, unless the user says otherwise.
+/// The default number of largest or hottest keys to show.
 const TOP: usize = 20;
 
 /// `quorate keys`.
@@ -65,7 +65,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     table::lines(&headings, &rows).iter().try_for_each(|line| Ok(writeln!(out, "{line}")?))
 }
 
-/// Keys with a figure each, the lowest first.
+/// Keys paired with their size or access count, in ascending order.
 type Ranked = BTreeSet<(i64, Vec<u8>)>;
 
 /// Hands the keys that match to `take`, a page at a time.
@@ -90,7 +90,7 @@ fn bytes(value: &Value) -> Option<&[u8]> {
     if let Value::Bulk(bytes) = value { Some(bytes) } else { None }
 }
 
-/// False if it has printed nothing.
+/// Prints up to `most` keys that match `pattern`. Returns false if no key was printed.
 fn list(
     nodes: &mut Cluster,
     pattern: &[u8],
@@ -136,7 +136,7 @@ fn largest(nodes: &mut Cluster, pattern: &[u8], limit: usize) -> Result<Ranked, 
         for (key, reply) in keys.iter().zip(nodes.read_all(&reads, keys.len())?) {
             match reply {
                 Value::Int(bytes) => drop(largest.insert((bytes, key.to_vec()))),
-                // It was deleted meanwhile.
+                // The key was deleted after the scan.
                 Value::Nil => {}
                 other => return Err(unexpected(&other).into()),
             }
@@ -149,7 +149,7 @@ fn largest(nodes: &mut Cluster, pattern: &[u8], limit: usize) -> Result<Ranked, 
     Ok(largest)
 }
 
-/// Each node knows only the commands of its own clients.
+/// Collects hot keys from all members, because each node counts only its own clients' commands.
 fn hottest(nodes: &mut Cluster, pattern: &[u8]) -> Result<Ranked, Failure> {
     const ASKED: [&[u8]; 3] = [b"HOTKEYS", b"TOP", b"-1"];
     let (mut replies, info) = (vec![nodes.read(&ASKED)?], nodes.read(&[b"INFO", b"raft"])?);

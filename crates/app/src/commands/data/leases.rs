@@ -22,7 +22,7 @@ use crate::output::{self, Output, table};
 use crate::settings::layers::Layer;
 use crate::settings::tool;
 
-/// As the HTTP API has it: a string, or `{"base64":".."}`.
+/// Encodes `bytes` as the HTTP API does: as a string, or as `{"base64":".."}`.
 fn binary(bytes: &[u8]) -> Value {
     let encoded = |_| json!({ "base64": BASE64_STANDARD.encode(bytes) });
     str::from_utf8(bytes).map_or_else(encoded, Value::from)
@@ -46,21 +46,21 @@ fn show(
 /// `quorate leases`.
 ///
 /// # Errors
-/// They can't be read.
+/// The leases can't be read.
 pub(crate) fn leases(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(LEASES, flags, Protocol::Resp)?;
     let (output, mut nodes) = (output::chosen(&layers)?, tool::redis(&layers)?);
     let (mut rows, mut keys) = (Vec::new(), true);
     for id in read(&mut nodes, &LeaseList)??.leases {
         let lease = match read(&mut nodes, &LeaseTimeToLive { id, keys })? {
-            // It would be the same for each lease, with a record in the audit log.
+            // Stop requesting keys: every lease would be denied too, and add an audit log record.
             Err(Refusal::PermissionDenied(_)) if keys => {
                 keys = false;
                 read(&mut nodes, &LeaseTimeToLive { id, keys })??
             }
             answer => answer?,
         };
-        // Otherwise it has ended meanwhile.
+        // A negative TTL means that the lease has ended since it was listed.
         let Ok(left) = u64::try_from(lease.ttl).map(Duration::from_secs) else { continue };
         let named = match lease.keys.as_slice() {
             _ if !keys => "(not allowed)".to_owned(),
@@ -78,7 +78,8 @@ pub(crate) fn leases(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show(output, ("leases", &["LEASE", "TTL", "REMAINING", "KEYS"]), rows, out)
 }
 
-/// The lock for which `kv` contends. No list of locks exists: they are known by the form of keys.
+/// Returns the name of the lock for which `kv` contends. Locks are not registered anywhere, so they
+/// are recognized by the format of their keys.
 fn lock_of(kv: &KeyValue) -> Option<&[u8]> {
     kv.key.strip_suffix(&*lock::key(b"", kv.lease)).filter(|_| kv.lease != 0)
 }
@@ -86,7 +87,7 @@ fn lock_of(kv: &KeyValue) -> Option<&[u8]> {
 /// `quorate locks`.
 ///
 /// # Errors
-/// They can't be read.
+/// The locks can't be read.
 pub(crate) fn locks(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(LOCKS, flags, Protocol::Resp)?;
     let (output, mut nodes) = (output::chosen(&layers)?, tool::redis(&layers)?);

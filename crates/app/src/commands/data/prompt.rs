@@ -10,10 +10,11 @@ use rustyline::hint::{Hint, Hinter};
 use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
 
-/// What the line editor asks.
+/// Provides completions and hints to the line editor.
 pub(super) struct Prompt;
 
-/// The arguments that a command takes. Unlike a plain text, it is never inserted into the line.
+/// A hint that shows a command's arguments. Unlike a string hint, it is never inserted into the
+/// line.
 pub(super) struct Syntax(&'static str);
 
 /// The arguments and the summary of the command or subcommand that is exactly `words`.
@@ -27,7 +28,7 @@ fn described(words: &[&str]) -> Option<(&'static str, &'static str)> {
     }
 }
 
-/// The answer to `help` with these words.
+/// Returns the output of `help` for the command named by `words`.
 pub(super) fn help(words: &[&str]) -> String {
     let Some((syntax, summary)) = described(words) else {
         return "Type a Redis command. Tab completes command names, `help COMMAND` describes a \
@@ -37,7 +38,7 @@ pub(super) fn help(words: &[&str]) -> String {
     format!("{}\n  {summary}", format!("{} {syntax}", words.join(" ").to_uppercase()).trim_end())
 }
 
-/// Where the last word of `line` begins, and the names that it may become, in the user's case.
+/// Returns the offset of the last word in `line`, and its completions in the user's letter case.
 fn completions(line: &str) -> (usize, Vec<String>) {
     let (before, begun) = line.rsplit_once(' ').unwrap_or(("", line));
     let words = before.split_whitespace().skip_while(|word| word.eq_ignore_ascii_case("help"));

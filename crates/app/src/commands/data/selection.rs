@@ -14,13 +14,13 @@ use crate::failure::Failure;
 use crate::flags::table::REST_SEPARATOR;
 use crate::settings::layers::{Layers, Source};
 
-/// A hint is not worth a search through all keys, so it looks at so many keys or pages.
+/// The maximum number of keys or pages to check for a hint, which does not justify a full scan.
 const LOOKS_MAX: usize = 10;
 
-/// The words that were given as `name`.
+/// Returns the values of the positional argument `name`.
 ///
 /// # Errors
-/// With `--quoted-input`, one has wrong quotes.
+/// `--quoted-input` is set and a value is quoted incorrectly.
 pub(super) fn words(layers: &Layers, name: &str) -> Result<Vec<Vec<u8>>, Failure> {
     let Some(given) = layers.get(name) else { return Ok(Vec::new()) };
     let is_quoted = layers.is_on("quoted-input")?;
@@ -42,7 +42,7 @@ pub(super) fn words(layers: &Layers, name: &str) -> Result<Vec<Vec<u8>>, Failure
 /// Whether the command is about versioned keys.
 ///
 /// # Errors
-/// It has a flag for the other key space.
+/// A flag was given that applies only to the other key space.
 pub(super) fn is_versioned(layers: &Layers) -> Result<bool, Failure> {
     let is_versioned = layers.is_on("versioned")?;
     let (names, advice) = if is_versioned {
@@ -50,25 +50,25 @@ pub(super) fn is_versioned(layers: &Layers) -> Result<bool, Failure> {
     } else {
         (&["revision", "history", "prefix", "lease"][..], "versioned keys: add --versioned")
     };
-    // A variable or a file may name a database for all commands.
+    // Check only flags, because a variable or a file may set a database for all commands.
     match names.iter().filter_map(|name| layers.get(name)).find(|it| *it.source == Source::Flag) {
         Some(given) => Err(Failure::usage(format!("{} applies only to {advice}", given.place))),
         None => Ok(is_versioned),
     }
 }
 
-/// Whether the other key space is looked at. A named user may lack the right, and each refusal is
-/// a record in the audit log, which a script would fill.
+/// Returns whether to check the other key space for a hint. A named user may lack permission, and
+/// each denial adds an audit log record, so a script would flood that log.
 pub(crate) fn wants_hint(layers: &Layers) -> bool {
     layers.get("user").is_none() || io::stderr().is_terminal()
 }
 
-/// Some keys, in the forms of both key spaces.
+/// A set of keys, expressed both as a versioned key range and as a Redis glob pattern.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Selection {
-    /// It has them all, and maybe others.
+    /// A range that contains all selected keys, and possibly others.
     pub(super) range: KeyRange,
-    /// It matches exactly them.
+    /// A pattern that matches exactly the selected keys.
     pub(super) pattern: Vec<u8>,
 }
 
@@ -83,7 +83,8 @@ impl Selection {
         }
     }
 
-    /// The keys that match. Its range is small, because a user needs the right to all of that.
+    /// Selects the keys that match `pattern`. The range is kept narrow, because the user needs
+    /// permission for the entire range.
     pub(super) fn of_pattern(pattern: Vec<u8>) -> Self {
         let start = glob::literal_prefix(&pattern).to_vec();
         let is_prefix = start != pattern;
@@ -114,8 +115,8 @@ impl Selection {
     }
 }
 
-/// The way to `missed`, if the other key space has some of them. The command has its result
-/// already, so a failure here only means that there is no hint.
+/// Returns a hint if the other key space contains any of the `missed` keys. The command already has
+/// its result, so a failure here only suppresses the hint.
 pub(super) fn hint(
     layers: &Layers,
     nodes: &mut Cluster,

@@ -26,18 +26,18 @@ use crate::settings::tool;
 
 const HISTORY_LINES_MAX: usize = 1000;
 
-/// What became of a line.
+/// The outcome of running one input line.
 #[derive(PartialEq, Eq)]
 enum Ran {
     Well,
-    /// The error is shown.
+    /// The line failed, and the error has been printed.
     Failed,
     Quit,
 }
 
 struct Shell {
     nodes: Cluster,
-    /// The connection has said HELLO.
+    /// True if HELLO has been sent on the connection.
     is_greeted: bool,
     is_raw: bool,
     transaction: Transaction,
@@ -47,14 +47,14 @@ struct Shell {
 enum Transaction {
     None,
     Open,
-    /// Its connection has broken. The rest of its commands must not run without the others.
+    /// The connection broke during the transaction, so its remaining commands must not run.
     Lost,
 }
 
 /// `quorate shell`.
 ///
 /// # Errors
-/// No node answers; or, without a terminal, a line has failed.
+/// No node responds, or a line fails in non-interactive mode.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(SHELL, flags, Protocol::Resp)?;
     let mut command = words(&layers, "command")?;
@@ -89,7 +89,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 }
 
 fn has_password(line: &str) -> bool {
-    // A line that can't be split may be a mistyped one of these.
+    // A line with invalid quoting may still be a mistyped command with a password.
     let words = quorate_resp::words_of(line.as_bytes());
     let words = words.unwrap_or_else(|| line.split_whitespace().map(Vec::from).collect());
     let args = OwnedArgs::new(&words);
@@ -97,7 +97,7 @@ fn has_password(line: &str) -> bool {
     spec.is_some_and(|spec| quorate_resp::secrets_from(spec.id, args.as_args()) < words.len())
 }
 
-/// The next reply, however long it takes: the command may be one that waits.
+/// Waits for the next reply without a timeout, because the command may block.
 fn next_reply(connection: &mut Connection) -> Outcome<Value> {
     loop {
         if let Some(value) = connection.arrived()? {
@@ -164,9 +164,9 @@ impl Shell {
                 Err(ReadlineError::Eof) => return Ok(()),
                 Err(error) => return Err(failed(error)),
             };
-            // Pasted lines come together. As one command, `DEL a` and `GET b` would delete b.
+            // Pasted lines arrive together. Run as one command, `DEL a` and `GET b` would delete b.
             for line in lines.split(['\n', '\r']) {
-                // At once, because Ctrl-C ends the process while a command waits.
+                // Save the history immediately, because Ctrl-C exits while a command blocks.
                 if !has_password(line)
                     && editor.add_history_entry(line).map_err(failed)?
                     && let Some(Err(error)) =
@@ -199,7 +199,7 @@ impl Shell {
     fn connection(&mut self) -> Result<&mut Connection, Failure> {
         if !self.is_greeted {
             self.nodes.prefer_one_that_serves();
-            // In RESP3, maps and texts can be told from lists and strings.
+            // RESP3 distinguishes maps from arrays, and verbatim text from other strings.
             self.nodes.read(&[b"HELLO", b"3"])?;
             self.is_greeted = true;
         }
@@ -272,7 +272,7 @@ impl Shell {
         match (id, words.get(1)) {
             (Some(Id::Multi), _) if is_ok => self.transaction = Transaction::Open,
             (Some(Id::Reset), _) => {
-                // It has logged the connection out.
+                // RESET has logged the connection out.
                 (self.nodes.db, self.transaction, self.is_greeted) = (0, Transaction::None, false);
                 self.nodes.leave();
             }

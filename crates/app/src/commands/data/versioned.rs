@@ -22,7 +22,7 @@ use crate::failure::Failure;
 use crate::settings;
 use crate::settings::layers::Layers;
 
-/// The answer of a node, which may be a refusal.
+/// A node's response to a request, which may be a refusal.
 type Answer<R> = Outcome<Result<<R as Request>::Response, Refusal>>;
 
 fn reply(value: Value) -> Reply {
@@ -32,29 +32,29 @@ fn reply(value: Value) -> Reply {
         Value::Bulk(bytes) => Reply::Bulk(bytes),
         Value::Array(items) => Reply::Array(items.into_iter().map(reply).collect()),
         Value::Nil => Reply::Nil,
-        // No response has this, so it is refused as unexpected.
+        // No valid response contains this value, so parsing rejects it as unexpected.
         _ => Reply::Ok,
     }
 }
 
-/// Sends a read, to the next node if one fails.
+/// Sends a read, and retries on the next node after a failure.
 pub(super) fn read<R: Request>(nodes: &mut Cluster, request: &R) -> Answer<R> {
     let value = nodes.read(&Vec::from_iter(request.args().as_args().iter_from(0)))?;
     Ok(R::parse(reply(value)))
 }
 
-/// Sends a write, and never again if it may have taken effect.
+/// Sends a write, which is never retried if it may have taken effect.
 fn write<R: Request>(nodes: &mut Cluster, request: &R) -> Answer<R> {
     let value = nodes.write(&Vec::from_iter(request.args().as_args().iter_from(0)))?;
     Ok(R::parse(reply(value)))
 }
 
-/// The keys of `range` without their values.
+/// Returns a request for the keys in `range` without their values.
 pub(super) fn names(range: KeyRange) -> RangeRequest {
     RangeRequest { keys_only: true, ..RangeRequest::new(range) }
 }
 
-/// The value of `--revision`; 0 for the present.
+/// Returns the value of `--revision`, or 0 for the current revision.
 pub(super) fn revision(layers: &Layers) -> Result<i64, Failure> {
     let given = layers.parse("revision", |it| settings::number(it, 1..=i64::MAX.unsigned_abs()))?;
     Ok(given.unwrap_or(0).cast_signed())
@@ -126,8 +126,8 @@ pub(super) fn get(
     Ok(is_found)
 }
 
-/// Prints the changes up to the revision of `request`, as `quorate watch` does. They are read from
-/// the history of all keys, because only that leads to a key that was deleted.
+/// Prints the changes up to the revision of `request`, as `quorate watch` does. The changes come
+/// from the history of all keys, because a deleted key can be found only there.
 fn history(
     nodes: &mut Cluster,
     request: &RangeRequest,
@@ -150,7 +150,7 @@ fn history(
         changes.start_revision = match read(nodes, &changes)? {
             Err(Refusal::Compacted { revision: oldest }) if changes.start_revision == 1 => {
                 say(&format!("the history before revision {oldest} is compacted"));
-                // Of that history, each key still has its last value.
+                // Of the compacted history, only the last value of each key remains.
                 each(
                     nodes,
                     RangeRequest { revision: oldest.min(last), ..request.clone() },
@@ -175,9 +175,9 @@ fn history(
 
 /// The lease that a new key gets.
 pub(super) enum Lease {
-    /// This one; 0 for none.
+    /// An existing lease, or 0 for no lease.
     Given(i64),
-    /// A new one for so many seconds.
+    /// A new lease with this TTL in seconds.
     New(i64),
 }
 
@@ -214,8 +214,8 @@ pub(super) fn set(nodes: &mut Cluster, mut put: Put, lease: &Lease) -> Result<()
     };
     let answer = write(nodes, &put)?;
     if answer.is_err() && matches!(lease, Lease::New(_)) {
-        // WITHIN without a pattern needs no rights, and spares a lease that has got the key after
-        // all. If this fails, the lease ends by itself.
+        // WITHIN without a pattern needs no permissions, and keeps the lease if the key was
+        // attached after all. If the revocation fails, the lease eventually expires.
         drop(nodes.write(&[b"VKV.LEASE", b"REVOKE", put.lease.to_string().as_bytes(), b"WITHIN"]));
     }
     Ok(answer.map(drop)?)

@@ -30,11 +30,11 @@ const ALL: [Server; 12] = [
 #[derive(Debug, Default)]
 pub(super) struct Servers {
     target: Target,
-    /// Those that know the version, in words.
+    /// A description of the servers that support the file's RDB version.
     by_version: &'static str,
-    /// Those of them that load what was seen so far.
+    /// The servers that can load all content seen so far.
     left: Vec<Server>,
-    /// Why the others don't. Each reason has removed at least one.
+    /// Why the other servers can't load the file. Each reason has excluded at least one server.
     reasons: Vec<String>,
     /// The first key that a server can load only with its JSON module.
     json_key: Option<String>,
@@ -55,7 +55,7 @@ impl Servers {
         Self { target, by_version, left, reasons: Vec::new(), json_key: None }
     }
 
-    /// Removes the servers for which `refusal` has a reason against `what`.
+    /// Removes each server for which `refusal` returns a reason. `what` names the rejected content.
     fn narrow(&mut self, what: &str, refusal: impl Fn(Server) -> Option<String>) {
         let mut refusing = Vec::<(String, Vec<Server>)>::new();
         self.left.retain(|server| {
@@ -123,7 +123,7 @@ impl Servers {
         self.reasons.iter().cloned().chain(json).collect()
     }
 
-    /// The error, if no server is left.
+    /// Returns an error message if no target server can load the file.
     pub(super) fn refusal(&self) -> Option<String> {
         let reasons = self.reasons.join("\n  ");
         let text = format!(
@@ -133,7 +133,7 @@ impl Servers {
         self.are_none().then_some(text)
     }
 
-    /// Those that load the file, in words.
+    /// Describes the servers that can load the file.
     pub(super) fn loading(&self) -> String {
         let servers =
             if self.reasons.is_empty() { self.by_version.to_owned() } else { listed(&self.left) };
@@ -145,7 +145,7 @@ impl Servers {
     }
 }
 
-/// Such as "Redis 7.0 to Redis 7.4, Valkey 9.0".
+/// Formats `servers` as ranges, such as "Redis 7.0 to Redis 7.4, Valkey 9.0".
 fn listed(servers: &[Server]) -> String {
     let is_next = |one: &Server, next: &Server| {
         matches!((one, next), (Redis(..), Redis(..)) | (Valkey(..), Valkey(..)))

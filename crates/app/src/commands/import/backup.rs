@@ -28,9 +28,9 @@ use crate::settings::layers::{Given, Layers, Source};
 use crate::settings::{path, tool};
 use crate::stop::Stop;
 
-/// A file's kind shows within so many bytes.
+/// The number of leading bytes that suffice to identify a file's format.
 const START_BYTES: u64 = 64;
-/// The flags for other sources.
+/// The flags that do not apply to an import from a backup.
 const FOREIGN: [&str; 9] = [
     "follow",
     "cut-over",
@@ -43,7 +43,7 @@ const FOREIGN: [&str; 9] = [
     "skip-user",
 ];
 
-/// True if SOURCE is a backup, or a place with backups.
+/// Returns true if SOURCE is a backup or a location that contains backups.
 ///
 /// # Errors
 /// SOURCE is missing, and the location in `--config` can't replace it.
@@ -66,7 +66,7 @@ pub(super) fn is_source(layers: &Layers) -> Result<bool, Failure> {
     if is_from_config || has_target || text == STANDARD || text.starts_with(Location::SCHEME) {
         return Ok(true);
     }
-    // What is wrong with it is reported as for any other source.
+    // An invalid path is reported later, as for any other source.
     let Ok(path) = path::resolve(text) else { return Ok(false) };
     let path = Path::new(&path);
     if path.is_dir() {
@@ -103,7 +103,7 @@ fn mode(layers: &Layers) -> Result<Mode, Failure> {
     }
 }
 
-/// Ends at a signal.
+/// A file whose reads fail once a signal has requested a shutdown.
 struct Stoppable(fs::File, Stop);
 
 impl Read for Stoppable {
@@ -152,7 +152,7 @@ fn write_backup(
     Ok((input.name, header))
 }
 
-/// The same for the state of an archive at `target`.
+/// Writes the keys of the archived state at `target`. Returns the source's name and header.
 fn write_replayed(
     layers: &Layers,
     target: Target,

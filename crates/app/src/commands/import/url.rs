@@ -18,7 +18,7 @@ pub(super) const FORMS: &str = "a server URL has the form \
                                 TLS, and etcd:// or etcds:// for etcd";
 const ESCAPES: &str = "in a password, write ? as %3F, @ as %40, & as %26 and # as %23";
 
-/// Options with which clients check a certificate less, or not at all.
+/// URL options that weaken or disable certificate verification in client libraries.
 const CHECKS: [&str; 9] = [
     "sslcertreqs",
     "sslcheckhostname",
@@ -40,11 +40,12 @@ pub(super) struct Url {
     pub(super) host: String,
     port: u16,
     pub(super) db: Option<u64>,
-    /// The files for TLS.
+    /// The path of the CA file for TLS.
     pub(super) ca: Option<String>,
     pub(super) certificate: Option<String>,
     pub(super) key: Option<String>,
-    /// The options of [`CHECKS`] that it has. The certificate is checked whatever they say.
+    /// The options from [`CHECKS`] in the URL. The certificate is verified regardless of their
+    /// values.
     pub(super) checks: Vec<String>,
     /// Options that concern only the application's client.
     pub(super) ignored: Vec<String>,
@@ -127,7 +128,7 @@ impl Url {
     }
 
     fn option(&mut self, name: &str, value: &str) -> Result<(), String> {
-        // Each library spells them in its own way.
+        // Normalize the name, because client libraries spell these options differently.
         let word = name.to_ascii_lowercase().replace(['_', '-', '.', '[', ']'], "");
         let text = Some(value.to_owned()).filter(|value| !value.is_empty());
         match word.as_str() {
@@ -149,7 +150,7 @@ impl Url {
             "sslcertfile" | "ssllocalcert" => self.certificate = text,
             "sslkeyfile" | "ssllocalpk" => self.key = text,
             word if CHECKS.contains(&word) => self.checks.push(name.to_owned()),
-            // It may ask for more than the import would check without it.
+            // An unknown TLS option may request a check that the import does not perform.
             word if word.contains("ssl") || word.contains("tls") => {
                 return Err(format!(
                     "the TLS option {name} in the URL is not known; remove it. Configure TLS with \
@@ -163,7 +164,8 @@ impl Url {
     }
 }
 
-/// True if what stands before the last `@` may as well be a server, and the `@` in an option.
+/// Returns true if the text before the last `@` could also be a server address followed by an
+/// option whose value contains the `@`.
 fn is_server_with_option(login: &str) -> bool {
     let (front, more) = login.split_at(login.find(['/', '?']).unwrap_or(login.len()));
     more.split_once('?').is_some_and(|(_, query)| query.contains('='))

@@ -43,7 +43,7 @@ const USER_COLUMNS: [Column<'_>; 6] = [
 /// Runs the command.
 ///
 /// # Errors
-/// The flags are wrong, or no member answers.
+/// The flags are invalid, or no member responds.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(CLIENTS, flags, Protocol::Resp)?;
     let wanted = Wanted::of(&layers, &["command", "client", "user", "node"])?;
@@ -67,7 +67,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     list.show(&wanted, &[(&by.to_uppercase(), by, plain), ("COUNT", "count", plain), MEMORY], out)
 }
 
-/// All connections except the one that has asked.
+/// Returns a row for each connection, except this command's own connection.
 fn rows<'a>(node: &str, replies: &'a [Value]) -> Result<Vec<Row>, &'a Value> {
     let [own, Value::Bulk(list)] = replies else {
         return Err(replies.last().unwrap_or(&Value::Nil));

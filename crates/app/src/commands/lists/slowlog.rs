@@ -29,13 +29,13 @@ const ORDERS: [(&str, &str); 4] = [
     ("total", "total_us"),
     ("time", "at_ms"),
 ];
-/// A table shows so many characters of a command.
+/// The maximum number of characters of a command that a table shows.
 const COMMAND_CHARS_MAX: usize = 80;
 
 /// Runs the command.
 ///
 /// # Errors
-/// The flags are wrong, or no member answers.
+/// The flags are invalid, or no member responds.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(SLOWLOG, flags, Protocol::Resp)?;
     let wanted = Wanted::of(&layers, &["command", "client", "node"])?;

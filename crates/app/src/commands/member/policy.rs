@@ -18,14 +18,14 @@ use crate::settings::layers::Layers;
 const NO_POLICY: &str = "no policy: every node that joins gets a vote, unless it has --learner, \
     and only an operator replaces a lost one";
 
-/// Where the cluster in `view` differs from its policy, and what to do.
+/// Describes each way in which the cluster in `view` violates its policy, with advice.
 pub(super) fn unmet(view: &Membership) -> Vec<String> {
     let voters = Vec::from_iter(view.voters().map(|it| (it.id.as_str(), it.zone_name())));
     let unmet = view.known_policy().map(|policy| policy.unmet(&voters)).unwrap_or_default();
     unmet.into_iter().map(|(found, advice)| format!("{found}; {advice}")).collect()
 }
 
-/// True if the flags change a setting. Wrong ones are refused before any node is asked.
+/// Validates the flags before any node is contacted. Returns true if they change a policy setting.
 pub(super) fn check_flags(layers: &Layers) -> Result<bool, Failure> {
     let changes = MemberPolicy::SETTINGS.iter().any(|name| layers.get(name).is_some());
     if changes && layers.is_on("remove")? {
@@ -77,7 +77,7 @@ pub(super) async fn run(
     Ok(advice.iter().try_for_each(|text| writeln!(out, "\n{text}"))?)
 }
 
-/// The policy for people, as the flags that set it.
+/// Formats the policy as the flags that would set it.
 pub(crate) fn line(policy: &MemberPolicy) -> String {
     let flags = policy.settings().map(|(name, value)| format!("--{name} {value}"));
     format!("policy: {}", Vec::from_iter(flags).join(" "))

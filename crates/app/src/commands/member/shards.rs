@@ -43,30 +43,30 @@ pub(super) async fn must_wait(env: &Env, server: &Server) -> Result<bool, Failur
     }
 }
 
-/// True if `shard` has given `member` the role that it has in the root.
+/// Returns true if `member` has the role in `shard` that corresponds to its role in the root group.
 fn has_followed(shard: &Shard, member: &Member) -> bool {
     let replica = shard.members.iter().find(|replica| replica.id == member.id);
     if let Some(placed) = &shard.placement {
         let votes = replica.is_some_and(|replica| replica.voter);
         let is_there = replica.is_some_and(|replica| replica.alive);
-        // The placement gives the votes of a learner to other machines, one after the other.
+        // Placement moves a learner's shard votes to other nodes, one at a time.
         let should = placed.contains(&member.id) && !member.stays_learner();
-        // A replica for reads keeps a learner of as many shards as a machine can have.
+        // A read replica keeps a learner for each shard, up to the per-node shard limit.
         let learns = member.stays_learner()
             && member.alive
             && usize::from(shard.shard) <= MACHINE_SHARDS_MAX;
         return votes == should && (is_there || !(should || learns));
     }
     let Some(replica) = replica else {
-        // A node adds itself to the shards, so one that is down can't be waited for.
+        // A node adds itself to the shards, so do not wait for a node that is down.
         return !member.voter && !member.alive && shard.leader.is_some();
     };
-    // A voter that is not alive may be the one whose name the new node has taken.
+    // An unreachable voter may be the old node whose name the new node has taken.
     replica.voter == member.voter && (!replica.voter || replica.alive)
 }
 
-/// Waits for the answer to the removal of `member`, and then as long as its shards move away. The
-/// node that is asked may be that member, and end before it answers.
+/// Waits for the response to the removal of `member`, and then until its shard replicas have moved
+/// away. The contacted node may be that member, and may exit before it responds.
 pub(super) async fn empty(
     watch: &mut Watch<'_>,
     member: &Member,
@@ -75,7 +75,7 @@ pub(super) async fn empty(
     let env = watch.env;
     let showing = async {
         loop {
-            // The answer says what is wrong.
+            // Ignore errors here, because the response to the removal reports them.
             drop(watch.until(|_| false).await);
         }
     };
@@ -103,7 +103,7 @@ pub(super) async fn empty(
     }
 }
 
-/// Waits until `name` has in every shard the role that it has in the root.
+/// Waits until the member `name` has the same role in every shard as in the root group.
 pub(super) async fn wait(watch: &mut Watch<'_>, name: &str) -> Result<(), Failure> {
     let env = watch.env;
     let (mut last_state, mut moved_at, mut progress) = (None, env.clock.now(), Progress::new());
@@ -120,13 +120,13 @@ pub(super) async fn wait(watch: &mut Watch<'_>, name: &str) -> Result<(), Failur
         }
         progress.show_with(|| format!("{name}: {done} of {all} shards have applied the change"));
         if let Some(member) = member.filter(|_| all > 0) {
-            // Only the member itself knows how far it has got with the data of a shard.
+            // Only the member itself knows how much of a shard's data it has received.
             let mut own =
                 ask_member(watch, member, &operations::shards()).await.unwrap_or_default();
             own.shards.retain(|it| lagging.contains(&it.shard) && it.role == "learner");
             let copied =
                 Vec::from_iter(own.shards.iter().map(|it| (it.applied, it.arriving_bytes)));
-            // The votes that it gives up arrive on other machines.
+            // A member that gives up its votes makes progress by moving replicas to other nodes.
             let changes = watch.view(&operations::changes()).await.unwrap_or_default();
             let is_moving = changes.moves.iter().any(|it| it.from.as_ref() == Some(&member.id));
             let state = Some((done, copied, is_moving.then_some(changes.machines)));

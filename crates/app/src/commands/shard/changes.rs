@@ -18,12 +18,12 @@ use crate::failure::Failure;
 
 /// If a node does not respond to a read within this time, the next node is asked.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// An order is repeated for so long: through an election, and the restart of a single node.
+/// How long an operation is retried. This covers an election or the restart of a single node.
 const REPEATED: Duration = Duration::from_secs(20);
-/// Longer than a node takes to say that an order waits.
+/// The request timeout, which is longer than a node takes to report that an operation is waiting.
 const ANSWERED: Duration = Duration::from_secs(40);
 
-/// The node that was given, and the other members.
+/// Polls the cluster through the specified node, and fails over to the other members.
 pub(crate) struct Watch<'a> {
     pub(crate) env: &'a Env,
     pub(crate) server: &'a Server,
@@ -99,7 +99,7 @@ impl Watch<'_> {
                     // Nodes may have joined or left.
                     self.members().await;
                 }
-                // A node that loads a snapshot shows its progress only in its sizes.
+                // While a node loads a snapshot, only its data sizes show progress.
                 let sizes = waits_for.is_none().then(|| changes.machines.clone());
                 let step = changes.progress.as_ref().map(|progress| progress.step.clone());
                 let state = Some((changes.version, step, sizes));
@@ -131,7 +131,7 @@ pub(crate) fn shard_map(changes: &Changes) -> Result<ShardMap, Failure> {
     })
 }
 
-/// A node's text, for a terminal.
+/// Escapes text from a node for display in a terminal.
 pub(super) fn plain(text: &str) -> String {
     shown::text(text.as_bytes())
 }

@@ -28,7 +28,7 @@ const FIRST_SPLIT: [&str; 5] = [
     NO_EMBEDDED_MEMBERS,
 ];
 
-/// The side effects of growing to `shards`, which even a script prints.
+/// Returns the side effects of growing to `shards`, which are printed even in non-interactive use.
 pub(super) async fn growth_warnings(
     watch: &Watch<'_>,
     before: &Changes,

@@ -45,8 +45,9 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Runs the cluster's checks, watches the traffic if the rules for any key would change, and
-    /// returns the consequences. Returns `None` for a default namespace that is not whole.
+    /// Runs the cluster's checks, monitors the traffic if the rules for any key would change, and
+    /// returns the consequences. Returns `None` for a default namespace that is already spread by
+    /// slot.
     pub(super) async fn review(
         &self,
         watch: &Watch<'_>,

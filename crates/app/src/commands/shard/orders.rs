@@ -46,7 +46,7 @@ enum Order {
 }
 
 impl Order {
-    /// Returns the order as a request that may create or spread a namespace.
+    /// Returns the operation as a request that may create or spread a namespace.
     fn request(&self) -> Option<Request<'_>> {
         match self {
             Self::Grow { shards, force } => Some(Request::grow(&[], *shards, *force)),
@@ -97,7 +97,7 @@ fn order(layers: &Layers) -> Result<Order, Failure> {
 /// Runs the command of `table`.
 ///
 /// # Errors
-/// The flags are wrong, the cluster refuses, or the change does not end.
+/// The flags are invalid, the cluster rejects the operation, or the operation does not finish.
 pub(crate) fn run(
     table: &'static CommandTable,
     flags: Layer,
@@ -157,7 +157,7 @@ pub(crate) fn run(
     })
 }
 
-/// The irreversible consequences of `order`, if it has any. Fails if it would be refused.
+/// Returns the irreversible consequences of `order`. Fails if the cluster would reject it.
 async fn preview(
     watch: &Watch<'_>,
     before: &Changes,
@@ -185,7 +185,7 @@ fn with_force_flag(failure: Failure) -> Failure {
 /// What a command prints when it has finished.
 #[derive(Debug)]
 pub(super) struct Outcome {
-    /// Lines that precede `done` in the output for people.
+    /// Lines that precede `done` in the text output.
     details: Vec<String>,
     done: String,
     /// The JSON output, apart from `done`.

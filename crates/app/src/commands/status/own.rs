@@ -6,28 +6,28 @@ use quorate_client::members::{Answer, Asked, Members};
 use quorate_client::redis::connection::{Info, text};
 use quorate_client::report::Report;
 
-/// Of [`Row::cells`].
+/// The column headings for [`Row::cells`].
 pub(crate) const HEADINGS: [&str; 4] = ["ENGINE", "VERSION", "MEMORY", "DISK-FREE"];
 
-/// A member's answer.
+/// The status that a member reports about itself.
 #[derive(Clone, Debug)]
 pub(crate) struct Own {
     pub(crate) report: Report,
     pub(crate) engine: String,
-    /// `None` if it can't tell.
+    /// The free disk space, or `None` if the member does not report it.
     pub(crate) disk_free_bytes: Option<u64>,
 }
 
-/// A member that was asked.
+/// The result of querying one member.
 #[derive(Debug)]
 pub(crate) struct Row {
     pub(crate) id: String,
     pub(crate) addr: String,
-    /// Its answer, or why there is none.
+    /// The member's status, or the reason why the query failed.
     pub(crate) own: Result<Own, String>,
 }
 
-/// Asks all `members`, or `only` one.
+/// Queries all `members`, or only the member named by `only`.
 ///
 /// # Errors
 /// No member has that name.
@@ -57,7 +57,7 @@ impl Row {
         ]
     }
 
-    /// The line that marks it, if it has not answered.
+    /// Returns a line that reports the failure if the member did not respond.
     pub(crate) fn silence(&self) -> Option<String> {
         self.own.as_ref().err().map(|why| format!("{} does not answer: {why}", self.id))
     }

@@ -17,7 +17,7 @@ const HEADINGS: [&str; 9] =
 /// With more leaders, `--watch` only counts them.
 const LEADERS_NAMED_MAX: usize = 6;
 
-/// The sums, a table, the troubles of members, and the splits and moves.
+/// Formats the totals, the shard table, the members' problems, and the splits and moves.
 pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
     let shards = Shard::among(reports);
     let mut changes = changes(reports);
@@ -55,7 +55,7 @@ pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
     [lines, changes].concat()
 }
 
-/// The splits and moves, and their obstacles. The root's leader knows most about them.
+/// Describes the splits and moves and their obstacles, preferably from the root group's leader.
 pub(crate) fn changes(reports: &[&Report]) -> Vec<String> {
     let best = best(reports).into_iter();
     best.flat_map(|it| it.changes.iter().chain(&it.obstacles)).cloned().collect()
@@ -71,7 +71,7 @@ pub(super) fn votes_of(member: &Member, reports: &[&Report]) -> Vec<u16> {
     Shard::among(reports).into_iter().filter(votes).map(|it| it.shard.0).collect()
 }
 
-/// The entries that `member` lacks. Only the leader knows them.
+/// Returns how many entries `member` lags behind. Only the shard's leader knows this.
 fn behind(shard: &Shard, member: &Member) -> Option<u64> {
     (shard.own.is_leaders() && member.matched > 0).then_some(member.lag)
 }
@@ -96,7 +96,7 @@ fn row(shard: &Shard) -> Vec<String> {
     ]
 }
 
-/// Who leads which shards, in one line; `None` without shards.
+/// Summarizes in one line which nodes lead which shards. Returns `None` without shards.
 pub(crate) fn leaders(reports: &[&Report]) -> Option<String> {
     let shards = Shard::among(reports);
     let led = shards.iter().map(|it| (it.shard, it.leader().map(|it| it.id.as_str())));

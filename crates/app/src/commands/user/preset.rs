@@ -74,7 +74,7 @@ impl Preset {
         self.rules_in(&CURRENT, patterns)
     }
 
-    /// Returns true if this or an earlier release gives `rules` to a user with this preset.
+    /// Returns true if this preset produces `rules` in this or an earlier release.
     pub(super) fn has_created(self, patterns: &[String], rules: &str) -> bool {
         let mut definitions = [&CURRENT].into_iter().chain(&EARLIER);
         definitions.any(|definition| self.rules_in(definition, patterns) == rules)

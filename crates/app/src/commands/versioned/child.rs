@@ -9,8 +9,8 @@ use std::task::Poll;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
 use tokio::signal::unix::{self, SignalKind};
 
-/// The signals that would end this process. They are caught, so that the command does not go on
-/// without the lock.
+/// Handlers for the signals that would terminate this process. Catching them prevents the child
+/// from continuing to run without the lock.
 pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
@@ -18,7 +18,8 @@ impl Signals {
         let catch = |it: Signal| Ok((it, unix::signal(SignalKind::from_raw(it.as_raw()))?));
         let usual = [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT];
         let all = usual.into_iter().chain([Signal::USR1, Signal::USR2, Signal::ALARM]);
-        // A signal that `nohup` ignores would reach the command if it were caught here.
+        // Leave ignored signals alone. Otherwise, a signal that `nohup` ignores would reach the
+        // child.
         let ignored = ignored();
         let wanted = all.filter(|signal| ignored >> (signal.as_raw() - 1) & 1 == 0);
         wanted.map(catch).collect::<io::Result<_>>().map(Self)
@@ -34,14 +35,15 @@ impl Signals {
     }
 }
 
-/// A bit for each signal that this process ignores; none on a system that does not tell.
+/// Returns a bit mask of the signals that this process ignores, or 0 if the system does not report
+/// it.
 fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
 }
 
-/// The exit code that shells give to a process that this signal has ended.
+/// Returns the exit code that shells report for a process terminated by `signal`.
 pub(super) fn code_of(signal: i32) -> u8 {
     u8::try_from(128 + signal).unwrap_or(u8::MAX)
 }
@@ -49,8 +51,8 @@ pub(super) fn code_of(signal: i32) -> u8 {
 /// A running command.
 pub(super) struct Child {
     process: process::Child,
-    /// It has a process group of its own, so that a signal reaches what it has started, too. At a
-    /// terminal it stays in ours, because only that group may read from there.
+    /// True if the child has its own process group, so that signals also reach its descendants. At
+    /// a terminal the child stays in our group, because only that group may read from the terminal.
     has_group: bool,
 }
 
@@ -63,7 +65,7 @@ impl Child {
         Ok(Self { process: command.spawn()?, has_group })
     }
 
-    /// Its exit code, if it has ended.
+    /// Returns the child's exit code, or `None` while it runs.
     pub(super) fn code(&mut self) -> io::Result<Option<u8>> {
         Ok(self.process.try_wait()?.map(|status| match status.signal() {
             Some(signal) => code_of(signal),
@@ -71,7 +73,7 @@ impl Child {
         }))
     }
 
-    /// Passes on a signal that this process got, unless the terminal has sent it to both.
+    /// Forwards a signal to the child, unless the terminal has already sent it to both processes.
     pub(super) fn forward(&self, signal: Signal) {
         if self.has_group || ![Signal::INT, Signal::QUIT].contains(&signal) {
             self.send(signal);
@@ -88,12 +90,12 @@ impl Child {
         }
     }
 
-    /// True while something that it has started still runs.
+    /// Returns true while any process in the child's process group is still running.
     pub(super) fn has_rest(&self) -> bool {
         self.has_group && test_kill_process_group(Pid::from_child(&self.process)).is_ok()
     }
 
-    /// Kills what it has started and left behind.
+    /// Kills the processes that remain in the child's process group.
     pub(super) fn kill_rest(&self) {
         if self.has_group {
             self.send(Signal::KILL);

@@ -36,33 +36,33 @@ use crate::flags::table::REST_SEPARATOR;
 use crate::settings::layers::Layer;
 use crate::settings::tool;
 
-/// The variables that the command gets.
+/// The environment variables that are passed to the child process.
 pub(crate) const VARIABLES: [&str; 2] = ["QUORATE_LOCK_TOKEN", "QUORATE_LOCK_KEY"];
 
-/// The lock was still taken: `EX_TEMPFAIL`.
+/// The exit code if another client still holds the lock: `EX_TEMPFAIL`.
 const TAKEN_CODE: u8 = 75;
-/// Our own failure, and a command that can't be run or is not found: as with `timeout` and `env`.
+/// The exit code for a failure of `quorate lock` itself. This and the following codes, for a
+/// command that can't be run or found, match `timeout` and `env`.
 const FAILED_CODE: u8 = 125;
 const CANNOT_RUN_CODE: u8 = 126;
 const NOT_FOUND_CODE: u8 = 127;
 
-/// How often the clock and the command are looked at. A timer would not notice that the machine has
-/// slept.
+/// How often the clock and the child are polled. A timer would not notice a system suspend.
 const TICK: Duration = Duration::from_millis(20);
-/// For the grant and the revocation: longer than a node waits for a leader.
+/// The timeout for granting and revoking the lease. It is longer than a node waits for a leader.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 struct Lease<'a> {
     cluster: &'a Cluster,
     id: String,
     ttl: Duration,
-    /// The path of the lock.
+    /// The URL path of the lock.
     lock: String,
     /// The fencing token, once the lock is held.
     token: OnceCell<String>,
-    /// Until when the lease certainly exists.
+    /// The time until which the lease is guaranteed to exist.
     until: Cell<Mono>,
-    /// The cluster has said that the lease or the lock is gone.
+    /// True once the cluster has reported that the lease or the lock key is gone.
     is_gone: Cell<bool>,
     /// Why the last renewal has failed.
     failure: RefCell<String>,
@@ -125,7 +125,8 @@ impl<'a> Lease<'a> {
         }
     }
 
-    /// The time between two renewals, for each of them, and between SIGTERM and SIGKILL.
+    /// Returns the renewal interval, which is also the renewal timeout and the delay between
+    /// SIGTERM and SIGKILL.
     fn step(&self) -> Duration {
         self.ttl / 5
     }
@@ -138,7 +139,7 @@ impl<'a> Lease<'a> {
         self.until.get().since(self.now())
     }
 
-    /// Why nothing may be done under the lock any more.
+    /// Returns the reason why the lock must be considered lost, if there is one.
     fn loss(&self) -> Option<String> {
         if self.is_gone.get() {
             return Some(
@@ -150,7 +151,7 @@ impl<'a> Lease<'a> {
         (self.left() <= self.step()).then(why)
     }
 
-    /// Never ends.
+    /// Renews the lease periodically. This future never completes.
     async fn renew(&self) -> Result<(), Failure> {
         let line = format!("POST /v1/versioned/leases/{}/keep-alive", self.id);
         while !self.is_gone.get() {
@@ -170,7 +171,7 @@ impl<'a> Lease<'a> {
         pending().await
     }
 
-    /// Notices that somebody has deleted the lock's key.
+    /// Detects whether another client has deleted the lock's key.
     async fn check_holder(&self) {
         let Some(token) = self.token.get() else { return };
         let line = format!("GET {}?consistency=linearizable", self.lock);
@@ -180,7 +181,7 @@ impl<'a> Lease<'a> {
         }
     }
 
-    /// If it fails, the lock is free when the lease ends.
+    /// Revokes the lease. If that fails, the lock is released when the lease expires.
     async fn revoke(&self) {
         let line = format!("DELETE /v1/versioned/leases/{}", self.id);
         let revoking = self.cluster.ask_any(&line, &Value::Null, PATIENCE.min(self.step()));
@@ -212,7 +213,8 @@ impl<'a> Lease<'a> {
         self.supervise(child, signals).await
     }
 
-    /// Asks for the lock at the node in use. The same lease keeps its place at the next node.
+    /// Requests the lock from the current node. After a failover, the same lease keeps its position
+    /// in the queue.
     async fn acquire(&self, wait: Option<Duration>) -> Result<Value, Failure> {
         let deadline = wait.map(|wait| self.now() + wait);
         let (mut late_failures, mut is_told) = (0, false);
@@ -224,7 +226,7 @@ impl<'a> Lease<'a> {
             let line = format!("POST {}?lease={}{wait}", self.lock, self.id);
             let changes = self.cluster.nodes.changes();
             let asking = self.cluster.ask(&line, &Value::Null, Duration::MAX);
-            // Only the renewals show that a node is frozen.
+            // This request blocks, so only the lease renewals can detect a frozen node.
             let left = async {
                 while self.cluster.nodes.changes() == changes && self.loss().is_none() {
                     sleep(TICK).await;
@@ -239,7 +241,7 @@ impl<'a> Lease<'a> {
                     return Err(Failure::Code(TAKEN_CODE, Some(text)));
                 }
                 Ok(answer) if answer.status != 409 => return answer.success().map_err(lost),
-                // After the deadline each node is asked once.
+                // After the deadline, try each node once.
                 Err(why) if is_late && late_failures + 1 >= self.cluster.nodes.addrs().len() => {
                     return Err(lost(why));
                 }
@@ -267,7 +269,8 @@ impl<'a> Lease<'a> {
                 child.forward(signal);
                 is_signalled = true;
             }
-            // Order matters: a command that is found to have ended may have run until just now.
+            // Order matters: poll the child before checking the lock, because it may have only just
+            // exited.
             let code = child.code();
             if let Some(why) = self.loss().filter(|_| kill_at.is_none()) {
                 message = Some(format!("the lock was lost, so the command was stopped: {why}"));
@@ -277,7 +280,8 @@ impl<'a> Lease<'a> {
                 kill_at = Some(self.until.get().min(self.now() + self.step()));
             }
             match (code, kill_at) {
-                // A shell ends at once on a signal, while what it has started may still shut down.
+                // A shell exits immediately on a signal, while its children may still be shutting
+                // down.
                 (Ok(Some(_)), None) if is_signalled && child.has_rest() => {
                     if self.now() >= *rest_until.get_or_insert(self.now() + self.ttl) {
                         child.kill_rest();

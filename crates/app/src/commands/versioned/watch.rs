@@ -26,15 +26,16 @@ use crate::output::{self, Output};
 use crate::settings::layers::Layer;
 use crate::settings::{self, tool};
 
-/// A node sends something every six seconds. One that is silent for longer is frozen or cut off.
+/// A node sends data every six seconds, so a node that is quiet this long is frozen or partitioned.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// The longest event, which is a whole revision.
+/// The maximum size of an event, which contains a whole revision.
 const LINE_BYTES_MAX: usize = 1 << 30;
-/// The longest answer that is not a stream.
+/// The maximum size of an error response.
 const PROBLEM_BYTES_MAX: u64 = 1 << 20;
 /// The pause after all nodes have failed.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
-/// While a watch is silent, Redis' keys are looked at so often: the user may set one meanwhile.
+/// While the watch has no events, Redis keys are checked for a hint at this interval, because the
+/// user may set one in the meantime.
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
 const LOOKS_MAX: usize = 300;
 
@@ -42,7 +43,7 @@ type Reader = BufReader<Box<dyn Stream>>;
 
 /// Why a stream has ended.
 enum End {
-    /// Another node, or this one later, may go on.
+    /// The watch can resume on another node, or later on the same node.
     Broken(String),
     /// The command ends.
     Over(Result<(), Failure>),
@@ -62,7 +63,8 @@ struct Watch<'a> {
     left: u64,
     output: Output,
     out: &'a mut dyn Write,
-    /// Failures since a node has last served the watch; `None` before the first one has.
+    /// The number of failures since a node last served the watch, or `None` if none has served it
+    /// yet.
     failures: Option<usize>,
     /// True until a change is printed.
     may_hint: &'a Cell<bool>,
@@ -71,7 +73,7 @@ struct Watch<'a> {
 /// Runs the command.
 ///
 /// # Errors
-/// No node serves the watch at the beginning, or one refuses it.
+/// No node accepts the watch initially, or a node rejects it.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(WATCH, flags, Protocol::Http)?;
     let number =
@@ -101,8 +103,8 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     Executor::new()?.run(first(watch.on_any(&cluster), hint))
 }
 
-/// Waits until Redis' keys have one of those that are watched, and tells whether the versioned keys
-/// have none. `None` if that can't be found out, or no longer matters.
+/// Waits until a Redis key matches the watched key or prefix, and returns true if no versioned key
+/// matches. Returns `None` if the check fails or no longer matters.
 async fn is_only_in_redis(
     cluster: &Cluster,
     (key, is_prefix): (&str, bool),
@@ -112,7 +114,7 @@ async fn is_only_in_redis(
         may_hint.get().then_some(())?;
         let line = format!("GET {path}limit=1&prefix={}", http::segment(key));
         let page = cluster.ask_any(&line, &Value::Null, SILENCE_MAX).await.ok()?.success().ok()?;
-        // A key comes first among those that begin with it.
+        // An exact match sorts first among the keys with that prefix.
         Some(page.pointer("/keys/0/key").is_some_and(|first| is_prefix || first == key))
     };
     for _ in 0..LOOKS_MAX {
@@ -156,7 +158,7 @@ impl Watch<'_> {
         server: &Server,
     ) -> Result<std::convert::Infallible, End> {
         let from = self.from.map(|from| format!("&from={from}")).unwrap_or_default();
-        // With HTTP/1.0 the events come without the frames of chunks.
+        // HTTP/1.0 delivers the events without chunked transfer encoding.
         let line = format!("GET /v1/versioned/watch?{}{from} HTTP/1.0", self.query);
         let sent = in_time(server.send(&cluster.env, &line, &Value::Null)).await?;
         let mut reader = BufReader::new(sent.map_err(End::Broken)?);
@@ -179,7 +181,7 @@ impl Watch<'_> {
         match name {
             b"change" | b"progress" => {}
             b"ended" => return Err(End::Broken(text(data, "reason").map_err(End::Broken)?.into())),
-            // The next request is refused, with the reason.
+            // The node rejects the next request, and reports the reason then.
             b"compacted" => {
                 return Err(End::Broken(
                     "the watch has fallen behind, and its next revision was compacted".to_owned(),
@@ -215,13 +217,13 @@ impl Watch<'_> {
     }
 }
 
-/// A string, or `{"base64":".."}`.
+/// Decodes a JSON string or `{"base64":".."}` into bytes.
 fn bytes(value: &Value) -> Option<Vec<u8>> {
     let encoded = || BASE64_STANDARD.decode(value.get("base64")?.as_str()?).ok();
     value.as_str().map(Vec::from).or_else(encoded)
 }
 
-/// What an answer means that is not a stream.
+/// Interprets a response that is not an event stream.
 async fn refusal(mut answer: Vec<u8>, reader: Reader) -> io::Result<End> {
     in_time(reader.take(PROBLEM_BYTES_MAX).read_to_end(&mut answer)).await??;
     let answer = http::read(&answer).map_err(io::Error::other)?;
@@ -233,7 +235,8 @@ async fn refusal(mut answer: Vec<u8>, reader: Reader) -> io::Result<End> {
     Ok(if may_pass { End::Broken(why) } else { End::Over(Err(Failure::other(why))) })
 }
 
-/// A whole line. The time limit is for each part of it, so that a slow link can bring a long one.
+/// Reads a complete line. The timeout applies to each read, so that a long line can arrive over a
+/// slow link.
 async fn read_line(reader: &mut Reader) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     while !line.ends_with(b"\n") {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-/// With its name and scale, the line fits into 80 columns.
+/// The number of samples shown, chosen so that the line with its name and scale fits 80 columns.
 const SAMPLES_MAX: usize = 50;
 
 /// The newest samples; `None` for a round without one.
@@ -18,7 +18,7 @@ impl Plot {
         self.0.push_back(sample);
     }
 
-    /// Only zero has the lowest bar, so that a stall shows beside a low rate.
+    /// Formats the chart. Only zero gets the lowest bar, to distinguish a stall from a low rate.
     pub(super) fn line(&self, name: &str) -> String {
         let most = self.0.iter().flatten().copied().max().unwrap_or_default();
         let bar = |sample: &Option<u64>| {

@@ -24,7 +24,7 @@ impl Speed {
         Self { slowdown, since: (Instant::now(), Mono::default()) }
     }
 
-    /// Goes on from the present time at another speed.
+    /// Changes the speed, continuing from the clock's current time.
     pub(super) fn change(&mut self, slowdown: u32) {
         let now = Instant::now();
         *self = Self { slowdown, since: (now, self.at(now)) };
@@ -47,7 +47,7 @@ pub(super) struct SlowClock {
 
 impl Clock for SlowClock {
     fn now(&self) -> Mono {
-        // The real time is read under the lock. Otherwise a change could make this go backwards.
+        // Read the real time under the lock, or a speed change could make the clock go backwards.
         self.speed.borrow().at(Instant::now())
     }
 

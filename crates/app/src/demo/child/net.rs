@@ -20,9 +20,9 @@ use tokio::time::{Instant, Sleep};
 use super::LINK_DELAY;
 use crate::demo::pipe::Orders;
 
-/// How often a connection that waits looks at the orders again.
+/// How often a waiting connection rechecks the injected faults.
 const RECHECK: Duration = Duration::from_millis(50);
-/// The writer waits while this many bytes are under way.
+/// Writes block while this many bytes are delayed.
 const DELAYED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 pub(super) struct FaultyNet {
@@ -62,17 +62,17 @@ impl Net for FaultyNet {
     }
 }
 
-/// A connection to another member. Delayed bytes move on whenever it is polled, and a member always
-/// waits to read from its links.
+/// An outgoing connection to another member. Delayed bytes are delivered whenever the connection is
+/// polled, which suffices because a member always has a read pending on its links.
 struct Link {
     real: Box<dyn Stream>,
     addr: String,
     orders: watch::Receiver<Orders>,
-    /// The writes that are under way, and when each was made.
+    /// The delayed writes, each with the time at which it was made.
     delayed: VecDeque<(Instant, Vec<u8>)>,
     delayed_bytes: usize,
     timer: Pin<Box<Sleep>>,
-    /// Bytes were dropped, so the connection breaks when the cut ends.
+    /// True if bytes were dropped, in which case the connection resets when the partition heals.
     has_gap: bool,
 }
 
@@ -91,7 +91,7 @@ impl Link {
         if self.orders.borrow().is_slow { LINK_DELAY } else { Duration::ZERO }
     }
 
-    /// Writes what is due, and has the task woken when there may be more to do.
+    /// Writes the delayed bytes that are due, and schedules a wake-up if more work may follow.
     fn deliver(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.has_gap && !self.is_cut() {
             return Err(io::ErrorKind::ConnectionReset.into());
@@ -162,7 +162,7 @@ impl AsyncWrite for Link {
         Poll::Ready(self.deliver(cx).map(|()| bytes.len()))
     }
 
-    /// Does not wait for delayed bytes: they count as sent, like those in a socket's buffer.
+    /// Flushes without waiting for delayed bytes, which count as sent like data in a socket buffer.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.real).poll_flush(cx)
     }
@@ -203,7 +203,7 @@ mod tests {
 
     use super::*;
 
-    /// The orders, and the dialler's and the acceptor's end of a connection.
+    /// Returns the fault controls, and the connecting and accepting ends of a connection.
     async fn connection() -> (watch::Sender<Orders>, Box<dyn Stream>, Box<dyn Stream>) {
         let (sender, orders) = watch::channel(Orders::default());
         let net = FaultyNet { real: quorate_env::real::env().net, orders };

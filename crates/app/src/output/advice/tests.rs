@@ -88,7 +88,8 @@ fn every_command_in_a_message_parses_and_stands_between_backticks() {
         for (at, _) in text.match_indices("quorate ") {
             let (before, after) = (&text[..at], &text[at + "quorate ".len()..]);
             let command = after.split(['`', '"']).next().unwrap();
-            // `{` begins a part that is filled in, and `"` a text that is put between backticks.
+            // `{` starts a format placeholder, and `"` starts a string that is later put in
+            // backticks.
             let is_right = if !before.ends_with('`') {
                 let mut named = COMMANDS.iter().filter(|it| command.starts_with(it.name));
                 before.ends_with('"') || named.all(|table| table.flag("addr").is_none())

@@ -9,7 +9,7 @@ use crate::flags::table::{Flag, Offer};
 use crate::settings::layers::{Layers, Source};
 use crate::settings::live;
 
-/// Besides addresses and files, members are expected to differ in these.
+/// The settings that are expected to differ between members, in addition to addresses and files.
 const PER_NODE: [&str; 9] = [
     "id",
     "zone",
@@ -118,7 +118,8 @@ impl Keeper {
         }
     }
 
-    /// `now` are the sources as they were last read, `next` those that a restart would find.
+    /// Describes the setting `flag`. `now` has the sources as last read, and `next` has the sources
+    /// that a restart would read.
     fn of_flag(&self, flag: &Flag, now: &Layers, next: &Layers) -> Setting {
         let (name, change) = (flag.name, flag.change);
         let in_force = if change == Change::Restart { &self.started } else { now };

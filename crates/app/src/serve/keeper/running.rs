@@ -22,7 +22,7 @@ pub(crate) struct Running {
     pub(super) node: Node,
     /// The memory of the machine or the control group when the node started.
     pub(super) memory_capacity_bytes: u64,
-    /// With shards, this speaks for all members of the process.
+    /// The node's API. With shards, it covers all replicas in the process.
     api: Rc<dyn Api>,
     pub(super) resp: Rc<quorate_resp::PerThreadServer>,
     pub(super) http: Arc<quorate_http::Server>,
@@ -52,18 +52,18 @@ impl Running {
         }
     }
 
-    /// The settings of this node that only CONFIG has.
+    /// Returns the names of the node's CONFIG settings that have no flag.
     pub(super) fn names_without_flag(&self) -> Vec<String> {
         let names = self.defaults.keys().filter(|name| SERVE.flag(&live::name_of(name)).is_none());
         names.cloned().collect()
     }
 
-    /// The default of one of those.
+    /// Returns the value that the CONFIG setting `name` had at startup.
     pub(super) fn default(&self, name: &str) -> String {
         self.defaults.get(name).cloned().unwrap_or_default()
     }
 
-    /// Refuses what this member can't do although others may.
+    /// Rejects a change that this member can't apply, even if other members can.
     pub(super) fn check(&self, effect: &Effect, is_forced: bool) -> Result<(), String> {
         let status = self.api.status();
         let used = status.engine_memory_bytes.saturating_sub(status.engine_waiting_bytes);
@@ -71,7 +71,7 @@ impl Running {
         match *effect {
             Effect::Connections(connections) => self.resp.check_connections_max(connections),
             Effect::Memory(_) if is_forced || self.is_on_disk() => Ok(()),
-            // `4mb` for `4gb` would empty a cache.
+            // A typo such as `4mb` for `4gb` would empty a cache.
             Effect::Memory(bytes) if bytes < used && is_lower(bytes) => Err(format!(
                 "the data already uses {}, so a max-memory of {} means that {}. To lower the \
                  limit anyway, add --force",

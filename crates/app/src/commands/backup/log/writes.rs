@@ -15,11 +15,11 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::settings::layers::{Layers, items};
 
-/// What is shown of a write.
+/// The maximum number of words shown for a write.
 const WORDS_MAX: usize = 8;
 const WORD_BYTES_MAX: usize = 256;
 
-/// The command of Redis that does the same, if users may know it by that name.
+/// Returns the name of the equivalent Redis command, by which users may know the command.
 fn known_as(id: Id) -> Option<&'static str> {
     Some(match id {
         Id::KvDelete
@@ -36,7 +36,7 @@ fn known_as(id: Id) -> Option<&'static str> {
     })
 }
 
-/// True if `name` means the command `spec`: `acl` means ACL.PUT, too.
+/// Returns true if `name` selects the command `spec`. For example, `acl` also selects ACL.PUT.
 fn is_called(spec: &Spec, name: &str) -> bool {
     let names = [Some(spec.name), spec.name.split('.').next(), known_as(spec.id)];
     names.into_iter().flatten().any(|known| known.eq_ignore_ascii_case(name))
@@ -46,13 +46,13 @@ fn is_called(spec: &Spec, name: &str) -> bool {
 pub(super) struct Written<'a> {
     logged: LoggedWrite<'a>,
     spec: &'static Spec,
-    /// Its versioned keys.
+    /// The versioned keys that the write affects.
     range: Option<&'a KeyRange>,
 }
 
 impl Written<'_> {
-    /// Its name as the client has sent it. A large result is logged in steps, of which the last has
-    /// that name.
+    /// Returns the command name that the client sent. A large result is logged in several steps,
+    /// and the last step records that name.
     fn sent_as(&self) -> &[u8] {
         match self.spec.id {
             Id::StagePublish => self.logged.args.at(3),
@@ -71,7 +71,7 @@ impl Written<'_> {
         self.spec.key_positions(self.logged.args).map(|at| self.logged.args.at(at))
     }
 
-    /// True if it may have changed a key that matches.
+    /// Returns true if the write may have changed a key that matches `pattern`.
     fn touches(&self, pattern: &[u8]) -> bool {
         match self.range {
             Some(range) if range.is_single() => glob::matches(pattern, &range.key),
@@ -129,7 +129,7 @@ impl Written<'_> {
     }
 }
 
-/// A write, for people and for programs. No byte of it can control a terminal.
+/// A write formatted for text and JSON output. It contains no terminal control characters.
 #[derive(Debug, Serialize)]
 pub(super) struct Shown {
     /// `None` for versioned keys.
@@ -148,14 +148,15 @@ impl fmt::Display for Shown {
     }
 }
 
-/// `--command` and `--key`.
+/// The filter specified by `--command` and `--key`.
 pub(super) struct Filter {
     commands: Vec<String>,
     pattern: Option<Vec<u8>>,
 }
 
 impl Filter {
-    /// A name that can't be in a log is refused: an empty answer would say that nobody has sent it.
+    /// Parses the filter. Rejects a command name that never appears in a log, because an empty
+    /// result would suggest that no client sent the command.
     pub(super) fn of(layers: &Layers) -> Result<Self, Failure> {
         let is_logged =
             |spec: &&Spec| spec.is_write() && !spec.flags.has(Flags::TRIED | Flags::SEEKS);
@@ -176,7 +177,7 @@ impl Filter {
         Ok(Self { commands: commands.unwrap_or_default(), pattern })
     }
 
-    /// Gives the writes of `logged` that match to `take`.
+    /// Calls `take` for each write in `logged` that matches the filter.
     pub(super) fn each_match(&self, logged: LoggedWrite<'_>, take: &mut dyn FnMut(&Written<'_>)) {
         if logged.is_continuation() {
             return;
