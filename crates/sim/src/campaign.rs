@@ -35,14 +35,14 @@ pub struct Campaign {
     /// The command families of the swarm. If they are not specified, each seed of the
     /// [`SWARM_PROFILES`] and of a campaign without a profile chooses its own.
     pub families: Option<Families>,
-    /// Whether the nodes' disks are honest.
+    /// Whether the nodes' disks persist the data that they report as synced.
     pub disks: Disks,
-    /// Only this part of the plan and of the cluster is run.
+    /// If set, only this subset of the fault plan and of the cluster is run.
     pub cut: Option<Cut>,
     /// A planted bug that must be found.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<quorate_consensus::planted::Planted>,
-    /// Runs each seed twice; both runs must be the same.
+    /// Runs each seed twice to check that the simulation is deterministic.
     pub twice: bool,
     /// Shrinks a failing seed before showing it.
     pub shrinks: bool,
@@ -67,7 +67,7 @@ impl Default for Campaign {
     }
 }
 
-/// The profiles that use the swarm by default. The other profiles aim at one mechanism.
+/// The profiles that use the swarm workload by default. Each other profile targets one mechanism.
 pub const SWARM_PROFILES: &[&str] = &["policy", "shards", "growth"];
 
 /// How many failing seeds are shrunk; the others most likely have the same cause.
@@ -77,9 +77,9 @@ const SHRUNK_MAX: u64 = 3;
 /// control, which must fail.
 pub const CONTROL: &str = "beyond-judged";
 
-/// If the search for an order is given up on a group of keys, nothing is proved for these keys.
-/// That should hardly ever happen. One in this many seeds is accepted; more mean that the workload
-/// is too large for the search.
+/// The campaign tolerates one undecided key group per this many seeds. A group is undecided if the
+/// linearizability search gives up, which proves nothing about its keys. A higher rate means that
+/// the workload is too large for the search.
 const SEEDS_PER_UNDECIDED: u64 = 100;
 
 /// The result of one seed.
@@ -87,30 +87,31 @@ const SEEDS_PER_UNDECIDED: u64 = 100;
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// The cluster.
+    /// A description of the cluster.
     pub setup: String,
-    /// It has shards.
+    /// Whether the cluster is sharded.
     pub has_shards: bool,
-    /// It grows.
+    /// Whether the cluster grows during the run.
     pub grows: bool,
-    /// Broken promises.
+    /// The property violations that the checks found.
     pub violations: Vec<Violation>,
-    /// The smallest run that still breaks them; empty when it was not searched for.
+    /// A description of the smallest run with the same violations. Empty if the seed was not
+    /// shrunk.
     pub shrunk: String,
     /// A digest of everything that happened.
     pub digest: u64,
-    /// How many events and polls there were.
+    /// The number of simulator events and task polls.
     pub steps: u64,
     /// How often each kind of fault had an effect.
     pub tally: Tally,
-    /// How many operations were done, not applied, and unknown.
+    /// The numbers of operations that completed, were not applied, and had an unknown outcome.
     pub operations: (u64, u64, u64),
-    /// How many groups of keys have no result, because the search was given up.
+    /// The number of key groups for which the linearizability search gave up.
     pub undecided: u64,
-    /// How many operations were judged by the revisions in replies, and how many on the same keys
-    /// have no known place.
+    /// The number of operations that were checked by the revisions in replies, and the number of
+    /// operations on the same keys whose position in the order is unknown.
     pub witnessed: (u64, u64),
-    /// How the cluster came back after the faults.
+    /// How long the cluster took to recover after the faults.
     pub healing: Healing,
     /// How long the run took, in simulated time.
     pub took: Duration,
@@ -118,10 +119,10 @@ pub struct Outcome {
     pub branches: BTreeMap<String, u64>,
 }
 
-/// The tick of a cluster that grows to a goal.
+/// The tick interval of a cluster that grows to a target size.
 const SLOW_TICK: Duration = Duration::from_millis(80);
 
-/// The profiles in which a cluster grows.
+/// Returns the setup for profile `name` if it is one of the profiles in which the cluster grows.
 fn growing(name: &str, seed: u64, boot: Rc<Boot>) -> Option<Setup> {
     let engines = Engines::Mixed { odd: seed.is_multiple_of(2) };
     let usual = Setup { engines, web: true, ..Setup::new(Rc::clone(&boot)) };
@@ -150,7 +151,7 @@ fn growing(name: &str, seed: u64, boot: Rc<Boot>) -> Option<Setup> {
     };
     let (growth, profile) = (Growth::To(waves), Profile::long_growth());
     let spares = waves.last()?.0 - usual.nodes;
-    // Most of the time goes to the heartbeats of hundreds of members.
+    // Use a slow tick, because heartbeats of hundreds of members dominate the run time.
     let slowly = |_: &NodeSpec, config: &mut Config| {
         (config.pace.tick, config.scrub_every) = (SLOW_TICK, Duration::from_mins(1));
     };
@@ -159,11 +160,11 @@ fn growing(name: &str, seed: u64, boot: Rc<Boot>) -> Option<Setup> {
 }
 
 impl Campaign {
-    /// The cluster of `seed`; `None` when there is no such profile.
+    /// Returns the cluster setup for `seed`, or `None` if the profile does not exist.
     pub fn setup(&self, seed: u64) -> Option<Setup> {
         let boot: Rc<Boot> = self.toy.map_or_else(member::boot, toy::boot);
         let drawn = match &self.profile {
-            // All faults, and more nodes that join, which become spares.
+            // Inject all faults, and add extra nodes, which become spares.
             Some(name) if name == "policy" => {
                 let drawn = Setup::drawn(seed, boot);
                 let mut profile = drawn.profile.clone();
@@ -194,7 +195,7 @@ impl Campaign {
                         let leases = Leases::Distrusted;
                         Setup { lease: true, leases, sessions: 9, ..usual }
                     }
-                    // As with leases of the leader, clocks keep within the limit on their rates.
+                    // As with leader leases, clock drift stays within the allowed limit.
                     "versioned" => {
                         let sizes =
                             Sizes { snapshot_log_bytes: 8 * 1024, entries_kept: 8, ..usual.sizes };
@@ -205,7 +206,7 @@ impl Campaign {
                     "members" => Setup { spares: 2, ..usual },
                     // A single node has no other node to fetch its state from.
                     "power" => Setup { nodes: 1 + 2 * (seed % 2), padding: 1500, ..usual },
-                    // Each write has several sectors, so that something is left when one is lost.
+                    // Each write spans several sectors, so that part of it survives a lost sector.
                     "doubt" => Setup { padding: 1500, ..usual },
                     "cut" => {
                         let sizes = Sizes {
@@ -286,10 +287,10 @@ impl Campaign {
         words.join(" ")
     }
 
-    /// Searches for a smaller run that breaks the same promises.
+    /// Searches for a smaller run that violates the same properties.
     fn shrink(&self, seed: u64, outcome: &Outcome) -> String {
         let setup = self.setup(seed).filter(|_| self.shrinks && self.cut.is_none());
-        // Each run to a goal takes too long for that.
+        // Growing to a target size takes too long to repeat for shrinking.
         let setup = setup.filter(|setup| !matches!(setup.growth, Growth::To(_)));
         let Some(setup) = setup else { return String::new() };
         let properties = outcome.violations.iter().map(|violation| violation.property).collect();
@@ -343,11 +344,11 @@ impl Campaign {
 pub struct Summary {
     /// How many seeds were run.
     pub seeds: u64,
-    /// How many of them had shards.
+    /// The number of seeds with a sharded cluster.
     pub seeds_with_shards: u64,
-    /// How many of them grew.
+    /// The number of seeds whose cluster grew.
     pub seeds_that_grow: u64,
-    /// How many seeds broke a promise.
+    /// The number of seeds that violated a property.
     pub failed: u64,
     /// How often each kind of fault had an effect.
     pub tally: Tally,
@@ -381,8 +382,8 @@ impl Summary {
         }
     }
 
-    /// True when the search for an order was not given up more often than [`SEEDS_PER_UNDECIDED`]
-    /// allows.
+    /// Returns true if the linearizability search gave up no more often than
+    /// [`SEEDS_PER_UNDECIDED`] allows.
     pub fn is_decided(&self) -> bool {
         self.undecided * SEEDS_PER_UNDECIDED <= self.seeds
     }

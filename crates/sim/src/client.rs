@@ -25,22 +25,22 @@ use crate::ledger::Ledger;
 use crate::shards::tags;
 use crate::world::Now;
 
-/// Failures are counted by this many of their first words.
+/// Failures are grouped for counting by this many leading words of their message.
 const REASON_WORDS: usize = 8;
 
-/// How a session reads.
+/// The read consistency level of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// With a quorum, which is the default.
+    /// Linearizable reads that a quorum confirms. This is the default.
     Quorum,
-    /// With the leader's lease.
+    /// Reads that rely on the leader's lease.
     Lease,
-    /// From its node, however old the data is.
+    /// Stale reads from the connected node.
     Nobody,
 }
 
 impl Trust {
-    /// The asker, as it is written to the history.
+    /// Returns the client identity that the history records for this session and connection.
     fn asker(self, session: u32, connection: u64) -> Asker {
         Asker { session, connection, stale: self == Self::Nobody, lease: self == Self::Lease }
     }
@@ -51,7 +51,7 @@ impl Trust {
 pub struct Clients {
     /// The true time of the simulation, which no host's clock shows.
     pub now: Now,
-    /// All requests and answers.
+    /// The history of all requests and replies.
     pub history: Rc<RefCell<History>>,
     /// The command families that the swarm uses, besides those of the history.
     pub families: Families,
@@ -61,15 +61,16 @@ pub struct Clients {
     pub stopping: Rc<Cell<bool>>,
     /// The nodes' addresses for clients.
     pub nodes: Rc<[String]>,
-    /// Clients use only so many of them. Each address without a node costs them a second.
+    /// The number of addresses in `nodes` that clients use. Each address without a node would cost
+    /// a client a second.
     pub in_use: Rc<Cell<usize>>,
-    /// Put in front of every value, to make it longer.
+    /// A prefix that makes every written value longer.
     pub padding: Rc<str>,
-    /// Some writes over HTTP have an idempotency key, and are repeated.
+    /// Whether some HTTP writes carry an idempotency key and are retried.
     pub names: bool,
     /// Redis clients add commands that make their connections move between a node's threads.
     pub moves: bool,
-    /// A hash tag of each shard. Without shards there is one, which is empty.
+    /// One hash tag per shard, or a single empty tag if the cluster is not sharded.
     pub tags: Rc<[String]>,
 }
 
@@ -91,7 +92,7 @@ impl Clients {
         }
     }
 
-    /// Clients of a cluster with this many shards; 0: none.
+    /// Configures the clients for a cluster with `shards` shards. Zero means not sharded.
     #[must_use]
     pub fn with_shards(self, shards: u16) -> Self {
         self.history.borrow_mut().has_shards = shards > 0;

@@ -20,29 +20,29 @@ use crate::world::{HostId, World};
 pub const PORT: u16 = 7000;
 /// The data directory of every node.
 pub const DATA_DIR: &str = "/data";
-/// The port at which every node accepts an operator's orders.
+/// The port on which every node accepts the simulated operator's requests.
 pub const OPERATOR_PORT: u16 = 7001;
 
 /// A node that the cluster is bootstrapped with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Counted from 1.
+    /// The node's number, starting at 1.
     pub number: u64,
     /// The node's name, which is also its host's.
     pub name: String,
-    /// Its address for the other nodes.
+    /// The address at which other nodes reach the node.
     pub addr: String,
 }
 
-/// Limits at which a node starts a new log segment, cuts its log and makes snapshots. They are
-/// small, so that this happens often in a run of half a minute.
+/// The thresholds for starting a new log segment, compacting the log and taking a snapshot. They
+/// are small, so that these events are frequent in a run of half a minute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
     /// The size of a log segment.
     pub segment_bytes: u64,
     /// A snapshot is made when the log is larger than this.
     pub snapshot_log_bytes: u64,
-    /// Entries that stay in the log after a snapshot.
+    /// The number of entries that remain in the log after a snapshot.
     pub entries_kept: u64,
 }
 
@@ -56,52 +56,53 @@ impl Default for Sizes {
 /// node must find out from its disk whether it is new.
 #[derive(Clone, Debug)]
 pub struct NodeSpec {
-    /// Counted from 1.
+    /// The node's number, starting at 1.
     pub number: u64,
-    /// The host that it runs on.
+    /// The host that the node runs on.
     pub host: HostId,
-    /// How it comes into the cluster.
+    /// How the node enters the cluster.
     pub entrance: JoinMode,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its zone; empty: none.
+    /// The node's zone, or empty if it has none.
     pub zone: String,
-    /// Its environment.
+    /// The node's simulated environment.
     pub env: Env,
-    /// The address at which it listens, also for the other nodes.
+    /// The address on which the node listens for clients and other nodes.
     pub addr: String,
-    /// The address for an operator's orders.
+    /// The address on which the node accepts the simulated operator's requests.
     pub operator_addr: String,
-    /// The directory for its files, which the node creates.
+    /// The data directory, which the node creates.
     pub data_dir: PathBuf,
-    /// All nodes that should be members by now, this one included, by number.
+    /// All nodes that should currently be members, including this one, sorted by number.
     pub members: Rc<[Member]>,
-    /// How many times it was started before.
+    /// The number of times that the node was started before.
     pub restarts: u64,
-    /// Its sizes.
+    /// The thresholds for log segments and snapshots.
     pub sizes: Sizes,
-    /// Its unusual settings.
+    /// The unusual settings that the seed has chosen.
     pub tuning: Tuning,
-    /// The kind of its engine.
+    /// The node's storage engine.
     pub engine: EngineKind,
-    /// How many shards a cluster has that it bootstraps.
+    /// The initial number of shards, if this node bootstraps the cluster.
     pub shards: u16,
-    /// It can get shards later, as `quorate serve` can. Otherwise it is the node of a program.
+    /// Whether the node supports sharding later, as `quorate serve` does. Otherwise it behaves like
+    /// an embedded node.
     pub may_grow: bool,
-    /// Observes it.
+    /// The observer that receives the node's internal events.
     pub watch: Rc<Watch>,
 }
 
-/// How a node comes into the cluster.
+/// How a node enters the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinMode {
-    /// It bootstraps the cluster.
+    /// The node bootstraps the cluster alone.
     Bootstraps,
-    /// It bootstraps the cluster together with the other nodes up to this number.
+    /// The node bootstraps the cluster together with the other nodes up to this number.
     Expects(u64),
-    /// It asks the others to be added.
+    /// The node asks the existing members to add it.
     Joins,
-    /// It waits until somebody adds it.
+    /// The node waits until an operator adds it.
     Waits,
 }
 
@@ -112,17 +113,17 @@ pub type Boot = dyn Fn(NodeSpec) -> Task;
 /// The role of a host in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
-    /// Nothing yet.
+    /// The host is unused so far.
     Spare,
-    /// A node.
+    /// The host runs a node.
     Node,
     /// A node that an operator is going to remove.
     Leaving,
-    /// Another node has replaced it. Its vote may still be needed to leave the joint configuration.
-    /// So it goes on, and is restarted if necessary, until all nodes have had time to learn of the
-    /// change.
+    /// The node was replaced, but its vote may still be needed to leave the joint configuration. It
+    /// therefore keeps running, and is restarted if necessary, until all nodes have had time to
+    /// learn of the change.
     Succeeded,
-    /// It was a node, and was removed.
+    /// The host's node was removed permanently.
     Gone,
 }
 
@@ -132,12 +133,12 @@ struct Slot {
     part: Part,
     entrance: JoinMode,
     name: String,
-    /// How many times another node has replaced the one on this host.
+    /// The number of times that the node on this host was replaced by a new one.
     generation: u64,
     starts: u64,
 }
 
-/// The nodes of a world.
+/// The simulated nodes and their hosts.
 #[derive(Clone)]
 pub struct Cluster {
     boot: Rc<Boot>,
@@ -192,7 +193,7 @@ impl Cluster {
         }
     }
 
-    /// Makes some of the nodes keep their data on disk.
+    /// Selects which nodes use the disk engine.
     #[must_use]
     pub fn with_engines(self, engines: Engines) -> Self {
         Self { engines, ..self }
@@ -204,18 +205,18 @@ impl Cluster {
         Self { tuning, ..self }
     }
 
-    /// Gives the cluster this many shards; 0: none.
+    /// Sets the initial number of shards. Zero means not sharded.
     #[must_use]
     pub fn with_shards(self, shards: u16) -> Self {
         Self { shards, ..self }
     }
 
-    /// Lets a cluster without shards get some.
+    /// Allows an unsharded cluster to become sharded.
     pub fn allow_growth(&mut self) {
         self.may_grow = true;
     }
 
-    /// Lets all nodes bootstrap the cluster together, and not the first one alone.
+    /// Makes all nodes bootstrap the cluster together, instead of joining the first node.
     pub fn bootstrap_together(&mut self) {
         let count = self.live().count() as u64;
         for slot in self.slots.iter_mut().filter(|slot| slot.part == Part::Node) {
@@ -248,12 +249,12 @@ impl Cluster {
         self.slots.iter().zip(self.members.iter()).filter(live).map(|(_, member)| member)
     }
 
-    /// The addresses for operators: those of the present nodes.
+    /// Returns the operator addresses of the current nodes.
     pub fn operator_addresses(&self) -> Vec<String> {
         self.live().map(|member| format!("{}:{OPERATOR_PORT}", member.name)).collect()
     }
 
-    /// The names and addresses of the present nodes that will stay.
+    /// Returns the names and addresses of the current nodes that are not being removed.
     pub fn staying(&self) -> Vec<(String, String)> {
         let stays = |(slot, _): &(&Slot, _)| slot.part == Part::Node;
         let named = |(slot, member): (&Slot, &Member)| (slot.name.clone(), member.addr.clone());
@@ -266,7 +267,7 @@ impl Cluster {
         self.slots.iter().filter(joins).map(|slot| slot.name.clone()).collect()
     }
 
-    /// The hosts of nodes that were removed for good.
+    /// Returns the hosts of the nodes that were removed permanently.
     pub fn gone(&self) -> Vec<HostId> {
         self.slots.iter().filter(|slot| slot.part == Part::Gone).map(|slot| slot.host).collect()
     }
@@ -287,7 +288,7 @@ impl Cluster {
         spare.map(|slot| slot.part = Part::Node).is_some()
     }
 
-    /// Passes on an order, in the form that the operator needs.
+    /// Converts an action of the fault plan into a request, and queues it for the operator.
     pub fn order(&mut self, world: &mut World, order: Order, office: &Office) {
         let (host, leaving) = match order {
             Order::Transfer(to) => {
@@ -313,8 +314,8 @@ impl Cluster {
         }
     }
 
-    /// Starts a node on the spare host `new`. It waits there until an operator lets it replace the
-    /// node on `old`.
+    /// Starts a node on the spare host `new`, and asks the operator to replace the node on `old`
+    /// with it.
     fn succeed(&mut self, world: &mut World, old: HostId, new: HostId, office: &Office) {
         let is = |slot: &Slot, host, part| slot.host == host && slot.part == part;
         let there = self.slots.iter().any(|slot| is(slot, old, Part::Node));
@@ -331,28 +332,30 @@ impl Cluster {
         self.start(world, new);
     }
 
-    /// The node on `host` was replaced by another one.
+    /// Records that the node on `host` was replaced by another node.
     pub fn succeeded(&mut self, host: HostId) {
         if let Some(slot) = self.slot(host) {
             slot.part = Part::Succeeded;
         }
     }
 
-    /// All nodes have had time to learn which of them were replaced. Those are not started again.
+    /// Stops restarting the replaced nodes. Call this once all nodes have had time to learn of the
+    /// replacements.
     pub fn dismiss_succeeded(&mut self) {
         for slot in self.slots.iter_mut().filter(|slot| slot.part == Part::Succeeded) {
             slot.part = Part::Gone;
         }
     }
 
-    /// The operator could not remove the node on `host`.
+    /// Records that the operator could not remove the node on `host`.
     pub fn stays(&mut self, host: HostId) {
         if let Some(slot) = self.slot(host) {
             slot.part = Part::Node;
         }
     }
 
-    /// The operator has removed the node on `host`.
+    /// Records that the operator has removed the node on `host`, and starts its replacement, if
+    /// any.
     pub fn removed(&mut self, world: &mut World, host: HostId, leaving: Leaving) {
         let Some(slot) = self.slot(host) else { return };
         match leaving {

@@ -6,10 +6,10 @@ use quorate_node::observer::Activity;
 use crate::campaign::Summary;
 use crate::fault::{FaultKind, Moment};
 
-/// A campaign with this many seeds must reach everything that is not rare.
+/// A campaign with this many seeds must cover all faults and all branches that are not rare.
 const SEEDS_MIN: u64 = 200;
 
-/// A campaign with this many seeds must reach the rare things, too.
+/// A campaign with this many seeds must also cover the rare branches.
 const RARE_SEEDS_MIN: u64 = 1000;
 
 /// A change of role. A campaign must reach each change in each state of a leader.
@@ -29,7 +29,7 @@ impl RoleChange {
     pub const LEADER_STATES: [Activity; 4] =
         [Activity::Idle, Activity::Replicating, Activity::Trial, Activity::Draft];
 
-    /// The branch that is reached when this change meets a leader in `state`.
+    /// Returns the name of the coverage branch for this role change of a leader in `state`.
     pub fn branch(self, state: Activity) -> String {
         format!("leader in state {state:?}: {self:?}")
     }
@@ -102,8 +102,8 @@ const BRANCHES: &[&str] = &[
     "swarm: a subscriber received messages",
 ];
 
-/// More of them, which 200 seeds reach only a few times. A change to the seeds may hide them from
-/// as many seeds.
+/// The branches that 200 seeds reach only a few times. After a change to the seeds, 200 seeds may
+/// miss them.
 const RARE_BRANCHES: &[&str] = &[
     "ambush at ChangesMembers: the power of one fails",
     "ambush at InstallsSnapshot: the power of one fails",
@@ -121,7 +121,7 @@ const RARE_BRANCHES: &[&str] = &[
     "Flip in /data/snapshots",
 ];
 
-/// Those that as many seeds with shards must reach.
+/// The branches that a campaign with at least `SEEDS_MIN` sharded seeds must reach.
 const SHARD_BRANCHES: &[&str] = &[
     "Flip in /data/shards",
     "a command of several slots was done",
@@ -132,8 +132,8 @@ const SHARD_BRANCHES: &[&str] = &[
     "a new user was tried",
 ];
 
-/// What the seeds of a campaign should have reached, but did not. With `strictly`, the number of
-/// seeds does not matter.
+/// Returns the faults and branches that the campaign should have covered but did not. With
+/// `strictly`, a small number of seeds is no excuse.
 pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
     if !strictly && summary.seeds < SEEDS_MIN {
         return Vec::new();
@@ -159,7 +159,7 @@ pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
     kinds.chain(branches.map(|branch| format!("{branch:?}"))).chain(steps).collect()
 }
 
-/// The steps of splits and moves after which no fault has come.
+/// Returns the steps of splits and moves that never triggered a fault.
 pub fn missed_steps(summary: &Summary) -> Vec<Moment> {
     let is_missed = |moment: &Moment| {
         let branch = format!("ambush at {moment:?}:");

@@ -21,18 +21,18 @@ use quorate_env::Disk;
 use self::engine::WaitingEngine;
 use self::state::State;
 
-/// Which nodes keep their data on disk, by their numbers.
+/// Which nodes use the disk engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Engines {
-    /// None.
+    /// All nodes use the memory engine.
     #[default]
     Memory,
-    /// The nodes with odd numbers, or those with even numbers.
+    /// Either the odd-numbered or the even-numbered nodes use the disk engine.
     Mixed {
-        /// True for the odd ones.
+        /// Whether the odd-numbered nodes use the disk engine.
         odd: bool,
     },
-    /// All.
+    /// All nodes use the disk engine.
     Disk,
 }
 
@@ -51,7 +51,7 @@ impl Engines {
 /// Creates engines whose states are files of a simulated disk.
 pub struct WaitingFactory {
     disk: Arc<dyn Disk>,
-    /// The highest number of a state so far.
+    /// The highest state number assigned so far.
     last: AtomicU64,
 }
 

@@ -8,44 +8,44 @@ use quorate_node::shards::Layout;
 use crate::check::Violation;
 use crate::client::operator::Reshaping;
 
-/// A number of machines, and one of shards.
+/// A cluster size, as the number of nodes and the number of shards.
 pub type Size = (u64, u16);
 
-/// The waves of the profile `thirty`.
+/// The successive target sizes of the profile `thirty`.
 pub const THIRTY: &[Size] = &[(3, 6), (6, 20), (15, 50), (30, 100)];
-/// Those of the profile `nine`.
+/// The successive target sizes of the profile `nine`.
 pub const NINE: &[Size] = &[(3, 4), (9, 12)];
 
-/// Splits and moves that were ordered during the faults may take this long afterwards.
+/// The time limit after the faults for splits and moves that were requested during the faults.
 pub const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
-/// Who orders splits and moves.
+/// What initiates splits and moves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Growth {
-    /// Nobody.
+    /// The cluster does not grow.
     #[default]
     None,
-    /// The plan, at times that the seed chooses.
+    /// The fault plan initiates them, at times that the seed chooses.
     Drawn,
-    /// The run, as fast as the faults allow, until the cluster has had each of these sizes.
+    /// The run grows the cluster to each of these sizes in turn, as fast as the faults allow.
     To(&'static [Size]),
 }
 
-/// What has to happen next.
+/// The next action towards the target size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// So many machines must run.
+    /// Start nodes until this many are running.
     Machines(u64),
-    /// The operator must get this order.
+    /// Send this request to the operator.
     Order(Reshaping),
-    /// What was ordered is under way.
+    /// Wait for the operation in progress.
     Wait,
-    /// Nothing: the goal is reached.
+    /// Do nothing, because the target size is reached.
     Rest,
 }
 
-/// In each wave, machines join, the shards are spread over them, and then they split. A last
-/// balance follows.
+/// Tracks progress towards the target sizes. For each size, nodes join, the shards are balanced,
+/// and then the shards split. A final balance follows the last size.
 #[derive(Debug)]
 pub struct Way {
     waves: Vec<Size>,
@@ -53,19 +53,20 @@ pub struct Way {
 }
 
 impl Way {
-    /// `None` without a goal.
+    /// Creates the tracker, or returns `None` if `growth` has no target size.
     pub fn of(growth: Growth) -> Option<Self> {
         let Growth::To(waves) = growth else { return None };
         let waves = waves.iter().chain(waves.last()).copied().rev().collect();
         Some(Self { waves, is_balanced: false })
     }
 
-    /// The operator has started a balance.
+    /// Records that the operator has started a balance operation.
     pub fn has_balanced(&mut self) {
         self.is_balanced = true;
     }
 
-    /// `machines` is how many have told the root's leader that they have room.
+    /// Returns the next action. `machines` is the number of nodes that have reported their capacity
+    /// to the root group's leader.
     pub fn next(&mut self, layout: &Layout, machines: u64) -> Next {
         let Some(&(wanted_machines, shards)) = self.waves.last() else { return Next::Rest };
         if !self.is_balanced {
@@ -85,7 +86,7 @@ impl Way {
         Next::Wait
     }
 
-    /// At the end of the faults, no wave may be left.
+    /// Reports a violation if a target size was not reached by the end of the faults.
     pub fn check(&self) -> Option<Violation> {
         let (machines, shards) = self.waves.last()?;
         let evidence = format!("{machines} machines and {shards} shards were not reached");

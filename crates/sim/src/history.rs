@@ -23,9 +23,9 @@ pub enum Command {
     SetIfEq {
         /// The key.
         key: Key,
-        /// The value that must be there.
+        /// The value that the key must have.
         expected: Value,
-        /// The value that is there afterwards.
+        /// The value to write.
         value: Value,
     },
     /// DEL.
@@ -34,7 +34,7 @@ pub enum Command {
     Incr(Key),
     /// APPEND of a token that is used only once.
     Append(Key, Value),
-    /// SET PX: the value expires by itself, at some time.
+    /// SET PX: writes a value with a TTL in milliseconds.
     SetPx(Key, Value, u64),
     /// HTTP GET: the value and its revision.
     Read(Key),
@@ -42,11 +42,11 @@ pub enum Command {
     Put {
         /// The key.
         key: Key,
-        /// The value that is there afterwards.
+        /// The value to write.
         value: Value,
         /// The condition.
         condition: Condition,
-        /// Its `Idempotency-Key`. The write is sent again until its outcome is certain.
+        /// The `Idempotency-Key`, if any. Such a write is retried until its outcome is certain.
         name: Option<Rc<str>>,
     },
     /// HTTP DELETE of the value at this revision (`If-Match`).
@@ -56,7 +56,7 @@ pub enum Command {
 /// The condition of a PUT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// None.
+    /// The write is unconditional.
     None,
     /// The key is absent (`If-None-Match: *`).
     Absent,
@@ -81,7 +81,7 @@ impl Command {
         }
     }
 
-    /// The unique value that it may have written.
+    /// Returns the unique value that the command may have written.
     pub fn written(&self) -> Option<&Value> {
         match self {
             Self::Set(_, value)
@@ -97,12 +97,12 @@ impl Command {
         }
     }
 
-    /// True when it can't change anything.
+    /// Returns true if the command is read-only.
     pub fn is_read(&self) -> bool {
         matches!(self, Self::Get(_) | Self::Read(_))
     }
 
-    /// True when the key may be gone afterwards.
+    /// Returns true if the command may delete its key.
     pub fn is_deletion(&self) -> bool {
         matches!(self, Self::Del(_) | Self::Remove(..))
     }
@@ -152,7 +152,7 @@ pub enum Reply {
     Revision(u64),
     /// The write was refused, because its condition was not met.
     Refused,
-    /// The key is gone. Whether it was there is not known: the reply counts other keys, too.
+    /// The key is deleted. Whether it existed is unknown, because the reply also counts other keys.
     Gone,
     /// A reply that none of our commands should get.
     Unexpected(Rc<str>),
@@ -167,7 +167,7 @@ impl Reply {
         }
     }
 
-    /// True when a write of a register was done.
+    /// Returns true if the reply acknowledges a write to a register.
     pub fn is_done(&self) -> bool {
         matches!(self, Self::Ok | Self::Revision(_))
     }
@@ -192,20 +192,20 @@ impl fmt::Display for Reply {
 /// What the client knows about an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It has taken effect, with a reply for each of its commands.
+    /// The operation has taken effect, with a reply for each of its commands.
     Done(Vec<Reply>),
     /// Nothing was changed and nothing will be.
     NotApplied(Rc<str>),
-    /// It may have taken effect, or may still do so.
+    /// The operation may have taken effect, or may still do so.
     Unknown(Rc<str>),
 }
 
-/// A moment, with its place in the order of all moments of a run.
+/// The time of a call or return, with its position in the total order of these events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment {
-    /// Its place.
+    /// The position in the total order.
     pub order: u64,
-    /// The time, for people who read the history.
+    /// The simulated time.
     pub at: SimTime,
 }
 
@@ -217,33 +217,34 @@ pub type OperationId = usize;
 pub struct Asker {
     /// The session.
     pub session: u32,
-    /// The number of its connection, which is unique.
+    /// The unique number of the session's connection.
     pub connection: u64,
-    /// Its reads may return old data.
+    /// Whether the session's reads may return stale data.
     pub stale: bool,
-    /// Its reads use the leader's lease.
+    /// Whether the session's reads use the leader's lease.
     pub lease: bool,
 }
 
 /// One command, or the commands of one transaction (MULTI/EXEC).
 #[derive(Clone, Debug)]
 pub struct Operation {
-    /// The session that sent it.
+    /// The session that sent the operation.
     pub asker: Asker,
     /// The commands.
     pub commands: Vec<Command>,
-    /// When it was sent.
+    /// When the operation was sent.
     pub called: Moment,
     /// When the outcome was known; `None` until then.
     pub returned: Option<Moment>,
-    /// The outcome; unknown until it is answered.
+    /// The outcome, which is unknown until the reply arrives.
     pub outcome: Outcome,
-    /// Sent after all faults had ended and all other clients had stopped.
+    /// Whether this is a final read, sent after all faults had ended and all other clients had
+    /// stopped.
     pub last: bool,
 }
 
 impl Operation {
-    /// Its replies, if it has certainly taken effect.
+    /// Returns the replies if the operation has certainly taken effect.
     pub fn replies(&self) -> Option<&[Reply]> {
         match &self.outcome {
             Outcome::Done(replies) => Some(replies),
@@ -251,24 +252,24 @@ impl Operation {
         }
     }
 
-    /// Its commands with their replies, if it has certainly taken effect.
+    /// Returns each command with its reply if the operation has certainly taken effect.
     pub fn answered(&self) -> impl Iterator<Item = (&Command, &Reply)> {
         self.commands.iter().zip(self.replies().unwrap_or_default())
     }
 
-    /// True when it need not be recent: a read of a session that accepts old data.
+    /// Returns true if the operation is a read in a session that allows stale reads.
     pub fn is_stale(&self) -> bool {
         self.asker.stale && self.commands.iter().all(Command::is_read)
     }
 
-    /// The session and connection on which it took effect in its turn. `None` if it was sent on
-    /// several, or this is not known.
+    /// Returns the session and connection whose order the operation must respect. Returns `None` if
+    /// the operation may have used several connections, or has no reply.
     pub fn connection(&self) -> Option<(u32, u64)> {
         let Asker { session, connection, .. } = self.asker;
         (connection != 0 && self.replies().is_some()).then_some((session, connection))
     }
 
-    /// True when it was over before `other` began.
+    /// Returns true if this operation completed with a known outcome before `other` was called.
     pub fn precedes(&self, other: &Self) -> bool {
         let known = !matches!(self.outcome, Outcome::Unknown(_));
         known && self.returned.is_some_and(|returned| returned < other.called)
@@ -290,12 +291,12 @@ impl fmt::Display for Operation {
     }
 }
 
-/// A named operation that was sent again after it was answered, and the second answer.
+/// An idempotent write that was repeated after its response, and the second response.
 #[derive(Clone, Debug)]
 pub struct Repeat {
     /// The operation.
     pub of: OperationId,
-    /// The second answer.
+    /// The response to the repeated request.
     pub reply: Reply,
 }
 
@@ -305,9 +306,9 @@ pub struct History {
     order: u64,
     /// The operations.
     pub operations: Vec<Operation>,
-    /// Named operations that were answered twice.
+    /// The idempotent writes that received two responses.
     pub repeats: Vec<Repeat>,
-    /// The cluster has shards, so its keys have several orders.
+    /// Whether the cluster is sharded, so that its keys do not share one total order.
     pub has_shards: bool,
 }
 
@@ -317,7 +318,7 @@ impl History {
         Moment { order: self.order, at }
     }
 
-    /// A client has sent an operation.
+    /// Records that a client has sent an operation.
     pub fn call(&mut self, at: SimTime, asker: Asker, commands: Vec<Command>) -> OperationId {
         let called = self.moment(at);
         let outcome = Outcome::Unknown("under way".into());
@@ -326,7 +327,7 @@ impl History {
         self.operations.len() - 1
     }
 
-    /// The client knows the outcome.
+    /// Records the outcome of operation `id`.
     pub fn finish(&mut self, at: SimTime, id: OperationId, outcome: Outcome) {
         let returned = self.moment(at);
         if let Some(operation) = self.operations.get_mut(id) {
@@ -335,22 +336,22 @@ impl History {
         }
     }
 
-    /// Marks an operation as one of the last.
+    /// Marks an operation as a final read.
     pub fn mark_last(&mut self, id: OperationId) {
         if let Some(operation) = self.operations.get_mut(id) {
             operation.last = true;
         }
     }
 
-    /// Treats reads that used a lease like reads that may be old. This is for runs in which clocks
-    /// were wrong by more than leases allow.
+    /// Treats lease reads as stale reads. This is for runs in which clocks were wrong by more than
+    /// leases allow.
     pub fn distrust_leases(&mut self) {
         for operation in &mut self.operations {
             operation.asker.stale |= operation.asker.lease;
         }
     }
 
-    /// The order that the commands on `key` belong to. Without shards there is only one.
+    /// Returns the ordering domain of `key`. An unsharded cluster has only one.
     pub fn order_of(&self, key: &str) -> Order {
         if self.has_shards { shards::order_of(key) } else { None }
     }
@@ -364,7 +365,8 @@ impl History {
         keys
     }
 
-    /// How many operations were done, not applied, and unknown.
+    /// Returns the numbers of operations that completed, were not applied, and have an unknown
+    /// outcome.
     pub fn outcomes(&self) -> (u64, u64, u64) {
         let mut counts = (0, 0, 0);
         for operation in &self.operations {

@@ -95,7 +95,7 @@ fn parse_head(head: &str) -> Result<(Response, usize), Malformed> {
                 revision = Some(tag.and_then(|tag| tag.parse().ok()).ok_or(Malformed)?);
             }
             "content-length" => body_bytes = Some(value.parse().map_err(|_| Malformed)?),
-            // We never ask for anything that is sent without a length.
+            // The simulated clients never request a response that is streamed without a length.
             "transfer-encoding" => return Err(Malformed),
             _ => {}
         }

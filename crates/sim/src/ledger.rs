@@ -41,7 +41,7 @@ impl fmt::Display for Token {
     }
 }
 
-/// How a key or channel holds tokens.
+/// The kind of data structure that holds the tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shape {
     /// A list that only grows, and so reveals the order of its writes.
@@ -65,7 +65,7 @@ pub enum Shape {
 pub struct Container {
     /// The name of the key or channel.
     pub name: Key,
-    /// How it holds tokens.
+    /// The kind of data structure.
     pub shape: Shape,
 }
 
@@ -76,7 +76,8 @@ pub enum Effect {
     Put(Token),
     /// Consumes at most this many tokens, and replies with them.
     Take(usize),
-    /// Like `Take`, with a blocking command. Tokens whose reply cannot be written must return.
+    /// Like `Take`, but with a blocking command. Tokens whose reply cannot be written must be put
+    /// back.
     BlockingTake(usize),
     /// Replies with the number of tokens.
     Count,

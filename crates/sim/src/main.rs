@@ -130,8 +130,8 @@ fn run_one(out: &mut impl Write, arguments: &Arguments, reading: &Reading) -> io
     reason = "how long a campaign runs is real time, not a world's"
 )]
 fn run_many(out: &mut impl Write, arguments: &Arguments) -> io::Result<bool> {
-    // A panic of a node is reported with a message of its own. When its seed is repeated alone, the
-    // stack is shown.
+    // Silence the panic hook, because a node's panic is reported as a violation. Rerunning that
+    // seed alone shows the backtrace.
     std::panic::set_hook(Box::new(|_| {}));
     let start = std::time::Instant::now();
     let limit = arguments.hours.map(|hours| Duration::from_secs_f64(hours * 3600.0));
@@ -179,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    /// The arguments in the line that repeats a seed.
+    /// Parses the arguments of a printed command that reproduces a seed.
     fn read_back(line: &str) -> Arguments {
         let words = line.strip_prefix("cargo xtask sim ").expect("a command");
         parse(words.split_whitespace().map(str::to_owned)).expect("one that is understood")

@@ -35,19 +35,19 @@ use crate::resp::{Frame, Reader, encode};
 /// Called for each node that starts.
 type Started = dyn Fn(&NodeSpec, &Node);
 
-/// The program of a real node.
+/// Returns the entry point of a real node with the default simulation settings.
 pub fn boot() -> Rc<Boot> {
     boot_with(|_| (), |_, _| (), |_, _| ())
 }
 
-/// Everything that a node stores is read again and compared once in this time. In the simulator,
-/// that stands for a day.
+/// The interval in which a node scrubs all its stored data. It represents a day in production.
 const SCRUB_EVERY: Duration = Duration::from_secs(5);
-/// This stands for an hour: nodes that are down for long miss changes that are compacted.
+/// The retention time of the change history, which represents an hour in production. A node that is
+/// down for longer misses changes that have been compacted.
 const HISTORY_TIME: Duration = Duration::from_secs(10);
 
-/// The same with another environment (`look`) or other settings (`adjust`). `started` is called for
-/// each node that starts.
+/// Like `boot`, but `look` can change the node's environment and `adjust` its configuration.
+/// `started` is called for each node that starts.
 pub fn boot_with(
     look: impl Fn(&mut NodeSpec) + 'static,
     adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
@@ -74,7 +74,7 @@ fn config(spec: &NodeSpec) -> Config {
     config.history_time = HISTORY_TIME;
     spec.tuning.adjust(&mut config);
     config.zone.clone_from(&spec.zone);
-    // So every cluster has clients with the queues of an I/O thread, and others without.
+    // Enable an I/O thread on one node only, so that clients are tested both with and without one.
     config.io_threads = usize::from(spec.number == 2);
     if spec.engine == EngineKind::Disk {
         config.cellar = Arc::new(WaitingFactory::new(Arc::clone(&spec.env.disk)));
@@ -101,7 +101,7 @@ fn config(spec: &NodeSpec) -> Config {
     config
 }
 
-/// Runs until the node stops for good; then the process ends.
+/// Runs the node until it stops permanently, which ends the process.
 async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
     let env = spec.env.clone();
     let may_have_shards = config.sharding != NodeShardingRole::Unsupported;
@@ -146,13 +146,13 @@ async fn take_orders(env: Env, mut listener: Box<dyn Listener>, node: Rc<dyn Api
     while let Ok(stream) = std::future::poll_fn(|cx| listener.poll_accept(cx)).await {
         let node = Rc::clone(&node);
         env.tasks.spawn(Box::pin(async move {
-            // If the operator has disconnected, it rightly does not know the outcome.
+            // Ignore failures: an operator that has disconnected treats the outcome as unknown.
             take_order(stream, node).await.unwrap_or_default();
         }));
     }
 }
 
-/// One order per connection.
+/// Serves the single operator request of a connection.
 async fn take_order(mut stream: Box<dyn Stream>, node: Rc<dyn Api>) -> Option<()> {
     let mut reader = Reader::default();
     let mut buffer = [0; 1024];
@@ -211,7 +211,7 @@ async fn change_caches(
     }))
 }
 
-/// The request that an operator's words stand for.
+/// Parses an operator's command into an administrative request.
 fn request(words: &[&str]) -> Option<AdminRequest> {
     let caution = Caution::KeepMajority;
     Some(match *words {
@@ -265,15 +265,15 @@ fn parse_prefix(word: &str) -> Option<Prefix> {
     Prefix::new(db.parse().ok()?, text).ok()
 }
 
-/// A member, and whether it has a vote.
+/// Encodes a member's name and whether it counts as a voter.
 fn row(member: &MemberStatus) -> Frame {
-    // When a node replaces the only voter, it gets its vote first, and then the old one leaves.
+    // A node that replaces the only voter is promoted before the old voter leaves.
     let settled = !matches!(member.wish, Wish::Replaces(_));
     // A member is a spare only while the policy has all its voters, so no vote is missing.
     let may = if (member.voter && settled) || member.is_spare { VOTES } else { LEARNS };
     Frame::Array(vec![Frame::Bulk(member.id.clone()), Frame::Bulk(may.to_owned())])
 }
 
-/// The word for a member that has a vote and will keep it.
+/// The status word for a member that is a voter and will remain one.
 pub const VOTES: &str = "votes";
 const LEARNS: &str = "learns";

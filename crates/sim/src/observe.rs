@@ -32,28 +32,28 @@ use crate::cluster::DATA_DIR;
 use crate::fault::Moment;
 use crate::world::{HostId, World};
 
-/// How many violations of one property are reported; the others follow from them.
+/// The maximum number of violations reported per property. Further ones have the same cause.
 const TOLD_MAX: usize = 3;
 
-/// At which indexes all records of a member are hashed, to compare them with the others'.
+/// How often all records of a member are hashed for comparison with the other members.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Hashing {
-    /// At none: for counting what the product itself costs.
+    /// Never, for measuring the cost of the product alone.
     Never,
-    /// At the multiples of a larger number, for runs with megabytes of data.
+    /// At widely spaced log indexes, for runs with megabytes of data.
     Rarely,
-    /// At the multiples of a small number.
+    /// At closely spaced log indexes.
     #[default]
     Sometimes,
     /// At every index.
     Always,
 }
 
-/// The members in one process with shards.
+/// The Raft group members in one process of a sharded cluster.
 #[derive(Default)]
 pub(crate) struct Members {
     pub(crate) running: RefCell<BTreeMap<ShardId, Node>>,
-    /// The numbers of those that the machine has stopped since the last look.
+    /// The group and node ID of each member that has stopped since the last `Watch::look`.
     pub(crate) stopped: RefCell<Vec<(ShardId, u64)>>,
     /// The API that the process serves to clients.
     pub(crate) api: RefCell<Option<Rc<dyn Api>>>,
@@ -62,27 +62,28 @@ pub(crate) struct Members {
 /// Observes the members of a run.
 #[derive(Default)]
 pub struct Watch {
-    /// Each Raft group gets its checks with its first report. Without shards there is only one.
+    /// The checks of each Raft group, created at its first event. An unsharded cluster has one
+    /// group.
     groups: RefCell<BTreeMap<ShardId, Checks>>,
     violations: RefCell<Vec<Violation>>,
     processes: RefCell<BTreeMap<HostId, Weak<Members>>>,
     /// The signal that makes the process on each host shut down.
     terminators: RefCell<BTreeMap<HostId, oneshot::Sender<()>>>,
-    /// The newest layout of the root at the last look.
+    /// The root group's newest layout at the last call of `look`.
     layout: RefCell<Option<Arc<Layout>>>,
-    /// The newest layout that any root has applied. After a power failure, all running roots may
-    /// have an older one for a while, although the shards have followed this one.
+    /// The newest layout that any member of the root group has applied. After a power failure, all
+    /// running members may have an older layout for a while, although the shards follow this one.
     applied_layout: RefCell<Option<Arc<Layout>>>,
     removals: RefCell<Removals>,
     owners: RefCell<Owners>,
-    /// A parent that has taken slots back.
+    /// A parent shard that has taken back the slots of a split.
     adopted: Cell<Option<ShardId>>,
     moments: RefCell<Vec<(HostId, Moment)>>,
-    /// The hosts whose members have loaded a state or installed a snapshot since the last look.
+    /// The hosts whose members have loaded a state or installed a snapshot since `take_installs`.
     installs: RefCell<Vec<HostId>>,
-    /// True if a leader was elected since the last look.
+    /// Whether a leader was elected since the last call of `take_election`.
     has_election: Cell<bool>,
-    /// How often a leader in each state has met each change of role.
+    /// The number of occurrences of each role change in each leader state.
     role_changes: RefCell<BTreeMap<String, u64>>,
     leased: Cell<u64>,
     most_excess: Cell<u64>,
@@ -100,11 +101,12 @@ struct Checks {
     committed: Committed,
     machines: Machines,
     numbers: Numbers,
-    /// With shards: the highest index that was applied, and what shards copy of the state there.
+    /// In a sharded cluster, the highest applied index. `copied` holds the configuration at that
+    /// index.
     newest: u64,
     copied: Option<Copied>,
     has_foreign: bool,
-    /// The number of the split that has made the group.
+    /// The number of the split that created the group.
     made_by: Option<u64>,
 }
 
@@ -115,12 +117,12 @@ impl fmt::Debug for Watch {
 }
 
 impl Watch {
-    /// Sets when all records are hashed from here on.
+    /// Sets how often all records are hashed.
     pub fn set_hashing(&self, hashing: Hashing) {
         self.hashing.set(hashing);
     }
 
-    /// The moments since the last call, and their hosts.
+    /// Returns the protocol steps reached since the last call, with their hosts.
     pub fn take_moments(&self) -> Vec<(HostId, Moment)> {
         self.moments.take()
     }
@@ -135,7 +137,7 @@ impl Watch {
         self.has_election.take()
     }
 
-    /// True when there was a moment since the last call.
+    /// Returns true if a protocol step was reached since the last call of `take_moments`.
     pub fn has_moments(&self) -> bool {
         !self.moments.borrow().is_empty()
     }
@@ -150,17 +152,18 @@ impl Watch {
         self.leased.get()
     }
 
-    /// The most work beyond that of its requests that one turn has done since the last call.
+    /// Returns the most work that one event loop iteration has done beyond that of its requests,
+    /// since the last call.
     pub fn take_most_excess(&self) -> u64 {
         self.most_excess.take()
     }
 
-    /// True when any node has ever led. Toys never do, and have no votes.
+    /// Returns true if a leader was ever elected. Toy servers have no leaders or voters.
     pub fn has_leaders(&self) -> bool {
         self.groups.borrow().values().any(|checks| checks.elections.any())
     }
 
-    /// The digest that the members of the root had at `index`, if any has been there.
+    /// Returns the root group's digest at `index`, if any member has reported one.
     pub fn digest_at(&self, index: u64) -> Option<u64> {
         self.groups.borrow().get(&ShardId::ROOT)?.machines.digest_at(Index(index))
     }
@@ -170,7 +173,7 @@ impl Watch {
         self.violations.borrow().clone()
     }
 
-    /// Takes a violation, unless there are enough of its property.
+    /// Records a violation, unless its property has reached the reporting limit.
     pub(crate) fn tell(&self, violation: Violation) {
         let mut all = self.violations.borrow_mut();
         if all.iter().filter(|it| it.property == violation.property).count() < TOLD_MAX {
@@ -178,7 +181,7 @@ impl Watch {
         }
     }
 
-    /// The place for the members of a new process on `host`. They are forgotten when it is dropped.
+    /// Creates the member registry of a new process on `host`. Dropping it unregisters the members.
     pub(crate) fn members_on(&self, host: HostId) -> Rc<Members> {
         let members = Rc::default();
         self.processes.borrow_mut().insert(host, Rc::downgrade(&members));
@@ -197,7 +200,7 @@ impl Watch {
         self.terminators.borrow_mut().remove(&host).is_some_and(|it| it.send(()).is_ok())
     }
 
-    /// With shards: the members that run, with their hosts and groups.
+    /// Returns the running members of a sharded cluster, with their hosts and groups.
     pub fn members(&self) -> Vec<(HostId, ShardId, Node)> {
         let mut all = Vec::new();
         for (host, members) in &*self.processes.borrow() {
@@ -218,14 +221,14 @@ impl Watch {
         self.most_voters.get()
     }
 
-    /// With shards: how many members run on `host`.
+    /// Returns the number of members that run on `host` in a sharded cluster.
     pub fn count_on(&self, host: HostId) -> usize {
         let members = self.processes.borrow().get(&host).and_then(Weak::upgrade);
         members.map_or(0, |members| members.running.borrow().len())
     }
 
     fn statuses(&self) -> Vec<(ShardId, Status)> {
-        // The learner of a split has the table of its parent, and no row in it.
+        // Skip the learners of a split, which have their parent's member list but are not in it.
         let has_own_table = |(_, it): &(ShardId, Status)| {
             it.members.is_empty() || it.members.iter().any(|row| row.node == it.node)
         };
@@ -233,8 +236,8 @@ impl Watch {
         all.filter(|it| it.0 == ShardId::ROOT || has_own_table(it)).collect()
     }
 
-    /// With shards: looks at the map and at the tables of members. Must be called a few times a
-    /// second, between two steps of the world.
+    /// Checks the shard map and the member lists of a sharded cluster. Must be called a few times
+    /// per second, between two simulation steps.
     pub fn look(&self) {
         let roots = self.members().into_iter().filter(|(_, group, _)| *group == ShardId::ROOT);
         let layouts = roots
@@ -249,12 +252,13 @@ impl Watch {
         self.layout.replace(Some(layout));
     }
 
-    /// The newest layout of the root at the last look.
+    /// Returns the root group's newest layout at the last call of `look`.
     pub fn layout(&self) -> Option<Arc<Layout>> {
         self.layout.borrow().clone()
     }
 
-    /// How the shards differ from the root now. After the faults that must end.
+    /// Reports how the shards differ from the root group. After the faults, the list must become
+    /// empty.
     pub fn differences(&self) -> Vec<Violation> {
         let Some(layout) = self.layout() else { return Vec::new() };
         let groups = self.groups.borrow();
@@ -264,7 +268,8 @@ impl Watch {
         all
     }
 
-    /// What is left of splits and moves now. After the faults that must end, too.
+    /// Reports unfinished splits and moves, and their leftovers. After the faults, the list must
+    /// become empty.
     pub fn left_over(&self, world: &World) -> Vec<Violation> {
         let Some(layout) = self.layout() else { return Vec::new() };
         let mut all = Vec::from_iter(splits::ended(&layout));
@@ -278,7 +283,8 @@ impl Watch {
         all
     }
 
-    /// A violation if a parent has taken slots back. For runs in which nobody orders that.
+    /// Reports a parent shard that has taken back the slots of a split. Use this only in runs where
+    /// no operator requests that.
     pub fn adoption(&self) -> Option<Violation> {
         let evidence =
             format!("{} has taken the slots of a split back", self.adopted.get()?.name());

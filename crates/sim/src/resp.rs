@@ -25,7 +25,7 @@ const ELEMENTS_MAX: i64 = 1 << 16;
 /// How deep arrays may be nested.
 const NESTING_MAX: usize = 8;
 
-/// The bytes so far can't be the start of a frame.
+/// The error for bytes that cannot be the start of a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 

@@ -33,14 +33,14 @@ use crate::setup::{Disks, Leases, Lifetimes, Setup};
 use crate::shards::tags_of;
 use crate::world::{Chance, Ending, HostId, Kill, Listener, Recording, SimTime, World};
 
-/// At the end, sessions have this much time to finish what they have begun.
+/// The time that sessions get after the faults to finish their requests.
 const LAST_REPLIES: Duration = Duration::from_secs(4);
-/// A removed node goes on for a moment, and may have to be told first.
+/// How long a removed node may keep running, which includes the time to learn of its removal.
 const LINGER: Duration = Duration::from_secs(3);
-/// If a write is repeated after more than a quarter of an hour, it counts as a new one. So a client
-/// that sleeps for longer must not repeat any.
+/// A client that is suspended for longer than this must not retry idempotent writes, because a
+/// retry after a quarter of an hour counts as a new write.
 const NAMES_LAST: Duration = Duration::from_secs(800);
-/// In one of this many seeds, all data of the members are compared at every index. In all seeds it
+/// One in this many seeds compares all data of the members at every index. Doing so in all seeds
 /// would take too long.
 const CONTENT_SEEDS: u64 = 20;
 /// Every third session uses HTTP.
@@ -48,7 +48,7 @@ const WEB_EVERY: u32 = 3;
 /// How often the probe and the operator are checked.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Makes the main task of a client that tells its own violations.
+/// Creates the main task of a client that reports its own violations.
 type Main = fn(Clients, Rc<Watch>, Env) -> Task;
 
 /// The result of a run.
@@ -58,7 +58,7 @@ pub struct Report {
     pub seed: u64,
     /// A digest of everything that happened.
     pub digest: u64,
-    /// How many events and polls there were.
+    /// The number of simulator events and task polls.
     pub steps: u64,
     /// The number of lines in the trace.
     pub lines: u64,
@@ -66,7 +66,7 @@ pub struct Report {
     pub text: String,
     /// The result of the checks.
     pub judgement: Judgement,
-    /// How the cluster came back.
+    /// How long the cluster took to recover after the faults.
     pub healing: Healing,
     /// How often each kind of fault had an effect.
     pub tally: Tally,
@@ -79,7 +79,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// True when no promise was broken.
+    /// Returns true if no property was violated.
     pub fn is_good(&self) -> bool {
         self.judgement.violations.is_empty()
     }
@@ -117,7 +117,8 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> 
     let (violations, tally, clients) = (run.violations, run.effects.tally, run.clients);
     let (mut healing, peace) = (run.healing, run.peace);
     drop(logs);
-    // Order matters: the sessions hold the history, too.
+    // Order matters: drop the world before taking the history, because its sessions share the
+    // history.
     let took = world.now() - SimTime::ZERO;
     let steps = world.steps();
     let mut branches = world.take_branches();
@@ -133,8 +134,8 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> 
         history.distrust_leases();
     }
     if setup.nodes == 1 && tally.count(FaultKind::ClockJump) > 0 {
-        // A single node that restarts has only its wall clock to tell how long it was down. After a
-        // jump of the clock, it may already have forgotten the named writes.
+        // A single node that restarts can measure its downtime only with its wall clock. After a
+        // clock jump, it may already have forgotten the idempotency keys.
         history.repeats.clear();
     }
     let mut judgement = judge(&history);
@@ -163,15 +164,15 @@ struct Run<'a> {
     effects: Effects,
     violations: Vec<Violation>,
     restarts: Chance,
-    /// Faults that wait for their moment, and their place in the plan.
+    /// The armed faults, each with its index in the plan and its kind.
     waiting: Vec<(Ambush, (usize, FaultKind))>,
-    /// Hears the moments that only the logs show.
+    /// Detects the protocol steps that only log messages reveal.
     listener: Listener,
     /// When each host last installed a snapshot.
     installs: BTreeMap<HostId, SimTime>,
     /// When a leader was last elected.
     election: SimTime,
-    /// When the checks have last looked at the members.
+    /// When the checks last inspected the members.
     looked: SimTime,
     way: Option<Way>,
 }
@@ -285,8 +286,8 @@ impl<'a> Run<'a> {
         self.prove_healing(setup);
     }
 
-    /// Carries out the plan. A node that ends again and again may still be restarting when peace
-    /// begins.
+    /// Executes the fault plan. A node that exits repeatedly may still be restarting when the
+    /// faults end.
     fn storm(&mut self) {
         while self.world.now() < self.ends {
             self.carry_out_due();
@@ -320,7 +321,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The plan waits for hosts that sleep.
+    /// Postpones the rest of the plan by `duration` while the hosts are suspended.
     fn wait_for_those_who_rest(&mut self, duration: Duration) {
         let hours = duration >= Duration::from_secs(3_600);
         self.clients.now.count(if hours { "a pause of hours" } else { "a pause of minutes" });
@@ -364,7 +365,7 @@ impl<'a> Run<'a> {
     /// Tells the operator and the probe which nodes there are.
     fn list_members(&mut self) {
         let staying = self.cluster.staying();
-        // A toy has no votes.
+        // Toy servers have no voters.
         if self.cluster.watch().has_leaders() {
             self.office.list_electorate(staying.iter().map(|(name, _)| name.clone()).collect());
         }
@@ -372,7 +373,8 @@ impl<'a> Run<'a> {
         self.office.list(self.cluster.operator_addresses(), self.cluster.joining());
     }
 
-    /// Starts the faults whose moment has come, and drops those that have waited too long.
+    /// Triggers the armed faults whose protocol step was reached, and drops those that have
+    /// expired.
     fn spring(&mut self) {
         let now = self.world.now();
         self.waiting.retain(|(ambush, _)| ambush.until > now);
@@ -392,8 +394,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Lets time pass until `until`. Stops earlier when a process has ended by itself, or when a
-    /// moment has come that a fault may wait for.
+    /// Advances the simulation to `until`. Returns early if a process exits, or if a member reaches
+    /// a protocol step that may trigger an armed fault.
     fn pass(&mut self, until: SimTime) {
         let (watch, waits) = (self.cluster.watch(), !self.waiting.is_empty());
         let has_come = || waits && (watch.has_moments() || self.listener.has_heard());
@@ -406,7 +408,7 @@ impl<'a> Run<'a> {
         if self.world.now() >= self.looked + LOOK / 2 {
             self.looked = self.world.now();
             if self.way.is_some() {
-                // The limit is for a few machines and a minute.
+                // Reset the step count, because its limit is sized for a few nodes and one minute.
                 self.world.forget_steps();
             }
             watch.look();
@@ -422,7 +424,7 @@ impl<'a> Run<'a> {
             } else if ending == Ending::PowerFailed {
                 self.effects.power_failed(host);
             }
-            // Restarted after a while, as a supervisor or an operator would do it.
+            // Restart the process after a delay, as a supervisor or an operator would.
             let least = Duration::from_millis(50);
             let after = self.restarts.duration(least..Duration::from_secs(3));
             self.numbers += 1;
@@ -448,9 +450,9 @@ impl<'a> Run<'a> {
         self.peace = self.world.now();
     }
 
-    /// From [`live::AFTER_PEACE`] on, everything must happen within its time limit: every node
-    /// serves, the operator's orders are carried out, votes are where they should be, and removed
-    /// nodes have stopped by themselves.
+    /// Checks recovery. From [`live::AFTER_PEACE`] on, and within the time limits, every node must
+    /// serve, all operator requests must complete, the expected members must be voters, and removed
+    /// nodes must stop automatically.
     fn prove_healing(&mut self, setup: &Setup) {
         let before = live::IN_DOUBT_AND_LOST.map(|words| (words, self.world.times_said(words)));
         self.wait(LAST_REPLIES, || false);
@@ -461,7 +463,7 @@ impl<'a> Run<'a> {
             self.world.kill(host, Kill::Process);
         }
         let asked = self.world.now();
-        // This is the last order.
+        // This is the final operator request.
         self.office.order(Request::CheckVotes);
         let host = self.world.add_host("probe");
         let progress = Rc::new(Cell::new(Progress::default()));
@@ -480,7 +482,8 @@ impl<'a> Run<'a> {
         self.wait(limit.saturating_sub(spent), || progress.get().done);
         self.healing = Healing::new(asked, progress.get(), orders);
         let is_excused = before.iter().all(|(words, times)| self.world.times_said(words) > *times);
-        // With shards, the group without a leader need not be the one that got the first write.
+        // In a sharded cluster, the group without a leader may not be the one that got the first
+        // write.
         let lacks_leader = setup.may_have_shards() && !(settled && progress.get().done);
         if is_excused && (self.healing.first_write.is_none() || lacks_leader) {
             return;
@@ -518,7 +521,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Waits until `done`, but at most for `limit`, and restarts nodes that have ended.
+    /// Runs until `done` returns true or `limit` has passed, restarting nodes that exit.
     fn wait(&mut self, limit: Duration, done: impl Fn() -> bool) -> bool {
         let until = self.world.now() + limit;
         while self.world.now() < until && !done() {

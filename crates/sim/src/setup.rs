@@ -12,93 +12,95 @@ use crate::growth::Growth;
 use crate::tuning::Tuning;
 use crate::world::Chance;
 
-/// The seeds below this one have no policy for members: planted bugs must be found among them.
+/// Seeds below this number use no member policy. Planted bugs must be found among those seeds.
 const POLICY_SEEDS_FROM: u64 = 400;
-/// The seeds below this one have no shards, and get none.
+/// Seeds below this number use clusters that are never sharded.
 const SHARDS_SEEDS_FROM: u64 = 1_000;
 
 /// The settings of a run.
 #[derive(Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub struct Setup {
-    /// How many nodes.
+    /// The initial number of nodes.
     pub nodes: u64,
-    /// How many hosts that may become nodes.
+    /// The number of spare hosts that may become nodes.
     pub spares: u64,
-    /// How many sessions the clients have.
+    /// The number of client sessions.
     pub sessions: u32,
     /// The command families that each client uses besides registers and counters.
     pub families: Families,
     /// Unusual settings and delays.
     pub tuning: Tuning,
-    /// Some sessions use leases.
+    /// Whether some sessions use lease reads.
     pub lease: bool,
-    /// How reads with a lease are judged.
+    /// How lease reads are checked.
     pub leases: Leases,
-    /// Some sessions accept old data from their node.
+    /// Whether some sessions use stale reads.
     pub stale: bool,
     /// Some sessions use HTTP.
     pub web: bool,
     /// Each node also runs clients of the versioned keys.
     pub versioned: bool,
-    /// Nodes have zones, and there is a policy for members if there are at least three.
+    /// Whether nodes have zones and, if there are at least three nodes, a member policy.
     pub policy: bool,
-    /// How many shards the cluster begins with; 0: none.
+    /// The initial number of shards. Zero means not sharded.
     pub shards: u16,
     /// Whether shards split and move.
     pub growth: Growth,
     /// All nodes bootstrap the cluster together. Otherwise they join the first one.
     pub together: bool,
-    /// How many bytes are added to each value. A torn write then loses more of them.
+    /// The number of bytes added to each value, so that a torn write loses more data.
     pub padding: usize,
-    /// Limits at which nodes start new log segments, cut their logs and make snapshots.
+    /// The thresholds for log segments, log compaction and snapshots.
     pub sizes: Sizes,
     /// Which nodes keep their data on disk.
     pub engines: Engines,
     /// The faults that may happen.
     pub profile: Profile,
-    /// Whether the nodes' disks are honest.
+    /// Whether the nodes' disks persist the data that they report as synced.
     pub disks: Disks,
-    /// What happens to keys whose time is over.
+    /// Whether the expiry times of keys are checked.
     pub lifetimes: Lifetimes,
-    /// The program of a node.
+    /// The entry point of a node process.
     pub boot: Rc<Boot>,
 }
 
-/// What happens to keys whose time is over.
+/// Whether the expiry times of keys are checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lifetimes {
-    /// They expire, exact to the millisecond.
+    /// Keys must expire on time, to the millisecond.
     #[default]
     Kept,
-    /// Their time is not judged, because a toy does not know the time, or they may be evicted.
+    /// Expiry times are not checked, because toy servers ignore TTLs or because keys may be
+    /// evicted.
     Ignored,
 }
 
-/// How reads are judged that use a lease.
+/// How lease reads are checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Leases {
-    /// Like any other read. Either all clocks stay within the limits of leases, or the run must
-    /// show that one does not.
+    /// Lease reads must be linearizable. Either all clocks stay within the drift limit, or the run
+    /// is a negative control that must fail.
     #[default]
     Judged,
-    /// They may return old data, because clocks may be wrong by more than leases allow. All other
-    /// reads must be right.
+    /// Lease reads may be stale, because clocks may exceed the drift limit. All other reads must be
+    /// correct.
     Distrusted,
 }
 
 /// Whether synced data is durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Disks {
-    /// They are.
+    /// Synced data is durable.
     #[default]
     Honest,
-    /// They are not. This is the control, in which lost acknowledged writes must be found.
+    /// Synced data may be lost. This is a negative control, in which the checks must find lost
+    /// acknowledged writes.
     Lying,
 }
 
 impl Setup {
-    /// Three nodes, five sessions, and the faults of the first profile.
+    /// Creates a setup with three nodes, five sessions, and the faults of the profile `first`.
     pub fn new(boot: Rc<Boot>) -> Self {
         Self {
             nodes: 3,
@@ -134,13 +136,13 @@ impl Setup {
         if grows { drawn.with_growth(seed) } else { drawn }
     }
 
-    /// The same cluster with splits, more machines and moves.
+    /// Adds splits, spare nodes and replica moves to this setup.
     #[must_use]
     pub fn with_growth(self, seed: u64) -> Self {
         let profile = if self.shards == 0 { self.profile.with_shards() } else { self.profile };
         let nodes = self.nodes.min(5);
-        // Without a policy, a balance gives each shard three voters. Two of five disks may be
-        // damaged.
+        // Five nodes need a policy: without one, a balance gives each shard three voters, and two
+        // of the five disks may be corrupted.
         let policy = self.policy || nodes > 3;
         let spares = Chance::new(seed, "growth").within(1..4);
         Self {
@@ -153,8 +155,8 @@ impl Setup {
         }
     }
 
-    /// The same cluster with the swarm's `families`, a tuning for them, and faults that aim at the
-    /// leader's states. Without any family, the run is unchanged.
+    /// Adds the swarm's `families`, a matching tuning, and faults that target the leader's states.
+    /// Returns the setup unchanged if `families` is empty.
     #[must_use]
     pub fn with_swarm(self, seed: u64, families: Families) -> Self {
         if families.is_empty() {
@@ -170,12 +172,12 @@ impl Setup {
         Self { profile: setup.profile.with_swarm(), ..setup }
     }
 
-    /// True if the cluster has shards, or may get some.
+    /// Returns true if the cluster is sharded or may become sharded.
     pub fn may_have_shards(&self) -> bool {
         self.shards > 0 || self.growth != Growth::None
     }
 
-    /// The same cluster with shards, and with the faults that need them.
+    /// Adds shards to this setup, along with the faults that need them.
     #[must_use]
     pub fn with_shards(self, seed: u64) -> Self {
         let mut chance = Chance::new(seed, "shards");
@@ -183,7 +185,8 @@ impl Setup {
         let counts: &[u16] = if self.nodes > 5 { &[2] } else { &[1, 2, 2, 3, 4] };
         let shards = chance.pick(counts).copied().unwrap_or(2);
         let mut profile = self.profile.with_shards();
-        // The votes of the shards follow those of the root. Only then is damage on a minority.
+        // Give the shards time to adopt the root group's voters. Until then, corruption could hit a
+        // majority of a shard.
         profile.calm += Duration::from_secs(2);
         Self { shards, together: chance.one_in(2), profile, ..self }
     }
@@ -225,8 +228,8 @@ impl Setup {
         Self { leases, profile, ..drawn }
     }
 
-    /// The hosts of the run. Their numbers are right if the cluster is the first thing that was
-    /// added to the world.
+    /// Returns the hosts of the run. Their IDs are correct only if the cluster was added to the
+    /// world first.
     pub fn scene(&self) -> Scene {
         let scene = Scene::new(self.nodes, self.spares, self.sessions.into(), self.lease);
         Scene { shards: self.shards, growth: self.growth, ..scene }

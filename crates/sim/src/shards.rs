@@ -5,13 +5,13 @@ use quorate_api::namespace::NamespaceId;
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::slot::slot;
 
-/// The name of a Raft group, for people.
+/// Returns the human-readable name of a Raft group.
 pub fn name_of(group: ShardId) -> String {
     if group == ShardId::ROOT { "the root".to_owned() } else { format!("shard {group}") }
 }
 
-/// For each of `shards` new shards, a hash tag of one of its slots, with its braces. Without shards
-/// there is one, which is empty.
+/// Returns one hash tag, including its braces, for each shard of a new cluster with `shards`
+/// shards. Returns a single empty tag if `shards` is 0.
 pub fn tags(shards: u16) -> Vec<String> {
     if shards == 0 {
         return vec![String::new()];
@@ -29,7 +29,8 @@ pub fn tags_of(map: &ShardMap) -> Vec<String> {
     owners.filter_map(|owner| tag(owner.shard)).collect()
 }
 
-/// The name of `key` in the database `db`. A history has no databases, so the name tells which.
+/// Returns the name for `key` in database `db`. The history does not record databases, so the key
+/// name encodes the database.
 pub fn in_database(db: u64, key: &str) -> String {
     format!("db{db}:{key}")
 }
@@ -40,10 +41,11 @@ pub fn database(key: &str) -> u8 {
     named.and_then(|(db, _)| db.parse().ok()).unwrap_or(0)
 }
 
-/// Keys whose commands have one order: those of a slot of database 0, or all others (`None`).
+/// Identifies a set of keys whose commands are totally ordered: one slot of database 0, or all
+/// other databases (`None`).
 pub type Order = Option<u16>;
 
-/// The order that `key` belongs to, with shards.
+/// Returns the ordering domain of `key` in a sharded cluster.
 pub fn order_of(key: &str) -> Order {
     (database(key) == 0).then(|| slot(key.as_bytes()))
 }

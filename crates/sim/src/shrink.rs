@@ -13,23 +13,23 @@ use crate::run::run_plan;
 use crate::setup::Setup;
 use crate::world::{HostId, Recording, SimTime};
 
-/// The most runs for one search.
+/// The maximum number of runs for shrinking one seed.
 const RUNS_MAX: u32 = 160;
-/// How exactly the end of the storm is searched.
+/// The precision of the binary search for the end of the fault period.
 const CLOSE: Duration = Duration::from_millis(250);
 
 /// The part of a seed's plan and cluster that is kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cut {
-    /// The faults, by their place in the whole plan.
+    /// The plan indexes of the faults to keep.
     pub faults: Vec<usize>,
-    /// How many nodes.
+    /// The number of nodes to keep.
     pub nodes: u64,
-    /// How many sessions.
+    /// The number of sessions to keep.
     pub sessions: u32,
-    /// When the storm ends, in milliseconds, if this is earlier than planned.
+    /// The end of the fault period in milliseconds, if it is earlier than planned.
     pub ends_ms: Option<u64>,
-    /// Acts that are left out: the fault's place, and the act's place in the fault.
+    /// The steps to omit, each as the fault's index in the plan and the step's index in the fault.
     pub without: Vec<(usize, usize)>,
 }
 
@@ -41,8 +41,8 @@ impl Cut {
         Self { faults, nodes, sessions, ..Self::default() }
     }
 
-    /// Parses the form of the command line: faults, separated by commas; nodes and sessions, each
-    /// after a slash; then the end of the storm and the acts that are left out, if any.
+    /// Parses the command-line format, whose fields are separated by slashes: comma-separated
+    /// faults, nodes, sessions, and optionally the end of the fault period and the omitted steps.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('/');
         let faults = parts.next()?.split(',').filter(|word| !word.is_empty());
@@ -66,13 +66,13 @@ impl Cut {
         })
     }
 
-    /// Applies it to a whole setup and plan.
+    /// Reduces a complete setup and plan to this subset.
     pub fn apply(&self, setup: Setup, mut plan: Plan) -> (Setup, Plan) {
         let host = |number: u64| HostId(u16::try_from(number).unwrap_or(u16::MAX));
         let fewer = self.nodes < setup.nodes;
         let spares = if fewer { 0 } else { setup.spares };
-        // Clients have the numbers after those of spare hosts. So the remaining clients keep their
-        // numbers, unless there are fewer nodes.
+        // Client hosts are numbered after the spare hosts, so the remaining clients keep their IDs
+        // unless there are fewer nodes.
         let last_node = host(self.nodes + spares);
         let last =
             if fewer { last_node } else { host(self.nodes + spares + u64::from(self.sessions)) };
@@ -127,7 +127,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Keeps `cut` if it breaks one of the same promises.
+    /// Runs `cut`, and keeps it as the best result if it violates one of the same properties.
     fn still_fails(&mut self, cut: Cut) -> bool {
         if self.runs == RUNS_MAX {
             return false;
@@ -159,7 +159,7 @@ impl Search<'_> {
         }
     }
 
-    /// Searches for the earliest end of the storm, by halves.
+    /// Finds the earliest end of the fault period by binary search.
     fn shorter_storm(&mut self) {
         let first = self.plan.faults.iter().flat_map(|fault| &fault.acts).map(|(at, _)| *at).min();
         let (mut least, mut most) = (first.unwrap_or(SimTime::ZERO), self.plan.ends);
@@ -174,7 +174,7 @@ impl Search<'_> {
         }
     }
 
-    /// Tries to leave out each remaining act.
+    /// Tries to omit each remaining fault step.
     fn fewer_acts(&mut self) {
         for number in self.best.faults.clone() {
             let acts = self.plan.faults.get(number).map_or(0, |fault| fault.acts.len());
@@ -199,7 +199,7 @@ impl Search<'_> {
     }
 }
 
-/// Makes a failing seed smaller. Returns the result and its description.
+/// Minimizes the run of a failing seed. Returns the result and its description.
 pub fn shrink(
     seed: u64,
     setup: &Setup,

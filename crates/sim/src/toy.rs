@@ -10,10 +10,10 @@ use std::rc::Rc;
 
 use crate::cluster::Boot;
 
-/// The error of a toy.
+/// A deliberate bug in the toy store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
-    /// Nothing.
+    /// The store is correct.
     None,
     /// The proxies answer reads with old replies.
     StaleReads,
@@ -23,12 +23,12 @@ pub enum Defect {
     LyingRefusal,
     /// Two writes in a transaction are applied one after the other, not together.
     TornBlocks,
-    /// After a restart it accepts no connections.
+    /// The server accepts no connections after a restart.
     StaysDown,
 }
 
 impl Defect {
-    /// All errors, with their names on the command line.
+    /// All defects, with their command-line names.
     pub const NAMED: &[(&str, Self)] = &[
         ("none", Self::None),
         ("stale-reads", Self::StaleReads),
@@ -38,19 +38,19 @@ impl Defect {
         ("stays-down", Self::StaysDown),
     ];
 
-    /// The error with this name.
+    /// Returns the defect with this name.
     pub fn named(name: &str) -> Option<Self> {
         Self::NAMED.iter().find(|(known, _)| *known == name).map(|(_, defect)| *defect)
     }
 
-    /// Its name.
+    /// Returns the defect's command-line name.
     pub fn name(self) -> &'static str {
         let named = Self::NAMED.iter().find(|(_, defect)| *defect == self);
         named.map_or("", |(name, _)| name)
     }
 }
 
-/// A toy with this error.
+/// Returns the entry point of a toy node with this defect.
 pub fn boot(defect: Defect) -> Rc<Boot> {
     Rc::new(move |spec| -> quorate_env::tasks::Task {
         match spec.number {

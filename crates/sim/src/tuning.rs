@@ -12,7 +12,8 @@ use quorate_node::{Config, Secret};
 use crate::client::swarm::{Families, Family};
 use crate::world::Chance;
 
-/// The worker threads whose jobs keep a trial, a long entry, a staged write or a read open.
+/// The worker threads whose jobs keep a speculative execution, a long entry, a staged write or a
+/// read in progress.
 const SLOW_LANES: &[&str] =
     &["scripts", "script-reads", "long-entries", "long-reads", "staging", "large-values"];
 

@@ -52,11 +52,11 @@ pub use self::time::SimTime;
 use self::timeline::Event;
 pub use self::trace::Recording;
 
-/// The time that a poll takes. So even for a loop that only yields, time passes.
+/// The simulated time that each poll takes, so that time advances even in a loop that only yields.
 const POLL_COST: Duration = Duration::from_nanos(500);
 
-/// Reads the true time of the world from inside a task. Meant for the clients' history, not for
-/// nodes.
+/// A handle that reads the true simulated time from inside a task. It is for the clients' history,
+/// not for nodes.
 #[derive(Clone)]
 pub struct Now(Source);
 
@@ -67,14 +67,14 @@ enum Source {
 }
 
 impl Now {
-    /// The time of this machine, counted from now on, for clients of real processes. Nothing is
-    /// counted or recorded.
+    /// Creates a handle that measures real time from this call, for clients of real processes. It
+    /// counts no branches and records no trace.
     pub fn of_machine(clock: Arc<dyn Clock>) -> Self {
         let since = clock.now();
         Self(Source::Machine { clock, since })
     }
 
-    /// The world's own time.
+    /// Returns the true simulated time.
     pub fn get(&self) -> SimTime {
         match &self.0 {
             Source::World(shared) => shared.now(),
@@ -82,7 +82,7 @@ impl Now {
         }
     }
 
-    /// Counts a branch that was reached.
+    /// Counts a reached branch for the coverage report.
     pub fn count(&self, branch: &str) {
         if let Source::World(shared) = &self.0 {
             shared.count(branch);
@@ -111,11 +111,12 @@ impl fmt::Debug for Now {
     }
 }
 
-/// After this many polls without a pause, the running host counts as caught in an endless loop.
+/// The number of polls without an idle moment after which the running host is considered to be in
+/// an endless loop.
 const POLLS_MAX: u64 = 200_000;
 
-/// The most events and polls in a run; beyond this nothing happens any more. A run of a minute
-/// needs some ten thousand. But if each message leads to two others, there would be no end.
+/// The number of events and polls after which a run stops. A one-minute run needs tens of
+/// thousands, but a run in which each message causes two more would never end.
 const STEPS_MAX: u64 = 3_000_000;
 const _: () = assert!(POLLS_MAX < STEPS_MAX);
 
@@ -127,7 +128,7 @@ struct Machine {
     /// When the last process ended.
     died_at: Option<SimTime>,
     paused: Option<(SimTime, Pause)>,
-    /// Lanes whose jobs became due during a pause.
+    /// The worker threads whose jobs became due during a pause.
     parked: Vec<Arc<LaneQueue>>,
 }
 
@@ -138,12 +139,12 @@ impl Machine {
     }
 }
 
-/// Everything that there is.
+/// The simulated hosts, with their clocks, disks, network and tasks.
 pub struct World {
     shared: Arc<Shared>,
     executor: Executor,
     machines: BTreeMap<HostId, Machine>,
-    /// Polls since the last time when all tasks waited.
+    /// The number of polls since all tasks were last idle.
     polls: u64,
     /// Events and polls so far.
     steps: u64,
@@ -195,12 +196,13 @@ impl World {
         self.shared.now()
     }
 
-    /// A reader for the true time of the world.
+    /// Returns a handle that reads the true simulated time.
     pub fn clock(&self) -> Now {
         Now(Source::World(Arc::clone(&self.shared)))
     }
 
-    /// The seed's random numbers for `label`, for the code that controls this world.
+    /// Returns the seed's random number stream for `label`, for the code that controls the
+    /// simulation.
     pub fn chance(&self, label: &str) -> Chance {
         Chance::new(self.shared.seed, label)
     }
@@ -215,8 +217,8 @@ impl World {
         self.machines.get(&host)?.died_at
     }
 
-    /// Adds a random time to each job of these worker threads, on all hosts. Each name comes with
-    /// the longest such time.
+    /// Adds a random delay to each job of the named worker threads, on all hosts. Each name is
+    /// paired with its maximum delay.
     pub fn set_slow_lanes(&self, lanes: Vec<(&'static str, Duration)>) {
         *lock(&self.shared.slow_lanes) = lanes;
     }
@@ -270,8 +272,8 @@ impl World {
         self.take_spawned();
     }
 
-    /// Ends the process on `host` at once. Its tasks are dropped, and the jobs of its lanes
-    /// disappear. `how` tells how its connections break; `Kill::Power` also loses unsynced data.
+    /// Kills the process on `host`, dropping its tasks and the jobs of its worker threads. `how`
+    /// determines how its connections break, and `Kill::Power` also loses unsynced data.
     pub fn kill(&mut self, host: HostId, how: Kill) {
         let Some(life) = self.machines.get_mut(&host).and_then(|machine| machine.life.take())
         else {
@@ -281,8 +283,8 @@ impl World {
         self.tear_down(&life, how);
     }
 
-    /// The power of `host` fails, even if no process runs there: unsynced data of an earlier
-    /// process are lost, too.
+    /// Cuts the power of `host`. Even if no process runs, an earlier process's unsynced data is
+    /// lost.
     pub fn power_off(&mut self, host: HostId) {
         if self.is_up(host) {
             self.kill(host, Kill::Power);
@@ -308,7 +310,7 @@ impl World {
             clocks.restart(host, &mut lock(&self.shared.timeline))
         };
         drop(timers);
-        // This runs destructors of the process. All their calls to the outside are refused.
+        // This runs the process's destructors, whose calls to the environment are all refused.
         let tasks = self.executor.take(host);
         if catch_unwind(AssertUnwindSafe(|| drop(tasks))).is_err() {
             self.shared.event(Some(host), format_args!("a destructor panicked"));
@@ -316,8 +318,8 @@ impl World {
         self.take_spawned();
     }
 
-    /// Stops everything on `host` for `duration`; a longer pause stays as it is. The network goes
-    /// on, because the kernel still answers.
+    /// Pauses `host` for `duration`, unless it is already paused for longer. Its network stack
+    /// keeps working, because the kernel still responds.
     pub fn pause(&mut self, host: HostId, duration: Duration, what: Pause) {
         let until = self.now() + duration;
         let paused = self.machines.get(&host).and_then(|machine| machine.paused);
@@ -333,8 +335,8 @@ impl World {
         }
     }
 
-    /// Stops everything on all hosts for `duration`. The clocks go on, except those that already
-    /// stand still for longer.
+    /// Pauses all running hosts for `duration`. Their clocks keep running, unless a longer pause
+    /// has already stopped them.
     pub fn rest(&mut self, duration: Duration) {
         let running = self.machines.iter().filter(|(_, machine)| machine.life.is_some());
         for host in running.map(|(host, _)| *host).collect::<Vec<_>>() {
@@ -359,18 +361,19 @@ impl World {
         }
     }
 
-    /// The next process that has ended by itself since the last call.
+    /// Returns the next process that has ended without being killed, and how it ended.
     pub fn take_ending(&mut self) -> Option<(HostId, Ending)> {
         lock(&self.shared.endings).pop_front()
     }
 
-    /// Lets time pass until `until`, or until a process ends by itself. True in the first case.
+    /// Runs the simulation until `until`, and returns true. Returns false early if a process ends
+    /// without being killed.
     pub fn run_until(&mut self, until: SimTime) -> bool {
         self.run_until_or(until, || false)
     }
 
-    /// The same, but also stops when `noticed` returns true. It is called after each event and each
-    /// poll.
+    /// Like `run_until`, but also stops when `noticed` returns true. `noticed` is called after each
+    /// event and each poll.
     pub fn run_until_or(&mut self, until: SimTime, noticed: impl Fn() -> bool) -> bool {
         while lock(&self.shared.endings).is_empty() && !noticed() {
             if !self.step(until) {
@@ -381,13 +384,13 @@ impl World {
         false
     }
 
-    /// True when more has happened than in any normal run. Time then passes, but nothing happens
-    /// any more.
+    /// Returns true if the run has reached its step limit. Time still advances, but no events or
+    /// tasks run.
     pub fn is_exhausted(&self) -> bool {
         self.steps >= STEPS_MAX
     }
 
-    /// Counts the steps from zero again, for a run that is meant to be longer than any normal one.
+    /// Resets the step count, for a run that is meant to exceed the normal limit.
     pub fn forget_steps(&mut self) {
         self.steps = 0;
     }
@@ -407,7 +410,7 @@ impl World {
         self.run_until(self.now() + duration)
     }
 
-    /// Does the next step, unless that is later than `until`.
+    /// Processes one event or poll. Returns false if nothing is due by `until`.
     fn step(&mut self, until: SimTime) -> bool {
         if self.now() > until || self.is_exhausted() {
             return false;
@@ -509,7 +512,7 @@ impl World {
         }
     }
 
-    /// The process has ended by itself.
+    /// Cleans up after a process that has exited or panicked.
     fn end(&mut self, life: &Arc<Life>, ending: Ending) {
         if life.is_dead() {
             return;
@@ -530,8 +533,8 @@ impl World {
         }
     }
 
-    /// The power of `host` may have failed during the last step. Its disk has then already lost its
-    /// unsynced data.
+    /// Ends the process on `host` if the power failed during the last step. The disk has then
+    /// already lost its unsynced data.
     fn end_powerless(&mut self, host: HostId) {
         if !lock(&self.shared.disks).take_power_failure(host) {
             return;
@@ -542,18 +545,17 @@ impl World {
         self.tear_down(&life, Kill::Power);
     }
 
-    /// The network, to cut and heal links.
+    /// Returns a handle for injecting network faults.
     pub fn wire(&self) -> WireControl<'_> {
         WireControl::new(&self.shared)
     }
 
-    /// The disk of `host`, to damage it.
+    /// Returns a handle for inspecting the disk of `host` and injecting faults into it.
     pub fn disk(&self, host: HostId) -> DiskControl<'_> {
         DiskControl::new(&self.shared, host)
     }
 
-    /// Makes the clocks of `host` run faster by `ppm` millionths; at minus a million they stand
-    /// still.
+    /// Makes the clocks of `host` run faster by `ppm` parts per million. At -1,000,000 they stop.
     pub fn set_clock_rate(&self, host: HostId, ppm: i64) {
         self.shared.event(Some(host), format_args!("clock rate {ppm} ppm"));
         self.shared.bend_clock(host, ppm);
@@ -587,14 +589,13 @@ impl World {
         self.shared.event(host, format_args!("{what}"));
     }
 
-    /// How often a message or a branch that has these `words` has come so far.
+    /// Returns the number of log messages and counted branches so far that contain `words`.
     pub fn times_said(&self, words: &str) -> u64 {
         let said = lock(&self.shared.said);
         said.iter().filter(|(text, _)| text.contains(words)).map(|(_, times)| times).sum()
     }
 
-    /// The messages in the logs of the real code and the other counted branches, and how often each
-    /// came.
+    /// Takes the counts of all log messages and other coverage branches.
     pub fn take_branches(&self) -> BTreeMap<String, u64> {
         std::mem::take(&mut *lock(&self.shared.said))
     }
@@ -614,13 +615,13 @@ impl World {
         lock(&self.shared.trace).text().to_owned()
     }
 
-    /// Listens for log messages that have one of these `words`. There is one listener at a time.
+    /// Listens for log messages that contain one of `words`. Only one listener can be active.
     pub fn listen_for(&self, words: Vec<&'static str>) -> Listener {
         Listener::new(&self.shared, words)
     }
 
-    /// Until the result is dropped, log messages of the real code on this thread go into the trace,
-    /// if that is recorded.
+    /// Captures the log messages of the code under test on this thread until the guard is dropped.
+    /// They are added to the trace if it is recorded.
     pub fn capture_logs(&self) -> tracing::subscriber::DefaultGuard {
         logs::capture(&self.shared)
     }
@@ -632,7 +633,8 @@ impl Drop for World {
         for host in hosts {
             self.kill(host, Kill::Process);
         }
-        // Events hold lanes, which hold environments, which hold the world. This breaks the cycle.
+        // Break a reference cycle: events hold worker threads, which hold environments, which hold
+        // the world.
         let timeline = std::mem::take(&mut *lock(&self.shared.timeline));
         drop(timeline);
     }

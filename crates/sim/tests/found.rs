@@ -24,7 +24,7 @@ use quorate_sim::run::run;
 use quorate_sim::setup::Setup;
 use quorate_sim::world::{Ending, Recording, World};
 
-/// Runs `main` on a machine of its own, and returns how it ended.
+/// Runs `main` on its own simulated host, and returns how the process ended.
 fn lived(main: impl FnOnce(Env) -> Task) -> Ending {
     let mut world = World::new(1, Recording::Digest);
     let host = world.add_host("n1");
@@ -136,7 +136,7 @@ fn first_start(env: &Env, number: u64) -> GroupStartParams {
     }
 }
 
-/// Three voters on one machine. The test itself passes on their messages.
+/// Three voters on one host, whose messages the test delivers itself.
 struct Three {
     env: Env,
     groups: Vec<Group>,
@@ -163,12 +163,12 @@ impl Three {
         self.groups.get_mut(at).expect("one of three")
     }
 
-    /// The messages of `node`, once all its data is on its disk.
+    /// Returns the outgoing messages of `node` once all its data is durable.
     async fn hear(&mut self, node: u64) -> Vec<OutgoingMessage> {
         let (env, group, mut said) = (self.env.clone(), self.group(node), Vec::new());
         let mut out = GroupOutput::default();
         let mut quiet = 0;
-        // A vote is written, too, and only the disk's time tells when it is durable.
+        // Votes are written to disk too, and only waiting reveals when they are durable.
         while quiet < 3 {
             while group.advance(&mut out).expect("the log takes it") {}
             let done = poll_log(group, &mut out).await;
@@ -185,7 +185,7 @@ impl Three {
         self.group(message.to.0).step(NodeId(from), bytes.into(), now).expect("its own bytes");
     }
 
-    /// Passes on all messages until there are none left.
+    /// Delivers messages until none are left.
     async fn settle(&mut self) {
         loop {
             let mut quiet = true;
@@ -209,9 +209,9 @@ impl Three {
     }
 }
 
-/// Seed 59 of profile `members`: the leader went on leading after it had learnt that it was
-/// removed. A later entry was still on its way. When that was acknowledged, raft-rs looked for the
-/// leader among the members, and panicked.
+/// Seed 59 of profile `members`: the leader kept leading after it had learned of its removal, while
+/// a later entry was still in flight. When that entry was acknowledged, raft-rs looked for the
+/// leader among the members and panicked.
 #[test]
 fn a_leader_that_was_removed_takes_what_its_followers_say_about_later_entries() {
     let ending = lived(|env| {

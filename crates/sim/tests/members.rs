@@ -41,7 +41,7 @@ fn has(plan: &Plan, kinds: &[FaultKind]) -> bool {
     plan.faults.iter().any(|fault| kinds.contains(&fault.kind))
 }
 
-/// True if a seed has chosen what the test needs.
+/// A predicate that selects the seeds whose setup and plan the test needs.
 type Fits = dyn Fn(&Setup, &Plan) -> bool;
 
 #[test]

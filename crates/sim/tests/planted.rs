@@ -21,13 +21,13 @@ use quorate_sim::world::Recording;
 /// Where to search for a bug, and what must be found.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// A profile; `None`: all faults, on the clusters that the seeds choose.
+    /// The profile to run. `None` uses all faults, on the clusters that the seeds choose.
     profile: Option<&'static str>,
-    /// The command families, as for `--families`; `None`: those that the seeds choose.
+    /// The command families, as for `--families`. With `None`, each seed chooses its own.
     families: Option<&'static str>,
     /// The bug must be found within this many seeds.
     seeds: u64,
-    /// At least one of these promises must be broken.
+    /// The properties of which at least one must be violated.
     properties: &'static [&'static str],
 }
 
@@ -56,8 +56,8 @@ const RARE: &[Planted] = &[
     Planted::DeposedLeaderForwardsFirst,
 ];
 
-/// Bugs that the tests in `scenarios` find, because they need clients that these campaigns do not
-/// have. The first one must do no harm.
+/// The bugs that the tests in `scenarios` find, because they need clients that these campaigns
+/// lack. The first one, `Misroutes`, must be harmless.
 const ELSEWHERE: &[Planted] = &[
     Planted::Misroutes,
     Planted::TicketsHandedInEarly,
@@ -116,8 +116,8 @@ const ELSEWHERE: &[Planted] = &[
     Planted::RenameBypassesIndexes,
 ];
 
-/// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be
-/// right.
+/// The profiles that must pass without a planted bug. In `beyond`, clocks drift more than leases
+/// allow, but all reads without a lease must still be correct.
 const PROFILES: &[&str] = &[
     "lease",
     "answers",
@@ -134,7 +134,7 @@ const PROFILES: &[&str] = &[
     "steps",
 ];
 
-/// The promises that clients notice.
+/// The properties whose violation is visible to clients.
 const CLIENTS: &[&str] = &["linearizable", "durable", "honest", "once", "monotonic"];
 
 const fn place(bug: Planted) -> Place {
@@ -186,9 +186,9 @@ const fn place(bug: Planted) -> Place {
             let properties = &["log matching", "state machine safety"];
             Place::new("power", 600, properties)
         }
-        // The log was cut before a snapshot had its entries. So the node thinks that its disk is
-        // damaged, although only the power has failed. For a single node, or when all nodes have
-        // done this, acknowledged data is lost.
+        // The log is compacted before a snapshot covers its entries, so after a mere power failure
+        // the node reports corruption. Acknowledged data is lost if this happens to a single-node
+        // cluster or to all nodes.
         Planted::LogCutTooEarly => Place::new("cut", 150, &["whole"]),
         // An unsynced write is lost only if the power fails on a majority before the sync.
         Planted::ReplyBeforeFsync => Place { profile: Some("power"), seeds: 60, ..everywhere },
@@ -209,8 +209,8 @@ const fn place(bug: Planted) -> Place {
     }
 }
 
-/// Runs the first `count` seeds, until one breaks one of `properties` (or any, if the list is
-/// empty), and calls `hear` for each that does. With `all`, it does not stop there.
+/// Runs the seeds of `place` and calls `hear` for each that violates one of its properties, or any
+/// property if the list is empty. Stops at the first such seed unless `all` is set.
 fn search(planted: Option<Planted>, place: Place, all: bool, mut hear: impl FnMut(&Outcome, &str)) {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
@@ -253,7 +253,8 @@ fn find(bugs: impl IntoIterator<Item = Planted>, all: bool) {
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
-/// The control for the profiles; campaigns with all faults have their own.
+/// Checks that every profile passes without a planted bug. Campaigns with all faults have their own
+/// control.
 fn pass_without_a_bug(seeds: u64) {
     for profile in PROFILES {
         let mut found = Vec::new();
@@ -270,7 +271,7 @@ fn planted_bugs_that_many_seeds_find_are_found() {
     find(Planted::ALL.iter().copied().filter(|bug| !RARE.contains(bug)), false);
 }
 
-/// These two promises have no bugs of their own.
+/// The `list` and `lease` properties have no planted bugs of their own, so reuse other bugs.
 #[test]
 fn a_list_that_is_not_one_state_and_a_lease_that_ends_early_are_found() {
     for (bug, properties) in
@@ -290,7 +291,7 @@ fn a_message_that_comes_before_its_write_is_found() {
     println!("messages: seed {}", found.expect("not found"));
 }
 
-/// The shards refuse what is not theirs, so a wrong map costs only time.
+/// Shards refuse keys that they do not own, so a wrong shard map only causes delays.
 #[test]
 fn commands_that_go_to_the_wrong_shard_do_no_harm() {
     let (planted, profile) = (Some(Planted::Misroutes), Some("groups".to_owned()));
@@ -334,8 +335,7 @@ fn without_a_bug_many_seeds_of_every_profile_pass() {
     pass_without_a_bug(80);
 }
 
-/// The control for clocks: when they stand still while leases are used, leases do not work, and the
-/// simulator must notice it.
+/// A negative control: stopped clocks invalidate leases, and the simulator must detect that.
 #[test]
 #[ignore = "minutes: cargo xtask planted"]
 fn clocks_beyond_the_bound_of_leases_are_found() {
@@ -349,13 +349,14 @@ fn clocks_beyond_the_bound_of_leases_are_found() {
     assert!(!found.is_empty(), "not found within {} seeds", place.seeds);
 }
 
-/// Lying disks must be found within this many seeds. Few seeds lose a write, and any change of the
-/// operations on the disk makes it other ones. The search ends at the first.
+/// The number of seeds within which disks that ignore syncs must be detected. Few seeds lose a
+/// write, and any change to the disk operations changes which ones do. The search stops at the
+/// first.
 const LYING_SEEDS: u64 = 250;
 
-/// The control: if syncs are a lie, lost acknowledged writes must be found. (Liveness breaks first,
-/// because a node that notices the loss refuses to serve; that alone does not count. When only the
-/// power fails, some nodes notice nothing.)
+/// A negative control: if disks ignore syncs, the checks must find lost acknowledged writes.
+/// Liveness fails first, because a node that detects the loss refuses to serve, but that alone does
+/// not count. With only power failures, some nodes detect nothing.
 #[test]
 #[ignore = "minutes: cargo xtask planted"]
 fn lying_disks_are_found() {

@@ -17,7 +17,7 @@ fn report(seed: u64, defect: Defect) -> Report {
     run(seed, &setup(defect), Recording::Digest)
 }
 
-/// The properties that some seed finds broken.
+/// Returns the properties that `defect` violates in any of the first `seeds` seeds.
 fn broken(defect: Defect, seeds: u64) -> BTreeSet<&'static str> {
     let reports = (0..seeds).map(|seed| report(seed, defect));
     reports.flat_map(|it| it.judgement.violations).map(|violation| violation.property).collect()

@@ -10,18 +10,18 @@ use quorate_consensus::NodeId;
 
 use super::violation::Violation;
 
-/// The numbers under which members of a group have run.
+/// The node IDs that the members of one Raft group have used.
 #[derive(Debug, Default)]
 pub struct Numbers(BTreeSet<NodeId>);
 
 impl Numbers {
-    /// A member without a state has bootstrapped, or was added.
+    /// Records that a member without stored state was bootstrapped or added. Reports a reused ID.
     pub fn begins(&mut self, node: NodeId) -> Option<Violation> {
         let evidence = || format!("node {} begins a second time, without its log", node.0);
         (!self.0.insert(node)).then(|| Violation::new("bootstrapped once", evidence()))
     }
 
-    /// A member runs under the number in its directory. That is never wrong.
+    /// Records that a member runs with the node ID in its data directory, which is always valid.
     pub fn goes_on(&mut self, node: NodeId) -> Option<Violation> {
         self.0.insert(node);
         None

@@ -7,25 +7,25 @@ use quorate_consensus::{Index, NodeId, Term};
 
 use super::violation::Violation;
 
-/// The entries that are known to be committed, because some member has applied them. For each it
-/// has the entry's term, and the earliest term in which it was known to be committed. (These can
-/// differ: a later leader may commit an entry of an older one. A leader of a term between the two,
-/// elected by late votes, need not have the entry.)
+/// The entries that are known to be committed because a member has applied them. Each index maps to
+/// the entry's term and the earliest term in which the entry was known to be committed. The terms
+/// can differ, because a later leader may commit an older leader's entry. A leader of a term
+/// between the two, elected by late votes, need not have the entry.
 #[derive(Debug, Default)]
 pub struct Committed {
     entries: BTreeMap<Index, (Term, Term)>,
 }
 
 impl Committed {
-    /// A member has applied the entry at `index`; its own term is `known_in`.
+    /// Records that a member whose current term is `known_in` has applied the entry at `index`.
     pub fn applied(&mut self, index: Index, term: Term, known_in: Term) {
         let known = self.entries.entry(index).or_insert((term, known_in));
         known.1 = known.1.min(known_in);
     }
 
-    /// `node` leads in `term`. If its entry at the highest committed index is right, all earlier
-    /// ones are right, too (log matching). If it has no term for an index, the entry is either in
-    /// its snapshot or missing at the end of its log.
+    /// Checks the log of `node`, the leader of `term`. If its entry at the highest committed index
+    /// is correct, log matching implies that all earlier entries are correct. If it has no term for
+    /// an index, the entry is either in its snapshot or missing at the end of its log.
     pub fn elected(
         &self,
         node: NodeId,

@@ -9,7 +9,7 @@ use super::violation::Violation;
 use super::writers::Writers;
 use crate::history::{Command, History, Key, Outcome, Reply};
 
-/// Judges the last reads.
+/// Checks the final reads against the acknowledged writes.
 pub fn check(history: &History) -> Vec<Violation> {
     let writers = Writers::new(history);
     let mut violations = Vec::new();
@@ -38,8 +38,8 @@ fn lost_register(writers: &Writers<'_>, key: &Key, reply: &Reply) -> Option<Stri
     Some(format!("acknowledged was {lost}"))
 }
 
-/// A counter is at least the number of acknowledged increments, and at most the number of all that
-/// were sent.
+/// Checks that a counter is at least the number of acknowledged increments, and at most the number
+/// of increments that may have taken effect.
 fn lost_count(history: &History, key: &Key, reply: &Reply) -> Option<String> {
     let (mut least, mut most) = (0_i64, 0_i64);
     for operation in &history.operations {

@@ -10,7 +10,7 @@ use quorate_consensus::{NodeId, Term};
 
 use super::violation::Violation;
 
-/// The votes and leaders so far.
+/// The votes and leaders observed so far.
 #[derive(Debug, Default)]
 pub struct Elections {
     votes: BTreeMap<(NodeId, Term), NodeId>,
@@ -23,7 +23,7 @@ impl Elections {
         !self.leaders.is_empty()
     }
 
-    /// `node` has sent its vote.
+    /// Records the vote of `node`, and reports a vote for a second candidate in the same term.
     pub fn voted(&mut self, node: NodeId, term: Term, candidate: NodeId) -> Option<Violation> {
         let first = *self.votes.entry((node, term)).or_insert(candidate);
         let evidence = || {
@@ -32,7 +32,7 @@ impl Elections {
         (first != candidate).then(|| Violation::new("one vote per term", evidence()))
     }
 
-    /// `node` leads in `term`.
+    /// Records that `node` is the leader of `term`, and reports a second leader in that term.
     pub fn elected(&mut self, node: NodeId, term: Term) -> Option<Violation> {
         let first = *self.leaders.entry(term).or_insert(node);
         let evidence = || format!("nodes {} and {} lead in term {}", first.0, node.0, term.0);

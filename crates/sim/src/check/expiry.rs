@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use super::violation::Violation;
 use crate::history::{Command, History, Key, Operation, Reply, Value};
 
-/// A value, the first operation that saw it, and the first later one that did not see it.
+/// The first read that returned a value, and the first later read that did not return it.
 struct Life<'a> {
     seen: &'a Operation,
     gone: Option<&'a Operation>,
 }
 
-/// Searches for values that come back.
+/// Reports values that reappear after they have expired.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut reads: BTreeMap<&Key, Vec<(&Operation, Option<&Value>)>> = BTreeMap::new();
     for operation in history.operations.iter().filter(|operation| !operation.is_stale()) {
@@ -41,7 +41,7 @@ pub fn check(history: &History) -> Vec<Violation> {
 fn resurrections(reads: &[(&Operation, Option<&Value>)]) -> Vec<Violation> {
     let mut lives: BTreeMap<&Value, Life<'_>> = BTreeMap::new();
     let mut violations = Vec::new();
-    // In the order in which they were called.
+    // The reads are sorted by call time.
     for (operation, value) in reads {
         if let Some(life) = value.and_then(|value| lives.get(value))
             && let Some(gone) = life.gone.filter(|gone| gone.precedes(operation))

@@ -22,11 +22,11 @@ use quorate_node::shards::Layout;
 
 use super::violation::Violation;
 
-/// All of it must hold within this time, once the cluster serves. After a transfer that has failed,
-/// a machine waits for 30 seconds.
+/// The time limit for all these properties to hold, from when the cluster serves again. It covers
+/// the 30 seconds that a node waits after a failed leadership transfer.
 pub const WITHIN: Duration = Duration::from_secs(35);
 
-/// What the shards copy from the root.
+/// The configuration that the shards copy from the root group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Copied {
     users: Vec<Arc<Known>>,
@@ -37,7 +37,7 @@ pub struct Copied {
 }
 
 impl Copied {
-    /// What `state` has of it.
+    /// Extracts the copied configuration from `state`.
     pub fn of(state: &Keyspace) -> Self {
         Self {
             users: state.users().iter().cloned().collect(),
@@ -49,7 +49,8 @@ impl Copied {
     }
 }
 
-/// Judges the members that run, by their groups and statuses. `copied` tells what a group has.
+/// Checks the running members, given their groups and statuses. `copied` returns a group's copy of
+/// the configuration.
 pub fn check<'a>(
     layout: &Layout,
     statuses: &[(ShardId, Status)],
@@ -65,7 +66,7 @@ pub fn check<'a>(
     let (mut violations, mut leaders) = (Vec::new(), Vec::new());
     for (shard, _) in layout.map.iter() {
         let (members, mut wanted) = (leader(shard).map(votes), wanted(root, layout, shard));
-        // A machine joins the shards by itself, and may have died before.
+        // A node joins the shards itself, and may have died before doing so.
         let runs = |name: &str| statuses.iter().any(|(_, status)| status.id == name);
         let has_joined = |name: &str| members.as_ref().is_some_and(|all| all.contains_key(name));
         wanted.retain(|name, votes| *votes || runs(name) || has_joined(name));
@@ -96,7 +97,7 @@ fn votes(status: &Status) -> BTreeMap<&str, bool> {
     status.members.iter().map(|member| (member.id.as_str(), member.voter)).collect()
 }
 
-/// The machines that should have a member of `shard`, and whether it should vote.
+/// Returns the nodes that should have a replica of `shard`, and whether each should vote.
 fn wanted<'a>(root: &'a Status, layout: &Layout, shard: ShardId) -> BTreeMap<&'a str, bool> {
     let Some(placed) = shard.pick(&layout.placement) else { return votes(root) };
     let is_outside = |it: &MemberStatus| {
@@ -108,7 +109,7 @@ fn wanted<'a>(root: &'a Status, layout: &Layout, shard: ShardId) -> BTreeMap<&'a
     root.members.iter().filter(has_member).map(|it| (&*it.id, placed.contains(&it.id))).collect()
 }
 
-/// Judges the `leader` of one shard.
+/// Reports a shard's `leader` if leadership should have moved to another voter.
 fn leads(root: &Status, leader: &Status, leaders: &[&Status]) -> Option<Violation> {
     let zone = root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
     let cost = |name: &str, more: usize| {

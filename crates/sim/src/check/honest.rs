@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::violation::Violation;
 use crate::history::{Command, History, Key, Operation, Outcome, Reply, Value};
 
-/// Searches for values of refused writes, and for values that nobody wrote.
+/// Reports reads of values that were never written, or whose write was refused.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut writers: BTreeMap<(&Key, &Value), &Operation> = BTreeMap::new();
     let mut counters: BTreeMap<&Key, ()> = BTreeMap::new();
@@ -43,7 +43,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// The value that, by this reply, the key had.
+/// Returns the key and the value that this reply proves the key had.
 fn seen<'a>((command, reply): (&'a Command, &'a Reply)) -> Option<(&'a Key, &'a Value)> {
     match (command, reply) {
         (Command::Get(key) | Command::Read(key), reply) => Some((key, reply.value()?)),

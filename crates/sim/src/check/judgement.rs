@@ -6,12 +6,12 @@ use super::violation::Violation;
 /// The result of the checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
-    /// Broken promises.
+    /// The property violations that the checks found.
     pub violations: Vec<Violation>,
-    /// How many groups of keys have no result, because the search was given up.
+    /// The number of key groups for which the linearizability search gave up.
     pub undecided: u64,
-    /// Operations that were judged by the revisions in replies.
+    /// The number of operations that were checked by the revisions in replies.
     pub placed: u64,
-    /// Operations on the same keys without a known place.
+    /// The number of operations on revision-checked keys whose position in the order is unknown.
     pub loose: u64,
 }

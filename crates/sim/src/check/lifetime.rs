@@ -13,7 +13,7 @@ use crate::fault::FaultKind;
 use crate::fault::kind::Tally;
 use crate::history::{Command, History, Key, Operation, Outcome, Reply};
 
-/// Timestamps are whole milliseconds, and so are the times computed from them.
+/// The tolerance for rounding, because timestamps and expiry times are whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);
 
 /// The operations on a key with a time to live.
@@ -21,11 +21,11 @@ const ROUNDING: Duration = Duration::from_millis(2);
 struct Uses<'a> {
     writes: Vec<(&'a Operation, Duration)>,
     reads: Vec<(&'a Operation, &'a Reply)>,
-    /// There were also other operations on it.
+    /// Whether other kinds of operations also used the key, which excludes it from this check.
     mixed: bool,
 }
 
-/// Judges a run by its faults (`tally`) and by the clients' history.
+/// Checks the expiry times in `history`, unless `tally` contains a clock fault.
 pub fn check(tally: &Tally, history: &History) -> Vec<Violation> {
     if FaultKind::ALL.iter().any(|kind| kind.is_of_clocks() && tally.count(*kind) > 0) {
         return Vec::new();
@@ -64,8 +64,8 @@ fn judge(uses: &Uses<'_>, (read, reply): (&Operation, &Reply)) -> Option<Violati
     match reply {
         Reply::Nil => {
             let (newest, _) = before.max_by_key(|(write, _)| write.called)?;
-            // Any of these writes may have been the last one. Even the earliest end among them is
-            // not reached yet.
+            // Any of these writes may have been the last, so the key must exist until the earliest
+            // of their expiry times.
             let last = uses.writes.iter().filter(|(write, _)| !write.precedes(newest));
             let earliest = last.map(|(write, ttl)| write.called.at + *ttl).min()?;
             (read.returned?.at + ROUNDING < earliest).then(|| {

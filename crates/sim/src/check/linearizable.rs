@@ -24,10 +24,10 @@ use super::violation::Violation;
 use super::witness;
 use crate::history::{Command, History, Key, Operation, Outcome, Reply};
 
-/// After this many steps, the search on a group of keys is given up.
+/// The maximum number of search steps for one key group, after which the group is undecided.
 const STEPS_MAX: u64 = 4_000_000;
 
-/// Judges the whole history.
+/// Checks the linearizability of `history`, one key group at a time.
 pub fn check(history: &History) -> Judgement {
     let mut judgement = Judgement::default();
     for group in groups(history) {
@@ -185,7 +185,7 @@ impl Chain {
         returned.into_iter().for_each(|place| self.take(place));
     }
 
-    /// Order matters: the reverse of removing.
+    /// Order matters: the steps must be reinserted in the reverse order of their removal.
     fn put_operation_back(&mut self, number: usize) {
         let (call, returned) = self.places(number);
         returned.into_iter().for_each(|place| self.put_back(place));
@@ -193,7 +193,7 @@ impl Chain {
     }
 }
 
-/// The set of operations that are placed.
+/// A bit set of the operations that the search has ordered so far.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Placed(Vec<u64>);
 
@@ -209,7 +209,7 @@ impl Placed {
     }
 }
 
-/// The longest order that the search has found, as evidence.
+/// The longest valid order that the search has found, which is reported on failure.
 struct Furthest {
     depth: usize,
     stuck: usize,
@@ -289,8 +289,9 @@ fn execute(group: &Group<'_>, model: &Model, operation: &Operation) -> Option<Mo
     Some(next)
 }
 
-/// Pairs of unknown operations with the same commands. The earlier one can always be placed first,
-/// so unanswered increments need not be tried in every combination.
+/// Maps each operation with an unknown outcome to the previous such operation with the same
+/// commands. The earlier one can always be ordered first, so unanswered increments need not be
+/// tried in every combination.
 fn duplicates(operations: &[&Operation]) -> Vec<Option<usize>> {
     let mut seen: Vec<(&[Command], usize)> = Vec::new();
     let mut duplicates = Vec::with_capacity(operations.len());
@@ -334,7 +335,7 @@ fn earlier(operations: &[&Operation]) -> Vec<Vec<usize>> {
     earlier
 }
 
-/// How many operations are shown around the one that does not fit.
+/// The number of operations to show on each side of the operation that could not be ordered.
 const EVIDENCE_OPERATIONS: usize = 24;
 
 fn evidence(group: &Group<'_>, furthest: &Furthest) -> String {

@@ -17,35 +17,36 @@ use crate::world::tasks::JOB_TIME_MAX;
 
 /// The time between the end of all faults and the first request to the cluster.
 pub const AFTER_PEACE: Duration = Duration::from_secs(8);
-// Jobs that begin during the faults must have ended by then.
+// Background jobs that start during the faults must finish before the first request.
 const _: () = assert!(JOB_TIME_MAX.as_secs() < AFTER_PEACE.as_secs());
-/// Some node must accept a write within this time. It is much more than even slow seeds need: by
-/// then all nodes run, are connected and have had time for an election.
+/// The time limit for the first successful write. It is much longer than even slow seeds need,
+/// because all nodes are already running and connected, and have had time for an election.
 pub const FIRST_WRITE: Duration = Duration::from_secs(2);
-/// Within this time every node must have accepted a write and served a read, all keys must have
-/// been read, and every order must be carried out. It is several times what slow seeds need.
+/// The time limit for full recovery: every node has accepted a write and served a read, all keys
+/// have been read, and every operator request has completed. It is several times what slow seeds
+/// need.
 pub const EVERYTHING: Duration = Duration::from_secs(30);
 
-/// What a voter in doubt logs, and a node that has lost its data and asks to be added again. If
-/// both come after the faults, there may rightly be no leader (`guarantees.md`, *a log in doubt*).
+/// The log messages of a voter whose log is in doubt, and of a node that has lost its data and asks
+/// to rejoin. If both appear after the faults, the cluster may legitimately have no leader
+/// (`guarantees.md`, *a log in doubt*).
 pub const IN_DOUBT_AND_LOST: [&str; 2] = ["may have lost the end of its log", "not added yet"];
 
 /// How long the cluster needed for each step of its recovery, from the first request on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Healing {
-    /// Counted from the end of all faults: the first acknowledged write among those that were sent
-    /// after it.
+    /// The time from the end of all faults until a write sent after that point was acknowledged.
     pub resumed: Option<Duration>,
-    /// The first acknowledged write.
+    /// The time until the probe's first write was acknowledged.
     pub first_write: Option<Duration>,
-    /// The moment when every node had served.
+    /// The time until every node had served a write and a read.
     pub served: Option<Duration>,
-    /// The moment when every order was carried out.
+    /// The time until every operator request had completed.
     pub orders: Option<Duration>,
 }
 
 impl Healing {
-    /// The times from `progress`, for a cluster that got its first request at `asked`.
+    /// Computes the recovery times from `progress`, relative to the first request at `asked`.
     pub fn new(asked: SimTime, progress: Progress, orders: Option<SimTime>) -> Self {
         let after = |at: Option<SimTime>| at.map(|at| at - asked);
         Self {
@@ -56,7 +57,7 @@ impl Healing {
         }
     }
 
-    /// The longer time of both for each step. A step that was never reached is ignored.
+    /// Returns the longer of the two times for each step, ignoring steps that were never reached.
     #[must_use]
     pub fn slower(self, other: Self) -> Self {
         Self {
@@ -68,8 +69,8 @@ impl Healing {
     }
 }
 
-/// Judges the recovery of a cluster. `progress` tells how far the probe had got at the end of the
-/// time limit, and `order` is what the operator had not finished then.
+/// Checks that the cluster recovered in time. `progress` is the probe's state when the time limit
+/// ended, and `order` is the operator request that was still unfinished.
 pub fn check(healing: Healing, progress: Progress, order: Option<&Request>) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut tell = |evidence: String| violations.push(Violation::new("live", evidence));
@@ -87,7 +88,7 @@ pub fn check(healing: Healing, progress: Progress, order: Option<&Request>) -> V
     violations
 }
 
-/// How long after `peace` the first write was acknowledged that was sent after it.
+/// Returns the time from `peace` until the first acknowledgement of a write sent after `peace`.
 pub fn resumed(history: &History, peace: SimTime) -> Option<Duration> {
     let writes = history.operations.iter().filter(|it| !it.commands.iter().all(Command::is_read));
     let late = writes.filter(|it| it.called.at >= peace && it.replies().is_some());

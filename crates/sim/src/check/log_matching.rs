@@ -11,14 +11,15 @@ use quorate_consensus::{Index, Term};
 
 use super::violation::Violation;
 
-/// The entries so far, by index and term: the term of the entry before, if known, and a checksum.
+/// Maps the index and term of each appended entry to the previous entry's term, if known, and a
+/// checksum.
 #[derive(Debug, Default)]
 pub struct Logs {
     entries: BTreeMap<(Index, Term), (Option<Term>, u32)>,
 }
 
 impl Logs {
-    /// An entry is appended to a log.
+    /// Records an appended entry, and reports a different entry with the same index and term.
     pub fn appended(&mut self, entry: AppendedEntry) -> Option<Violation> {
         let AppendedEntry { index, term, before, print } = entry;
         let known = self.entries.entry((index, term)).or_insert((before, print));

@@ -20,14 +20,14 @@ pub struct State {
     pub content: Option<u64>,
 }
 
-/// The first member with a state.
+/// The first member that reported its state at an index, and that state.
 #[derive(Clone, Copy, Debug)]
 struct First {
     node: NodeId,
     state: State,
 }
 
-/// The states so far.
+/// The entries and states that the members have reported, by log index.
 #[derive(Debug, Default)]
 pub struct Machines {
     terms: BTreeMap<Index, Term>,
@@ -37,7 +37,7 @@ pub struct Machines {
 }
 
 impl Machines {
-    /// `node` starts with a state, or has switched to it.
+    /// Records the state with which `node` has started, or which it has installed from a snapshot.
     pub fn stood(&mut self, node: NodeId, index: Index, state: State) -> Option<Violation> {
         self.applied.insert(node, index);
         self.compare(node, index, state)
@@ -59,8 +59,8 @@ impl Machines {
         self.inherited(node, index, term, state)
     }
 
-    /// The same for a member of a group that has forked from this one, or will. Its number may be
-    /// that of a member here.
+    /// Like `applied`, for a member of a group that has forked or will fork from this group. Its
+    /// node ID may equal that of a member of this group.
     pub fn inherited(
         &mut self,
         node: NodeId,
@@ -77,12 +77,12 @@ impl Machines {
         self.compare(node, index, state)
     }
 
-    /// The digest that the members had at `index`, if any has been there.
+    /// Returns the digest at `index`, if any member has reported one.
     pub fn digest_at(&self, index: Index) -> Option<u64> {
         self.states.get(&index).map(|first| first.state.digest)
     }
 
-    /// `node` has this state at `index`.
+    /// Compares the state of `node` at `index` with the first state reported for that index.
     pub fn compare(&mut self, node: NodeId, index: Index, state: State) -> Option<Violation> {
         let first = self.states.entry(index).or_insert(First { node, state });
         first.state.content = first.state.content.or(state.content);

@@ -53,7 +53,8 @@ impl Model {
                 }
                 Err(_) => Reply::Unexpected("ERR value is not an integer".into()),
             },
-            // Without a revision: keys whose replies have revisions are judged elsewhere.
+            // Omit the revision, because the witness check covers keys whose replies have
+            // revisions.
             Command::Read(_) => value.clone().map_or(Reply::Nil, Reply::Value),
             Command::Put { condition: Condition::Absent, .. } if value.is_some() => Reply::Refused,
             Command::Put { value: new, condition: Condition::None | Condition::Absent, .. } => {
@@ -66,8 +67,8 @@ impl Model {
         }
     }
 
-    /// Executes a read that found nothing. A value with a time to live may have expired by then;
-    /// from now on it stays away.
+    /// Accounts for a read that found no value: a value with a TTL is taken to have expired, and
+    /// cannot reappear.
     pub fn expire(&mut self, keys: &[Key], command: &Command) {
         let number = keys.iter().position(|key| key == command.key());
         if let Some(value) = number.and_then(|number| self.values.get_mut(number)) {
@@ -75,7 +76,7 @@ impl Model {
         }
     }
 
-    /// The values as text.
+    /// Formats the keys and their values.
     pub fn describe(&self, keys: &[Key]) -> String {
         let pairs = keys.iter().zip(&self.values);
         let text: Vec<String> = pairs

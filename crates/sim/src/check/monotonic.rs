@@ -14,7 +14,7 @@ use super::violation::Violation;
 use super::writers::Writers;
 use crate::history::{Asker, Command, History, Key, Operation, Reply, Value};
 
-/// A session and its connection; 0 when the connection does not matter.
+/// A session and its connection. The connection is 0 unless the session uses stale reads.
 type Who = (u32, u64);
 
 fn who(operation: &Operation) -> Who {
@@ -33,7 +33,7 @@ enum State<'a> {
     Length(i64),
 }
 
-/// What a session has last seen of a key.
+/// The latest state of a key that a session has observed.
 struct LastRead<'a> {
     operation: &'a Operation,
     state: State<'a>,
@@ -52,7 +52,7 @@ pub fn check(history: &History) -> Vec<Violation> {
             let key = command.key();
             let Some(state) = state(&writers, command, reply) else { continue };
             let last = seen.get(&(who(operation), key));
-            // For a write only the reply is known, not the value that it found.
+            // Check only reads, because a write's reply does not reveal the value that it replaced.
             let known = last.filter(|_| command.is_read());
             if let Some(last) =
                 known.filter(|last| goes_back(&writers, key, last, state, operation))
@@ -91,7 +91,7 @@ fn state<'a>(writers: &Writers<'_>, command: &'a Command, reply: &'a Reply) -> O
     }
 }
 
-/// True when `new`, the result of `read`, is older than what was seen `last`.
+/// Returns true if `new`, the result of `read`, is older than the state in `last`.
 fn goes_back(
     writers: &Writers<'_>,
     key: &Key,

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::violation::Violation;
 use crate::history::{Command, History, Key, Outcome, Reply, Value};
 
-/// Checks every list that was read, and every named write that was answered twice.
+/// Checks every list that was read, and every idempotent write that received two responses.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut violations = repeats(history);
     violations.extend(lists(history));

@@ -17,7 +17,7 @@ use quorate_keyspace::{Budget, Keyspace, Read};
 
 use super::violation::Violation;
 
-/// Returns the slots that `owned` has among the keys with the same longest prefix as `key`.
+/// Returns the slots that `owned` covers among the keys with the same longest prefix as `key`.
 fn slots_at(owned: &KeySet, db: u8, key: &[u8]) -> Slots {
     let prefixes = owned.namespaces.prefixes().iter();
     let matching = prefixes.filter(|(it, _)| it.db() == db && key.starts_with(it.bytes()));

@@ -5,7 +5,7 @@
 use super::violation::Violation;
 use crate::world::Ending;
 
-/// Judges how the process of the node `name` has ended.
+/// Reports a violation if the process of node `name` ended with a panic.
 pub fn check(name: &str, ending: &Ending) -> Option<Violation> {
     let Ending::Panicked(message) = ending else { return None };
     Some(Violation::new("no panic", format!("{name} panicked: {message}")))

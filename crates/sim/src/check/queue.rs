@@ -10,15 +10,15 @@ use crate::world::SimTime;
 /// The outcome of a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pushed {
-    /// It was acknowledged.
+    /// The push was acknowledged.
     Done,
-    /// It was refused, and must not have happened.
+    /// The push was refused, and must not have taken effect.
     Refused,
-    /// It may have happened.
+    /// The push may have taken effect.
     Unknown,
 }
 
-/// What clients have done with queues. All elements are different.
+/// The clients' pushes and pops. Every element is unique.
 #[derive(Clone, Debug, Default)]
 pub struct Queues {
     /// The elements that were pushed.
@@ -33,7 +33,7 @@ pub struct Queues {
     pub left: Vec<String>,
 }
 
-/// Checks each element.
+/// Checks that no element was lost, duplicated, or present without a successful push.
 pub fn check(queues: &Queues) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut seen = BTreeSet::new();

@@ -3,7 +3,7 @@
 
 use super::violation::Violation;
 
-/// Judges whether the run had to be stopped.
+/// Reports a violation if the run was cut short because the cluster never became idle.
 pub fn check(is_exhausted: bool) -> Option<Violation> {
     let evidence = "the cluster does not come to rest: the run was cut short";
     is_exhausted.then(|| Violation::new("quiet", evidence))

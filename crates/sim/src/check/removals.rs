@@ -16,7 +16,7 @@ use quorate_node::shards::Layout;
 
 use super::violation::Violation;
 
-/// The number of each member and whether it has a vote, by name.
+/// Maps each member's name to its node ID and whether it is a voter.
 type Rows = BTreeMap<String, (u64, bool)>;
 
 /// The members of a group, as of the newest state that was seen.
@@ -24,14 +24,14 @@ type Rows = BTreeMap<String, (u64, bool)>;
 struct Table {
     applied: u64,
     members: Rows,
-    /// The names that earlier tables had, and this one has not.
+    /// The names of former members, which appeared in an earlier state but not in this one.
     left: BTreeSet<String>,
-    /// The fewest voters that a placement has wanted.
+    /// The smallest number of voters that any placement of this group has specified.
     placed: Option<usize>,
 }
 
 impl Table {
-    /// Returns the members before, if `status` is newer.
+    /// Updates the table if `status` is newer, and then returns the previous members.
     fn see(&mut self, status: &Status) -> Option<Rows> {
         if status.applied <= self.applied {
             return None;
@@ -48,7 +48,8 @@ impl Table {
         self.members.values().any(|it| *it == row)
     }
 
-    /// A swap promotes and demotes in one entry, and so never reduces the number of voters.
+    /// Returns true if a voter was demoted before its replacement was promoted. A swap promotes and
+    /// demotes in one entry, so it never reduces the number of voters.
     fn takes_vote_first(&self, before: &Rows) -> bool {
         let voters = |rows: &Rows| rows.values().filter(|(_, votes)| *votes).count();
         before.values().any(|&(node, voted)| voted && self.has((node, false)))
@@ -57,18 +58,18 @@ impl Table {
     }
 }
 
-/// The tables of all groups.
+/// The observed membership of every Raft group.
 #[derive(Debug, Default)]
 pub struct Removals {
     root: Table,
     shards: BTreeMap<ShardId, Table>,
-    /// The machines that a shard has removed without a placement, with their numbers in the root.
+    /// The nodes that a shard without a placement has removed, with their IDs in the root group.
     removed: BTreeSet<(ShardId, String, u64)>,
 }
 
 impl Removals {
-    /// Takes the statuses of the members that run, and the numbers of those that their machines
-    /// have `stopped`, with their groups.
+    /// Checks the statuses of the running members. `stopped` lists the group and node ID of each
+    /// replica that its node has stopped.
     pub fn see(
         &mut self,
         layout: &Layout,
@@ -108,8 +109,9 @@ impl Removals {
         found
     }
 
-    /// A machine that a shard has removed, and the root has not. This counts only at the end: all
-    /// that know of its removal from the root may be down for a while.
+    /// Reports a node that a shard has removed but the root group has not. This is valid only at
+    /// the end of a run, because all members that know of the removal from the root group may be
+    /// down for a while.
     pub fn without_reason(&self) -> Option<Violation> {
         let stays = |node: u64| self.root.members.values().any(|it| it.0 == node);
         let (shard, name, _) = self.removed.iter().find(|(.., node)| stays(*node))?;

@@ -17,12 +17,12 @@ use quorate_node::shards::{Layout, ShardSplitPhase};
 use super::ownership::compare;
 use super::violation::Violation;
 
-/// The keys of each group, in the newest state that any member has had.
+/// The keys that each group owns, according to the newest state of any of its members.
 #[derive(Debug, Default)]
 pub struct Owners(BTreeMap<ShardId, KeySet>);
 
 impl Owners {
-    /// Records that `group` now serves `keys`. A child does so from its first commit on.
+    /// Records that `group` serves `keys`. A child shard serves its keys from its first commit on.
     pub fn see(&mut self, group: ShardId, keys: &KeySet) -> Option<Violation> {
         if self.0.get(&group) == Some(keys) {
             return None;
@@ -56,21 +56,21 @@ fn overlap(one: &Slots, other: &Slots) -> bool {
     })
 }
 
-/// A learner forks from a state at `index`, which has this `stage`.
+/// Checks that a learner which forks at `index`, in split phase `stage`, is at the SPLIT entry.
 pub fn fork(stage: Option<ShardSplitPhase>, index: u64) -> Option<Violation> {
     let is_at_split = matches!(stage, Some(ShardSplitPhase::Made { at, .. }) if at.0 == index);
     let evidence = || format!("a learner forks at {index}, and its split is {stage:?}");
     (!is_at_split).then(|| Violation::new("fork", evidence()))
 }
 
-/// Judges the root's newest layout after the faults.
+/// Checks that the root group's final layout has no unfinished or outstanding split.
 pub fn ended(layout: &Layout) -> Option<Violation> {
     let (count, Layout { split, wish, wanted_shards, .. }) = (layout.map.count(), layout);
     let evidence = || format!("{count} of {wanted_shards} shards, and {wish:?} {split:?}");
     (split.is_some() || count < *wanted_shards).then(|| Violation::new("splits end", evidence()))
 }
 
-/// Judges a machine after the faults, by its `members` and the `names` below its `shards`.
+/// Checks a node's `members` and the `names` in its `shards` directory after the faults.
 pub fn at_rest(
     layout: &Layout,
     machine: &str,

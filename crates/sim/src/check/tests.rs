@@ -15,9 +15,9 @@ fn asker(session: u32) -> Asker {
     Asker { session, ..Asker::default() }
 }
 
-/// `(session, called, returned, what)`, one operation per line: `0 1 4 SET x a -> OK`. `?` means
-/// unknown, and `!` not applied. `last` in front marks a last read, and `stale` a session that
-/// reads only what its node has.
+/// Parses a history with one operation per line: session, call time, return time and command, as in
+/// `0 1 4 SET x a -> OK`. `?` means an unknown outcome, and `!` not applied. The prefix `last`
+/// marks a final read, and `stale` marks a session with stale reads.
 fn history(lines: &[&str]) -> History {
     let mut events = Vec::new();
     for (number, line) in lines.iter().enumerate() {
@@ -190,7 +190,7 @@ fn commands_of_a_pipeline_that_overtake_each_other_are_found() {
     assert_eq!(["a", "b", "nil"].map(|read| between(1, read)), [0, 0, 0], "by somebody else");
     let writes = ["0 1 7 SET x a -> OK", "0 2 8 SET x b -> OK", "1 9 10 GET x -> a"];
     assert_eq!(linearizable::check(&history(&writes)).violations.len(), 1);
-    // Checked by the revisions in replies, and by counts.
+    // The witness check finds the same error from revisions and from counter values.
     let early = ["0 1 7 PUT v.x a -> @5", "0 2 8 READ v.x -> nil", "1 9 10 READ v.x -> a@5"];
     assert_eq!(super::witness::check(&history(&early)).violations.len(), 1);
     let late = ["0 1 7 GET n.x -> 1", "0 2 8 INCR n.x -> :1"];
@@ -286,14 +286,14 @@ fn transactions_of_anything_are_judged_as_one() {
     assert_eq!(multi([int(1), int(1), Reply::Nil, int(1)]), 1, "counted once");
 }
 
-/// Sessions at a correct server: each operation takes effect at one moment between call and return.
-/// If its outcome is unknown, it may also take effect later or never.
+/// Generates a history of a correct server: each operation takes effect atomically between its call
+/// and its return. An operation with an unknown outcome may also take effect later or never.
 fn correct(seed: u64, length: u64) -> History {
     let mut chance = Chance::new(seed, "history");
     let mut model = model::Model::new(2);
     let keys: [crate::history::Key; 2] = ["x".into(), "n".into()];
     let mut history = History::default();
-    // For each session: its operation, and the replies once that has taken effect.
+    // Each session's pending operation, and its replies once it has taken effect.
     let mut open: Vec<Option<(usize, Option<Vec<Reply>>)>> = vec![None; 5];
     let mut late: Vec<usize> = Vec::new();
     for now in 1..length {
@@ -359,7 +359,7 @@ fn changed_reply_is_found() {
             .filter(|id| matches!(history.operations[*id].commands[0], Command::Get(_)))
             .filter(|id| matches!(history.operations[*id].replies(), Some([Reply::Value(_)])))
             .collect();
-        // Gives a read the reply that a much earlier one got.
+        // Replace the reply of a read with that of a much earlier read.
         let (one, two) = (*chance.pick(&reads).unwrap(), *chance.pick(&reads).unwrap());
         let (early, late) = (one.min(two), one.max(two));
         let (old, new) = (&history.operations[early], &history.operations[late]);

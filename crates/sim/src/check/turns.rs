@@ -10,7 +10,7 @@ use quorate_node::observer::TURN_MAX;
 
 use super::violation::Violation;
 
-/// Judges a turn of `node` in which it has `spent` this much.
+/// Checks that the work `spent` by `node` in one event loop iteration is within the budget.
 pub fn check(node: NodeId, spent: Spent) -> Option<Violation> {
     let is_over = spent.records > TURN_MAX.records || spent.excess > TURN_MAX.excess;
     is_over.then(|| Violation::new("turns", format!("node {} has {spent:?} in one turn", node.0)))

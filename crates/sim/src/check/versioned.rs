@@ -22,86 +22,86 @@ use self::truth::Truth;
 use super::violation::Violation;
 use crate::world::SimTime;
 
-/// How many violations of one property are reported; the others follow from them.
+/// The maximum number of violations reported per property. Further ones have the same cause.
 const TOLD_MAX: usize = 2;
 
-/// A watcher was told that these are all changes of its range in these revisions.
+/// A watch response, which claims to contain all changes to a key range in a range of revisions.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    /// The watcher's keys.
+    /// The watched key range.
     pub range: KeyRange,
-    /// The revisions.
+    /// The revisions that the response covers.
     pub revisions: RangeInclusive<i64>,
-    /// None if it was told of progress.
+    /// The events. Empty for a progress notification.
     pub events: Vec<Event>,
-    /// It has asked for previous values.
+    /// Whether the watcher requested previous values.
     pub prev_kv: bool,
 }
 
 /// All pages of a list.
 #[derive(Clone, Debug)]
 pub struct List {
-    /// Which keys.
+    /// The listed key range.
     pub range: KeyRange,
-    /// The revision of its first page, at which the others were read.
+    /// The revision of the first page, at which all later pages were also read.
     pub revision: i64,
-    /// Each page's count of the rest of the range, and its keys.
+    /// For each page, the reported count of keys remaining in the range, and the returned keys.
     pub pages: Vec<(i64, Vec<KeyValue>)>,
 }
 
-/// What is known of a lease, in true time.
+/// The clients' observations of one lease, in true simulated time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lease {
-    /// The TTL after the last acknowledged grant or renewal was sent.
+    /// The time at which the last acknowledged grant or renewal was sent, plus the TTL.
     pub promised_until: Option<SimTime>,
-    /// When somebody first saw that it had ended.
+    /// When a client first observed that the lease had ended.
     pub gone_at: Option<SimTime>,
-    /// Its holder has tried to revoke it.
+    /// Whether the holder has tried to revoke the lease.
     pub is_revoked: bool,
 }
 
-/// A client has held the lock.
+/// A period in which one client held the lock.
 #[derive(Clone, Copy, Debug)]
 pub struct Hold {
     /// The fencing token.
     pub token: i64,
-    /// Its lease. The hold ends when the promise for that does, at the latest.
+    /// The holder's lease. The period ends at the lease's `promised_until` at the latest.
     pub lease: i64,
-    /// When it was told.
+    /// When the client learned that it held the lock.
     pub from: SimTime,
-    /// When it began to give the lock up, if it did.
+    /// When the client began to release the lock, if it did.
     pub until: Option<SimTime>,
 }
 
-/// All that the clients of versioned keys have heard.
+/// Everything that the clients of versioned keys have observed.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
-    /// The highest revision that anybody has seen.
+    /// The highest revision that any client has seen.
     pub highest: i64,
     /// The events of each acknowledged write, made from its request and its response.
     pub writes: Vec<Vec<Event>>,
-    /// What watchers were told.
+    /// The responses that watchers received.
     pub deliveries: Vec<Delivery>,
     /// The lists that were read to their ends.
     pub lists: Vec<List>,
     /// The leases, by their ids.
     pub leases: BTreeMap<i64, Lease>,
-    /// In the order in which they began.
+    /// The periods in which the lock was held, sorted by start time.
     pub holds: Vec<Hold>,
-    /// What the clients have noticed themselves.
+    /// The violations that the clients detected during the run.
     pub violations: Vec<Violation>,
 }
 
-/// Whether all clocks kept within the limit on their rates.
+/// Whether the drift of every clock stayed within the allowed limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clocks {
-    /// They did.
+    /// All clocks stayed within the limit.
     Bounded,
-    /// Some may have been faster, so leases may end early.
+    /// Some clocks may have run too fast, so leases may expire early.
     Unbounded,
 }
 
-/// Judges a run.
+/// Checks the recorded watch responses and lists, and also leases and locks if drift was bounded.
 pub fn check(record: &Record, clocks: Clocks) -> Vec<Violation> {
     let (truth, mut all) = Truth::of(record);
     all.extend(record.violations.iter().cloned());
@@ -128,7 +128,7 @@ fn delivery(truth: &Truth<'_>, delivery: &Delivery) -> Option<Violation> {
     let is_in_order = got.is_sorted_by_key(|(_, kv)| kv.mod_revision);
     // Within a revision the order is that of the transaction, which may not be known.
     got.sort_by_key(|(_, kv)| (kv.mod_revision, &kv.key));
-    // Only a change makes a revision.
+    // Every revision after the first must contain at least one change.
     let has_hole = *range == KeyRange::all()
         && revisions.clone().any(|revision| revision > 1 && truth.is_empty(revision));
     if got != wanted || !is_in_order || has_hole {
@@ -175,7 +175,7 @@ fn lock(record: &Record) -> Option<Violation> {
     let mut holds = record.holds.iter().filter_map(|hold| {
         let promised = record.leases.get(&hold.lease)?.promised_until?;
         let until = hold.until.map_or(promised, |until| until.min(promised));
-        // A client that is told after its lease may have ended knows that it holds nothing.
+        // A client that gets the reply after its lease may have expired does not hold the lock.
         (hold.from < until).then_some((hold, until))
     });
     let mut last = holds.next()?;

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-/// A promise that was broken.
+/// A failure of one of the checked properties.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The broken property.
+    /// The name of the violated property.
     pub property: &'static str,
-    /// The evidence.
+    /// A description of the observations that prove the violation.
     pub evidence: String,
 }
 

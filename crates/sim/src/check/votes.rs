@@ -11,16 +11,17 @@ use quorate_api::limits::VOTERS_MAX;
 
 use super::violation::Violation;
 
-/// The vote that a member must have in the end, by its name.
+/// Whether a member must be a voter at the end of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
-    /// A vote, up to the largest allowed number of voters.
+    /// The member must be a voter, unless the cluster already has the maximum number of voters.
     Vote,
-    /// None, because an operator took it away.
+    /// The member must not be a voter, because an operator demoted it.
     None,
 }
 
-/// The names of the members that do not have what is `due`. `members` tells who has a vote.
+/// Returns the members whose role differs from `due`. `members` maps each name to whether the
+/// member is a voter.
 pub fn missing(due: &BTreeMap<String, Due>, members: &BTreeMap<String, bool>) -> Vec<String> {
     let full = members.values().filter(|votes| **votes).count() >= VOTERS_MAX;
     let fits = |name: &String, due: Due| match (members.get(name), due) {
@@ -31,7 +32,7 @@ pub fn missing(due: &BTreeMap<String, Due>, members: &BTreeMap<String, bool>) ->
     due.iter().filter(|(name, due)| !fits(name, **due)).map(|(name, _)| name.clone()).collect()
 }
 
-/// Judges which members have a vote in the end, if there were any orders about that.
+/// Checks that the expected members are voters at the end. Passes if `members` is empty.
 pub fn check(due: &BTreeMap<String, Due>, members: &BTreeMap<String, bool>) -> Option<Violation> {
     let missing = missing(due, members);
     let evidence =

@@ -13,13 +13,13 @@ use super::violation::Violation;
 use crate::fault::FaultKind;
 use crate::fault::kind::Tally;
 
-/// The simulator notes this when a node finds damage at its start and knows no other node to fetch
-/// its state from.
+/// The message that the simulator records when a node finds corruption at startup and knows no
+/// other node to fetch its state from.
 pub const REFUSED: &str = "not started: damage, and nobody to fetch the state from";
-/// The messages of nodes that have found damage.
+/// The prefixes of the messages that report corruption.
 const SAID: &[&str] = &["damage found", REFUSED];
 
-/// Judges a run by its faults (`tally`) and by its nodes' messages.
+/// Reports a corruption message in `said` if `tally` contains no fault that corrupts a disk.
 pub fn check(tally: &Tally, said: &BTreeMap<String, u64>) -> Option<Violation> {
     if FaultKind::ALL.iter().any(|kind| kind.is_damage() && tally.count(*kind) > 0) {
         return None;

@@ -35,15 +35,15 @@ use super::violation::Violation;
 use crate::history::{Command, Condition, History, Key, Operation, Outcome, Reply};
 use crate::shards::Order;
 
-/// The beginning of keys whose values come with revisions.
+/// The prefix of the keys whose values are returned with revisions.
 pub const REGISTERS: &str = "v.";
-/// The beginning of counters that live as long as the run.
+/// The key prefix of the counters that exist for the whole run.
 pub const COUNTERS: &str = "n.";
-/// How many violations are reported; the others follow from them.
+/// The maximum number of violations to report. Further ones have the same cause.
 const TOLD_MAX: usize = 3;
 
-/// The keys that are judged here and not by search: registers with a revision in some reply, and
-/// counters.
+/// Returns the keys that this check covers instead of the search: counters, and registers with a
+/// revision in some reply.
 pub fn keys(history: &History) -> BTreeSet<&Key> {
     let mut keys = BTreeSet::new();
     for operation in &history.operations {
@@ -62,18 +62,18 @@ fn tells_revision(operation: &Operation) -> bool {
     operation.answered().any(|(_, reply)| matches!(reply, Reply::At(..) | Reply::Revision(_)))
 }
 
-/// The result.
+/// The result of the witness check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Witnessed {
     /// The operations that no order explains.
     pub violations: Vec<Violation>,
-    /// Operations that have a place in the order.
+    /// The number of operations with a known position in the order.
     pub placed: u64,
-    /// Operations without a place, because nobody has seen what they wrote.
+    /// The number of operations with no known position, because no client saw what they wrote.
     pub loose: u64,
 }
 
-/// Judges these keys.
+/// Checks the linearizability of the counters and of the registers that have revisions.
 pub fn check(history: &History) -> Witnessed {
     let mut orders: BTreeMap<Order, BTreeSet<&Key>> = BTreeMap::new();
     for key in keys(history) {
@@ -85,7 +85,7 @@ pub fn check(history: &History) -> Witnessed {
     found
 }
 
-/// Judges keys that have one order.
+/// Checks a set of keys whose writes share one total order.
 fn check_order(history: &History, judged: &BTreeSet<&Key>, found: &mut Witnessed) {
     let mut lines: BTreeMap<&Key, Line<'_>> = BTreeMap::new();
     let mut counters: BTreeMap<&Key, Vec<&Operation>> = BTreeMap::new();
@@ -127,18 +127,18 @@ fn is_judged(operation: &Operation) -> bool {
     }
 }
 
-/// The places that an operation may have in the order.
+/// The positions that an operation may have in the total order.
 #[derive(Clone, Copy)]
 enum Place<'a> {
-    /// Only this place: a write.
+    /// A write, at exactly this position.
     At(u64),
-    /// From the first up to the second (excluded): a read.
+    /// A read, in this half-open range of positions.
     Within(u64, u64),
-    /// Any place where the key is absent.
+    /// Any position at which the key is absent.
     Absent(&'a Line<'a>),
-    /// Any place where the key exists.
+    /// Any position at which the key exists.
     Present(&'a Line<'a>),
-    /// Any place where the key is not at this revision.
+    /// Any position at which the key does not have this revision.
     Not(&'a Line<'a>, u64),
 }
 
@@ -156,12 +156,12 @@ impl fmt::Display for Place<'_> {
 }
 
 impl Place<'_> {
-    /// The first possible place after `floor`, the last place of everything that was over at the
-    /// call. `returned` is when the operation was over.
+    /// Returns the earliest allowed position. `floor` is the highest position of the operations
+    /// that returned before this one was called, and `returned` is when this one returned.
     fn first(&self, floor: u64, returned: u64) -> Option<u64> {
         match *self {
-            // A write must come after everything that was over before. A read may see the same
-            // state as another one.
+            // A write must follow every operation that returned before its call. A read may share
+            // its position with another operation.
             Self::At(place) => (floor < place).then_some(place),
             Self::Within(from, to) => Some(floor.max(from)).filter(|place| *place < to),
             Self::Absent(line) => line.first_absent(floor, returned),
@@ -171,7 +171,7 @@ impl Place<'_> {
     }
 }
 
-/// The places that `operation` may have; `None` when they are not known.
+/// Returns the positions that `operation` may have, or `None` if they are unknown.
 fn place<'a>(line: &'a Line<'_>, operation: &Operation, command: &Command) -> Option<Place<'a>> {
     let reply = operation.replies().and_then(<[Reply]>::first);
     match (command, reply) {
@@ -193,17 +193,17 @@ fn place<'a>(line: &'a Line<'_>, operation: &Operation, command: &Command) -> Op
     }
 }
 
-/// An operation and its possible places.
+/// An operation and its possible positions.
 struct Step<'a> {
     operation: &'a Operation,
     place: Place<'a>,
 }
 
-/// The last place that is taken, and the operation that has it.
+/// The highest position assigned so far, and the operation at that position.
 type Floor<'a> = (u64, Option<&'a Operation>);
 
-/// The last places of what was already sent on a connection. A later read must be at or after its
-/// writes, and a later write at or after everything.
+/// The highest positions of the operations already sent on a connection. A later read must not
+/// precede the writes, and a later write must not precede any operation.
 #[derive(Clone, Copy, Default)]
 struct Sent<'a> {
     writes: Floor<'a>,
@@ -228,7 +228,7 @@ fn higher<'a>(one: Floor<'a>, other: Floor<'a>) -> Floor<'a> {
     if other.0 > one.0 { other } else { one }
 }
 
-/// Gives each operation its first possible place, and reports those without one.
+/// Assigns each operation its earliest possible position, and reports operations that have none.
 fn sweep(steps: &[Step<'_>]) -> Vec<Violation> {
     let mut events = Vec::with_capacity(2 * steps.len());
     for (number, step) in steps.iter().enumerate() {

@@ -38,7 +38,7 @@ impl<'a> Writers<'a> {
 
     fn add(&mut self, operation: &'a Operation, command: &'a Command, reply: Option<&Reply>) {
         let key = command.key();
-        // A value that may expire is never missed.
+        // A value with a TTL may expire, so its absence is never reported as a loss.
         let stays = !matches!(command, Command::SetPx(..));
         if let Some(value) = command.written() {
             self.by_value.insert((key, value), operation);
@@ -70,7 +70,7 @@ impl<'a> Writers<'a> {
         self.lists.contains(key)
     }
 
-    /// An acknowledged write of `key` that has certainly replaced what `of` wrote.
+    /// Returns an acknowledged write of `key` that has certainly overwritten the write `of`.
     pub(super) fn overwriting(&self, key: &Key, of: &Operation) -> Option<&'a Operation> {
         let writes = self.acknowledged.get(key)?;
         writes.iter().find(|write| of.precedes(write)).copied()

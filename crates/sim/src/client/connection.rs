@@ -19,8 +19,8 @@ use crate::shards::database;
 
 /// How long a client tries to connect.
 pub(super) const CONNECT_LIMIT: Duration = Duration::from_millis(800);
-/// How long a client waits for a reply before it disconnects. Longer than a node needs to answer
-/// that it does not know.
+/// How long a client waits for a reply before it disconnects. This is longer than a node takes to
+/// report an unknown outcome.
 pub(super) const REPLY_LIMIT: Duration = Duration::from_millis(3_500);
 
 /// Names under which the outcomes of transactions are counted. A test proves nothing if no
@@ -32,10 +32,10 @@ const TRANSACTION: &str = "a transaction was committed";
 const DIVIDED: &str = "a command of several slots was done";
 const IN_PART: &str = "a divided write was done in part";
 
-/// What was sent together, and has no complete reply yet.
+/// A request that was sent and has no complete reply yet.
 #[derive(Clone)]
 struct UnderWay {
-    /// One operation, or one for each of the commands if they are divided.
+    /// The history operation, or one operation per command if the keys span several slots.
     ids: Vec<OperationId>,
     commands: Vec<Command>,
     /// The number of commands, such as SELECT, that were sent first and are not in the history.
@@ -45,11 +45,11 @@ struct UnderWay {
 /// A transaction under WATCH.
 #[derive(Clone, Debug)]
 pub struct Watched {
-    /// The key that it writes if nobody else has changed it.
+    /// The key that the transaction writes if no other client has changed it.
     pub write: Key,
     /// The new value.
     pub value: Value,
-    /// A key that it only reads, and that nobody may have changed either.
+    /// A watched key that the transaction only reads, and that must also be unchanged.
     pub guard: Option<Key>,
 }
 
@@ -60,7 +60,7 @@ pub struct Connection {
     asker: Asker,
     /// Operations without a complete reply, the oldest first.
     under_way: std::collections::VecDeque<UnderWay>,
-    /// The database after all that was sent.
+    /// The database that is selected once all sent commands have executed.
     db: u8,
     /// Replies to the oldest operation that have already arrived.
     come: Vec<Frame>,
@@ -73,7 +73,7 @@ impl std::fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Connects to `addr`, and sets how old the reads of `session` may be.
+    /// Connects to `addr` and sets the read consistency level to `trust`.
     pub async fn open(env: &Env, addr: &str, session: u32, trust: Trust) -> Option<Self> {
         let stream = within(env, CONNECT_LIMIT, env.net.connect(addr)).await?.ok()?;
         let asker = trust.asker(session, env.rng.next_u64());
@@ -94,8 +94,8 @@ impl Connection {
         (agreed == Frame::Simple("OK".to_owned())).then_some(connection)
     }
 
-    /// Sends all `operations` at once, and notes each reply. Returns their outcomes; `None` when
-    /// the connection can't be used any more.
+    /// Pipelines all `operations` and records each reply. Returns their outcomes, together with
+    /// `None` if the connection has become unusable.
     pub async fn ask(
         &mut self,
         env: &Env,
@@ -105,8 +105,8 @@ impl Connection {
         self.ask_in_bursts(env, clients, vec![(Duration::ZERO, operations)]).await
     }
 
-    /// The same in several bursts. Each is sent some time after the one before, or as soon as that
-    /// one is answered.
+    /// Like `ask`, but sends several bursts. Each burst is sent after its delay, or as soon as the
+    /// previous burst has been answered.
     pub async fn ask_in_bursts(
         &mut self,
         env: &Env,
@@ -116,7 +116,7 @@ impl Connection {
         let mut outcomes = Vec::new();
         let mut failure = None;
         for (pause, operations) in bursts {
-            // Answers that have not arrived by then are read later.
+            // Replies that do not arrive during the pause are read later.
             if let Some(Err(error)) = within(env, pause, self.hear(clients, &mut outcomes)).await {
                 failure = Some(error.kind().to_string());
                 break;
@@ -148,7 +148,7 @@ impl Connection {
         (outcomes, None)
     }
 
-    /// Appends the requests for `commands`, and writes them to the history.
+    /// Encodes the requests for `commands` and records their calls in the history.
     fn begin(&mut self, env: &Env, clients: &Clients, commands: Vec<Command>, into: &mut Vec<u8>) {
         let selects = commands.first().is_some_and(|first| self.select(first.key(), into));
         let added = if clients.moves { provoke_move(env, into) } else { 0 };
@@ -175,14 +175,14 @@ impl Connection {
         is_other
     }
 
-    /// Sends requests that are no part of the history.
+    /// Sends requests without recording them in the history.
     pub(super) async fn send(&mut self, requests: &[&[&str]]) -> Option<()> {
         let mut bytes = Vec::new();
         requests.iter().for_each(|words| encode_request(words, &mut bytes));
         self.stream.write_all(&bytes).await.ok()
     }
 
-    /// Sends encoded requests that are no part of the history.
+    /// Sends encoded requests without recording them in the history.
     pub(super) async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes).await
     }
@@ -192,7 +192,7 @@ impl Connection {
         self.stream.local_addr()
     }
 
-    /// The next `count` frames, if they come in time.
+    /// Reads the next `count` frames. Returns `None` on a timeout or an error.
     pub(super) async fn receive(&mut self, env: &Env, count: usize) -> Option<Vec<Frame>> {
         within(env, REPLY_LIMIT, self.frames(count)).await?.ok()
     }
@@ -262,7 +262,7 @@ impl Connection {
         goes_on.then_some(outcome)
     }
 
-    /// Reads replies until none is missing. If it is interrupted, it can be called again.
+    /// Reads replies until every pending operation has one. Safe to cancel and call again.
     async fn hear(
         &mut self,
         clients: &Clients,
@@ -315,7 +315,7 @@ impl Connection {
     }
 }
 
-/// Inside a transaction under WATCH, a key that it does not write must have the same value as
+/// Marks the reply as unexpected if the key that a WATCH transaction only reads differs from
 /// `before`.
 fn unchanged(mut replies: Vec<Reply>, before: Option<Reply>) -> Vec<Reply> {
     if let (Some(before), Some(now)) = (before, replies.get_mut(1))
@@ -369,7 +369,7 @@ fn encode_operation(commands: &[Command], into: &mut Vec<u8>) {
     }
 }
 
-/// First words of errors that say: nothing was changed and nothing will be.
+/// The error codes which guarantee that a command has not taken effect and never will.
 pub(super) const NOT_APPLIED: &[&str] =
     &["TRYAGAIN", "CLUSTERDOWN", "LOADING", "OVERLOADED", "EXECABORT"];
 
@@ -403,7 +403,7 @@ pub fn outcome(commands: &[Command], mut frames: Vec<Frame>) -> Outcome {
     Outcome::Done(frames.into_iter().map(reply).collect())
 }
 
-/// What the outcome of a divided MGET or DEL means for the `nth` of its keys.
+/// Derives the outcome for the `nth` key from the outcome of a cross-slot MGET or DEL.
 fn part(commands: &[Command], nth: usize, whole: &Outcome) -> Outcome {
     let Outcome::Done(replies) = whole else { return whole.clone() };
     let all = i64::try_from(commands.len()).unwrap_or(i64::MAX);

@@ -21,64 +21,64 @@ use crate::world::HostId;
 
 /// How long the operator waits for an answer.
 const REPLY_LIMIT: Duration = Duration::from_secs(5);
-/// How long the operator tries to connect. Without a connection, nothing was ordered yet.
+/// The connect timeout. A request cannot have taken effect if the connection failed.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// The pause between two attempts.
 const RETRY: Duration = Duration::from_millis(300);
-/// After this many attempts that find that the node is not a member, or can't be removed, the order
-/// is given up.
+/// The operator abandons a request after this many refusals, for example because the node is not a
+/// member or cannot be removed.
 const ATTEMPTS_MAX: u32 = 8;
 
-/// So many changes of the shards wait, and each is tried so often.
+/// The maximum number of queued shard changes, and also of attempts for each change.
 const RESHAPINGS_MAX: usize = 3;
 
-/// A node is not a member if this many answers in a row say so.
+/// The number of consecutive "no member" replies after which a node is known not to be a member.
 const ABSENT: u32 = 12;
 
 /// Why a node is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leaving {
-    /// It is no longer needed.
+    /// The node is removed permanently.
     ForGood,
-    /// Another node will replace it.
+    /// The node will be replaced by another.
     Replaced,
 }
 
-/// A change of a member's vote.
+/// A promotion or demotion of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vote {
-    /// It gets one.
+    /// The member is promoted to voter.
     Given,
-    /// It loses it.
+    /// The member is demoted to learner.
     Taken,
 }
 
-/// A change of the shards.
+/// A change to the shard layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reshaping {
-    /// Split until there are so many.
+    /// Split shards until the cluster has this many.
     Grow(u16),
-    /// Give this slot a shard of its own.
+    /// Move this slot to a new shard of its own.
     SplitSlot(u16),
-    /// Cancel the split under way.
+    /// Cancel the split in progress.
     Cancel,
-    /// Spread the shards over the machines.
+    /// Balance the shards across the nodes.
     Balance,
 }
 
-/// An order to the operator.
+/// A request for the operator to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Remove a member.
     Leave {
         /// The member's host.
         host: HostId,
-        /// Its name.
+        /// The member's name.
         name: String,
-        /// Why.
+        /// The reason for the removal.
         leaving: Leaving,
     },
-    /// Let a waiting node replace a voter, in one step. If that is not possible, just add it.
+    /// Replace a voter with a waiting node in one step. If that is not possible, only add the node.
     Succeed {
         /// The host of the voter.
         host: HostId,
@@ -89,67 +89,66 @@ pub enum Request {
         /// The new node's address.
         addr: String,
     },
-    /// Give a member a vote, or take it away.
+    /// Promote or demote a member.
     Vote {
-        /// Its name.
+        /// The member's name.
         name: String,
-        /// Give or take.
+        /// Whether to promote or demote the member.
         vote: Vote,
     },
-    /// Set a policy with this many voters, which moves votes and the lead within a second.
+    /// Set a member policy with this many voters, which moves votes and leadership within a second.
     Policy(u64),
-    /// Check that the right members have votes. This is the last order.
+    /// Check that the expected members are voters. This is the final request.
     CheckVotes,
-    /// Remove everything that is left of a node that was about to join when another one got its
-    /// place.
+    /// Remove any membership of a node that was about to join when another node replaced it.
     Forget(String),
     /// Transfer leadership, to the member with this name or to any suitable one.
     Transfer(Option<String>),
-    /// Change the shards, if that is possible soon.
+    /// Change the shard layout, unless the cluster refuses the first few attempts.
     Reshape(Reshaping),
 }
 
-/// The result of an order.
+/// The result of an operator request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is no longer a member.
+    /// The node was removed.
     Gone(HostId, Leaving),
-    /// It is not a member now, but may still become one if it was about to join.
+    /// The node is not a member, but may still become one if it was about to join.
     NoMember(HostId, Leaving),
-    /// Another node has replaced it.
+    /// The voter was replaced by another node.
     Succeeded(HostId),
-    /// A vote was given or taken.
+    /// A member was promoted or demoted.
     Voted(Vote),
     /// Leadership was transferred.
     HandedOver,
     /// A change of the shards was accepted.
     Reshaped(Reshaping),
-    /// It is still a member.
+    /// The node is still a member.
     Stays(HostId),
 }
 
-/// The connection to the operator: it takes orders and returns results.
+/// The state shared with the operator task, including its queues of requests and results.
 #[derive(Clone, Debug, Default)]
 pub struct Office {
-    /// The addresses that accept orders. An address without a node costs the operator seconds each
-    /// time.
+    /// The addresses to which the operator sends requests. Each attempt on an address without a
+    /// node wastes seconds.
     nodes: Rc<RefCell<Vec<String>>>,
     /// The nodes that were told to join and should stay.
     joining: Rc<RefCell<Vec<String>>>,
-    /// The nodes that should have a vote, unless an order takes it away.
+    /// The nodes that should be voters, unless the operator demotes them.
     electorate: Rc<RefCell<Vec<String>>>,
-    /// The members when they were last checked, and whether they had a vote.
+    /// The members at the last check, and whether each was a voter.
     seen: Rc<RefCell<BTreeMap<String, bool>>>,
     orders: Rc<RefCell<VecDeque<Request>>>,
     verdicts: Rc<RefCell<VecDeque<Verdict>>>,
-    /// The last vote given or taken, by name. `None`: an order has an unknown outcome, and may
-    /// still take effect.
+    /// The last promotion or demotion of each member. `None` means that a request had an unknown
+    /// outcome and may still take effect.
     votes: Rc<RefCell<BTreeMap<String, Option<Vote>>>>,
 }
 
 impl Office {
-    /// Adds an order. A transfer of leadership and a change of the shards are meant for now or
-    /// never, so few of them wait.
+    /// Queues a request. Leadership transfers and shard changes are useful only if they run soon,
+    /// so they are dropped if too many are already queued.
     pub fn order(&self, request: Request) {
         let is_transfer = |request: &Request| matches!(request, Request::Transfer(_));
         if is_transfer(&request) && self.orders.borrow().iter().any(is_transfer) {
@@ -163,14 +162,14 @@ impl Office {
         self.orders.borrow_mut().push_back(request);
     }
 
-    /// Sets the addresses that accept orders, and the nodes that should be members, even if they
-    /// are not yet.
+    /// Sets the addresses that accept operator requests, and the nodes that should be members even
+    /// if they have not joined yet.
     pub fn list(&self, nodes: Vec<String>, joining: Vec<String>) {
         *self.nodes.borrow_mut() = nodes;
         *self.joining.borrow_mut() = joining;
     }
 
-    /// Sets which nodes should have a vote in the end.
+    /// Sets the nodes that should be voters at the end of the run.
     pub fn list_electorate(&self, names: Vec<String>) {
         *self.electorate.borrow_mut() = names;
     }
@@ -180,12 +179,12 @@ impl Office {
         self.verdicts.borrow_mut().pop_front()
     }
 
-    /// The order that is being carried out.
+    /// Returns the operator request in progress.
     pub fn current(&self) -> Option<Request> {
         self.orders.borrow().front().cloned()
     }
 
-    /// What each member must have in the end, as far as that is certain.
+    /// Returns the role that each member must have at the end, omitting uncertain cases.
     pub fn due(&self) -> BTreeMap<String, Due> {
         let votes = self.votes.borrow();
         let due = |name: &String| match votes.get(name) {
@@ -196,12 +195,12 @@ impl Office {
         self.electorate.borrow().iter().filter_map(due).collect()
     }
 
-    /// The members when they were last checked, and whether they had a vote.
+    /// Returns the members at the last check, and whether each was a voter.
     pub fn seen(&self) -> BTreeMap<String, bool> {
         self.seen.borrow().clone()
     }
 
-    /// True when no order is left.
+    /// Returns true if no requests or results are queued.
     pub fn is_idle(&self) -> bool {
         self.orders.borrow().is_empty() && self.verdicts.borrow().is_empty()
     }
@@ -222,10 +221,10 @@ pub fn operator(office: Office, env: Env) -> Task {
     })
 }
 
-/// A node's answer.
+/// A node's reply to an operator request.
 enum Answer {
     Done,
-    /// The members, and whether they have a vote.
+    /// The members, and whether each is a voter.
     Members(BTreeMap<String, bool>),
     Refused(String),
     NotApplied,
@@ -286,7 +285,8 @@ async fn carry_out(request: &Request, env: &Env, office: &Office) -> Option<Verd
     }
 }
 
-/// The checks follow the root's layout, so the outcome need not be certain.
+/// Requests a shard change. The outcome may remain unknown, because the checks use the root group's
+/// actual layout.
 async fn reshape(env: &Env, office: &Office, order: Reshaping) -> Option<Verdict> {
     let words = match order {
         Reshaping::Grow(shards) => format!("GROW {shards} FORCE"),
@@ -304,12 +304,12 @@ async fn reshape(env: &Env, office: &Office, order: Reshaping) -> Option<Verdict
     None
 }
 
-/// Repeats the order until the new node has a vote: instead of the old one, or beside it if that
-/// was not possible.
+/// Retries the replacement until the new node is a voter, either instead of the old node or, if
+/// that was not possible, in addition to it.
 async fn succeed(env: &Env, office: &Office, host: HostId, names: [&str; 3]) -> Verdict {
     let [old, name, addr] = names;
-    // If the new node was about to join, it knows only the addresses from its start. Those nodes
-    // may all be gone.
+    // Wait for joining nodes first. They know only the addresses that they started with, and those
+    // nodes could otherwise all be removed.
     loop {
         if let Answer::Members(members) = ask_anyone(env, office, &["STATUS"]).await
             && members.contains_key(old)
@@ -322,8 +322,8 @@ async fn succeed(env: &Env, office: &Office, host: HostId, names: [&str; 3]) -> 
     let mut refused = 0;
     loop {
         let words: &[&str] = &["JOIN", name, addr, old];
-        // The old node may have no vote any more, or may have lost its log. Then it can't be
-        // replaced in one step.
+        // The old node may have been demoted or lost its log. It then cannot be replaced in one
+        // step.
         let words = if refused < ATTEMPTS_MAX { words } else { &["JOIN", name, addr] };
         match ask_anyone(env, office, words).await {
             Answer::Done => break,
@@ -336,7 +336,7 @@ async fn succeed(env: &Env, office: &Office, host: HostId, names: [&str; 3]) -> 
         let answer = ask_anyone(env, office, &["STATUS"]).await;
         if let Answer::Members(members) = answer {
             let votes = members.get(name) == Some(&true);
-            // If there are too many voters, the new node gets no vote beside the old one.
+            // At the maximum number of voters, a node added beside the old one remains a learner.
             let settled = votes || refused >= ATTEMPTS_MAX && members.contains_key(name);
             match (settled, members.contains_key(old)) {
                 (true, true) => return Verdict::Stays(host),
@@ -348,7 +348,8 @@ async fn succeed(env: &Env, office: &Office, host: HostId, names: [&str; 3]) -> 
     }
 }
 
-/// Repeats the order until its outcome is certain. A refusal is certain, too: nothing has changed.
+/// Retries a promotion or demotion until it succeeds or has been refused too often. A refusal is a
+/// certain outcome: nothing has changed.
 async fn set_vote(env: &Env, office: &Office, name: &str, vote: Vote) -> Option<Verdict> {
     let word = if vote == Vote::Given { "PROMOTE" } else { "DEMOTE" };
     let mut refused = 0;
@@ -360,7 +361,7 @@ async fn set_vote(env: &Env, office: &Office, name: &str, vote: Vote) -> Option<
                 *known = known.map(|_| vote);
                 return Some(Verdict::Voted(vote));
             }
-            // Some node may still pass the order on.
+            // A node may still forward the request later.
             Answer::Unknown => {
                 office.votes.borrow_mut().insert(name.to_owned(), None);
             }
@@ -372,8 +373,7 @@ async fn set_vote(env: &Env, office: &Office, name: &str, vote: Vote) -> Option<
     None
 }
 
-/// Waits until each member has a vote, as far as the limit allows, and no member lacks a vote that
-/// it has lost.
+/// Waits until every member has its expected role, as far as the voter limit allows.
 async fn check_votes(env: &Env, office: &Office) {
     while !office.electorate.borrow().is_empty() {
         if let Answer::Members(members) = ask_anyone(env, office, &["STATUS"]).await {
@@ -387,8 +387,8 @@ async fn check_votes(env: &Env, office: &Office) {
     }
 }
 
-/// Repeats the order until the node was not a member for some time. By then its own request to join
-/// has either succeeded or failed.
+/// Retries the removal until the node has not been a member for some time. By then the node's own
+/// join request has either succeeded or failed.
 async fn forget(env: &Env, office: &Office, name: &str) {
     let mut absent = 0;
     while absent < ABSENT {
@@ -417,8 +417,8 @@ async fn ask_anyone(env: &Env, office: &Office, words: &[&str]) -> Answer {
     answer.flatten().unwrap_or(Answer::Unknown)
 }
 
-/// Asks the node at the operator address `addr` once to transfer leadership. Unlike an order, this
-/// request does not wait for the operator.
+/// Asks the node at the operator address `addr` once to transfer leadership, bypassing the
+/// operator's queue.
 pub(crate) async fn request_transfer(env: Env, addr: String) {
     if let Some(Ok(stream)) = within(&env, CONNECT_LIMIT, env.net.connect(&addr)).await {
         within(&env, REPLY_LIMIT, ask(stream, &["TRANSFER"])).await;

@@ -15,7 +15,8 @@ use crate::world::SimTime;
 
 /// The probe's session number.
 const SESSION: u32 = 1_000;
-/// Each node is asked for so many shards. The next one goes on with others.
+/// The maximum number of shards probed through one node. The next node continues with the following
+/// shards.
 const SHARDS_MAX: usize = 12;
 /// The pause between two attempts.
 const RETRY: Duration = Duration::from_millis(50);
@@ -42,7 +43,7 @@ impl Roll {
         *self.nodes.borrow_mut() = nodes;
     }
 
-    /// Makes the list final.
+    /// Marks the list of nodes as final.
     pub fn settle(&self) {
         self.settled.set(true);
     }
@@ -63,13 +64,13 @@ impl Roll {
 /// The steps that the probe has reached, and when.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Some node has accepted a write.
+    /// When a node first accepted a write.
     pub wrote: Option<SimTime>,
     /// How many nodes have accepted a write and served a read, in each shard.
     pub serving: usize,
-    /// Every node has done so.
+    /// When every node had accepted a write and served a read.
     pub served: Option<SimTime>,
-    /// Every key was read, too.
+    /// Whether the final read of every key has also completed.
     pub done: bool,
 }
 
@@ -136,8 +137,8 @@ async fn write_first(clients: &Clients, roll: &Roll, env: &Env) {
     }
 }
 
-/// Sends what `make` returns to the node at `addr` until that succeeds, as long as the node is
-/// `there`. Each attempt is written to the history.
+/// Sends commands from `make` to the node at `addr` until one succeeds or `there` returns false.
+/// Each attempt is recorded in the history.
 async fn ask(
     clients: &Clients,
     env: &Env,

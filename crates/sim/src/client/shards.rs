@@ -18,15 +18,15 @@ use crate::check::Violation;
 use crate::observe::Watch;
 use crate::resp::Frame;
 
-/// After one failed change in so many, no more are made. A later change would be copied together
-/// with it, and hide that nobody else does that.
+/// The client stops after one in this many failed changes. A later change would be copied to the
+/// shards together with the failed one, and would hide a failure to copy it otherwise.
 const LAST_ONE_IN: u64 = 4;
 
 struct Client {
     clients: Clients,
     env: Env,
     watch: Rc<Watch>,
-    /// A change was not acknowledged.
+    /// Whether a change went unacknowledged, so that its outcome is unknown.
     is_in_doubt: bool,
 }
 
@@ -50,7 +50,7 @@ pub fn administrator(clients: Clients, watch: Rc<Watch>, env: Env) -> Task {
     })
 }
 
-/// The main task of a client that publishes after it has written, and hears its own messages.
+/// The main task of a client that publishes a message after a write, and subscribes to it.
 pub fn publisher(clients: Clients, watch: Rc<Watch>, env: Env) -> Task {
     let client = Client { clients, env, watch, is_in_doubt: false };
     Box::pin(async move {
@@ -81,7 +81,7 @@ impl Client {
         items.get(usize::try_from(self.env.rng.below(items.len() as u64)).ok()?)
     }
 
-    /// A connection to any node.
+    /// Connects to a random node.
     async fn connect(&self) -> Option<Connection> {
         Connection::open(&self.env, self.pick(self.clients.addresses())?, 0, Trust::Quorum).await
     }
@@ -93,7 +93,7 @@ impl Client {
         Some(reply)
     }
 
-    /// Makes a change at any node; `None` unless it is acknowledged.
+    /// Sends a change to a random node. Returns `None` unless the change is acknowledged.
     async fn change(&mut self, words: &[&str]) -> Option<Frame> {
         let mut connection = self.connect().await?;
         let reply = self.ask(&mut connection, words).await;
@@ -102,7 +102,8 @@ impl Client {
         reply
     }
 
-    /// Sends `words` with a key of each shard after them, at once. No reply may be wrong.
+    /// Pipelines `words` once per shard, followed by a key of that shard. Reports a violation if
+    /// any reply satisfies `is_wrong`.
     async fn try_everywhere(
         &self,
         connection: &mut Connection,
@@ -159,7 +160,8 @@ impl Client {
         self.change(&["CONFIG", "SET", name, value]).await.map(drop)
     }
 
-    /// The write after the message may be answered first, if it is in another shard.
+    /// Checks that a message is delivered only after the preceding write. The write after the
+    /// message may complete first if it goes to another shard.
     async fn try_message(&self, name: &str) -> Option<()> {
         let (mut writer, mut subscriber) = (self.connect().await?, self.connect().await?);
         let mut reader = self.connect().await?;

@@ -142,8 +142,8 @@ impl Families {
 
     /// True if these families can cause `error`, and the error means *not applied*.
     pub(super) fn cause_refusal(&self, error: &str) -> bool {
-        // Every family can cause a long trial. A script that starts while the disk is nearly full
-        // fails with OOM at its first write.
+        // Every family can cause a long speculative execution (a trial), and thus BUSY. A script
+        // that starts while the disk is nearly full fails with OOM at its first write.
         let names = |cause: Cause| error.starts_with(&format!("OOM {} script: ", cause.text()));
         let is_disk_full = names(Cause::DiskFull) || names(Cause::FollowerDisksFull);
         (!self.is_empty() && (error.starts_with("BUSY ") || is_disk_full))

@@ -32,14 +32,14 @@ use crate::world::Now;
 const PREFIXES: [&str; 3] = ["a", "b", "c"];
 const KEYS_PER_PREFIX: u64 = 4;
 
-/// What these clients share in a run.
+/// The state that all clients of versioned keys share in a run.
 #[derive(Debug)]
 pub struct Versioned {
     now: Now,
     stopping: Rc<Cell<bool>>,
-    /// All that they have heard.
+    /// The responses and events that the clients have received.
     pub record: RefCell<Record>,
-    /// Streams of watchers that no node has at the moment.
+    /// The watch streams that are currently not open on any node.
     free: RefCell<Vec<Cursors>>,
     values: Cell<u64>,
 }
@@ -62,7 +62,7 @@ impl Versioned {
     }
 }
 
-/// One task.
+/// One client task, which uses the API of its own node.
 #[derive(Clone)]
 struct Client {
     env: Env,
@@ -79,7 +79,7 @@ impl Client {
         Duration::from_millis(millis.start + self.below(millis.end - millis.start))
     }
 
-    /// Sleeps; false if the clients are to stop.
+    /// Sleeps for a random time in `millis`. Returns false if the clients must stop.
     async fn goes_on_after(&self, millis: Range<u64>) -> bool {
         self.env.clock.sleep(self.millis(millis)).await;
         !self.shared.stopping.get()
@@ -98,7 +98,8 @@ impl Client {
         self.record(|record| record.highest)
     }
 
-    /// Takes the revision of an answer to something that began when `before` was the highest.
+    /// Records the revision of a response, and checks that it is not below `before`, the highest
+    /// revision known when the request was sent.
     fn saw(&self, revision: i64, before: i64) {
         if revision < before {
             self.violation("revisions", format!("{revision} was told after {before}"));
@@ -106,7 +107,7 @@ impl Client {
         self.record(|record| record.highest = record.highest.max(revision));
     }
 
-    /// `None` if the node has failed to answer.
+    /// Sends `request`. Returns `None` if the node failed to respond.
     async fn ask<R: Request>(&self, request: &R) -> Option<Result<R::Response, Refusal>> {
         self.call(request.call()).await.ok().map(R::parse)
     }
@@ -116,7 +117,8 @@ impl Client {
         PREFIXES.get(at).unwrap_or(&"")
     }
 
-    /// One operation for some of the prefixes, so that no key is written twice.
+    /// Generates a transaction with at most one operation per prefix, so that no key is written
+    /// twice.
     fn transaction(&self) -> Txn {
         let first = self.prefix();
         let prefixes = PREFIXES.into_iter().filter(|it| *it == first || self.below(3) == 0);
@@ -148,7 +150,7 @@ impl Client {
             }
             if self.below(150) == 0 {
                 let revision = self.highest() - self.below(30).cast_signed();
-                // Watchers notice whether it has worked.
+                // Ignore the result, because the watchers observe whether the compaction succeeded.
                 drop(self.ask(&Compact { revision }).await);
             }
         }
@@ -228,7 +230,7 @@ impl versioned::Client for Client {
     }
 }
 
-/// What an acknowledged operation has done.
+/// Returns the events that an acknowledged operation must have produced.
 fn events_of(op: &Op, response: OpResponse, revision: i64) -> Vec<Event> {
     match (op, response) {
         (Op::Put(put), OpResponse::Put(done)) => {

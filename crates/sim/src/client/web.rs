@@ -17,7 +17,7 @@ use super::{Clients, Trust, within};
 use crate::history::{Command, Condition, Key, OperationId, Outcome, Repeat, Reply, Value};
 use crate::http::{Reader, Request, Response};
 
-/// After this many attempts a client gives up a named write, and its outcome is unknown.
+/// The maximum number of attempts for a write with an idempotency key.
 const ATTEMPTS_MAX: u32 = 12;
 
 /// An open connection.
@@ -111,14 +111,13 @@ fn outcome(command: &Command, response: &Response) -> Outcome {
     Outcome::Done(vec![reply])
 }
 
-/// One client.
 struct Session {
     number: u32,
     trust: Trust,
     clients: Clients,
     env: Env,
     values: u64,
-    /// The last revision that was seen of each key, for conditions.
+    /// The last revision seen for each key, which conditional writes use.
     seen: BTreeMap<Key, u64>,
     node: usize,
     connection: Option<Connection>,
@@ -177,7 +176,7 @@ impl Session {
         }
     }
 
-    /// The present connection, or a new one to the next node.
+    /// Returns the current connection, or connects to the next node.
     async fn connected(&mut self) -> Option<&mut Connection> {
         if self.connection.is_none() {
             self.node = (self.node + 1) % self.clients.addresses().len().max(1);
@@ -204,7 +203,7 @@ impl Session {
         self.clients.call(self.trust.asker(self.number, connection), vec![command.clone()])
     }
 
-    /// One attempt.
+    /// Sends `command` once. Returns `None` if no connection could be opened.
     async fn attempt(&mut self, command: &Command) -> Option<Outcome> {
         let (env, trust) = (self.env.clone(), self.trust);
         let (outcome, goes_on) = self.connected().await?.ask(&env, command, trust).await;
@@ -225,8 +224,8 @@ impl Session {
         self.clients.finish(id, outcome);
     }
 
-    /// Sends a named write until it is answered; all attempts count as one operation. Sometimes
-    /// sends it once more.
+    /// Retries a write with an idempotency key until it is answered, and records all attempts as
+    /// one operation. Sometimes repeats the write after it has succeeded.
     async fn insist(&mut self, command: Command) {
         let id = self.call(0, &command);
         let mut last = Outcome::NotApplied("never sent".into());
@@ -243,8 +242,7 @@ impl Session {
                 break;
             }
         }
-        // After an unknown outcome, a later refusal does not tell what the earlier attempt has
-        // done.
+        // A refusal does not reveal the effect of an earlier attempt whose outcome is unknown.
         if in_doubt && matches!(last, Outcome::NotApplied(_)) {
             last = Outcome::Unknown("an earlier attempt is in doubt".into());
         }

@@ -29,23 +29,23 @@ const PIPELINE_MAX: u64 = 4;
 /// The most commands in one transaction.
 const BLOCK_MAX: u64 = 4;
 
-/// The most bursts in one mixed pipeline, and the pauses between them. Some are shorter than an
-/// entry needs, some longer.
+/// The maximum number of bursts in a mixed pipeline. `APART_MS` lists the pauses between bursts,
+/// some shorter and some longer than it takes to commit an entry.
 const BURSTS_MAX: u64 = 3;
 const APART_MS: [u64; 4] = [1, 10, 60, 400];
 
-/// How many registers are judged by their revisions.
+/// The number of registers that are checked by their revisions.
 const REGISTERS: u64 = 3;
-/// How many counters live as long as the run.
+/// The number of counters that exist for the whole run.
 const COUNTERS: u64 = 2;
 
-/// With shards: one operation in so many has keys of several slots, and one key in so many is in
-/// another database than 0.
+/// In a sharded cluster, one in this many operations spans several slots. One in `ELSEWHERE_ONE_IN`
+/// keys is in a database other than 0.
 const DIVIDED_ONE_IN: u64 = 8;
 const ELSEWHERE_ONE_IN: u64 = 6;
 
-/// One of the registers that sessions of both protocols use. With shards, the first and the last
-/// shard each have some in one slot.
+/// Picks one of the registers that both Redis and HTTP sessions use. In a sharded cluster, these
+/// registers are in one slot of the first shard and one slot of the last shard.
 pub(super) fn register(clients: &Clients, env: &Env) -> Key {
     let tag = match clients.has_shards() && env.rng.below(2) == 0 {
         true => clients.tags.last(),
@@ -55,11 +55,11 @@ pub(super) fn register(clients: &Clients, env: &Env) -> Key {
     format!("{}{tag}{}", witness::REGISTERS, env.rng.below(REGISTERS)).into()
 }
 
-/// In a cluster that grows, clients have the tags of an even map of so many shards. They stay the
-/// same, whatever the real map becomes.
+/// In a growing cluster, clients use the hash tags of an even map with this many shards. The tags
+/// stay the same when the actual shard map changes.
 pub const TAGS_IN_GROWTH: u16 = 4;
 
-/// In a cluster that grows: the slots of the keys that live as long as the run.
+/// Returns the slots of the keys that a growing cluster's clients use for the whole run.
 pub fn busy_slots() -> Vec<u16> {
     let tags = tags(TAGS_IN_GROWTH);
     let counters = (0..COUNTERS).map(|number| format!("{}{number}", witness::COUNTERS));
@@ -67,7 +67,6 @@ pub fn busy_slots() -> Vec<u16> {
     keys.map(|key| slot(key.as_bytes())).collect()
 }
 
-/// One client.
 #[derive(Debug)]
 struct Session {
     number: u32,
@@ -76,7 +75,7 @@ struct Session {
     env: Env,
     since: Mono,
     values: u64,
-    /// The last value that was seen of each key, for compare-and-set.
+    /// The last value seen for each key, which compare-and-set uses.
     seen: BTreeMap<Key, Value>,
 }
 
@@ -109,7 +108,8 @@ impl Session {
         self.env.clock.sleep(Duration::from_millis(ms)).await;
     }
 
-    /// Sends operations until the connection breaks, the node refuses, or a random end.
+    /// Sends operations until the connection breaks, the node refuses one, or the session randomly
+    /// decides to disconnect.
     async fn talk(&mut self, mut connection: Connection) {
         while !self.clients.stopping.get() && self.env.rng.below(60) > 0 {
             if self.env.rng.below(12) == 0 {
@@ -170,8 +170,8 @@ impl Session {
         self.env.clock.now().since(self.since).as_millis() / ROUND.as_millis()
     }
 
-    /// With shards it has a hash tag, unless it is in a database that needs none. So a longer name
-    /// can be in one transaction with it.
+    /// Picks a key of the current round. In a sharded cluster, the key has a hash tag unless its
+    /// database needs none, so that the key with a suffix can be in the same transaction.
     fn key(&self, kind: &str, count: u64) -> Key {
         let key = format!("{kind}{}.{}", self.round(), self.env.rng.below(count));
         match self.clients.has_shards().then(|| self.env.rng.below(ELSEWHERE_ONE_IN * 2)) {
@@ -181,7 +181,7 @@ impl Session {
         }
     }
 
-    /// MGET or DEL of registers in several slots, which the router divides.
+    /// Generates an MGET or DEL of registers in several slots, which the router splits.
     fn divided(&self) -> Vec<Command> {
         let command = if self.env.rng.below(3) == 0 { Command::Del } else { Command::Get };
         let (round, first) = (self.round(), self.env.rng.below(3));
@@ -229,8 +229,8 @@ impl Session {
         }]
     }
 
-    /// Writes and reads of one key, mixed, in bursts. Some reads are sent together with the write
-    /// before them, and some while that write is on its way.
+    /// Generates bursts of mixed writes and reads of one key. Some reads are sent together with the
+    /// preceding write, and some while that write is in flight.
     fn mixed(&mut self) -> Vec<(Duration, Vec<Vec<Command>>)> {
         let key = self.key("r", 3);
         let mut bursts = Vec::new();
@@ -249,8 +249,8 @@ impl Session {
         bursts
     }
 
-    /// What to watch, and what to write if nobody has changed it. Either two keys of which one is
-    /// only read, so that two sessions may each read what the other one writes; or one key.
+    /// Chooses the keys of a WATCH transaction: either one key, or two keys of which one is only
+    /// read. With two keys, two sessions may each read the key that the other writes.
     fn watched(&mut self) -> Watched {
         let one = self.key("w", 1);
         let other = format!("{one}b").into();

@@ -15,12 +15,12 @@ use quorate_engine::{
 
 use super::state::State;
 
-/// After this many entries the engine wants to flush.
+/// The number of applied entries after which the engine starts a flush.
 const FLUSH_BATCHES: u64 = 40;
-/// When this many entries are not flushed, it accepts no more.
+/// The number of unflushed entries at which the engine stops accepting more.
 const BEHIND_MAX: u64 = 4 * FLUSH_BATCHES;
 
-/// The result of a flush: the last entry in it, and its files.
+/// The result of a flush: the index of the last flushed entry, and the new state files.
 type Flushed = Arc<Mutex<Option<(u64, Result<State, EngineError>)>>>;
 
 #[expect(clippy::struct_excessive_bools, reason = "a stand-in, not a design")]
@@ -33,18 +33,18 @@ pub(super) struct WaitingEngine {
     flushing: bool,
     wanted: bool,
     full: bool,
-    /// After a full disk: nothing is written until the node asks for another attempt.
+    /// Set when the disk is full. The engine then writes nothing until the node requests a retry.
     waits: bool,
     flushes: u64,
     flushed: Flushed,
-    /// Another engine does the work and takes in the results.
+    /// Whether this engine is a copy. Only the original starts flushes and collects their results.
     is_copy: bool,
 }
 
 struct Resident {
     content: Box<dyn Engine>,
     known: BTreeSet<Vec<u8>>,
-    /// For these keys it only tells that they exist.
+    /// The keys whose existence the engine can confirm without fetching their values.
     plain: BTreeSet<Vec<u8>>,
     all_known: bool,
 }
@@ -233,7 +233,7 @@ impl Engine for WaitingEngine {
 
     fn retire(&mut self) {
         if self.sealed {
-            // If this fails, the next start removes it.
+            // If the removal fails, the next start removes the state.
             drop(self.state.remove());
         }
     }
@@ -254,8 +254,8 @@ impl Background for WaitingEngine {
             return None;
         }
         let (epoch, state) = (self.epoch, self.state.clone());
-        // Another thread does this read, when the simulator chooses. It only checks the files: the
-        // values are in memory.
+        // A worker thread runs this read at a time that the simulator chooses. The read only
+        // verifies the files, because the values are in memory.
         let read = move || match cold.iter().try_for_each(|key| state.probe(key)) {
             Ok(()) => Fetched::new(epoch, cold.into_iter().map(|key| (key.into(), None)).collect()),
             Err(error) => Fetched::failed(error),
@@ -291,7 +291,7 @@ impl Background for WaitingEngine {
         let Some((applied, written)) = done else { return Ok(()) };
         self.flushing = false;
         match written {
-            // The state that was flushed has been thrown away meanwhile.
+            // The flushed state was discarded while the flush ran.
             Ok(_) if !self.sealed => {}
             Ok(state) => {
                 tracing::info!("the engine has flushed");

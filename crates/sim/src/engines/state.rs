@@ -21,12 +21,12 @@ use crate::world::rng::fold;
 
 const BLOCK: usize = 4096;
 const SUM: usize = 8;
-/// How many blocks are written at once. A flush has several such writes, so it can be interrupted
-/// in between.
+/// The number of blocks per write. A flush needs several writes, so a fault can interrupt it
+/// between them.
 const BLOCKS_AT_ONCE: usize = 3;
 const DAMAGED: &str = "damaged";
 
-/// The states in a directory.
+/// The numbers of the states in a directory, and the names of its temporary files.
 #[derive(Debug, Default)]
 pub(super) struct Census {
     pub(super) all: Vec<u64>,
@@ -47,7 +47,7 @@ pub(super) fn census(disk: &dyn Disk, dir: &Path) -> io::Result<Census> {
     Ok(census)
 }
 
-/// Fails when damage was noted in `dir`.
+/// Fails if an earlier run recorded corruption in `dir`.
 pub(super) fn check_damage(disk: &dyn Disk, dir: &Path) -> Result<(), EngineError> {
     if disk.exists(&dir.join(DAMAGED))? { Err(damage("noted")) } else { Ok(()) }
 }
@@ -64,7 +64,7 @@ pub(super) struct State {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     number: u64,
-    /// Stays readable after the file's name was removed.
+    /// The open state file, which stays readable after it has been unlinked.
     open: Option<Opened>,
     pub(super) note: Vec<u8>,
 }
@@ -97,7 +97,7 @@ impl State {
         decode(self.body()?.into())
     }
 
-    /// The whole content of the file, after checking it.
+    /// Reads the whole state file and verifies its checksums.
     fn body(&self) -> Result<Vec<u8>, EngineError> {
         let Some(file) = &self.open else { return Ok(Vec::new()) };
         let file = file.lock().unwrap_or_else(PoisonError::into_inner);
@@ -111,7 +111,7 @@ impl State {
         Ok(body)
     }
 
-    /// Reads the block that might have a key, as a tree would.
+    /// Reads and verifies one block for `key`, to imitate a tree lookup.
     pub(super) fn probe(&self, key: &[u8]) -> Result<(), EngineError> {
         let Some(file) = &self.open else { return Ok(()) };
         let file = file.lock().unwrap_or_else(PoisonError::into_inner);
@@ -120,8 +120,8 @@ impl State {
         block(&**file, number * whole, len).map(drop).inspect_err(|error| self.note_damage(error))
     }
 
-    /// Writes the state that `view` shows. First reads the old file, as a compaction does, because
-    /// damage must be found and not just replaced.
+    /// Writes the state that `view` shows. Like a compaction, it first reads the old file, so that
+    /// corruption is detected instead of being overwritten.
     pub(super) fn write(&self, view: &dyn View) -> Result<Self, EngineError> {
         self.body().inspect_err(|error| self.note_damage(error))?;
         let body = encode(view)?;
@@ -147,7 +147,7 @@ impl State {
         Ok(Self { open, ..self.clone() })
     }
 
-    /// Marks the state as complete. All of it must be durable.
+    /// Marks the state as complete. The state file must already be durable.
     pub(super) fn seal(&mut self, note: &[u8]) -> io::Result<()> {
         let mark = [&fold(0, note).to_le_bytes(), note].concat();
         replace_file(&*self.disk, &self.mark(), &mark)?;
@@ -155,8 +155,8 @@ impl State {
         Ok(())
     }
 
-    /// Removes the state. Order matters: a state without its mark is ignored. If the data went
-    /// first, the mark would name half a state.
+    /// Removes the state. Order matters: the completion marker goes first, because a state without
+    /// a marker is ignored, whereas a leftover marker would refer to missing data.
     pub(super) fn remove(&self) -> io::Result<()> {
         for path in [self.mark(), self.path()] {
             if self.disk.exists(&path)? {
@@ -167,11 +167,11 @@ impl State {
         Ok(())
     }
 
-    /// Notes damage that a read has found while the node was running, for the next start.
+    /// Records corruption that a read has detected, so that the next start fails.
     fn note_damage(&self, error: &EngineError) {
         if let EngineError::Damage(what) = error {
             tracing::info!("the engine has met damage while it ran");
-            // If even that fails, the next start finds the damage again.
+            // If this write fails too, the next start detects the corruption again.
             let noted = replace_file(&*self.disk, &self.dir.join(DAMAGED), what.as_bytes());
             drop(noted);
         }
@@ -196,7 +196,7 @@ fn block(file: &dyn DiskFile, at: u64, len: u64) -> Result<Vec<u8>, EngineError>
     Ok(content.to_vec())
 }
 
-/// The length of the rest, the applied index, then the records.
+/// Encodes a state as the length of the remaining bytes, the applied index, and the records.
 fn encode(view: &dyn View) -> Result<Vec<u8>, EngineError> {
     let mut rest = view.applied().to_le_bytes().to_vec();
     view.visit(b"", b"", &mut |key, value| {

@@ -14,14 +14,14 @@ use crate::cluster::{Cluster, DATA_DIR, OPERATOR_PORT};
 use crate::world::net::Label;
 use crate::world::{Chance, HostId, Kill, Pause, World};
 
-/// One step.
+/// One step of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// The process ends.
+    /// Kills the process, or cuts the host's power.
     Kill(HostId, Kill),
     /// The process begins a graceful shutdown. It is restarted like any process that exits.
     Terminate(HostId),
-    /// The process starts, unless it runs.
+    /// Starts the process, unless it is already running.
     Start(HostId),
     /// The power fails after this many disk operations.
     FailPowerAfter(HostId, u64),
@@ -31,11 +31,11 @@ pub enum Act {
     Heal(Vec<Link>),
     /// These links are cut for the members of one Raft group: a shard, or the root.
     CutGroup(ShardId, Vec<Link>),
-    /// They heal.
+    /// These links heal for the members of one Raft group.
     HealGroup(ShardId, Vec<Link>),
     /// All links of a host become this many times slower.
     SlowLinks(HostId, u32),
-    /// They have their normal speed again.
+    /// The host's links return to normal speed.
     HastenLinks(HostId, u32),
     /// The connections between two hosts break.
     BreakBetween(HostId, HostId),
@@ -45,25 +45,25 @@ pub enum Act {
     /// The connections from one host to another break, and their last frames are sent again on the
     /// next one.
     RepeatFrames(HostId, HostId),
-    /// The host stops for this time.
+    /// The process or the whole host is paused for this time.
     Pause(HostId, Duration, Pause),
-    /// Everything that runs stops for this time, and the plan waits.
+    /// All running hosts are suspended for this time, and the rest of the plan is postponed.
     Rest(Duration),
     /// The wall clock jumps by that many milliseconds.
     JumpClock(HostId, i64),
-    /// The clock runs faster by this many millionths.
+    /// The clock runs faster by this many parts per million.
     ClockRate(HostId, i64),
-    /// Ends such a jump.
+    /// Reverts a `JumpClock`.
     JumpBack(HostId, i64),
-    /// Ends such a rate.
+    /// Reverts a `ClockRate`.
     RateBack(HostId, i64),
     /// The disk becomes this many times slower.
     SlowDisk(HostId, u32),
-    /// It has its normal speed again.
+    /// The disk returns to normal speed.
     HastenDisk(HostId, u32),
     /// The disk has only this many bytes of free space left.
     FillDisk(HostId, u64),
-    /// It has its free space again.
+    /// The disk regains its free space.
     FreeSpace(HostId, u64),
     /// The next syncs fail.
     FailSyncs(HostId, u32),
@@ -71,32 +71,32 @@ pub enum Act {
     FailWrites(HostId, u32),
     /// The next reads fail.
     FailReads(HostId, u32),
-    /// The next writes go to a wrong place.
+    /// The next writes are misdirected to a wrong location.
     StrayWrites(HostId, u32),
     /// One bit of some file changes.
     FlipBit(HostId),
     /// Some file disappears.
     LoseFile(HostId),
-    /// The log loses a sector that it synced last.
+    /// The log or the engine loses a sector of its most recently synced data.
     LoseSector(HostId),
     /// The directory of a shard disappears.
     LoseShard(HostId, ShardId),
     /// A spare host becomes a node that asks to be added.
     Enlist(HostId),
-    /// The node is asked at once, from its own host, to transfer leadership.
+    /// Asks the node to transfer leadership immediately, from its own host.
     Transfer(HostId),
-    /// The operator gets an order.
+    /// Queues a request for the simulated operator.
     Order(Order),
-    /// From now on, a fault waits for its moment.
+    /// Arms a fault that triggers at a protocol step.
     Wait(Ambush),
 }
 
-/// An order to the operator.
+/// An administrative operation that the fault plan asks the operator to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Remove the node on this host, if it is a member.
     Remove(HostId),
-    /// Remove it, and let a new one join from the same address.
+    /// Remove the node on this host, and let a new node join from the same address.
     Replace(HostId),
     /// Let a new node on a spare host replace the voter on another host.
     Succeed {
@@ -105,18 +105,18 @@ pub enum Order {
         /// The spare host.
         new: HostId,
     },
-    /// Give the node on this host a vote.
+    /// Promote the node on this host to voter.
     Promote(HostId),
-    /// Take the vote of the node on this host away.
+    /// Demote the node on this host to learner.
     Demote(HostId),
     /// Transfer leadership, to the node on this host or to any suitable one.
     Transfer(Option<HostId>),
-    /// Change the shards.
+    /// Change the shard layout.
     Shards(Reshaping),
 }
 
 impl Act {
-    /// The hosts that it affects.
+    /// Returns the hosts that this step affects.
     pub fn hosts(&self) -> Vec<HostId> {
         match self {
             Self::Rest(_) | Self::Order(Order::Transfer(None) | Order::Shards(_)) => Vec::new(),
@@ -178,8 +178,8 @@ impl Act {
         }
     }
 
-    /// Does it. True when this has an effect that counts as the fault. An act that only prepares a
-    /// fault or gives an order is counted later, when the fault happens.
+    /// Applies this step, and returns true if its effect counts as a fault. A step that only arms a
+    /// fault or queues an operator request is counted later, when it takes effect.
     pub fn carry_out(
         self,
         world: &mut World,
@@ -206,7 +206,7 @@ impl Act {
                     world.pause(host, duration, what);
                 }
             }
-            // Also on a host without a process: a process that starts there meanwhile has a wrong
+            // Clock faults count even if no process runs, because one that starts later has a wrong
             // clock.
             Self::JumpClock(host, ms) => {
                 world.jump_clock(host, ms);
@@ -241,7 +241,7 @@ impl Act {
         runs
     }
 
-    /// Prepares a fault, gives an order, or ends what an earlier act has begun.
+    /// Arms a fault, queues an operator request, or ends an earlier fault.
     fn prepare(
         self,
         world: &mut World,
@@ -313,8 +313,8 @@ fn transfer(world: &World, host: HostId) {
     env.tasks.spawn(Box::pin(request_transfer(env.clone(), addr)));
 }
 
-/// The sector is taken from the log, unless an engine on disk exists: what is lost there was
-/// acknowledged.
+/// Zeroes a recently synced sector of the log or, half of the time, of the disk engine if there is
+/// one. Returns true if a sector was lost.
 fn lose_sector(world: &World, host: HostId) -> bool {
     let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
     let part = if chance.one_in(2) { area::ENGINE } else { area::LOG };
@@ -326,7 +326,7 @@ fn lose_sector(world: &World, host: HostId) -> bool {
     lost || part != area::LOG && disk.lose_sector(&member.join(area::LOG)).is_some()
 }
 
-/// True when at least one of the links was intact, and a process runs on both of its hosts.
+/// Cuts `links`. Returns true if at least one of them was intact and connected two running hosts.
 fn cut(world: &World, only: Option<Label>, links: Vec<Link>) -> bool {
     let mut cut = false;
     for (from, to) in links {

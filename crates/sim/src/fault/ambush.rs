@@ -10,54 +10,54 @@ use crate::world::{HostId, Kill, Pause, SimTime};
 /// About the time that a message takes to another host.
 const UNDER_WAY: Duration = Duration::from_millis(2);
 
-/// A fault that waits for a moment.
+/// A fault that triggers when a member reaches a specific protocol step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ambush {
-    /// The moment.
+    /// The protocol step that triggers the fault.
     pub moment: Moment,
-    /// How often it lets that moment pass first. A step comes to the leader before the others.
+    /// The number of occurrences of the step to skip first. The leader reaches a step before the
+    /// other members, so skipping targets them.
     pub skips: u64,
-    /// How long after that moment it happens.
+    /// The delay between the protocol step and the fault.
     pub after: Duration,
-    /// What happens.
+    /// The fault to inject.
     pub strike: Strike,
-    /// How long that lasts.
+    /// How long the fault lasts.
     pub lasting: Duration,
-    /// When it stops waiting.
+    /// The time at which the fault is disarmed if it has not triggered.
     pub until: SimTime,
 }
 
-/// What happens to the host at which the moment has come.
+/// The fault to inject on the host that has reached the triggering protocol step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Strike {
-    /// It no longer receives anything from these hosts.
+    /// The host stops receiving from these hosts.
     Deafen(Vec<HostId>),
-    /// These links are cut, whichever host it is.
+    /// These links are cut, regardless of which host reached the step.
     Cut(Vec<Link>),
-    /// Messages from these hosts take this many times as long, and they no longer receive anything
-    /// from it.
+    /// The host's links become this many times slower, and these hosts stop receiving from it.
     Delay(Vec<HostId>, u32),
-    /// Its power fails.
+    /// The host loses power.
     PowerOff,
-    /// The power of all of these fails.
+    /// All of these hosts lose power.
     PowerOffAll(Vec<HostId>),
-    /// It is cut off from these hosts, in both directions.
+    /// The host is cut off from these hosts in both directions.
     Isolate(Vec<HostId>),
-    /// Its connections with these hosts break.
+    /// The host's connections with these hosts break.
     Disconnect(Vec<HostId>),
-    /// Its power fails after this many disk operations.
+    /// The host loses power after this many disk operations.
     PowerOffAfter(u64),
-    /// Its next sync fails.
+    /// The host's next sync fails.
     FailSync,
-    /// Its process is paused.
+    /// The host's process is paused.
     Pause,
-    /// It is asked to transfer leadership, and its links become this many times slower, so that it
-    /// still waits for the same answers when it hands over.
+    /// The node is asked to transfer leadership, and its links become this many times slower, so
+    /// that the same responses are still outstanding when it hands over.
     Transfer(u32),
 }
 
 impl Strike {
-    /// Its name in the list of branches.
+    /// Returns the fault's name in the coverage report.
     fn name(&self) -> &'static str {
         match self {
             Self::Deafen(_) => "deafened",
@@ -76,7 +76,7 @@ impl Strike {
 }
 
 impl Ambush {
-    /// `moment` has come. True if this is the one that it waits for.
+    /// Records that a member has reached the step `moment`. Returns true if the fault triggers.
     pub fn is_due_at(&mut self, moment: Moment) -> bool {
         if moment != self.moment {
             return false;
@@ -86,12 +86,12 @@ impl Ambush {
         skips == 0
     }
 
-    /// The branch that counts as reached when it happens.
+    /// Returns the name of the coverage branch that this fault reaches when it triggers.
     pub fn branch(&self) -> String {
         format!("ambush at {:?}: {}", self.moment, self.strike.name())
     }
 
-    /// The acts and their times, if the moment has come at `host` now.
+    /// Returns the timed steps of the fault, given that it triggers on `host` at `now`.
     pub fn strike(&self, host: HostId, now: SimTime) -> Vec<(SimTime, Act)> {
         let (begin, end) = (now + self.after, now + self.after + self.lasting);
         let power_off = |host| [(begin, Act::Kill(host, Kill::Power)), (end, Act::Start(host))];
@@ -102,7 +102,7 @@ impl Ambush {
                 let links = partition::from(host, others);
                 return vec![
                     (begin, Act::SlowLinks(host, *factor)),
-                    // The other hosts still receive what it has already sent.
+                    // Delay the cut so that messages already in flight still arrive.
                     (begin + UNDER_WAY, Act::Cut(links.clone())),
                     (end, Act::Heal(links)),
                     (end, Act::HastenLinks(host, *factor)),

@@ -9,11 +9,11 @@ use crate::world::{Chance, DiskControl};
 
 /// The directory of a member's log.
 pub const LOG: &str = "log";
-/// That of the states of an engine on disk.
+/// The directory of the disk engine's states.
 pub const ENGINE: &str = "engine";
 const PARTS: [&str; 3] = [LOG, "snapshots", ENGINE];
 
-/// The directories of the members on `disk`: the data directory, and that of each shard.
+/// Returns the directories of the members on `disk`: the data directory, and one per shard.
 pub fn members(disk: DiskControl<'_>) -> Vec<PathBuf> {
     let below = Path::new(DATA_DIR).join("shards");
     let of = |path: &PathBuf| Some(below.join(path.strip_prefix(&below).ok()?.iter().next()?));
@@ -21,13 +21,13 @@ pub fn members(disk: DiskControl<'_>) -> Vec<PathBuf> {
     [PathBuf::from(DATA_DIR)].into_iter().chain(shards).collect()
 }
 
-/// The directories of all parts of all members.
+/// Returns the log, snapshot and engine directories of all members.
 pub fn all(disk: DiskControl<'_>) -> Vec<PathBuf> {
     members(disk).iter().flat_map(|dir| PARTS.map(|part| dir.join(part))).collect()
 }
 
-/// A part that has files on `disk`. All such parts are equally likely, however many files they
-/// have.
+/// Picks a log, snapshot or engine directory that contains files. All such directories are equally
+/// likely, regardless of their number of files.
 pub fn pick(disk: DiskControl<'_>, chance: &mut Chance) -> Option<PathBuf> {
     let (paths, mut areas) = (disk.paths(), all(disk));
     areas.retain(|area| paths.iter().any(|path| path.starts_with(area)));

@@ -9,12 +9,12 @@ use crate::client::operator::{Leaving, Reshaping, Verdict, Vote};
 use crate::world::disk::Struck;
 use crate::world::{HostId, World};
 
-/// The effects so far.
+/// Tracks which faults have had an effect.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// How often each kind of fault had an effect.
     pub tally: Tally,
-    /// Faults that were already counted, by their place in the plan.
+    /// The plan indexes of the faults that were already counted.
     counted: BTreeSet<usize>,
     /// For each host whose power will fail at a disk operation, the kind of fault that is
     /// responsible.
@@ -22,24 +22,24 @@ pub struct Effects {
 }
 
 impl Effects {
-    /// A step was done, and has changed something.
+    /// Records that `step` had an effect, and counts its fault at most once.
     pub fn acted(&mut self, step: &Step) {
         if step.is_the_point() && self.counted.insert(step.fault) {
             self.tally.add(step.kind);
         }
     }
 
-    /// The power of `host` will fail at a disk operation, because of a fault of this kind.
+    /// Records that a fault of this kind will cut the power of `host` at a disk operation.
     pub fn arm(&mut self, host: HostId, kind: FaultKind) {
         self.armed.insert(host, kind);
     }
 
-    /// The power has failed there.
+    /// Counts the armed power failure of `host`, which has occurred.
     pub fn power_failed(&mut self, host: HostId) {
         self.tally.add(self.armed.remove(&host).unwrap_or(FaultKind::PowerAtOperation));
     }
 
-    /// The operator has carried out an order.
+    /// Counts an operator request that has completed.
     pub fn decided(&mut self, verdict: &Verdict) {
         self.tally.add(match verdict {
             Verdict::Gone(_, Leaving::ForGood) | Verdict::NoMember(_, Leaving::ForGood) => {
@@ -60,13 +60,13 @@ impl Effects {
         });
     }
 
-    /// A process ended by itself.
+    /// Counts a process that exited on its own.
     pub fn exited(&mut self) {
         self.tally.add(FaultKind::Exit);
     }
 
-    /// Counts prepared faults of disks and connections that have happened since. Call it once, at
-    /// the end, before asking the world for its branches.
+    /// Counts the armed disk and connection faults that have triggered. Call this once, at the end
+    /// of the run, before taking the coverage branches from the world.
     pub fn gather(&mut self, world: &World, hosts: &[HostId]) {
         for host in hosts {
             let Struck { syncs, writes, reads, strays } = world.disk(*host).struck();

@@ -39,15 +39,15 @@ kinds! {
     CutOneWay,
     /// A node receives messages from the others, but they receive none from it, or the reverse.
     Deafen,
-    /// There are two groups without a link between them.
+    /// The nodes are partitioned into two groups.
     Split,
     /// Every node has links only to its two neighbours.
     Ring,
-    /// There are two groups, and one node with links to both.
+    /// The nodes are partitioned into two groups, except for one node that reaches both.
     Bridge,
     /// Each direction of each link is cut or not, at random.
     CutAtRandom,
-    /// A node is cut off and connected again, over and over.
+    /// A node is repeatedly cut off and reconnected.
     Flap,
     /// Clients can't reach a node, or get no answers.
     CutClients,
@@ -60,15 +60,15 @@ kinds! {
     LateBytes,
     /// Connections break, and their last frames are sent again on the next one.
     DoubleFrames,
-    /// A process stops for a while.
+    /// A process is paused for a while.
     PauseProcess,
-    /// A machine stops for a while, together with its clocks.
+    /// A machine is paused for a while, together with its clocks.
     PauseMachine,
-    /// A machine sleeps: it stops, and afterwards its clocks know for how long.
+    /// A machine is suspended, and its clocks account for the elapsed time when it resumes.
     SleepMachine,
     /// A wall clock jumps.
     ClockJump,
-    /// A clock runs at another rate.
+    /// A clock runs too fast or too slowly.
     ClockDrift,
     /// A clock stands still while its machine runs.
     ClockStop,
@@ -86,8 +86,7 @@ kinds! {
     FailRead,
     /// A bit changes on a disk. Only a minority of the disks is affected.
     FlipBit,
-    /// A write goes to a wrong place, and reports success. Only a minority of the disks is
-    /// affected.
+    /// A write is misdirected but reports success. Only a minority of the disks is affected.
     StrayWrite,
     /// A file disappears. Only a minority of the disks is affected.
     LoseFile,
@@ -102,9 +101,9 @@ kinds! {
     ReplaceNode,
     /// A new node replaces a voter, in one step.
     SucceedNode,
-    /// A voter loses its vote, but stays a member.
+    /// A voter is demoted to learner.
     DemoteNode,
-    /// A node that has lost its vote gets one again.
+    /// A learner is promoted to voter.
     PromoteNode,
     /// Leadership is transferred.
     Transfer,
@@ -113,13 +112,14 @@ kinds! {
     /// The answers to a leader's heartbeat are late, and meanwhile nobody receives anything from
     /// the leader.
     LateAnswers,
-    /// The cluster is split while its members change.
+    /// The network is partitioned during a membership change.
     SplitAtChange,
-    /// A leader's power fails while it changes the members.
+    /// The leader loses power during a membership change.
     PowerAtChange,
-    /// The power of one machine or of all fails while a log is cut.
+    /// One machine or all machines lose power during log compaction.
     PowerAtCut,
-    /// A leader is paused, cut off or replaced while it replicates, runs a trial or holds a draft.
+    /// A leader is paused, cut off or replaced while it replicates an entry, executes writes
+    /// speculatively (a trial) or holds an entry that it has not proposed yet (a draft).
     AtLeaderState,
     /// A node falls behind, and a fault comes while the node is sent a snapshot or installs it.
     AtSnapshot,
@@ -130,22 +130,22 @@ kinds! {
     LoseShard,
     /// The cluster grows to more shards, also from none.
     Grow,
-    /// One slot with much traffic gets a shard of its own.
+    /// A busy slot is split off into its own shard.
     SplitSlot,
     /// A split is cancelled.
     CancelSplit,
-    /// The shards are spread over the machines.
+    /// The shards are balanced across the nodes.
     Balance,
-    /// A fault comes right after a step of a split.
+    /// A fault is injected right after a step of a shard split.
     AtSplit,
-    /// A fault comes right after a step of a move.
+    /// A fault is injected right after a step of a replica move.
     AtMove,
-    /// A process ended by itself (it is started again).
+    /// A process exited on its own, and is restarted.
     Exit,
 }
 
 impl FaultKind {
-    /// True for kinds that change durable data on a disk.
+    /// Returns true if this kind corrupts or deletes durable data.
     pub fn is_damage(self) -> bool {
         matches!(
             self,
@@ -153,12 +153,12 @@ impl FaultKind {
         )
     }
 
-    /// True for kinds that only a cluster with shards can have.
+    /// Returns true if this kind requires a sharded cluster.
     pub fn needs_shards(self) -> bool {
         matches!(self, Self::CutGroup | Self::LoseShard) || self.is_of_growth()
     }
 
-    /// True for kinds that only a cluster that grows can have.
+    /// Returns true if this kind requires a growing cluster.
     pub fn is_of_growth(self) -> bool {
         (Self::Grow..=Self::AtMove).contains(&self)
     }
@@ -176,12 +176,12 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Adds one.
+    /// Increments the count of `kind`.
     pub fn add(&mut self, kind: FaultKind) {
         *self.counts.entry(kind).or_default() += 1;
     }
 
-    /// Adds `times`.
+    /// Adds `times` to the count of `kind`.
     pub fn add_times(&mut self, kind: FaultKind, times: u64) {
         if times > 0 {
             *self.counts.entry(kind).or_default() += times;

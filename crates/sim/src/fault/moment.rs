@@ -2,20 +2,20 @@
 
 use quorate_consensus::observer;
 
-/// A moment at which a fault does the most harm. It comes on each host that takes the step.
+/// A protocol step at which a fault is most harmful. It occurs on each host that takes the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
     /// A leader tells its successor to start an election.
     HandsOver,
-    /// A leader has appended a change of members.
+    /// A leader has appended a membership change.
     ChangesMembers,
-    /// A member cuts its log.
+    /// A member compacts its log.
     CutsLog,
-    /// A leader checks with a quorum whether it still leads.
+    /// A leader asks a quorum to confirm its leadership.
     AsksQuorum,
     /// A leader has proposed an entry.
     Replicates,
-    /// A leader has begun a trial that outlasts the event loop iteration.
+    /// A leader has begun a speculative execution (a trial) that outlasts the event loop iteration.
     RunsTrial,
     /// A leader holds a finished entry until its blocked clients are confirmed.
     HoldsDraft,
@@ -23,7 +23,7 @@ pub enum Moment {
     SendsSnapshot,
     /// A member has installed a snapshot, and still needs the entries after it.
     InstallsSnapshot,
-    /// A root has applied the plan of a split.
+    /// A member of the root group has applied the plan of a split.
     Planned,
     /// The last learner of a split is added.
     LearnersJoined,
@@ -33,23 +33,23 @@ pub enum Moment {
     SplitApplied,
     /// A learner appends FORK.
     Forks,
-    /// A member of the child has applied the first entry behind FORK.
+    /// A member of the child shard has applied the first entry after FORK.
     ChildCommits,
-    /// A root has got the map with the child.
+    /// A member of the root group has applied the shard map that contains the child.
     MapChanged,
     /// The parent has ended or cancelled the split.
     SplitEnded,
-    /// A shard has got another member.
+    /// A shard has added a member.
     Added,
-    /// It has given a vote.
+    /// A shard has promoted a member to voter.
     Promoted,
-    /// It has taken a vote.
+    /// A shard has demoted a voter.
     Demoted,
     /// A member that leaves has answered its last request.
     Retired,
     /// A shard has removed a member.
     Removed,
-    /// A machine has deleted the directory of a member.
+    /// A node has deleted the directory of a shard replica.
     Deleted,
 }
 
@@ -68,7 +68,8 @@ impl Moment {
     /// The steps of a move.
     pub const OF_MOVE: [Self; 6] =
         [Self::Added, Self::Promoted, Self::Demoted, Self::Retired, Self::Removed, Self::Deleted];
-    /// The moments that change no state, and a part of what a node logs at each.
+    /// The steps that change no replicated state, each with part of the log message that reveals
+    /// it.
     pub const LOGGED: [(Self, &str); 5] = [
         (Self::SendsSnapshot, "sending snapshot"),
         (Self::InstallsSnapshot, "snapshot installed"),
@@ -77,7 +78,7 @@ impl Moment {
         (Self::Deleted, "its directory is deleted"),
     ];
 
-    /// The moment at which a node logs `words`.
+    /// Returns the step at which a node logs `words`.
     pub fn of_words(words: &str) -> Option<Self> {
         Self::LOGGED.into_iter().find(|(_, logged)| *logged == words).map(|(moment, _)| moment)
     }

@@ -26,17 +26,17 @@ pub struct Plan {
     pub ends: SimTime,
 }
 
-/// One fault: its acts, from the first one to the one that ends it.
+/// One fault, with all its steps from start to end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The kind of fault.
     pub kind: FaultKind,
-    /// The acts, in order of time.
+    /// The fault's steps, sorted by time.
     pub acts: Vec<(SimTime, Act)>,
 }
 
 impl Plan {
-    /// Chooses the plan of a seed.
+    /// Generates a random plan from the seed's generator.
     pub fn draw(chance: &mut Chance, profile: &Profile, scene: &Scene) -> Self {
         let begins = SimTime::ZERO + profile.calm;
         let ends = begins + chance.duration(profile.storm.clone());
@@ -52,7 +52,8 @@ impl Plan {
         let mut faults = Vec::new();
         let mut at = begins;
         while at < ends {
-            // Whatever kinds the seed has left out, a cluster that grows has a split.
+            // A growing cluster always starts with a split, even if the seed has excluded that
+            // kind.
             let first = (scene.growth == Growth::Drawn && at == begins).then_some(FaultKind::Grow);
             if let Some(kind) = first.or_else(|| drawing.chance.pick(&kinds).copied()) {
                 drawing.draw(at, kind);
@@ -69,7 +70,7 @@ impl Plan {
         Self { faults, ends }
     }
 
-    /// How long everything stands still, in total.
+    /// Returns the total time for which all hosts are suspended.
     pub fn rests(&self) -> Duration {
         let acts = self.faults.iter().flat_map(|fault| &fault.acts);
         let rests =
@@ -77,7 +78,7 @@ impl Plan {
         rests.sum()
     }
 
-    /// All acts, in order of time.
+    /// Returns the steps of all faults, sorted by time.
     pub fn steps(&self) -> Vec<(SimTime, Step)> {
         let mut steps = Vec::new();
         for (number, fault) in self.faults.iter().enumerate() {
@@ -89,19 +90,19 @@ impl Plan {
     }
 }
 
-/// One act of a fault.
+/// One step of a fault, with the fault that it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The place of the fault in the plan.
+    /// The index of the fault in the plan.
     pub fault: usize,
     /// The kind of fault.
     pub kind: FaultKind,
-    /// What happens.
+    /// The action to apply.
     pub act: Act,
 }
 
 impl Step {
-    /// False for an act that only prepares the fault: that is counted when the fault happens.
+    /// Returns false for a step that only prepares the fault, which is counted when it occurs.
     pub(super) fn is_the_point(&self) -> bool {
         match self.kind {
             FaultKind::LoseSector => matches!(self.act, Act::LoseSector(_)),
@@ -121,9 +122,9 @@ struct Drawing<'a> {
     spares: Vec<HostId>,
     /// How many nodes may still be removed.
     removable: usize,
-    /// Hosts of nodes that were told to give up their votes.
+    /// The hosts of the nodes that the plan has demoted.
     demoted: Vec<HostId>,
-    /// How many shards there are when all orders so far are carried out.
+    /// The number of shards once all splits planned so far have completed.
     shards: u16,
     acts: Vec<(SimTime, Act)>,
 }
@@ -231,10 +232,12 @@ impl Drawing<'_> {
         }
     }
 
-    /// Some pauses last minutes, some hours. After a while, nothing new happens on the other nodes.
-    /// So for most of a long pause they rest, too, which takes no computing time.
+    /// Plans a pause, which sometimes lasts minutes or hours. Nothing new happens on the other
+    /// nodes after a while, so they are suspended too for most of a long pause, which saves CPU
+    /// time.
     fn pause(&mut self, at: SimTime, lasting: Duration, host: HostId, what: Pause) {
-        // After a rest, clients repeat no named write. One rest would decide that for a long run.
+        // Clients stop retrying idempotent writes after a long pause, so avoid long pauses in a
+        // long run to a target size.
         if !self.chance.one_in(LONG_PAUSE_ONE_IN) || matches!(self.scene.growth, Growth::To(_)) {
             return self.add(at, Act::Pause(host, lasting, what));
         }
@@ -294,8 +297,8 @@ impl Drawing<'_> {
         }
     }
 
-    /// Chooses again if the cut affects no node of the original cluster, because a spare one may be
-    /// idle.
+    /// Chooses the links to cut. Retries unless a link between two initial nodes is cut, because a
+    /// spare host may be idle.
     fn partition(&mut self, kind: FaultKind, host: HostId) -> Vec<Link> {
         let nodes = self.scene.all_nodes();
         let initial_member = |host: &HostId| self.scene.nodes.contains(host);
@@ -315,7 +318,7 @@ impl Drawing<'_> {
         }
     }
 
-    /// A number from `least` up to that of the last shard.
+    /// Picks a shard ID between `least` and the last shard.
     fn shard(&mut self, least: u64) -> ShardId {
         let number = self.chance.within(least..u64::from(self.shards).max(least) + 1);
         ShardId(u16::try_from(number).unwrap_or(0))
@@ -379,8 +382,8 @@ impl Drawing<'_> {
                 let hosts =
                     if kind == FaultKind::FullDisk { vec![host] } else { self.scene.all_nodes() };
                 for host in hosts {
-                    // The preallocated space lasts for a while. So mostly there is next to nothing
-                    // besides it.
+                    // Preallocated space lasts for a while, so usually leave almost no other free
+                    // space.
                     let most = if self.chance.one_in(4) { 100_000 } else { 2_000 };
                     let bytes = self.chance.below(most);
                     self.add(at, Act::FillDisk(host, bytes));
@@ -389,7 +392,7 @@ impl Drawing<'_> {
             }
             FaultKind::FailSync => self.add(at, Act::FailSyncs(host, few)),
             FaultKind::FailWrite => self.add(at, Act::FailWrites(host, few)),
-            // There are few reads except at the start.
+            // A node rarely reads except at startup, so sometimes restart it too.
             FaultKind::FailRead => {
                 let many = u32::try_from(self.chance.within(1..12)).unwrap_or(1);
                 self.add(at, Act::FailReads(host, many));
@@ -411,8 +414,9 @@ impl Drawing<'_> {
         }
     }
 
-    /// Losing a sector does the most harm when only just a majority had the data. So the nodes
-    /// without them are cut off before, and those with them are down when the others return.
+    /// Plans the loss of a sector, which is most harmful if only a bare majority had the data. The
+    /// nodes without the data are therefore cut off beforehand, and the nodes with the data are
+    /// down when the others return.
     fn lose_sector(&mut self, at: SimTime, over: SimTime) {
         let Some(victim) = self.chance.pick(self.scene.minority()).copied() else { return };
         self.add(over, Act::Kill(victim, Kill::Power));
@@ -445,7 +449,7 @@ impl Drawing<'_> {
                 (Moment::HandsOver, Strike::Deafen(nodes), at + HAND_OVER)
             }
             FaultKind::LateAnswers => {
-                // About as long as followers wait for a leader.
+                // Delay the responses by about an election timeout.
                 let factor = u32::try_from(self.chance.within(200..1_000)).unwrap_or(200);
                 (Moment::AsksQuorum, Strike::Delay(nodes, factor), at + QUESTION)
             }
@@ -467,7 +471,7 @@ impl Drawing<'_> {
             FaultKind::CutAtHandOver => 1,
             // The request was sent, but has not arrived.
             FaultKind::LateAnswers => 50,
-            // About as long as it takes to write the cut to the log and to remove files.
+            // About as long as it takes to record the compaction in the log and to remove files.
             FaultKind::PowerAtCut => 1_000,
             // A few times as long as a message to another host takes.
             _ => 20_000,
@@ -542,8 +546,7 @@ impl Drawing<'_> {
                 self.add(at, Act::Order(Order::Demote(host)));
             }
             FaultKind::PromoteNode => {
-                // Most nodes have their votes. A node that has lost its vote is a more useful
-                // choice.
+                // Most nodes are already voters, so prefer a demoted node.
                 let host = self.chance.pick(&self.demoted).copied().unwrap_or(host);
                 self.add(at, Act::Order(Order::Promote(host)));
             }
@@ -557,32 +560,33 @@ impl Drawing<'_> {
     }
 }
 
-/// An order to transfer leadership is carried out within this time, or not at all.
+/// A requested leadership transfer happens within this time or not at all.
 const HAND_OVER: Duration = Duration::from_secs(3);
-/// How long a fault waits for a change of members, a log that is cut, a snapshot, or a state of the
-/// leader.
+/// How long an armed fault waits for a membership change, a compaction, a snapshot or a leader
+/// state.
 const CHANGE: Duration = Duration::from_secs(8);
 /// From the shortest election timeout to well after the election.
 const ELECTION: (Duration, Duration) = (Duration::from_millis(300), Duration::from_millis(1_500));
-/// How long a fault waits for a leader's heartbeat. The next leader must not count.
+/// How long an armed fault waits for a heartbeat round. It is too short for the next leader to
+/// trigger the fault.
 const QUESTION: Duration = Duration::from_millis(200);
-/// How often a partition is chosen again if it affects no node.
+/// The maximum number of attempts to choose a partition that affects the initial nodes.
 const DRAWS_MAX: u32 = 8;
-/// One pause in this many is longer than any node waits.
+/// One in this many pauses is longer than any timeout of a node.
 const LONG_PAUSE_ONE_IN: u64 = 6;
-/// The lengths of such pauses: a machine that is moved, or a laptop that is closed.
+/// The durations of long pauses, which model a VM migration and a closed laptop.
 const LONG_PAUSES: [(Duration, Duration); 2] = [
     (Duration::from_secs(60), Duration::from_secs(700)),
     (Duration::from_secs(3_600), Duration::from_secs(10 * 3_600)),
 ];
-/// The shortest and the longest half of a flap.
+/// The minimum and maximum time for which a flapping link stays up or down.
 const FLAP: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(700));
 /// The longest delay of bytes from a broken connection.
 const LATE_MAX: Duration = Duration::from_secs(2);
-/// The most that a clock may drift, in millionths, if leases are used: no two clocks then differ by
+/// The maximum clock drift in parts per million if leases are used. No two clocks then differ by
 /// more than a lease allows.
 const DRIFT_WITHIN: u64 = 45_000;
-/// The same if nothing depends on leases.
+/// The maximum clock drift in parts per million if nothing depends on leases.
 const DRIFT_BEYOND: u64 = 400_000;
 
 #[cfg(test)]

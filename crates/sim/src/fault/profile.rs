@@ -12,7 +12,7 @@ use crate::world::Chance;
 pub struct Profile {
     /// The kinds of faults. A kind that is listed twice is twice as likely.
     pub kinds: Vec<FaultKind>,
-    /// Each seed leaves out some kinds. It chooses how many of ten from this range.
+    /// The range from which each seed chooses how many in ten fault kinds it excludes.
     pub left_out_in_ten: Range<u64>,
     /// The time from one fault to the next.
     pub every: Range<Duration>,
@@ -20,15 +20,15 @@ pub struct Profile {
     pub lasting: Range<Duration>,
     /// The time before the first fault.
     pub calm: Duration,
-    /// The time from the first fault to the end of all.
+    /// The time from the first fault until all faults have ended.
     pub storm: Range<Duration>,
 }
 
-/// Kinds that make the cluster smaller, even for a while. A seed that damages the disks of a
-/// minority for ever must not use them, too.
+/// The kinds that shrink the cluster, even temporarily. A seed that permanently corrupts a minority
+/// of the disks must not also use these kinds.
 const SHRINKING: &[FaultKind] =
     &[FaultKind::RemoveNode, FaultKind::ReplaceNode, FaultKind::SucceedNode, FaultKind::DemoteNode];
-/// Kinds that break a leader's lease: its clock runs at another rate than the lease allows.
+/// The kinds that invalidate a leader lease, because the clock drifts more than the lease allows.
 const BEYOND_LEASE: &[FaultKind] = &[FaultKind::PauseMachine, FaultKind::ClockStop];
 
 impl Profile {
@@ -62,7 +62,7 @@ impl Profile {
         }
     }
 
-    /// The same, and disks that become full, fail or lose data.
+    /// The faults of `first`, plus disks that fill up, fail or corrupt data.
     pub fn harsh() -> Self {
         let mut profile = Self::first();
         profile.kinds.extend([FaultKind::FullDisk, FaultKind::FailSync, FaultKind::FlipBit]);
@@ -75,8 +75,8 @@ impl Profile {
         let mut kinds = FaultKind::ALL.to_vec();
         let elsewhere = [FaultKind::Exit, FaultKind::AtLeaderState, FaultKind::AtSnapshot];
         kinds.retain(|kind| !elsewhere.contains(kind) && !kind.needs_shards());
-        // These lead to something rare: a follower with a full disk that is asked for entries it
-        // has missed.
+        // Extra weight for a rare case: a follower with a full disk is sent entries that it has
+        // missed.
         let full = [FaultKind::FullDisk; 3];
         let more = [
             FaultKind::PowerAtOperation,
@@ -84,7 +84,7 @@ impl Profile {
             FaultKind::Transfer,
             FaultKind::FullDisks,
         ];
-        // A synced write must have several sectors, so that something is left of it.
+        // Extra weight, because this fault needs a synced write that spans several sectors.
         let lost = [FaultKind::LoseSector; 2];
         kinds.extend(full);
         kinds.extend(more);
@@ -117,7 +117,7 @@ impl Profile {
         }
     }
 
-    /// Faults for watchers and the lease clock: nodes that fall behind, and wall clocks that jump.
+    /// Faults for watchers and the lease clock: nodes that fall behind, and wall clock jumps.
     pub fn versioned() -> Self {
         let mut profile = Self::lease();
         let (kill, jump) = (FaultKind::Kill, FaultKind::ClockJump);
@@ -125,8 +125,8 @@ impl Profile {
         Self { lasting: Duration::from_millis(100)..Duration::from_secs(6), ..profile }
     }
 
-    /// Clocks that stand still while leases are used, which breaks every lease. This is the
-    /// control, in which stale reads must be found.
+    /// Clocks that stop while leases are used, which invalidates every lease. This is a negative
+    /// control, in which the checks must find stale reads.
     pub fn beyond() -> Self {
         let kinds = vec![
             FaultKind::Isolate,
@@ -140,7 +140,7 @@ impl Profile {
         Self { kinds, left_out_in_ten: 0..1, lasting, ..Self::lease() }
     }
 
-    /// Leaders that transfer leadership, and faults during that.
+    /// Leadership transfers, and faults during those transfers.
     pub fn handover() -> Self {
         let kinds = vec![
             FaultKind::CutAtHandOver,
@@ -152,7 +152,7 @@ impl Profile {
         Self { kinds, ..Self::lease() }
     }
 
-    /// Leaders that get late answers, while nobody receives anything from them.
+    /// Leaders whose heartbeat responses are delayed while their outgoing links are cut.
     pub fn answers() -> Self {
         let kinds = vec![
             FaultKind::LateAnswers,
@@ -164,7 +164,7 @@ impl Profile {
         Self { kinds, left_out_in_ten: 0..1, ..Self::lease() }
     }
 
-    /// Members that are added and removed from the start.
+    /// Membership changes from the start of the run.
     pub fn members() -> Self {
         let kinds = vec![
             FaultKind::SplitAtChange,
@@ -209,7 +209,7 @@ impl Profile {
         }
     }
 
-    /// Logs are cut, and the power fails meanwhile.
+    /// Power failures during log compaction.
     pub fn cut() -> Self {
         let kinds = vec![
             FaultKind::PowerAtCut,
@@ -220,19 +220,19 @@ impl Profile {
         Self { kinds, every: Duration::from_millis(200)..Duration::from_secs(3), ..Self::power() }
     }
 
-    /// Disks lose data that were just acknowledged, when only just a majority had them.
+    /// Disks that lose recently acknowledged data which only a bare majority had stored.
     pub fn doubt() -> Self {
         Self { kinds: vec![FaultKind::LoseSector], left_out_in_ten: 0..1, ..Self::power() }
     }
 
-    /// For a short time, faults that hit one Raft group of a machine and not the others.
+    /// A short run with faults that affect only one of a node's Raft groups.
     pub fn groups() -> Self {
         let kinds = vec![FaultKind::Kill, FaultKind::DemoteNode, FaultKind::RemoveNode];
         let storm = Duration::from_secs(8)..Duration::from_secs(12);
         Self { kinds, left_out_in_ten: 0..2, storm, ..Self::first() }.with_shards()
     }
 
-    /// For a short time, splits and moves with faults right after their steps.
+    /// A short run with splits and moves, and with faults right after their steps.
     pub fn steps() -> Self {
         let kinds = vec![FaultKind::Kill, FaultKind::Isolate, FaultKind::RemoveNode];
         let lasting = Duration::from_millis(50)..Duration::from_secs(2);
@@ -242,7 +242,7 @@ impl Profile {
         profile
     }
 
-    /// Faults for a long run of many machines. They end when it has reached its goal.
+    /// Faults for a long run with many nodes. They end when the cluster reaches its target size.
     pub fn long_growth() -> Self {
         let mut profile = Self::first();
         // These would stop most of the cluster for most of the time.
@@ -254,7 +254,7 @@ impl Profile {
         Self { left_out_in_ten: 0..1, storm, lasting, ..profile }
     }
 
-    /// No faults, for the same time.
+    /// No faults, in a run as long as that of `first`.
     pub fn calm() -> Self {
         Self { kinds: Vec::new(), ..Self::first() }
     }
@@ -288,8 +288,8 @@ impl Profile {
         self
     }
 
-    /// Adds the faults that wait for a state of the leader or for a snapshot, unless the profile
-    /// has no faults. No seed leaves out the first kind.
+    /// Adds the faults that trigger on a leader state or a snapshot, unless the profile has no
+    /// faults. No seed excludes the first kind.
     #[must_use]
     pub fn with_swarm(mut self) -> Self {
         let weight = self.kinds.len().div_ceil(10);
@@ -298,10 +298,10 @@ impl Profile {
         self
     }
 
-    /// Adds the orders that change the shards, and the faults that wait for their steps.
+    /// Adds shard operations, and the faults that trigger at their steps.
     #[must_use]
     pub fn with_growth(mut self) -> Self {
-        // They are about a third of all.
+        // These kinds make up about a third of all faults.
         let times = self.kinds.len().div_ceil(20);
         for (kind, weight) in [
             (FaultKind::Grow, 1),

@@ -3,26 +3,25 @@
 use crate::growth::Growth;
 use crate::world::HostId;
 
-/// The hosts of a run. Their numbers are right if the cluster is the first thing that was added to
-/// the world.
+/// The hosts of a run. Their IDs are correct only if the cluster was added to the world first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scene {
     /// The nodes that the cluster is bootstrapped with.
     pub nodes: Vec<HostId>,
-    /// Spare nodes, which may be added to it.
+    /// The spare hosts, whose nodes may join the cluster later.
     pub spares: Vec<HostId>,
     /// The hosts of the clients' sessions.
     pub clients: Vec<HostId>,
-    /// Leases are used, so clocks must stay within their limit.
+    /// Whether leases are used, in which case clock drift must stay within their limit.
     pub lease: bool,
-    /// How many shards there are at first.
+    /// The initial number of shards.
     pub shards: u16,
-    /// Who orders splits and moves.
+    /// What initiates splits and moves.
     pub growth: Growth,
 }
 
 impl Scene {
-    /// A scene with this many hosts of each type, and without shards.
+    /// Creates an unsharded scene with the specified number of hosts of each type.
     pub fn new(nodes: u64, spares: u64, clients: u64, lease: bool) -> Self {
         let hosts: Vec<HostId> =
             (1..).take_while(|n| u64::from(*n) <= nodes + spares + clients).map(HostId).collect();
@@ -39,13 +38,13 @@ impl Scene {
         }
     }
 
-    /// Nodes and spares.
+    /// Returns the hosts of the initial and the spare nodes.
     pub fn all_nodes(&self) -> Vec<HostId> {
         [&*self.nodes, &*self.spares].concat()
     }
 
-    /// The hosts whose disks may be damaged. It is always the same minority, so the disks of the
-    /// first hosts stay intact.
+    /// Returns the hosts whose disks may be corrupted. This is always the same minority, so the
+    /// disks of the first hosts stay intact.
     pub fn minority(&self) -> &[HostId] {
         let whole = self.nodes.len() / 2 + 1;
         self.nodes.get(whole..).unwrap_or_default()

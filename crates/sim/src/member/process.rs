@@ -19,12 +19,13 @@ use crate::world::HostId;
 use crate::world::net::Labelled;
 
 thread_local! {
-    /// The settings of a node must be `Send`, and checks are not. So they have only a number.
+    /// The running processes by number. A node's configuration must be `Send` and the checks are
+    /// not, so the configuration holds only the number.
     static PROCESSES: RefCell<BTreeMap<u64, Weak<Process>>> = RefCell::default();
     static LAST_NUMBER: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Lives as long as the process does.
+/// The observation state of one node process, which is dropped when the process ends.
 pub(super) struct Process {
     number: u64,
     host: HostId,
@@ -34,7 +35,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// From now on, the members of shards that are started with `config` are observed.
+    /// Registers a process, so that the shard members started with `config` are observed.
     pub(super) fn begin(spec: &NodeSpec, config: &mut Config) -> Rc<Self> {
         let number = LAST_NUMBER.replace(LAST_NUMBER.get() + 1);
         let (host, first_shards, watch) = (spec.host, spec.shards, Rc::clone(&spec.watch));
@@ -52,7 +53,8 @@ impl Drop for Process {
     }
 }
 
-/// Is dropped with the tasks of a member. The checks must not keep its node, and so its lock.
+/// Unregisters a member when its tasks are dropped. Otherwise the checks would keep its node alive,
+/// and with it the node's lock.
 struct Running(ShardId, Weak<Members>);
 
 impl Drop for Running {

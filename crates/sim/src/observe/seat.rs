@@ -32,24 +32,26 @@ use crate::world::rng::fold;
 
 const CONTENT_EVERY: u64 = 16;
 const LARGE_CONTENT_EVERY: u64 = 256;
-/// A member that is more entries behind its group only replays a step.
+/// A member that lags its group by more than this many entries is only replaying a step, which then
+/// triggers no fault.
 const LAG_MAX: u64 = 8;
 
-/// The connection between one member and the checks. Checks know nodes, but faults know hosts.
+/// Passes one member's events to the checks. It records the host, because checks identify members
+/// by node ID but faults target hosts.
 #[derive(Debug)]
 pub struct Seat {
     host: HostId,
-    /// `None` without shards.
+    /// The member's Raft group, or `None` in an unsharded cluster.
     group: Option<ShardId>,
-    /// How many shards the cluster has begun with. All others come from splits.
+    /// The initial number of shards. All other shards are created by splits.
     first_shards: u16,
     watch: Rc<Watch>,
-    /// The member of a shard has started without a number, and has not got one since.
+    /// Whether this shard member started without a node ID and has not received one yet.
     pub(crate) lacks_number: Cell<bool>,
     /// What the member was doing after its last event loop iteration.
     activity: Cell<Activity>,
     standing: RefCell<Standing>,
-    /// The standing before the state that is reported next, if that may have another.
+    /// The previous shard metadata, if the next reported state may have changed it.
     before: RefCell<Option<Standing>>,
 }
 
@@ -64,15 +66,14 @@ fn content(state: &Keyspace) -> Option<u64> {
 }
 
 impl Seat {
-    /// That of a node without shards.
+    /// Creates the observer for a node of an unsharded cluster.
     pub fn new(host: HostId, watch: &Rc<Watch>) -> Self {
         let (lacks_number, activity, standing, before) = Default::default();
         let watch = Rc::clone(watch);
         Self { host, group: None, first_shards: 0, watch, lacks_number, activity, standing, before }
     }
 
-    /// That of the member of a shard or of the root, in a cluster that has begun with
-    /// `first_shards`.
+    /// Creates the observer for a member of `group`, in a cluster that started with `first_shards`.
     pub fn of_group(host: HostId, group: ShardId, first_shards: u16, watch: &Rc<Watch>) -> Self {
         Self { group: Some(group), first_shards, ..Self::new(host, watch) }
     }
@@ -85,7 +86,7 @@ impl Seat {
         self.own().0 <= self.first_shards
     }
 
-    /// True unless its state is still one of a forebear.
+    /// Returns true unless the member's state still belongs to an ancestor shard.
     fn has_own_state(&self) -> bool {
         self.is_bootstrapped() || self.standing.borrow().group == self.group
     }
@@ -111,7 +112,8 @@ impl Seat {
         self.watch.tell(violation);
     }
 
-    /// With shards, looks at a state that no member of its group has had before.
+    /// In a sharded cluster, checks `state` if it is the newest that any member of its group has
+    /// had.
     fn check_newest(&self, state: &Keyspace, looks_at_keys: bool) {
         let Standing { group, keys, stage, .. } = &*self.standing.borrow();
         let Some(group) = self.group.and(*group) else { return };
@@ -128,7 +130,7 @@ impl Seat {
         });
     }
 
-    /// With shards, notes the step of a split or a move that the entry at `index` is.
+    /// In a sharded cluster, records the split or move step that the entry at `index` represents.
     fn note_step(&self, index: Index, before: Option<&Standing>) {
         let now = &*self.standing.borrow();
         let begins =
@@ -144,7 +146,7 @@ impl Seat {
         }
     }
 
-    /// Counts `change` if it has met this member as a leader in `state`.
+    /// Counts `change` if `state` is a leader state.
     fn count_role_change(&self, state: Activity, change: RoleChange) {
         if RoleChange::LEADER_STATES.contains(&state) {
             *self.watch.role_changes.borrow_mut().entry(change.branch(state)).or_default() += 1;
@@ -168,7 +170,8 @@ impl GroupObserver for Seat {
     }
 
     fn appended(&self, _: NodeId, entry: AppendedEntry) {
-        // Otherwise the entry may be of any forebear. It is compared when it is applied.
+        // Until then, the entry may belong to any ancestor shard, and is compared only when
+        // applied.
         if self.has_own_state() {
             self.check(|checks| checks.logs.appended(entry));
         }
@@ -199,7 +202,7 @@ impl SimulationObserver for Seat {
         let split = matches!(now.stage, Some(ShardSplitPhase::Forked { .. })).then_some(now.split);
         self.before.replace(Some(self.standing.replace(now)));
         self.check_state(|checks| {
-            // The number of a child that was given up goes to the next one.
+            // The ID of an abandoned child shard is reused for the next child, so reset its checks.
             if checks.made_by.is_some() && split > checks.made_by {
                 *checks = Checks::default();
             }
@@ -213,7 +216,8 @@ impl SimulationObserver for Seat {
         let (index, is_own) = (Index(state.applied()), self.has_own_state());
         self.watch.installs.borrow_mut().push(self.host);
         self.before.take();
-        // A learner has its number from the parent, and the next plan may have another one.
+        // Skip shards created by splits: a learner gets its node ID from the parent, and the next
+        // plan may assign a different one.
         if self.is_bootstrapped() {
             self.check(|checks| match self.lacks_number.take() {
                 true => checks.numbers.begins(node),

@@ -10,18 +10,19 @@ use quorate_node::shards::ShardSplitPhase;
 
 use crate::fault::Moment;
 
-/// What the checks need of a catalog.
+/// The shard metadata that the checks need from a member's catalog.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Standing {
-    /// The group whose history the state is a part of. A member that a split has made passes
-    /// through the states of its forebears. `None`: the state does not tell yet.
+    /// The group to whose history the state belongs, or `None` if the state does not reveal it yet.
+    /// A member created by a split passes through the states of its ancestor shards.
     pub(super) group: Option<ShardId>,
     pub(super) keys: KeySet,
     /// The number of the group's last split.
     pub(super) split: u64,
     pub(super) stage: Option<ShardSplitPhase>,
     has_all_learners: bool,
-    /// In a root: the number of the split that is planned, and that of the shards.
+    /// In the root group, the number of the planned split. `shards` is the number of shards in the
+    /// map.
     planned: Option<u64>,
     shards: u16,
     members: usize,
@@ -30,7 +31,7 @@ pub(super) struct Standing {
 }
 
 impl Standing {
-    /// For a member of `own`, in a cluster that has begun with `first_shards`.
+    /// Extracts the metadata for a member of `own`, in a cluster that started with `first_shards`.
     pub(super) fn of(
         (own, first_shards): (ShardId, u16),
         catalog: &ReplicatedGroupMetadata,
@@ -66,7 +67,7 @@ impl Standing {
         matches!(self.stage, Some(ShardSplitPhase::Made { .. }))
     }
 
-    /// The moment that an entry is, if it has led from `before` to this.
+    /// Returns the split or move step that changed the metadata from `before` to `self`, if any.
     pub(super) fn moment_since(&self, before: &Self) -> Option<Moment> {
         let is_new = self.stage != before.stage;
         let is_shard = self.group == before.group && self.group > Some(ShardId::ROOT);

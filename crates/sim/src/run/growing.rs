@@ -15,15 +15,18 @@ use crate::setup::Setup;
 const PER_KEY: Duration = Duration::from_millis(30);
 
 impl Run<'_> {
-    /// A run to a goal lasts for minutes, and leaves the probe thousands of keys to read.
+    /// Returns the probe's extra time in a run to a target size, which lasts for minutes and leaves
+    /// thousands of keys to read.
     pub(super) fn time_for_more_keys(&self) -> Duration {
         let keys = self.way.as_ref().map_or(0, |_| self.clients.history.borrow().keys().len());
         PER_KEY * u32::try_from(keys).unwrap_or(u32::MAX)
     }
 
-    /// Takes the next step to the goal, if there is one. The faults end when it is reached.
+    /// Takes the next step towards the target size, if any. The faults end once that size is
+    /// reached.
     pub(super) fn go_on_growing(&mut self) {
-        // One look for each stop of the world would be far more than needed.
+        // Act only right after the members were inspected, instead of at every stop of the
+        // simulation.
         let Some(way) = self.way.as_mut().filter(|_| self.looked == self.world.now()) else {
             return;
         };
@@ -47,7 +50,8 @@ impl Run<'_> {
         }
     }
 
-    /// The shards follow the root, and nothing is left of splits and moves.
+    /// Checks that the shards converge to the root group's configuration, and that splits and moves
+    /// finish without leftovers.
     pub(super) fn prove_rest_of_shards(&mut self, setup: &Setup) {
         let more = if setup.growth == Growth::None { Duration::ZERO } else { growth::ENDS_WITHIN };
         let (watch, until) = (self.cluster.watch(), self.world.now() + following::WITHIN + more);

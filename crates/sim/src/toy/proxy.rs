@@ -25,8 +25,8 @@ pub(super) async fn serve(spec: NodeSpec, defect: Defect) {
     while let Ok(stream) = std::future::poll_fn(|cx| listener.poll_accept(cx)).await {
         let (inner, server, memory) = (env.clone(), server.clone(), Rc::clone(&memory));
         env.tasks.spawn(Box::pin(async move {
-            // If either side breaks, both are dropped. The client then rightly does not know the
-            // outcome.
+            // If either connection breaks, both are closed, and the client treats the outcome as
+            // unknown.
             drop(match defect {
                 Defect::StaleReads => answer(&inner, stream, &server, &memory).await,
                 _ => hand_on(&inner, stream, &server).await,
@@ -42,7 +42,7 @@ async fn hand_on(env: &Env, stream: Box<dyn Stream>, server: &str) -> io::Result
     Ok(())
 }
 
-/// Passes on one request after the other. A read may be answered from memory.
+/// Forwards requests one at a time, but may answer a read from the cached replies.
 async fn answer(
     env: &Env,
     mut stream: Box<dyn Stream>,

@@ -29,8 +29,8 @@ pub(super) async fn serve(spec: NodeSpec, defect: Defect) {
     while let Ok(stream) = std::future::poll_fn(|cx| listener.poll_accept(cx)).await {
         let sender = sender.clone();
         env.tasks.spawn(Box::pin(async move {
-            // `None` when either side has ended the connection. The client then rightly does not
-            // know the outcome.
+            // `talk` returns `None` when either side closes the connection. The client then treats
+            // the outcome as unknown.
             talk(stream, &sender).await.unwrap_or_default();
         }));
     }
@@ -49,7 +49,8 @@ impl Writer {
         while let Some((commands, reply)) = requests.recv().await {
             let writes = commands.iter().any(|command| !is_read(command));
             if writes && !self.persist(&commands).await {
-                // Waiting clients get no answer, so the outcome is unknown. A restart finds out.
+                // Exit without replying, so that the outcome is unknown until the restart reads the
+                // log.
                 return;
             }
             let frames = self.execute(&commands);
@@ -87,7 +88,7 @@ impl Writer {
     }
 }
 
-/// One connection: requests in, replies out, in order.
+/// Serves one connection, replying to its requests in order.
 async fn talk(mut stream: Box<dyn Stream>, writer: &mpsc::Sender<Request>) -> Option<()> {
     let mut reader = Reader::default();
     let mut multi: Option<Vec<Words>> = None;

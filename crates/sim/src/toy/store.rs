@@ -12,13 +12,12 @@ use quorate_env::{Disk, DiskFile, OpenMode};
 use crate::resp::{Frame, Reader, encode_request};
 use crate::world::rng::fold;
 
-/// Length and checksum before each record.
+/// The size of the length and checksum that precede each record.
 const HEADER: usize = 16;
 
 /// A command's words.
 pub(super) type Words = Vec<String>;
 
-/// The map.
 #[derive(Debug, Default)]
 pub(super) struct Store {
     values: BTreeMap<String, String>,
@@ -62,14 +61,13 @@ impl Store {
     }
 }
 
-/// The log.
 pub(super) struct Log {
     file: Box<dyn DiskFile>,
     len: u64,
 }
 
 impl Log {
-    /// Opens the log, cuts off what is torn, and makes the rest durable before it is used.
+    /// Opens and replays the log, truncates a torn tail, and syncs the rest before it is used.
     pub(super) fn open(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<(Self, Store)> {
         disk.create_dir_all(dir)?;
         let path: PathBuf = dir.join("log");

@@ -23,10 +23,10 @@ use super::lock::lock;
 use super::shared::Shared;
 use super::time::nanos;
 
-/// The start of the world, in Unix milliseconds.
+/// The start time of the simulation, in Unix milliseconds.
 const EPOCH_MS: u64 = 1_790_000_000_000;
 
-/// What a test does to clocks.
+/// Injection of clock faults.
 impl Shared {
     fn change_clock(&self, host: HostId, change: impl FnOnce(&mut HostClock)) {
         lock(&self.clocks).change(host, self.now(), &mut lock(&self.timeline), change);
@@ -36,8 +36,8 @@ impl Shared {
         self.change_clock(host, |clock| clock.rates.begin(ppm.clamp(-1_000_000, 1_000_000)));
     }
 
-    /// Ends the effect of one [`Shared::bend_clock`]. When the clock has its own rate again, it is
-    /// set to the right time.
+    /// Ends the effect of one [`Shared::bend_clock`]. Once no drift remains, the wall clock is
+    /// corrected.
     pub(crate) fn unbend_clock(&self, host: HostId, ppm: i64) {
         let now = self.now();
         self.change_clock(host, |clock| {
@@ -139,7 +139,8 @@ struct SimSleep {
 }
 
 impl SimSleep {
-    /// Replaces the timer's waker. The old one is dropped without the lock.
+    /// Registers or replaces the timer's waker. The old waker is dropped after the lock is
+    /// released.
     fn arm(&mut self, deadline: u64, waker: Waker) {
         let old = {
             let mut clocks = lock(&self.shared.clocks);

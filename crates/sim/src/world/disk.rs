@@ -33,7 +33,7 @@ use super::lock::lock;
 use super::shared::Shared;
 
 impl Shared {
-    /// Removes the data from the disk of `host` that do not survive.
+    /// Applies a power failure to the disk of `host`, which discards some of the unsynced data.
     pub(crate) fn power_failed(&self, host: HostId) {
         let mut disks = lock(&self.disks);
         let Some(device) = disks.hosts.get_mut(&host) else { return };
@@ -41,7 +41,7 @@ impl Shared {
         self.event(Some(host), format_args!("disk loses power: {losses}"));
     }
 
-    /// Does one operation of a living process on its disk.
+    /// Performs one disk operation for a live process, and injects any fault that is due.
     pub(crate) fn operate<T>(
         &self,
         life: &Life,
@@ -60,7 +60,7 @@ impl Shared {
             return operation(device);
         }
         device.power_fails_at = None;
-        // The last operation may have had its effect or not.
+        // The interrupted operation may or may not take effect.
         if device.chance.one_in(2) {
             drop(operation(device));
         }

@@ -14,8 +14,8 @@ use super::host::{HostId, Life};
 use super::lock::lock;
 use super::rng::Chance;
 
-/// Tasks that were woken, by host. They are sorted, because the order of waking does not follow
-/// from the seed: tokio's `watch` wakes its receivers in a random one.
+/// The woken tasks of each host. They are sorted, because the seed does not determine the wake
+/// order: tokio's `watch` wakes its receivers in random order.
 #[derive(Default)]
 pub(crate) struct Ready {
     hosts: BTreeMap<HostId, Vec<u64>>,
@@ -38,7 +38,7 @@ impl Ready {
         }
         let Entry::Occupied(mut tasks) = self.hosts.entry(host?) else { return None };
         let task = tasks.get_mut().remove(index);
-        // Otherwise each step would take longer with each host.
+        // Remove empty entries, or the cost of each step would grow with the number of hosts.
         if tasks.get().is_empty() {
             tasks.remove();
         }
@@ -72,7 +72,7 @@ impl Wake for TaskWaker {
 
 struct Slot {
     life: Arc<Life>,
-    /// When this task ends, the process ends.
+    /// Whether this is the main task, whose end terminates the process.
     main: bool,
     task: Task,
     mark: Arc<TaskWaker>,
@@ -81,7 +81,7 @@ struct Slot {
 
 /// The result of a poll.
 pub(crate) enum Polled {
-    /// The task waits.
+    /// The task is pending.
     Waits,
     /// The task has ended.
     Done { life: Arc<Life>, main: bool },
@@ -89,7 +89,7 @@ pub(crate) enum Polled {
     Panicked { life: Arc<Life>, message: String },
 }
 
-/// All tasks.
+/// The tasks of all hosts.
 pub(crate) struct Executor {
     ready: Arc<Mutex<Ready>>,
     chance: Chance,

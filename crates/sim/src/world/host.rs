@@ -18,44 +18,42 @@ impl fmt::Display for HostId {
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kill {
-    /// As with `kill -9`: the kernel lives on, so written data stays, and the other sides see that
-    /// their connections are reset.
+    /// As with `kill -9`: the kernel keeps the written data, and peers see their connections reset.
     Process,
-    /// The power fails: the seed decides which unsynced data survive, and the other sides are not
-    /// told.
+    /// The power fails: the seed decides which unsynced data survives, and peers are not notified.
     Power,
 }
 
 /// What stops during a pause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pause {
-    /// The process, as with SIGSTOP: its clocks go on.
+    /// Only the process is paused, as with SIGSTOP. Its clocks keep running.
     Process,
-    /// The whole machine, as when a VM is moved: its clocks stop, too.
+    /// The whole machine is paused, as in a VM migration. Its clocks stop too.
     Machine,
-    /// The whole machine sleeps: its timers stop, and afterwards it knows for how long.
+    /// The whole machine is suspended. Its timers stop, and it knows the duration when it resumes.
     Sleep,
 }
 
-/// Why a process has ended by itself.
+/// Why a process ended without being killed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// Its main task returned.
     Exited,
-    /// A task or a lane's job panicked.
+    /// A task or a job on a worker thread panicked.
     Panicked(String),
     /// The power failed at the chosen disk operation.
     PowerFailed,
 }
 
-/// One run of a process. Everything that it uses of the world has this mark, and stops working when
-/// the process ends.
+/// One execution of a process. Each handle in its environment refers to this value, and stops
+/// working when the process ends.
 #[derive(Debug)]
 pub(crate) struct Life {
     pub(crate) host: HostId,
     pub(crate) incarnation: u64,
     dead: AtomicBool,
-    /// Its tasks wait for a job that one of them runs.
+    /// Whether the process's tasks are blocked by a job that runs on the event loop.
     pub(crate) is_blocked: AtomicBool,
 }
 
@@ -68,7 +66,7 @@ impl Life {
         self.dead.load(Ordering::Relaxed)
     }
 
-    /// From now on, nothing that this process does has an effect outside.
+    /// Marks the process as dead, so that nothing it does has any external effect.
     pub(crate) fn end(&self) {
         self.dead.store(true, Ordering::Relaxed);
     }

@@ -8,11 +8,11 @@ use quorate_env::tasks::Job;
 use super::host::Life;
 use super::lock::lock;
 
-/// The jobs of a lane. They live longer than its handle: until all have run or the process has
-/// ended.
+/// The job queue of one worker thread. It outlives the thread's handle until all jobs have run or
+/// the process has ended.
 pub(crate) struct LaneQueue {
     pub(crate) name: String,
-    /// The name under which its jobs are counted.
+    /// The coverage branch under which the thread's jobs are counted.
     pub(crate) branch: String,
     pub(crate) life: Arc<Life>,
     pub(super) waiting: Mutex<JobQueue>,
@@ -21,12 +21,12 @@ pub(crate) struct LaneQueue {
 #[derive(Default)]
 pub(super) struct JobQueue {
     pub(super) jobs: VecDeque<Job>,
-    /// There is an event for the first job, or the job before it is running right now.
+    /// Whether an event is scheduled for the first job, or the previous job is still running.
     pub(super) busy: bool,
 }
 
 impl LaneQueue {
-    /// Takes the first job, if it may still run.
+    /// Takes the first job, or discards all jobs if the process has ended.
     pub(crate) fn next(&self) -> Option<Job> {
         let mut waiting = lock(&self.waiting);
         if !self.life.is_dead() {
@@ -38,7 +38,7 @@ impl LaneQueue {
         None
     }
 
-    /// After a job: true when another one is waiting.
+    /// Finishes a job. Returns true if another job is waiting.
     pub(crate) fn goes_on(&self) -> bool {
         let mut waiting = lock(&self.waiting);
         waiting.busy = !waiting.jobs.is_empty();

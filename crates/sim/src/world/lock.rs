@@ -2,8 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks `mutex`. After a panic on this thread it works nevertheless, so that the panic is not
-/// reported twice.
+/// Locks `mutex` and ignores poisoning, so that a panic is not reported twice.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

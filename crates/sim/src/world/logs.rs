@@ -23,16 +23,16 @@ struct Logs {
     entered: Mutex<Vec<Id>>,
 }
 
-/// Listens even if the world is not recorded, and ignores the messages then. If a thread had no
-/// listener, the first message at some place in the code could switch that place off for all
-/// threads. It would then be missing in the text of another world.
+/// Installs a log subscriber for this thread, even if the trace is not recorded. Without one, the
+/// first message at a call site could disable that call site for all threads, and its messages
+/// would be missing from another simulation's trace.
 pub(crate) fn capture(shared: &Arc<Shared>) -> DefaultGuard {
     let recording = lock(&shared.trace).recording();
     let (spans, entered) = Default::default();
     tracing::subscriber::set_default(Logs { shared: Arc::clone(shared), recording, spans, entered })
 }
 
-/// Hears chosen messages, while logs are captured.
+/// Collects selected log messages while logs are captured.
 pub struct Listener(Arc<Shared>);
 
 impl fmt::Debug for Listener {
@@ -47,12 +47,12 @@ impl Listener {
         Self(Arc::clone(shared))
     }
 
-    /// True if [`Listener::take`] has something.
+    /// Returns true if [`Listener::take`] would return any messages.
     pub fn has_heard(&self) -> bool {
         !lock(&self.0.heard).is_empty()
     }
 
-    /// The awaited words that have come since the last call, and their hosts.
+    /// Returns the awaited words that were logged since the last call, with their hosts.
     pub fn take(&self) -> Vec<(HostId, &'static str)> {
         std::mem::take(&mut *lock(&self.0.heard))
     }

@@ -47,7 +47,8 @@ use super::shared::Shared;
 use super::timeline::Event;
 
 impl Shared {
-    /// Runs `work` on the network, and then the actions that follow.
+    /// Runs `work` with the network locked, and then performs the resulting actions without the
+    /// lock.
     fn turn<T>(&self, work: impl FnOnce(&mut Wire, &mut Turn) -> T) -> T {
         let mut turn = Turn {
             now: self.now(),

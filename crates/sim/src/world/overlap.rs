@@ -1,7 +1,7 @@
 //! Tracks overlapping faults of the same kind, each with its own value, so that ending one fault
 //! leaves the others in effect.
 
-/// The present faults, in the order in which they began.
+/// The values of the active faults, in the order in which they began.
 #[derive(Clone, Debug)]
 pub(crate) struct Overlap<T>(Vec<T>);
 
@@ -33,7 +33,7 @@ impl<T: Copy + PartialEq> Overlap<T> {
 }
 
 impl Overlap<u32> {
-    /// When several faults make something slow, the slowest one counts.
+    /// Returns the largest slowdown factor of the active faults, or 1 if there is none.
     pub(crate) fn factor(&self) -> u32 {
         self.iter().max().unwrap_or(1).max(1)
     }

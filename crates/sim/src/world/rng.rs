@@ -20,8 +20,8 @@ pub(crate) const fn mix(mut z: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Adds `bytes` to `state`, eight at a time. Good enough for traces and labels, but not against
-/// attackers.
+/// Hashes `bytes` into `state`, eight at a time. This suffices for traces and labels, but is not a
+/// cryptographic hash.
 pub(crate) fn fold(mut state: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();
     for word in words {

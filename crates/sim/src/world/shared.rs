@@ -23,7 +23,7 @@ use super::time::SimTime;
 use super::timeline::{Event, Place, Timeline};
 use super::trace::{Recording, Trace};
 
-/// The parts of a world.
+/// The simulation state that the executor shares with the processes' environments.
 pub(crate) struct Shared {
     pub(crate) seed: u64,
     now: AtomicU64,
@@ -33,18 +33,18 @@ pub(crate) struct Shared {
     pub(crate) lanes: Mutex<Chance>,
     /// The names of slow worker threads, each with the longest time that is added to its jobs.
     pub(crate) slow_lanes: Mutex<Vec<(&'static str, Duration)>>,
-    /// The bytes that were written to each address that somebody observes.
+    /// The bytes written to each address that is being recorded.
     pub(crate) written: Mutex<BTreeMap<String, Vec<u8>>>,
     pub(crate) timeline: Mutex<Timeline>,
     pub(crate) endings: Mutex<VecDeque<(HostId, Ending)>>,
     /// The host whose code is running.
     pub(crate) current: Mutex<Option<HostId>>,
     pub(crate) trace: Mutex<Trace>,
-    /// The log messages of the real code, and how often each came.
+    /// The count of each log message and coverage branch.
     pub(crate) said: Mutex<BTreeMap<String, u64>>,
-    /// Parts of messages that somebody waits for.
+    /// The message fragments that the log listener waits for.
     pub(crate) awaited: Mutex<Vec<&'static str>>,
-    /// Those that have come, with their hosts.
+    /// The awaited fragments that were logged, with their hosts.
     pub(crate) heard: Mutex<Vec<(HostId, &'static str)>>,
     pub(crate) ready: Arc<Mutex<Ready>>,
 }
@@ -84,7 +84,7 @@ impl Shared {
         lock(&self.timeline).insert(self.now() + after, event)
     }
 
-    /// Counts a branch that was reached.
+    /// Counts a reached branch for the coverage report.
     pub(crate) fn count(&self, branch: &str) {
         let mut said = lock(&self.said);
         match said.get_mut(branch) {

@@ -21,10 +21,10 @@ thread_local! {
     static SPAWNED: RefCell<Vec<Spawned>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The longest time that a job takes on the slowest disk. So jobs that begin during the faults have
-/// ended when the cluster's recovery is judged.
+/// The maximum duration of a job on a slow disk. Jobs that start during the faults have therefore
+/// finished when the cluster's recovery is checked.
 pub(crate) const JOB_TIME_MAX: Duration = Duration::from_secs(5);
-/// The slowness of a disk that hangs. [`JOB_TIME_MAX`] does not apply, so a job takes days.
+/// The slowdown factor of a hung disk. [`JOB_TIME_MAX`] does not apply, so a job takes days.
 pub(crate) const HANGS: u32 = u32::MAX;
 
 /// A new task that the executor does not have yet.
@@ -44,7 +44,7 @@ pub(crate) fn take_spawned(world: &Arc<Shared>) -> Vec<Spawned> {
     })
 }
 
-/// Starts tasks and lanes for a process.
+/// Spawns the tasks and worker threads of one process.
 pub(crate) struct SimTasks {
     pub(crate) shared: Arc<Shared>,
     pub(crate) life: Arc<Life>,
@@ -90,7 +90,8 @@ impl Lane for SimLane {
         }
     }
 
-    /// The job takes as long as on the lane, and no task of its process runs meanwhile.
+    /// Runs `job` on the event loop. It takes as long as on the worker thread, and blocks all tasks
+    /// of its process meanwhile.
     fn run_here(&self, job: Job) {
         let life = Arc::clone(&self.queue.life);
         life.is_blocked.store(true, Ordering::Relaxed);
@@ -103,8 +104,9 @@ impl Lane for SimLane {
 }
 
 impl Shared {
-    /// A job takes its time *before* it runs, and then runs in one moment. So its effect becomes
-    /// visible at the end of that time, like that of a system call.
+    /// Schedules the next job of `lane`. The job's duration elapses *before* it runs
+    /// instantaneously, so its effect becomes visible at the end of that time, like that of a
+    /// system call.
     pub(crate) fn schedule_job(&self, lane: &Arc<LaneQueue>) {
         let slowness = lock(&self.disks).slowness(lane.life.host);
         let delay = {

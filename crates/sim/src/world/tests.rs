@@ -21,8 +21,8 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// Runs tasks that race, a lane, timers and random numbers. Returns what they have seen, the digest
-/// and the text.
+/// Runs racing tasks that use a worker thread, timers and random numbers. Returns their
+/// observations, the trace digest and the trace text.
 fn race(seed: u64) -> (Vec<String>, u64, String) {
     let (mut world, host) = world(seed);
     let journal = Journal::default();

@@ -24,7 +24,7 @@ impl SimTime {
     }
 }
 
-/// A duration in nanoseconds. Above 584 years, it is the largest number.
+/// Converts a duration to nanoseconds, saturating at about 584 years.
 pub(crate) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -8,19 +8,20 @@ use super::lane_queue::LaneQueue;
 use super::net::event::WireEvent;
 use super::time::SimTime;
 
-/// Something that happens at some time.
+/// A scheduled event of the simulation.
 pub(crate) enum Event {
     /// The host's first timer is due.
     Timers(HostId),
-    /// A lane's next job is due.
+    /// A worker thread's next job is due.
     Job(Arc<LaneQueue>),
     /// The host's pause has ended, unless a later one has begun.
     Resume(HostId),
-    /// Something in the network.
+    /// A network event is due.
     Wire(WireEvent),
 }
 
-/// The place of an event. It is unique, so events at the same time keep their order.
+/// The position of an event in the timeline. The sequence number keeps simultaneous events in
+/// order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     pub(crate) at: SimTime,

@@ -23,7 +23,7 @@ pub enum Recording {
     Text,
 }
 
-/// The events so far.
+/// The digest and, if recorded, the text of the events so far.
 #[derive(Debug)]
 pub(crate) struct Trace {
     recording: Recording,
@@ -65,7 +65,7 @@ impl Trace {
         self.digest = fold(self.digest, self.line.as_bytes());
     }
 
-    /// Adds a number without a line, for things that happen too often.
+    /// Adds a number to the digest without a trace line, for events that are too frequent to list.
     pub(crate) fn count(&mut self, number: u64) {
         self.digest = fold(self.digest, &number.to_le_bytes());
     }

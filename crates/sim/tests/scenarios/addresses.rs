@@ -8,8 +8,8 @@ use quorate_sim::world::Kill;
 use crate::healing::order;
 use crate::sim::{Sim, ok};
 
-/// From the second start on, every node listens at another port. The second start gets the
-/// addresses `seeds`, later ones get none.
+/// Creates a cluster whose nodes listen on a different port after a restart. At the first restart
+/// they are given the addresses in `seeds`, and at later restarts none.
 fn sim(seeds: &'static [&'static str]) -> Sim {
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         if spec.restarts == 0 {

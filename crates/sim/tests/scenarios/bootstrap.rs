@@ -37,7 +37,7 @@ fn clusters(sim: &Sim) -> BTreeSet<String> {
     statuses.map(|status| status.cluster).filter(|cluster| !cluster.is_empty()).collect()
 }
 
-/// One run: the nodes start at random times, with all kinds of faults for some seconds.
+/// Starts the nodes at random times and injects all kinds of faults for a few seconds.
 fn run(seed: u64, nodes: u64) {
     let mut sim = expecting(seed, nodes);
     let mut chance = Chance(seed);
@@ -122,7 +122,7 @@ fn an_initial_member_that_loses_its_disk_before_its_address_is_in_the_log_takes_
         while sim.statuses().iter().filter(is_bootstrapped).count() < 3 {
             sim.run_for(Duration::from_micros(200));
         }
-        // The others forget what they know from handshakes.
+        // Restart all nodes so that they forget what they learned from handshakes.
         (1..=3).for_each(|number| sim.stop(number, Kill::Process));
         let host = sim.host(lost);
         sim.world.disk(host).wipe();
@@ -134,8 +134,8 @@ fn an_initial_member_that_loses_its_disk_before_its_address_is_in_the_log_takes_
     }
 }
 
-/// If one node starts the cluster and its handshake adds both others, these have no members yet.
-/// The first node needs their clocks long after that handshake.
+/// If one node bootstraps the cluster and its handshakes add both other nodes, those nodes have no
+/// member list yet. The first node still needs their clock readings long after the handshakes.
 #[test]
 fn three_nodes_elect_a_leader_with_the_longest_tick_whoever_starts_the_cluster() {
     let adjust = |spec: &NodeSpec, config: &mut Config| {
@@ -159,7 +159,7 @@ fn three_nodes_elect_a_leader_with_the_longest_tick_whoever_starts_the_cluster()
     assert!(with_two_added > 0, "no seed has the case that this test is for");
 }
 
-/// The successor stands still for less than an election timeout, which is twelve seconds.
+/// The successor is paused for less than the election timeout of twelve seconds.
 #[test]
 fn a_transfer_with_the_longest_tick_is_tried_for_longer_than_an_election_timeout() {
     let longest = |_: &NodeSpec, config: &mut Config| config.pace.tick = Duration::from_secs(1);

@@ -18,9 +18,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::growth_faults::{grow_under_faults, growable};
 use crate::sim::{Sim, ok};
 
-/// The counters. Those with high numbers are written rarely.
+/// The number of counters. Counters with high numbers are written rarely.
 const KEYS: u64 = 24;
-/// How the clients of each node begin.
+/// The setup commands of each caching client of a node.
 const CLIENTS: [&[&[&str]]; 4] = [
     &[&["CLIENT", "TRACKING", "ON"]],
     &[&["CLIENT", "TRACKING", "ON", "NOLOOP"], &["CLIENT", "CONSISTENCY", "STALE"]],
@@ -32,12 +32,12 @@ const CLIENTS: [&[&[&str]]; 4] = [
 enum Fault {
     /// A node can't reach the other members for a long time, but still reaches its clients.
     CutOff,
-    /// A follower misses so much in a short time that it needs a snapshot.
+    /// A follower misses so many entries in a short time that it needs a snapshot.
     Snapshot,
     LeaderKilled,
-    /// The table is so small that most keys are evicted.
+    /// The tracking table is so small that most keys are evicted from it.
     SmallTable,
-    /// The cluster gets shards and machines, and any process is killed meanwhile.
+    /// The cluster gains shards and nodes while processes are killed.
     Growth,
 }
 
@@ -47,9 +47,9 @@ type Cache = Rc<RefCell<BTreeMap<String, i64>>>;
 struct Book {
     /// The highest value of each counter that was acknowledged.
     acknowledged: Rc<RefCell<BTreeMap<String, i64>>>,
-    /// How many invalidations of keys, and of everything, have arrived.
+    /// The numbers of invalidation messages received for specific keys and for all keys.
     told: Rc<Cell<[u64; 2]>>,
-    /// No counter is written any more, so no later invalidation hides a missing one.
+    /// Whether writes have stopped, so that no later invalidation can hide a missing one.
     is_quiet: Rc<Cell<bool>>,
     has_shards: bool,
 }
@@ -98,7 +98,7 @@ impl Client {
         }
     }
 
-    /// The reply to the last of `commands`.
+    /// Sends `commands` and returns the reply to the last one.
     async fn ask(&mut self, commands: &[&[&str]]) -> Option<Frame> {
         self.send(commands).await?;
         for _ in 1..commands.len() {
@@ -127,7 +127,8 @@ impl Client {
         self.cache.borrow_mut().insert(key.to_owned(), value);
     }
 
-    /// Reads a key that is not cached, in one of the ways that are tracked.
+    /// Reads a random key unless it is cached, using one of the commands that enable tracking for
+    /// it.
     async fn read(&mut self, env: &Env) -> Option<()> {
         let key = &*format!("k{}", env.rng.below(KEYS));
         if self.cache.borrow().contains_key(key) {
@@ -144,7 +145,8 @@ impl Client {
         reply.map(|reply| self.keep(key, reply))
     }
 
-    /// Counts a key up, sometimes in an entry that is applied on a lane.
+    /// Increments a key, sometimes in an entry that is large enough to be applied on a worker
+    /// thread.
     async fn write(&mut self, env: &Env) -> Option<()> {
         if self.book.is_quiet.get() {
             return Some(());
@@ -165,7 +167,7 @@ impl Client {
     }
 }
 
-/// Reads for ever, or writes if there is nothing to `begin` with.
+/// Runs a client forever. It reads after sending the `begin` commands, or writes if there are none.
 async fn run(env: Env, addr: String, begin: &[&[&str]], cache: Cache, book: Book) {
     loop {
         cache.borrow_mut().clear();
@@ -211,7 +213,7 @@ impl Scene {
         Self { sim, book, caches, outdated: BTreeMap::new(), longest: Duration::ZERO }
     }
 
-    /// Lets time pass, and looks into all caches meanwhile.
+    /// Runs the simulation for `duration`, and measures how long the caches hold outdated values.
     fn watch_for(&mut self, duration: Duration) {
         const STEP: Duration = Duration::from_millis(10);
         for _ in 0..duration.as_millis() / STEP.as_millis() {
@@ -241,7 +243,8 @@ impl Scene {
         }
     }
 
-    /// Makes `fault` happen. A node may go without a proof that it is current for `patience`.
+    /// Injects `fault`. `patience` is how long a node may run without confirming that it is up to
+    /// date.
     fn suffer(&mut self, fault: Fault, patience: Duration) {
         let leader = self.sim.leader().unwrap();
         let follower = leader % 3 + 1;
@@ -258,7 +261,7 @@ impl Scene {
             }
             Fault::Snapshot => {
                 self.connect(follower, false);
-                // Until the link is closed, or else the entries that are on their way arrive later.
+                // Wait until the connection is closed, or the entries in flight would arrive later.
                 self.watch_for(Duration::from_millis(2_200));
                 // The last writes of counters must be in the snapshot, and not in entries after it.
                 self.book.is_quiet.set(true);
@@ -293,9 +296,10 @@ impl Scene {
     }
 }
 
-/// By how much an outdated value has stayed longer than it may, if one has.
+/// Returns by how much an outdated value exceeded its allowed time in a cache, if any did.
 fn overstay(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Option<Duration> {
-    // With slow ticks, the follower has its snapshot before it begins to doubt its state.
+    // With slow ticks, the follower installs its snapshot before it suspects that its state is
+    // stale.
     let tick = Duration::from_millis(if fault == Fault::Snapshot { 100 } else { 30 });
     let adjust = move |_: &NodeSpec, config: &mut Config| {
         (config.entries_kept, config.pace.tick) = (8, tick);
@@ -312,7 +316,7 @@ fn overstay(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Option<
     scene.suffer(fault, patience);
     let cached: usize = scene.caches.iter().map(|cache| cache.borrow().len()).sum();
     assert!(cached > 50, "seed {seed}: only {cached} values are cached at the end");
-    // The node looks once per tick, and a client pauses between its reads.
+    // Allow for the node's check once per tick, and for a client's pause between reads.
     scene.longest.checked_sub(patience + tick + Duration::from_millis(120))
 }
 

@@ -15,11 +15,10 @@ const ENGINES: [EngineKind; 2] = [EngineKind::Memory, EngineKind::Disk];
 
 const VALUE_BYTES: u64 = 32 * 1024;
 const MIB: u64 = 1024 * 1024;
-/// The bytes a second on a slow link.
+/// The bandwidth of a slow link, in bytes per second.
 const LINK: u64 = 256 * 1024;
 
-/// Node 1 alone, with `data` bytes, and slow links to the nodes up to `count`, which have not
-/// started.
+/// Starts only node 1, with `data` bytes and with slow links to the other nodes up to `count`.
 fn alone(
     engine: EngineKind,
     count: u64,
@@ -59,7 +58,8 @@ fn write_until(sim: &mut Sim, rate: u64, seconds: u64, mut done: impl FnMut(&Sim
     }
 }
 
-/// True when the others have votes and lack nearly nothing. Nobody may say that they never will.
+/// Returns true if all `count` members are voters with little lag. Panics if the leader reports
+/// that a member is not catching up.
 fn all_keep_up(sim: &Sim, count: u64) -> bool {
     let status = sim.status(1);
     assert_eq!(status.not_catching_up, None);
@@ -67,13 +67,13 @@ fn all_keep_up(sim: &Sim, count: u64) -> bool {
     keep_up.count() as u64 == count
 }
 
-/// True when every node says that n2 does not catch up, with these `words`.
+/// Returns true if every node reports that n2 is not catching up, with a reason containing `words`.
 fn all_say(sim: &Sim, words: &str) -> bool {
     let says = |text: String| text.starts_with("n2 does not catch up") && text.contains(words);
     sim.statuses().into_iter().all(|status| status.not_catching_up.is_some_and(says))
 }
 
-/// Links and disks are well again: node 2 catches up, and nobody complains any more.
+/// Repairs the link and the disks, and waits until node 2 has caught up and no node reports it.
 fn recovers(sim: &mut Sim) {
     sim.world.wire().set_rate(sim.host(1), sim.host(2), None);
     (1..=2).for_each(|number| sim.world.disk(sim.host(number)).repair());
@@ -83,8 +83,8 @@ fn recovers(sim: &mut Sim) {
     });
 }
 
-/// The leader makes several newer snapshots or flushes meanwhile. Each snapshot takes 16 seconds,
-/// and so does the log after it.
+/// The leader takes several newer snapshots or flushes meanwhile. Sending a snapshot takes 16
+/// seconds, and so does sending the log after it.
 #[test]
 fn two_members_join_with_one_snapshot_each_over_links_twice_as_fast_as_the_writes() {
     for engine in ENGINES {
@@ -116,7 +116,8 @@ fn a_member_that_restarts_while_it_works_through_the_log_needs_no_second_snapsho
     }
 }
 
-/// It is 3 MiB behind, and the log would be cut again before it has them.
+/// The member is 3 MiB behind, and the leader would normally compact those entries before it has
+/// them.
 #[test]
 fn a_member_that_gains_by_the_log_alone_needs_no_snapshot() {
     for engine in ENGINES {
@@ -136,7 +137,8 @@ fn a_member_that_gains_by_the_log_alone_needs_no_snapshot() {
     }
 }
 
-/// Each of its 24 pieces takes five seconds, long after the last one was sent.
+/// The receiver takes five seconds for each of the snapshot's 24 chunks, so it finishes long after
+/// the last chunk was sent.
 #[test]
 fn a_snapshot_is_sent_once_however_long_its_receiver_works_on_it() {
     let mut sim = alone(EngineKind::Memory, 2, 6 * MIB, |_, _| ());
@@ -172,7 +174,7 @@ fn a_leader_without_space_for_the_log_gives_the_snapshot_up_and_says_so_but_take
         let mut sim = alone(engine, 2, MIB, |_, _| ());
         sim.world.wire().set_rate(sim.host(1), sim.host(2), Some(LINK / 8));
         sim.world.disk(sim.host(1)).fill(5 * MIB);
-        // The largest recent measurement of the volume counts.
+        // Wait, because the node uses the largest recent measurement of its volume.
         sim.run_for(Duration::from_secs(45));
         sim.start(2);
         write_until(&mut sim, LINK, 40, |sim| all_say(sim, "could not keep the log"));
@@ -207,7 +209,7 @@ fn every_node_says_that_snapshots_break_off_but_not_after_the_first() {
     recovers(&mut sim);
 }
 
-/// The snapshot takes 16 seconds of the link, which never lasts longer than four.
+/// The snapshot needs 16 seconds on the link, which never stays up for more than four.
 #[test]
 fn a_snapshot_resumes_after_a_link_that_breaks_or_is_cut_for_a_while() {
     for engine in ENGINES {
@@ -250,7 +252,7 @@ fn a_snapshot_that_resumes_behind_lost_pieces_is_not_installed() {
     assert_eq!(leader.digest, new.digest);
 }
 
-/// It answers heartbeats, but its disk is full.
+/// The member answers heartbeats, but its disk is full.
 #[test]
 fn the_log_is_kept_for_a_minute_for_a_member_that_takes_nothing() {
     let mut sim = alone(EngineKind::Memory, 2, 0, |spec, config| config.learner = spec.number == 2);
@@ -270,7 +272,7 @@ fn the_log_is_kept_for_a_minute_for_a_member_that_takes_nothing() {
     recovers(&mut sim);
 }
 
-/// Hundreds of entries are written in each round trip, so it always lacks as many.
+/// Hundreds of entries are written per round trip, so the member always lags by that many.
 #[test]
 fn a_distant_member_gets_its_vote_under_many_writes() {
     let mut sim = alone(EngineKind::Memory, 2, 0, |_, _| ());
@@ -288,8 +290,8 @@ fn a_distant_member_gets_its_vote_under_many_writes() {
     assert!(lag.get() > 256, "{lag:?}");
 }
 
-/// Seed 45: the leader puts more into one append than fits into a segment of the follower's log,
-/// and the follower refused it for ever.
+/// Seed 45: the leader sent an append that was larger than a segment of the follower's log, and the
+/// follower rejected it forever.
 #[test]
 fn a_member_takes_an_append_that_is_larger_than_a_segment_of_its_log() {
     let mut sim = Sim::with(
@@ -298,7 +300,7 @@ fn a_member_takes_an_append_that_is_larger_than_a_segment_of_its_log() {
         |_| (),
         |_, config| {
             config.segment_bytes = SEGMENT_BYTES;
-            // Without snapshots, only the log can help the member.
+            // Disable snapshots, so that the member can catch up only through the log.
             config.snapshot_log_bytes = 1 << 30;
         },
         |_| (),

@@ -10,7 +10,8 @@ use crate::sim::{Sim, ok};
 
 const TWO_HOURS_MS: i64 = 7_200_000;
 
-/// Two of three nodes run, one of them with a wrong clock. Only the third one can tell which.
+/// Two of three nodes run, one of them with a wrong clock. Only the third node can show which clock
+/// is wrong.
 #[test]
 fn nobody_leads_before_a_majority_of_wall_clocks_agrees() {
     for seed in 0..4 {
@@ -32,14 +33,14 @@ fn nobody_leads_before_a_majority_of_wall_clocks_agrees() {
     }
 }
 
-/// The times of the other nodes were received before the jump, but they are still useful.
+/// The other nodes' clock readings were received before the jump, but still reveal it.
 #[test]
 fn a_jump_of_the_own_clock_shows_at_once() {
     for seed in 0..4 {
         let mut sim = Sim::new(seed, 3);
         let leader = sim.leader().unwrap();
         let jumped = leader % 3 + 1;
-        // Members tell each other the time once a second.
+        // Members exchange clock readings once per second.
         sim.run_for(Duration::from_secs(2));
         sim.world.jump_clock(sim.host(jumped), TWO_HOURS_MS);
         sim.stop(leader, Kill::Power);

@@ -10,8 +10,8 @@ use quorate_sim::world::{DiskControl, Kill};
 
 use crate::sim::{LONG, Sim, ok};
 
-/// Seed 522: a leader with damaged old entries went on leading, and a member that needed them asked
-/// for ever.
+/// Seed 522: a leader with corrupt old entries remained leader, and a member that needed those
+/// entries requested them forever.
 #[test]
 fn a_leader_that_finds_its_old_entries_damaged_is_replaced_by_another() {
     is_replaced_by_another(|disk, path| {
@@ -20,7 +20,7 @@ fn a_leader_that_finds_its_old_entries_damaged_is_replaced_by_another() {
     });
 }
 
-/// Seed 200821: the same with a missing segment.
+/// Seed 200821: a leader remained leader although a segment with old entries was missing.
 #[test]
 fn a_leader_whose_old_entries_have_vanished_is_replaced_by_another() {
     is_replaced_by_another(|disk, path| {
@@ -71,9 +71,9 @@ fn is_replaced_by_another(harm: impl Fn(DiskControl<'_>, &Path)) {
     assert_eq!(sim.ask(damaged, &["GET", "k"]).0, Frame::Bulk("last".into()));
 }
 
-/// Seed 321: a recovery writes the end of the log to a new segment, and removes the old ones. This
-/// write went to a wrong place. The next start thought that a power failure had interrupted the
-/// write, and voted without the missing entries.
+/// Seed 321: recovery writes the tail of the log to a new segment and removes the old segments.
+/// That write was misdirected. The next start mistook it for a write torn by a power failure, and
+/// voted without the missing entries.
 #[test]
 fn a_member_whose_recovery_is_written_elsewhere_votes_for_nobody_without_what_it_acknowledged() {
     let mut served = 0;

@@ -26,8 +26,7 @@ use crate::sim::{Sim, is_not_applied};
 
 const WORKERS_PER_NODE: u64 = 3;
 const SECOND: Duration = Duration::from_secs(1);
-/// A pop that a node forwarded just before its death is still on its way into the log for this
-/// long.
+/// The maximum time for committing a pop that a node forwarded just before it died.
 const COMMIT_TIME_MAX: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +39,7 @@ enum Fault {
     SilentDeath,
     /// Both followers freeze for this many seconds.
     Outage(u32),
-    /// The cluster gets shards and nodes, and any process is killed meanwhile.
+    /// The cluster gains shards and nodes while processes are killed.
     Growth,
 }
 

@@ -14,9 +14,9 @@ use quorate_sim::world::Kill;
 use crate::rotting::{Rot, Rotting};
 use crate::sim::{Sim, is_not_applied, ok};
 
-/// Keeps so little log that a restart finds the engine's state.
+/// A snapshot threshold so low that a restart loads the engine's state.
 const STATES: u64 = 2_000;
-/// Keeps so much log that a restart finds only the log, and applies it again.
+/// A snapshot threshold so high that a restart finds only the log, and replays it.
 const LOGS: u64 = 1 << 30;
 
 fn sim(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Sim, Rot) {
@@ -35,7 +35,7 @@ fn sim(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Sim, Rot) {
     (Sim::with(1, nodes, |_| (), adjust, |_| ()), rot)
 }
 
-/// From now on, the state of `victim` is wrong; that of `other` is right.
+/// Makes the state of `victim` diverge, while the state of `other` stays correct.
 fn diverge(sim: &mut Sim, rot: &Rot, victim: u64, other: u64) {
     assert_eq!(sim.ask(other, &["SET", "precious", "4"]).0, ok());
     let caught_up = |sim: &Sim| sim.status(victim).applied == sim.status(other).applied;
@@ -83,8 +83,8 @@ fn who_is_outvoted_comes_back_with_the_state_of_the_others() {
         [(EngineKind::Memory, true), (EngineKind::Disk, false), (EngineKind::Disk, true)]
     {
         let (mut sim, rot) = sim(3, kind, STATES);
-        // Enough entries and time for the members to compare their states. A node that hears of the
-        // wrong state before any other doubts its own, until the next report.
+        // Provide enough entries and time for the members to compare their states. A node whose
+        // first comparison is with the wrong state distrusts its own state until the next report.
         for _ in 0..64 {
             assert_eq!(sim.ask(1, &["SET", "precious", "3"]).0, ok());
         }

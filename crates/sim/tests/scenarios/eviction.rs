@@ -11,7 +11,7 @@ use crate::memory::{LIMIT, is_oom, limited, send};
 use crate::sim::{Sim, ok};
 
 const VALUE_BYTES: u64 = 20_000;
-/// So many values fill the cache.
+/// The number of values that fill the cache.
 const FULL: u64 = LIMIT / VALUE_BYTES;
 const HOT: u64 = 20;
 
@@ -75,7 +75,8 @@ fn scripts_and_forwarded_pipelines_that_exceed_the_reserve_wait_and_are_not_refu
                 send(&mut sim, 2, (0..50).map(|n| format!("SETRANGE l{round}:{n} 100000 x")));
             let refused = scripts.iter().chain(&long).find(|it| !matches!(it, Frame::Int(_)));
             assert_eq!(refused, None, "{engine:?}, round {round}");
-            // Each comes in a batch of its own, and the leader puts several of those into an entry.
+            // Each script arrives in its own batch, and the leader combines several batches into
+            // one entry.
             let key = |n| format!("f{round}:{n}");
             let large = "return redis.call('SETRANGE', KEYS[1], 1500000, 'x')";
             let asked = Vec::from_iter((0..8).map(|n| {

@@ -13,7 +13,8 @@ use quorate_sim::world::Kill;
 use crate::queues::Connection;
 use crate::sim::{Sim, is_not_applied, ok};
 
-/// A leader steps down after two election timeouts, and is cut off after three more.
+/// The time until a partitioned leader closes its client connections. It steps down after two
+/// election timeouts, and considers itself cut off after three more.
 const LET_GO: Duration = Duration::from_millis(2_500);
 
 /// A client that has sent its commands, and listens.
@@ -34,7 +35,7 @@ impl Client {
         client
     }
 
-    /// The same, but no time passes.
+    /// Like `of`, but returns without advancing the simulation.
     fn at_once(sim: &mut Sim, number: u64, commands: &'static [&'static [&'static str]]) -> Self {
         let (client, addr) = (Self::default(), addr(sim, number));
         let (host, Self { heard, is_closed }) = (sim.world.add_host("a client"), client.clone());
@@ -54,7 +55,7 @@ impl Client {
         client
     }
 
-    /// The texts of the messages that it has got.
+    /// Returns the payloads of the pub/sub messages received so far.
     fn messages(&self) -> Vec<String> {
         let text = |frame: &Frame| match frame {
             Frame::Array(parts) => match &parts[..] {
@@ -128,7 +129,8 @@ fn a_leader_that_is_cut_off_keeps_a_client_for_which_its_last_entry_pops() {
     let mut sim = Sim::new(5, 3);
     let leader = sim.leader().unwrap();
     let worker = Client::of(&mut sim, leader, &[&["BLPOP", "q", "0"]]);
-    // The others get the entry with the push and the attempt, but the leader never hears that.
+    // The followers receive the entry with the push and the pop attempt, but their acknowledgements
+    // never reach the leader.
     for other in [leader % 3 + 1, (leader + 1) % 3 + 1] {
         sim.world.wire().cut(sim.host(other), sim.host(leader));
     }
@@ -182,7 +184,8 @@ fn a_script_can_not_name_another_master() {
     assert_eq!(listener.messages(), [""; 0]);
 }
 
-/// The nodes that are running and offer member `number` as a replica, itself included.
+/// Counts the running nodes, including the member itself, that advertise member `number` as a
+/// replica.
 fn offering(sim: &Sim, number: u64) -> usize {
     let offers = |status: &Status| {
         let topology = Topology::of(status);
@@ -192,8 +195,8 @@ fn offering(sim: &Sim, number: u64) -> usize {
     sim.statuses().iter().filter(|status| offers(status)).count()
 }
 
-/// Starts node `number` with a slow disk. It must be offered only when it has what `leader` has
-/// now, and no stale read may miss the key `session`.
+/// Starts node `number` with a slow disk. It must not be advertised as a replica until it has the
+/// current data of `leader`, and no stale read may miss the key `session`.
 fn comes_without_the_data(sim: &mut Sim, leader: u64, number: u64) {
     let (written, mut reads) = (sim.status(leader).applied, Vec::new());
     sim.world.disk(sim.host(number)).slow(20);

@@ -14,7 +14,7 @@ use crate::subscribers::{heard, subscribe, write};
 
 const SECOND: Duration = Duration::from_secs(1);
 const FAR: ShardId = ShardId(2);
-/// A key of that shard.
+/// A key in the shard of which n4 has no replica.
 pub(crate) const KEY: &str = "k0";
 
 /// Four machines with one shard.
@@ -26,7 +26,7 @@ fn four_machines() -> Sim {
     sim
 }
 
-/// Plans a second shard, which n4 lacks.
+/// Plans a second shard, of which n4 gets no replica.
 fn plan(sim: &mut Sim) {
     let names = |count| Vec::from_iter((1..=count).map(|it| format!("n{it}")));
     let slots = Slots::all().filter(|slot| slot >= 8192);
@@ -48,7 +48,7 @@ pub(crate) fn with_a_far_shard() -> Sim {
     sim
 }
 
-/// The machine that serves the next command of n4.
+/// Returns the node to which n4 forwards its commands for the remote shard.
 pub(crate) fn far_end(sim: &mut Sim) -> u64 {
     sim.group = FAR;
     let before = [1, 2, 3].map(|number| sim.status(number).reads);
@@ -111,7 +111,7 @@ fn a_wait_for_one_replica_needs_no_connection_to_a_shard_on_other_machines() {
     let mut sim = with_a_far_shard();
     assert_eq!(sim.ask(4, &["SET", KEY, "v"]).0, ok());
     sim.run_for(3 * SECOND);
-    // Only the shard itself knows of the second one.
+    // Only the shard itself knows about its second replica.
     let counts = ["1", "2"].map(|replicas| sim.ask(4, &["WAIT", replicas, "0"]).0);
     assert_eq!(counts, [1, 2].map(Frame::Int));
 }

@@ -11,8 +11,8 @@ use quorate_sim::world::Kill;
 
 use crate::sim::{LONG, Sim, is_not_applied, ok};
 
-/// Clients that write at the same time, so that there are entries on their way when the engine
-/// accepts no more.
+/// The number of concurrent writers, which keep entries in flight when the engine stops accepting
+/// more.
 const WRITERS: usize = 8;
 
 #[test]
@@ -283,7 +283,7 @@ fn a_follower_with_a_full_disk_loses_no_job_and_is_given_no_more_jobs() {
     assert!(!first_in_line.is_answered());
 }
 
-/// A cluster with its leader, and a member that is far behind and has no space for a snapshot.
+/// Returns a cluster, its leader, and a member that is far behind and has no space for a snapshot.
 fn with_member_without_space(seed: u64) -> (Sim, u64, u64) {
     let mut sim = Sim::with(
         seed,
@@ -314,7 +314,7 @@ fn with_member_without_space(seed: u64) -> (Sim, u64, u64) {
     (sim, leader, away)
 }
 
-/// The first read meets a key that has just expired, so the leader executes it again later.
+/// The first read finds a key that has just expired, so the leader executes that read again later.
 #[test]
 fn reads_of_one_connection_that_are_passed_on_never_go_back_in_time() {
     let (mut sim, leader, away) = with_member_without_space(1);

@@ -32,7 +32,7 @@ use crate::versioned::Consumer;
 const STEP: Duration = Duration::from_millis(20);
 const MIB: u64 = 1 << 20;
 
-/// Three machines with so many shards, and hosts for three more.
+/// Creates three nodes with `shards` shards, and hosts for three more nodes.
 pub(crate) fn three(
     seed: u64,
     shards: u16,
@@ -97,7 +97,7 @@ impl Line {
         std::iter::from_fn(|| reader.next_frame().unwrap()).collect()
     }
 
-    /// All frames, when there are so many.
+    /// Waits until at least `count` frames have arrived, and takes all frames.
     #[track_caller]
     fn take(&self, sim: &mut Sim, count: usize) -> Vec<Frame> {
         let limit = sim.world.now() + LONG;
@@ -128,8 +128,8 @@ impl Line {
     }
 }
 
-/// Clients of the first three machines: random ones, one with a long pipeline of counters, a
-/// subscriber to the events of those, and one that is blocked on each tag.
+/// The clients of the first three nodes: random sessions, one with a long pipeline of increments, a
+/// subscriber to those increments' events, and one blocked client per hash tag.
 struct Load {
     random: Clients,
     tags: Vec<String>,
@@ -172,7 +172,7 @@ impl Load {
         }
     }
 
-    /// Gives the machine `number` an order, and returns the answer.
+    /// Sends an operator request to node `number`, and returns the reply.
     #[track_caller]
     fn order(&mut self, sim: &mut Sim, number: u64, words: &str) -> Frame {
         let words = Vec::from_iter(words.split(' '));
@@ -397,7 +397,7 @@ fn a_growth_goes_by_the_data_that_splits_divide_and_counts_each_expiry_once() {
     assert!(stats.contains(&format!("expired_keys:{brief}\\r")), "{brief}: {stats}");
 }
 
-/// Machines whose memory is filled to more than a half, most of it in the upper slots.
+/// Creates nodes whose memory is more than half full, mostly with keys in the upper slots.
 fn more_than_half_full(shards: u16) -> Sim {
     let mut sim = three(1, shards, |_, config| {
         (config.max_memory_bytes, config.scrub_every) = (16 * MIB, Duration::from_hours(24));
@@ -456,7 +456,7 @@ fn while_the_machines_have_room_a_shard_that_stays_large_neither_evicts_nor_refu
 fn a_leader_with_the_disk_engine_checks_the_first_split_by_what_the_others_have_in_memory() {
     let sim = &mut three(2, 0, |_, config| config.max_memory_bytes = 4 * MIB);
     sim.cluster.watch().set_hashing(Hashing::Never);
-    // Small keys take much more in memory than their bytes.
+    // Small keys use much more memory than their size in bytes.
     for round in 0..24 {
         let pairs = Vec::from_iter((0..1000).map(|it| format!("{round}:{it} 1")));
         Line::after(sim, 1, &["SELECT 1", &format!("MSET {}", pairs.join(" "))]);

@@ -23,8 +23,8 @@ const STEP: Duration = Duration::from_millis(50);
 const KEYS: usize = 40;
 /// A key in the upper half of the slots, which the second shard gets.
 const MOVES: &str = "k0";
-/// Without `QUORATE_TEST_ALL`, each engine and failure gets one operation in so many, and together
-/// they get all.
+/// Without `QUORATE_TEST_ALL`, each combination of engine and failure tests one in this many disk
+/// operations. Together, the combinations cover all operations.
 const STRIDE: usize = 4;
 
 /// Three machines that may grow, and hosts for two more.
@@ -39,7 +39,7 @@ pub(crate) fn growable(
     in_zones(seed, 2, look, adjust)
 }
 
-/// The same with keys. The log of a shard is cut, so that a learner begins with a snapshot.
+/// Like `growable`, but with keys. A shard's log is compacted, so a learner starts from a snapshot.
 fn with_keys(seed: u64, engine: EngineKind, shards: u16) -> Sim {
     let mut sim = growable(seed, engine, shards, move |_, config| {
         config.scrub_every = Duration::from_hours(24);
@@ -53,14 +53,14 @@ fn with_keys(seed: u64, engine: EngineKind, shards: u16) -> Sim {
     sim
 }
 
-/// How many of the keys n1 does not answer with their values.
+/// Returns the number of keys for which n1 does not return the expected value.
 fn lost_keys(sim: &mut Sim) -> usize {
     let keys = (0..KEYS).map(|number| format!("k{number}"));
     keys.filter(|key| sim.ask(1, &["GET", key]).0 != bulk(key)).count()
 }
 
-/// Starts the machines that end, until there are so many shards and nothing is left to do. The
-/// leads may be uneven.
+/// Restarts nodes that exit, until the cluster has `shards` shards and no unfinished work.
+/// Leadership may still be unbalanced.
 #[track_caller]
 pub(crate) fn comes_to_rest_with(sim: &mut Sim, shards: u16) {
     let (watch, limit) = (sim.cluster.watch(), sim.world.now() + LONG);
@@ -81,19 +81,19 @@ pub(crate) fn comes_to_rest_with(sim: &mut Sim, shards: u16) {
     assert_eq!(watch.violations(), []);
 }
 
-/// What is done to a cluster while one disk fails.
+/// An administrative operation during which one disk fails.
 struct Change {
     words: &'static str,
-    /// The directory whose operations count.
+    /// The directory whose disk operations are counted.
     dir: &'static str,
-    /// They count only from when the machine has stopped a member.
+    /// Whether counting starts only after the node has stopped a replica.
     is_of_deletion: bool,
     shards_after: u16,
 }
 
 impl Change {
-    /// Lets the operation after the first `passing` ones fail at `victim`. Returns how many there
-    /// were, if not so many.
+    /// Runs the change and fails the disk operation of `victim` that follows the first `passing`
+    /// ones. If there were not that many operations, returns their number.
     fn play(&self, mut sim: Sim, victim: u64, passing: u64, failure: Failure) -> Option<u64> {
         let host = sim.host(victim);
         let (watch, limit) = (sim.cluster.watch(), sim.world.now() + LONG);
@@ -105,7 +105,7 @@ impl Change {
         sim.world.disk(host).fail_in(Path::new(self.dir), passing, failure);
         comes_to_rest_with(&mut sim, self.shards_after);
         let left = sim.world.disk(host).still_passing();
-        // What the failure has left must also survive the next one.
+        // The state that the failure left must also survive a power failure.
         sim.world.disk(host).repair();
         sim.stop(victim, Kill::Power);
         comes_to_rest_with(&mut sim, self.shards_after);
@@ -151,14 +151,14 @@ fn a_member_is_deleted_whichever_disk_operation_fails() {
         sim.until("it has reported", |sim| sim.node(1).table().loads.len() == 4);
         sim
     };
-    // n4 is in the zone of n1, and so takes a shard from that.
+    // n4 is in the same zone as n1, so it takes over one of n1's shards.
     let change =
         Change { words: "BALANCE", dir: "/data/shards", is_of_deletion: true, shards_after: 2 };
     change.fail_each_operation(begin, &[1]);
 }
 
-/// Lets a [`growable`] cluster without shards get four, on five machines. A process is killed
-/// during each change. `pass` lets time pass.
+/// Grows an unsharded [`growable`] cluster to four shards on five nodes, and kills a process during
+/// each change. `pass` advances the simulation.
 pub(crate) fn grow_under_faults<Scene>(
     seed: u64,
     scene: &mut Scene,
@@ -199,9 +199,9 @@ pub(crate) fn cut_group(sim: &Sim, group: u16, ones: &[u64]) {
     }
 }
 
-/// Clients on all machines push without waiting for replies. At SPLIT the parent's member on n3 is
-/// cut off for a moment, while its learner goes on. True if each list has what was acknowledged, in
-/// the order in which it was sent.
+/// Pipelines pushes through all nodes during a split. At SPLIT, the parent's replica on n3 is
+/// briefly cut off while its learner continues. Returns true if each list contains the acknowledged
+/// elements in the order in which they were sent.
 fn pushes_keep_their_order(seed: u64) -> bool {
     let mut sim = with_keys(seed, EngineKind::Memory, 1);
     let elements = Vec::from_iter((0..2_400).map(|number: u32| number.to_string()));
@@ -230,8 +230,8 @@ fn pushes_keep_their_order(seed: u64) -> bool {
     })
 }
 
-/// n3 misses a long entry and the first split behind it, and takes long to apply them. True unless
-/// it answers a read from the state before.
+/// Makes n3 miss a long entry and the first split after it, and apply them slowly. Returns false if
+/// n3 serves a read from the state before those entries.
 fn a_late_member_reads_nothing_old(seed: u64) -> bool {
     let look = |spec: &mut NodeSpec| {
         spec.may_grow = true;
@@ -256,7 +256,8 @@ fn a_late_member_reads_nothing_old(seed: u64) -> bool {
     sim.ask(3, &["GET", "a"]).0 != bulk("old")
 }
 
-/// The members of the child don't reach each other for ten seconds after SPLIT.
+/// Creates a cluster in which the child shard's members cannot reach each other for ten seconds
+/// after SPLIT.
 fn with_a_child_that_cannot_begin(seed: u64) -> Sim {
     let mut sim = with_keys(seed, EngineKind::Memory, 1);
     assert_eq!(order(&mut sim, "GROW 2"), ok());

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use crate::sim::{Sim, ok};
 
-/// A follower acknowledged entries on one link while it did the handshake for the other one. Its
-/// card was made before that, so it named fewer entries than the follower had acknowledged when the
-/// card was read. The follower was then told that its disk had gone back in time and that it should
-/// be removed. The slower the network and the more there was to write, the longer that went on, and
-/// its clients could not write.
+/// A follower acknowledged entries on one connection during the handshake of another. Its handshake
+/// data was prepared earlier, so it reported fewer entries than it had acknowledged by the time the
+/// leader read it. The follower was then told that its disk had gone back in time and that it
+/// should be removed. This lasted longer with a slower network and more writes, and its clients
+/// could not write meanwhile.
 #[test]
 fn who_shakes_hands_while_it_acknowledges_entries_is_not_told_that_its_disk_has_gone_back() {
     for seed in 1..=4 {

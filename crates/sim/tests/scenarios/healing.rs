@@ -13,7 +13,7 @@ use quorate_sim::world::{Kill, Pause};
 use crate::sim::{Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// With this tick, and without the frequent scrub, hours take little time.
+/// A slow tick which, together with infrequent scrubs, makes simulated hours cheap.
 pub(crate) const TICK: Duration = Duration::from_millis(200);
 
 pub(crate) fn slowly(_: &NodeSpec, config: &mut Config) {
@@ -33,7 +33,7 @@ pub(crate) fn in_zones(
     sim
 }
 
-/// Sends an operator's order to the leader, until it is carried out or refused.
+/// Sends an operator request to the leader, and retries until it succeeds or is refused.
 #[track_caller]
 pub(crate) fn order(sim: &mut Sim, words: &str) -> Frame {
     let words = Vec::from_iter(words.split(' '));
@@ -48,7 +48,7 @@ pub(crate) fn order(sim: &mut Sim, words: &str) -> Frame {
     panic!("{words:?} is never carried out");
 }
 
-/// The members as the leader knows them; none without a leader.
+/// Returns the leader's member list, or an empty list if there is no leader.
 pub(crate) fn members(sim: &Sim) -> Vec<MemberStatus> {
     sim.leader().map(|leader| sim.status(leader).members).unwrap_or_default()
 }
@@ -72,7 +72,7 @@ pub(crate) fn join(sim: &mut Sim, number: u64) {
     sim.start(number);
 }
 
-/// n1 leads n2 and n3, and n4 is a spare.
+/// Creates a cluster in which n1 is the leader, n2 and n3 are voters, and n4 is a spare.
 fn with_a_spare(settings: &str, adjust: impl Fn(&NodeSpec, &mut Config) + 'static) -> Sim {
     let mut sim = in_zones(1, 3, |_| (), adjust);
     assert_eq!(order(&mut sim, &format!("POLICY replace-after 4s{settings}")), ok());
@@ -118,7 +118,7 @@ fn a_leader_does_not_take_its_own_pause_for_the_silence_of_others() {
     let mut sim = with_a_spare("", |_, _| ());
     sim.stop(3, Kill::Process);
     sim.run_for(SECOND);
-    // Nobody else runs, so n1 still leads when they go on.
+    // All running nodes are paused, so n1 is still the leader when they resume.
     for number in [1, 2, 4] {
         sim.world.pause(sim.host(number), 60 * SECOND, Pause::Process);
     }
@@ -177,7 +177,7 @@ fn the_orders_of_an_operator_keep_the_number_of_voters() {
     assert_eq!(named(&sim, |it| it.wish == Wish::StaysLearner && !it.voter), "n6");
 }
 
-/// Damages n2, and waits until it is a member under a new number.
+/// Corrupts the log of n2, and waits until n2 has rejoined with a new node ID.
 fn damage(sim: &mut Sim) {
     let highest = members(sim).iter().map(|it| it.node).max();
     sim.stop(2, Kill::Process);

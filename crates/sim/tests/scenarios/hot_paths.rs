@@ -32,7 +32,7 @@ fn frequent_commands_are_answered() {
 /// Counts each command on a cluster with this many `shards`, and returns the commands' names.
 fn run_workload(shards: u16) -> Vec<String> {
     let spacious = |_: &_, config: &mut quorate_node::Config| {
-        // No snapshot, scrub or new segment may fall into a count.
+        // No snapshot, scrub or segment creation may happen during a measurement.
         (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 64 << 20);
         config.scrub_every = Duration::from_secs(3600);
     };

@@ -16,7 +16,7 @@ use crate::sim::{Sim, ok};
 /// Watches what one node does with its disk.
 #[derive(Clone, Default)]
 struct Watch {
-    /// The node has started, and must not block from now on.
+    /// Whether the node has finished starting, after which it must not block.
     runs: Arc<AtomicBool>,
     on_lane: Arc<AtomicBool>,
     offences: Arc<Mutex<Vec<String>>>,
@@ -121,7 +121,7 @@ impl DiskFile for WatchedFile {
     }
 }
 
-/// Joining, writes, snapshots, a change of leaders and a removal: none of these blocks.
+/// Joins, writes, snapshots, a leader change and a removal must not block the main thread.
 #[test]
 fn a_running_node_writes_and_syncs_on_lanes_only() {
     let watches: Vec<Watch> = (0..3).map(|_| Watch::default()).collect();

@@ -8,8 +8,9 @@ use quorate_sim::world::Kill;
 
 use crate::sim::{Sim, is_not_applied, ok};
 
-/// One election timeout with default settings, one tick, and the time to connect and ask on the
-/// slowest network. Far less than the three seconds that a request waits while there is a leader.
+/// The limit for a quick rejection: one default election timeout, one tick, and a request on the
+/// slowest network. This is far less than the three seconds that a request waits if there is a
+/// leader.
 const SOON: Duration = Duration::from_millis(700);
 
 #[test]
@@ -61,7 +62,7 @@ fn stale_reads_go_on_without_a_leader_also_behind_a_write_of_their_session() {
     assert_eq!(answers[2].0, Frame::Bulk("v".to_owned()));
 }
 
-/// Requests that were not sent on yet wait for the next leader, whatever the outcome of the votes.
+/// Requests that have not been forwarded yet wait for the next leader, whichever node is elected.
 #[test]
 fn requests_during_a_change_of_leaders_succeed() {
     let mut split = Vec::new();
@@ -71,13 +72,15 @@ fn requests_during_a_change_of_leaders_succeed() {
         let (old, term) = (sim.status(leader).node, sim.status(leader).term);
         sim.stop(leader, Kill::Power);
         let asked = leader % 3 + 1;
-        // From just before to long after the first node misses the leader.
+        // Vary the delay from just before to long after the first node notices the leader's
+        // failure.
         sim.run_for(Duration::from_millis(300 + seed * 10));
         let follows = sim.status(asked).leader == old;
         let (frame, took) = sim.ask(asked, &["SET", "k", "v"]);
-        // A request that was sent to the old leader gets an answer about its outcome there.
+        // A request that was forwarded to the old leader may fail with an error that reports its
+        // outcome.
         let honest = matches!(&frame, Frame::Error(_));
-        // Split votes can make an election last so long that the node expects no leader any more.
+        // Split votes can prolong an election until the node stops waiting for a leader.
         if honest && !follows && sim.status(asked).term > term {
             split.push(seed);
             continue;

@@ -19,7 +19,8 @@ use quorate_sim::world::{HostId, Kill, Recording, World};
 
 const PORT: u16 = 7000;
 
-/// Five beats of one election timeout each, one that was just missed, and one for the network.
+/// The time to detect a dead peer: five keepalive intervals of one election timeout each, one more
+/// that was just missed, and one for the network.
 const NOTICED: Duration = Duration::from_millis(360 * 7);
 
 /// Accepts every peer.
@@ -84,7 +85,7 @@ impl Seen {
     }
 }
 
-/// A node that only has links.
+/// Runs a process that only maintains the peer connections to node `other`.
 async fn live(env: Env, own: u64, other: u64, seen: Seen) {
     let inbox = seen.inbox.clone();
     let admission = Rc::new(Open(own));
@@ -197,7 +198,7 @@ fn a_cut_in_one_direction_takes_the_links_down_and_healing_brings_them_back() {
     }
 }
 
-/// A process that was stopped for a while does not blame the others for it.
+/// A process that was paused must not mistake its own pause for silence from its peers.
 #[test]
 fn links_survive_a_pause_that_is_shorter_than_the_silence_allowed() {
     let mut pair = Pair::new(5);

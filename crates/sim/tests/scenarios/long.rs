@@ -19,14 +19,14 @@ use crate::healing::{join, members};
 use crate::queues::Connection;
 use crate::sim::{Sim, ok};
 
-/// Longer than commands wait for a leader, and many election timeouts.
+/// The duration of slow work. It exceeds a command's wait for a leader, and many election timeouts.
 pub(crate) const TAKES: Duration = Duration::from_secs(5);
 pub(crate) const SOON: Duration = Duration::from_millis(500);
 
 /// Makes long work on other threads take this long: long entries, and reads of many records.
 struct SlowTasks(Env, Duration);
 
-/// Makes only the work on the lanes with these names take this long.
+/// Slows down only the jobs of the worker threads with these names.
 struct SlowLanes(SlowTasks, &'static [&'static str]);
 
 impl Tasks for SlowLanes {
@@ -82,7 +82,7 @@ pub(crate) fn slow_down(spec: &mut NodeSpec, lanes: &'static [&'static str]) {
     spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), lanes));
 }
 
-/// Three nodes whose `lanes` are slow; their leader, and a follower.
+/// Returns three nodes on which the worker threads `lanes` are slow, their leader, and a follower.
 pub(crate) fn slow_sim(engine: EngineKind, lanes: &'static [&'static str]) -> (Sim, u64, u64) {
     let look = move |spec: &mut NodeSpec| {
         spec.engine = engine;
@@ -93,8 +93,8 @@ pub(crate) fn slow_sim(engine: EngineKind, lanes: &'static [&'static str]) -> (S
     (sim, leader, leader % 3 + 1)
 }
 
-/// Only long entries take long here. There is a key k0, which a disk engine can find only on its
-/// disk.
+/// Creates a cluster in which only long entries are slow. With the disk engine, key k0 is not
+/// cached.
 fn sim_on(engine: EngineKind) -> (Sim, u64, u64) {
     let (mut sim, leader, _) = slow_sim(engine, &["long-entries"]);
     assert_eq!(sim.ask(leader, &["SET", "k0", "cold"]).0, ok());
@@ -113,7 +113,7 @@ pub(crate) fn bulk(text: &str) -> Frame {
     Frame::Bulk(text.into())
 }
 
-/// MSET of so many keys that it takes long.
+/// Returns an MSET with enough keys to make a long entry.
 pub(crate) fn many() -> Vec<String> {
     let pairs = (0..5000).flat_map(|n| [format!("k{n}"), "new".to_owned()]);
     std::iter::once("MSET".to_owned()).chain(pairs).collect()
@@ -138,7 +138,7 @@ fn long_write(engine: EngineKind) {
         assert_eq!(seen, [&bulk("cold"), &bulk("old"), &Frame::Nil], "nothing of it is seen");
         assert!(stale[3].1 < SOON, "{stale:?}");
     }
-    // Commands after it must wait for it, and are answered in order.
+    // Later commands must wait for the long write, and are answered in order.
     let other = sim.begin(follower, &[&["GET", "k4999"], &["SET", "k1", "newer"], &["GET", "k1"]]);
     assert_eq!(sim.answers(long)[0].0, ok());
     assert!(sim.world.now() - began >= TAKES);
@@ -252,9 +252,9 @@ fn a_cold_read_that_has_waited_for_a_long_write_still_gets_its_time_for_the_disk
     assert_eq!(sim.answers(long)[0].0, ok());
 }
 
-/// Nobody has seen any effect of the write yet, so a read may be answered as if it had come before
-/// it. With other members that is not allowed: one of them may have applied the write already, and
-/// answered.
+/// No client has seen an effect of the write yet, so a read may be ordered before it. That is not
+/// allowed if there are other members, because one of them may already have applied the write and
+/// replied.
 #[test]
 fn where_there_is_no_other_member_no_read_waits_for_a_long_write() {
     let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone(), TAKES));
@@ -280,7 +280,7 @@ fn where_there_is_no_other_member_no_read_waits_for_a_long_write() {
     assert_eq!(sim.ask(only, &["GET", "k1"]).0, bulk("new"));
 }
 
-/// The number of elements that these commands take depends on the data.
+/// The number of elements that these commands remove depends on the data, not on their arguments.
 #[test]
 fn a_write_that_takes_thousands_of_elements_leaves_the_loop_and_one_that_takes_few_does_not() {
     let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone(), TAKES));
@@ -323,7 +323,7 @@ fn a_write_that_takes_thousands_of_elements_leaves_the_loop_and_one_that_takes_f
     assert_eq!(left, [1001, 997, 10_000, 99].map(Frame::Int));
 }
 
-/// These reads belong between the write's parts, so they are executed where the write is.
+/// These reads are ordered between the writes of one entry, so they execute on the same thread.
 #[test]
 fn reads_behind_a_long_write_are_answered_with_it() {
     ENGINES.into_iter().for_each(reads_behind);
@@ -360,7 +360,7 @@ fn count(answer: &Frame) -> usize {
 #[test]
 fn a_read_of_everything_is_answered_from_one_moment_and_holds_nobody_up() {
     let (mut sim, leader, _) = sim();
-    // With few keys it is as fast as any command.
+    // With few keys, `KEYS` is as fast as any other command.
     let (keys, took) = sim.ask(leader, &["KEYS", "*"]);
     assert_eq!(keys, Frame::Array(vec![bulk("k1")]));
     assert!(took < SOON, "{took:?}");
@@ -470,8 +470,8 @@ fn death_in_the_midst(engine: EngineKind) {
     });
 }
 
-/// Entries that wait for a long one stop further appends. When a snapshot replaces all of them,
-/// appends are accepted again.
+/// A backlog of entries behind a long entry stops further appends. Appends must resume when a
+/// snapshot replaces that backlog.
 #[test]
 fn a_member_that_gets_a_snapshot_in_the_midst_of_a_long_write_follows_again() {
     ENGINES.into_iter().for_each(snapshot_in_the_midst);
@@ -495,7 +495,7 @@ fn snapshot_in_the_midst(engine: EngineKind) {
     let many = many();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     assert_eq!(sim.ask(leader, &many).0, ok());
-    // For a member that answers, the leader would keep its log.
+    // Cut the member off, because the leader keeps its log for a member that responds.
     sim.run_for(Duration::from_millis(200));
     sim.cut_both_ways(leader, 3);
     sim.run_for(Duration::from_secs(2));

@@ -20,7 +20,7 @@ use crate::sim::{Sim, ok};
 const TAGS: [&str; 2] = ["{b}", "{a}"];
 const VALUE_BYTES: u64 = 100_000;
 
-/// Three machines with two shards, and with these multiples of [`LIMIT`].
+/// Creates three nodes with two shards, whose memory limits are these multiples of [`LIMIT`].
 fn with_limits(times: [u64; 3]) -> Sim {
     let sim = Sim::of_three(1, EngineKind::Memory, 2, move |spec, config| {
         config.max_memory_bytes = LIMIT * times[usize::try_from(spec.number - 1).unwrap()];
@@ -35,7 +35,7 @@ fn write(sim: &mut Sim, number: u64, key: &str) -> Frame {
     sim.ask(number, &["SETRANGE", key, &VALUE_BYTES.to_string(), "x"]).0
 }
 
-/// Writes through `number` until that is refused; returns how many bytes were taken.
+/// Writes through node `number` until a write fails with OOM. Returns the number of bytes accepted.
 fn fill(sim: &mut Sim, number: u64, tags: &[&str]) -> u64 {
     let mut keys = (0..400).map(|n| format!("{}{n}", tags[n % tags.len()]));
     keys.position(|key| is_oom(&write(sim, number, &key))).unwrap() as u64 * VALUE_BYTES
@@ -46,7 +46,7 @@ fn a_leader_refuses_what_the_fullest_machine_has_no_room_for() {
     let mut sim = with_limits([1, 1, 1]);
     sim.group = ShardId(1);
     let leader = sim.leader().unwrap();
-    // Its machine hears nothing of the second shard, and so stays nearly empty.
+    // Cut the first shard's leader off from the second shard, so that its node stays nearly empty.
     for other in sim.cluster.hosts() {
         sim.world.wire().cut_for(Some(2), sim.host(leader), other);
         sim.world.wire().cut_for(Some(2), other, sim.host(leader));
@@ -116,7 +116,7 @@ fn keys_that_have_got_a_ttl_later_make_room_for_another_shard() {
     let keys = write_most(&mut sim, TAGS[0]);
     send(&mut sim, 1, (0..2000).map(|n| format!("SET {}small{n} 1", TAGS[0])));
     send(&mut sim, 1, keys.iter().map(|key| format!("EXPIRE {key} 9999")));
-    // For ten seconds they still count as keys without a TTL.
+    // The keys still count as keys without a TTL for ten seconds.
     sim.run_for(Duration::from_secs(11));
     for n in 0..keys.len() {
         assert!(matches!(write(&mut sim, 1, &format!("{}{n}", TAGS[1])), Frame::Int(_)), "{n}");
@@ -146,7 +146,7 @@ fn a_leader_with_the_disk_engine_fills_a_cache_by_what_the_data_take_in_memory()
         sim.leader()
     });
     let own = leaders.iter().position(|it| *it == Some(1)).unwrap();
-    // Small members take much more in memory than their bytes.
+    // Small sorted set members use much more memory than their size in bytes.
     let refused = (0..400).any(|round| {
         let members = Vec::from_iter((0..1000).map(|it| format!("{it} {round}.{it}")));
         sim.run_for(Duration::from_millis(50));
@@ -230,7 +230,8 @@ fn nothing_is_evicted_for_the_old_data_of_a_machine_that_comes_back() {
     assert_eq!(sim.ask(1, &["FLUSHALL"]).0, ok());
     sim.run_for(Duration::from_secs(1));
     let keys = write_most(&mut sim, TAGS[1]);
-    // Its member of the first shard keeps the old keys, while that of the second catches up.
+    // On n3, the first shard's replica keeps the old keys while the second shard's replica catches
+    // up.
     for other in [1, 2] {
         sim.world.wire().cut_for(Some(1), sim.host(3), sim.host(other));
         sim.world.wire().cut_for(Some(1), sim.host(other), sim.host(3));
@@ -251,7 +252,7 @@ fn a_member_counts_on_its_machine_from_its_settings_on_and_no_longer_than_those(
     sim.until("they count no more", |sim| members(sim) == [3, 3]);
 }
 
-/// Three nodes without shards. The third runs inside of a program.
+/// Creates three unsharded nodes, of which the third is embedded and does not support sharding.
 fn without_shards() -> Sim {
     let adjust = |spec: &NodeSpec, config: &mut Config| {
         config.sharding =

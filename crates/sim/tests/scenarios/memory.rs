@@ -12,7 +12,7 @@ use crate::long::{ENGINES, bulk};
 use crate::sim::{Asked, Sim, ok};
 
 pub(crate) const LIMIT: u64 = 8 << 20;
-/// What scripts may add beyond the limit.
+/// The number of bytes that scripts may add beyond the memory limit.
 pub(crate) const RESERVE: u64 = 4 << 20;
 
 /// Three nodes. The leader has `engine`; the others keep their data in memory, within the limit.
@@ -20,7 +20,7 @@ pub(crate) fn limited(engine: EngineKind) -> (Sim, [u64; 2]) {
     limited_with_shards(engine, 0)
 }
 
-/// The same with this many shards, which share the limit.
+/// Like `limited`, but with `shards` shards, which share the memory limit.
 pub(crate) fn limited_with_shards(engine: EngineKind, shards: u16) -> (Sim, [u64; 2]) {
     let adjust = |_: &_, config: &mut Config| {
         (config.max_memory_bytes, config.snapshot_log_bytes) = (LIMIT, 1 << 30);
@@ -53,7 +53,8 @@ pub(crate) fn send(
     answers.into_iter().map(|(frame, _)| frame).collect()
 }
 
-/// One client for each line, at `nodes` in turn. Returns when the leader has their tickets.
+/// Sends each blocking command from its own client, to `nodes` in turn. Returns once the leader has
+/// registered the blocked clients.
 fn block(sim: &mut Sim, nodes: &[u64], lines: impl Iterator<Item = String>) -> Vec<Asked> {
     let begin = |(line, at): (String, &u64)| sim.begin(*at, &[&Vec::from_iter(line.split(' '))]);
     let waiting = lines.zip(nodes.iter().cycle()).map(begin).collect();
@@ -244,7 +245,7 @@ fn blocked_clients_that_do_not_fit_behind_their_push_are_served_by_later_entries
         for engine in ENGINES {
             let (mut sim, nodes) = limited(engine);
             send(&mut sim, 1, (0..CLIENTS).map(|n| format!("XGROUP CREATE s g{n} $ MKSTREAM")));
-            // Near the limit, the push has a trial.
+            // Near the limit, the leader first executes the push speculatively.
             send(&mut sim, 1, [format!("SETRANGE filler {} x", LIMIT - (3 << 19))]);
             let waiting = block(&mut sim, &nodes, (0..CLIENTS).map(waits));
             let pushed = send(&mut sim, 1, [format!("{push} {large}")]).remove(0);
@@ -258,7 +259,8 @@ fn blocked_clients_that_do_not_fit_behind_their_push_are_served_by_later_entries
     }
 }
 
-/// True if an element goes through a long chain of blocked moves before the pops behind its push.
+/// Returns true if an element passes through a long chain of blocked moves before the pops that
+/// follow its push execute.
 fn passes_a_chain_that_no_entry_holds() -> bool {
     const CLIENTS: usize = 100;
     let (mut sim, nodes) = limited(EngineKind::Memory);
@@ -320,7 +322,7 @@ fn a_forwarded_batch_that_fills_the_store_serves_a_blocked_client_before_its_lat
     }
 }
 
-/// The copy runs only behind the attempt, which empties the store that the push has filled.
+/// The copy can run only after the blocked client's pop, which frees the memory that the push used.
 #[test]
 fn a_write_that_is_refused_either_way_lets_no_later_pop_overtake_a_blocked_client() {
     for write in ["COPY large to", "EVAL return(redis.call('copy','large','to')) 0"] {
@@ -360,7 +362,7 @@ fn writes_go_on_while_many_blocked_clients_are_refused() {
     let reads = |n| format!("XREADGROUP GROUP g{n} c BLOCK 0 STREAMS s >");
     let waiting = block(&mut sim, &[leader], (0..CLIENTS).map(reads));
     fill(&mut sim);
-    // So that the refusals take longer than the deletion's way to the leader.
+    // Slow the links so that the refusals take longer than the deletion needs to reach the leader.
     for other in [2, 3] {
         sim.world.wire().set_distance(sim.host(leader), sim.host(other), Duration::from_millis(20));
     }
@@ -394,7 +396,8 @@ fn nothing_is_taken_for_a_client_that_gives_up_while_its_attempt_is_tried() {
     let mut sim = Sim::with(1, 3, crate::scripts::slow_trials, adjust, |_| ());
     sim.cluster.watch().set_hashing(Hashing::Never);
     let follower = sim.leader().unwrap() % 3 + 1;
-    // So many that their bound does not fit, and that their trial needs the lane.
+    // Add so many entries that the read's memory bound exceeds the limit, and that its speculative
+    // execution needs a worker thread.
     send(&mut sim, 1, (1..=35_000).map(|n| format!("XADD s {n}-0 f v")));
     sim.ask(1, &["XGROUP", "CREATE", "s", "g", "$"]);
     let read = ["XREADGROUP", "GROUP", "g", "c", "NOACK", "BLOCK", "1000", "STREAMS", "s", ">"];

@@ -27,8 +27,8 @@ use crate::sim::{Asked, LONG, Sim, ok};
 
 const SHARDS: u16 = 4;
 
-/// Three machines in three zones, with a key in each shard, and hosts for four more. Every other
-/// one has the disk engine.
+/// Creates three nodes in three zones, with a key in each shard, and hosts for four more nodes.
+/// Even-numbered nodes use the disk engine.
 fn three(seed: u64, adjust: impl Fn(&NodeSpec, &mut Config) + 'static) -> Sim {
     let look = |spec: &mut NodeSpec| {
         spec.shards = SHARDS;
@@ -51,7 +51,7 @@ fn add(sim: &mut Sim, numbers: &[u64]) {
     watch_for(sim, 3);
 }
 
-/// Returns the number of moves.
+/// Sends a balance request, and returns the number of moves.
 fn balance(sim: &mut Sim, words: &str) -> usize {
     match order(sim, words) {
         Frame::Array(moves) => moves.len(),
@@ -59,7 +59,7 @@ fn balance(sim: &mut Sim, words: &str) -> usize {
     }
 }
 
-/// Three machines with a placement, and `more` that have no shards.
+/// Creates three nodes with a placement, and adds the nodes in `more` without any shards.
 fn placed(seed: u64, more: &[u64], adjust: impl Fn(&NodeSpec, &mut Config) + 'static) -> Sim {
     let mut sim = three(seed, adjust);
     assert_eq!(order(&mut sim, "POLICY replace-after 5s forget-after 20s"), ok());
@@ -68,7 +68,7 @@ fn placed(seed: u64, more: &[u64], adjust: impl Fn(&NodeSpec, &mut Config) + 'st
     sim
 }
 
-/// As [`Sim::until`], under the checks.
+/// Like [`Sim::until`], but also runs the shard checks while waiting.
 #[track_caller]
 fn until(sim: &mut Sim, what: &str, done: impl Fn(&Sim) -> bool) {
     let limit = sim.world.now() + 2 * LONG;
@@ -79,7 +79,7 @@ fn until(sim: &mut Sim, what: &str, done: impl Fn(&Sim) -> bool) {
     }
 }
 
-/// What is left of shards on the disk of a machine.
+/// Returns the names of the shard directories on the disk of node `number`.
 fn directories(sim: &Sim, number: u64) -> BTreeSet<String> {
     let all = area::members(sim.world.disk(sim.host(number)));
     let below = all.iter().filter(|dir| *dir != Path::new(DATA_DIR));
@@ -93,8 +93,9 @@ fn placed_on(sim: &Sim, number: u64) -> BTreeSet<String> {
     all.map(|(shard, _): (u16, _)| shard.to_string()).collect()
 }
 
-/// Waits until the shards have followed, and these machines have the directories of their shards
-/// and no others. Returns how many those are. Every member must have its key.
+/// Waits until the shards match the placement, and each of these nodes has exactly the directories
+/// of its shards. Returns the number of shards per node, and asserts that every replica has its
+/// key.
 #[track_caller]
 fn settle<const N: usize>(sim: &mut Sim, numbers: [u64; N]) -> [usize; N] {
     watch_for(sim, 2);
@@ -114,7 +115,7 @@ fn settle<const N: usize>(sim: &mut Sim, numbers: [u64; N]) -> [usize; N] {
     numbers.map(|number| placed_on(sim, number).len())
 }
 
-/// Begins to overwrite the key of each shard in turn, through this machine, for some seconds.
+/// Starts overwriting the key of each shard in turn through node `number`, for `seconds`.
 fn write(sim: &mut Sim, number: u64, seconds: usize) -> Asked {
     let tags = tags(SHARDS);
     let sets = Vec::from_iter(tags.iter().map(|tag| ["SET", tag, "v"]));
@@ -238,7 +239,7 @@ fn a_wait_for_one_replica_is_not_held_up_by_a_member_that_leaves_its_machine() {
     assert!(longest.iter().all(|it| *it < Duration::from_millis(100)), "{longest:?}");
 }
 
-/// Removes n4 under its clients. They must get the replies to all that it has executed.
+/// Removes n4 while clients use it. They must receive a reply to every command that was executed.
 fn remove_under_clients(mut sim: Sim) {
     let clients = Vec::from_iter(tags(SHARDS).into_iter().map(|tag| {
         let [pushed, popped] = ["a", "b"].map(|name| format!("{tag}{name}"));
@@ -288,7 +289,7 @@ fn a_removal_says_for_which_machine_or_shard_it_waits() {
     until(&mut sim, "it is removed", |sim| members(sim).len() == 5);
     balance(&mut sim, "BALANCE");
     assert_eq!(settle(&mut sim, [1, 2, 4, 5, 6]), [2, 2, 2, 2, 4]);
-    // The root has its majority without these two, and some shards have not.
+    // Without these two nodes, the root group keeps its majority but some shards lose theirs.
     let spare = members(&sim).into_iter().find(|it| it.is_spare && it.id != "n6").unwrap().id;
     for number in [6, spare[1..].parse().unwrap()] {
         sim.stop(number, Kill::Power);
@@ -389,7 +390,7 @@ fn a_machine_is_not_removed_or_demoted_if_the_others_have_no_room() {
     assert_eq!(settle(&mut sim, [1, 2, 3, 4]), [4, 4, 4, 0]);
 }
 
-/// The new machines can't reach the shards, so no move can end.
+/// Starts a balance in which the new nodes cannot reach the shards, so that no move can finish.
 fn move_to_machines_that_are_cut_off() -> Sim {
     let mut sim = placed(1, &[4, 5, 6], |_, _| ());
     for (shard, old) in (1..=SHARDS).flat_map(|shard| [1, 2, 3].map(|old| (shard, old))) {
@@ -443,7 +444,7 @@ fn moves_that_cannot_end_are_cancelled() {
     assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]).iter().sum::<usize>(), 12);
 }
 
-/// Only the root's leader misses n3. Returns how many shards n3 keeps.
+/// Cuts n3 off from the root group's leader only. Returns the number of shards that n3 keeps.
 fn lose_one_link_of_the_root() -> usize {
     let mut sim = placed(1, &[4], |_, _| ());
     assert_eq!(sim.leader(), Some(1));

@@ -52,7 +52,7 @@ pub(crate) fn settle(sim: &mut Sim, shards: u16) {
     sim.run_for(SECOND);
 }
 
-/// Moves `prefixes` to a new, whole namespace.
+/// Moves `prefixes` to a new namespace with a single shard.
 #[track_caller]
 fn split_off(sim: &mut Sim, prefixes: &str) {
     let shards = layout(sim).map.count().max(1) + 1;

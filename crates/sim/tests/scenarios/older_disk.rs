@@ -16,9 +16,9 @@ fn bulk(text: &str) -> Frame {
     Frame::Bulk(text.to_owned())
 }
 
-/// There are two writes of `k`. Only the leader and one other member have the second one on their
-/// disks. Then the disk of that member goes back to the time before it. Returns the leader, that
-/// member and the third one.
+/// Writes `k` twice, so that only the leader and one other member store the second write. Then
+/// restores that member's disk to a copy from before that write. Returns the leader, that member
+/// and the third member.
 fn gone_back(seed: u64) -> (Sim, [u64; 3]) {
     let mut sim = Sim::new(seed, 3);
     let leader = sim.leader().unwrap();
@@ -52,8 +52,8 @@ fn a_member_whose_disk_has_gone_back_is_not_let_in_and_what_it_acknowledged_is_n
         let said = sim.world.take_branches();
         let refused = said.keys().any(|line| line.starts_with("peer does not let us in"));
         assert!(refused, "seed {seed}: {:?}", said.keys());
-        // With the third member, there is a majority without it, and every possible leader knows
-        // what was acknowledged.
+        // With the third member, there is a majority without the rolled-back member, and every
+        // possible leader knows what was acknowledged.
         sim.world.wire().heal_all();
         sim.until("a majority serves", |sim| sim.leader().is_some_and(|it| it != back));
         let serving = sim.leader().unwrap();
@@ -62,7 +62,7 @@ fn a_member_whose_disk_has_gone_back_is_not_let_in_and_what_it_acknowledged_is_n
             let name = sim.cluster.name(sim.host(other));
             sim.status(serving).members.iter().any(|member| member.id == name && member.alive)
         });
-        // The operator follows the advice.
+        // Remove and replace the member, as an operator is advised to.
         let name = sim.cluster.name(sim.host(back));
         let addr = format!("n{serving}:{OPERATOR_PORT}");
         assert_eq!(sim.ask_at(&addr, &[&["LEAVE", &name]]).remove(0).0, ok());

@@ -79,13 +79,13 @@ const CLASSES: [Class; 8] = [
 /// The nodes that a fault affects. The effects begin in the order of the fields.
 #[derive(Clone, Copy, Default)]
 struct Fault {
-    /// The disks are too small for a snapshot of the data, but the logs accept entries.
+    /// The nodes whose disks are too small for a snapshot, although their logs accept entries.
     low: &'static [u64],
-    /// The disks have no free space, and the logs have used up their segments.
+    /// The nodes whose disks have no free space, and whose logs have used up their segments.
     full: &'static [u64],
     stalled: &'static [u64],
     down: &'static [u64],
-    /// The nodes can reach clients, but no other node.
+    /// The nodes that can reach clients, but no other node.
     isolated: &'static [u64],
 }
 
@@ -299,7 +299,8 @@ fn observe(seed: u64, name: &str, fault: Fault) -> Vec<(String, String)> {
                     now: sim.world.clock(),
                     seen: Rc::clone(&seen),
                 };
-                // A job covers all connections of a host, so each client needs its own host.
+                // An active job extends the timeouts of all connections from its host, so each
+                // client needs its own host.
                 let host = sim.world.add_host(&format!("client{}", cases.len()));
                 sim.world.start(host, move |env| Box::pin(client.run(env)));
                 cases.push((format!("{name} | {role:10} | {moment:10} | {:15} |", class.0), seen));

@@ -22,7 +22,7 @@ use crate::random::check_seeds;
 use crate::sim::{Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The smallest window holds 13 values of this size.
+/// The value size, such that the smallest admission window holds 13 values.
 const VALUE_BYTES: usize = 20_000;
 /// The bandwidth between members, which is the bottleneck.
 const BYTES_PER_SECOND: u64 = 5_000_000;
@@ -105,7 +105,7 @@ fn a_light_client_waits_for_a_bounded_part_of_a_bulk_load_that_sees_no_error() {
         let node = (sim.leader().unwrap() + seed + 1) % 3 + 1;
         let replies = load(&mut sim, node, "n", ROUNDS);
         let mut seen = 0;
-        // The larger write cannot bypass the window, and needs a turn.
+        // The larger write cannot bypass the admission window, and must wait for its turn.
         for bytes in [10, VALUE_BYTES].into_iter().cycle() {
             let previous =
                 std::mem::replace(&mut seen, counter_at_write(&mut sim, node, "n", bytes));

@@ -9,7 +9,7 @@ use quorate_sim::world::Kill;
 
 use crate::sim::{Sim, is_not_applied, ok};
 
-/// The most entries for a pipeline that arrives in a few parts.
+/// The maximum number of log entries for a pipeline that arrives in a few chunks.
 const FEW: u64 = 10;
 
 fn bulk(text: &str) -> Frame {
@@ -29,7 +29,7 @@ fn a_pipeline_of_pairs_is_answered_in_order_and_needs_few_entries() {
     for engine in [EngineKind::Memory, EngineKind::Disk] {
         let mut sim = sim(engine);
         let leader = sim.leader().unwrap();
-        // Enough entries that an engine on disk has flushed, and must read their records from its
+        // Write enough entries that the disk engine flushes them, and must read their records from
         // disk.
         for n in 0..60 {
             let key = format!("old{n}");
@@ -123,8 +123,8 @@ fn blocks_of_reads_and_reads_of_everything_keep_their_place() {
     }
 }
 
-/// The counterexample in `docs/design/replication.md`: when the entry was already sent, it may be
-/// committed, with others after it.
+/// The counterexample in `docs/design/replication.md`: an entry that was already sent may be
+/// committed, along with later entries.
 #[test]
 fn a_read_that_comes_when_its_writes_have_left_sees_what_others_were_told_meanwhile() {
     let mut sim = sim(EngineKind::Memory);
@@ -184,8 +184,8 @@ fn old_leader_completes_its_pipeline(seed: u64) -> bool {
     let asked = others.map(|number| begin(&mut sim, number));
     let lost = begin(&mut sim, leader);
     let expected: Vec<_> = (1..=20).flat_map(|n| [Frame::Int(n), bulk(&n.to_string())]).collect();
-    // One of these nodes leads now. Its own pipeline was never sent on, or came back, like that of
-    // the other one.
+    // One of these nodes is the new leader. The pipelines of both were either never forwarded or
+    // were returned to them.
     for asked in asked {
         assert_eq!(frames(sim.answers(asked)), expected, "seed {seed}");
     }
@@ -210,8 +210,8 @@ fn a_write_that_is_lost_on_its_way_to_the_leader_does_not_follow_later_ones() {
     let mut sim = sim(EngineKind::Memory);
     let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
-    // The leader receives nothing, and closes the link while the write is on its way. It goes on
-    // leading.
+    // The leader receives nothing, and closes the connection while the write is in flight. It
+    // remains the leader.
     sim.world.wire().cut(sim.host(follower), sim.host(leader));
     let pause = Duration::from_secs(3);
     let commands: [&[&str]; 2] = [&["SET", "k", "first"], &["SET", "k", "second"]];

@@ -12,12 +12,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::sim::{LONG, Sim, ok};
 
-/// The fault that leaders have.
+/// The fault to inject on the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// They can't reach any member for a while, but still reach their clients.
+    /// The leader cannot reach any member for a while, but still reaches its clients.
     CutOff,
-    /// They are killed, and their clients lose their connections.
+    /// The leader is killed, and its clients lose their connections.
     Killed,
 }
 
@@ -36,7 +36,7 @@ impl Connection {
         }
     }
 
-    /// `None` when the connection is broken.
+    /// Sends a command and returns its reply, or `None` if the connection is broken.
     pub(crate) async fn ask(&mut self, words: &[&str]) -> Option<Frame> {
         self.send(words).await?;
         self.hear().await
@@ -63,8 +63,8 @@ impl Connection {
 /// Only with some seeds does the client register again before its node has received the pop.
 const RACE_SEEDS: std::ops::Range<u64> = 1..25;
 
-/// Elements that are left of two, when `fault` befalls the leader that has popped one of them for a
-/// client whose node does not know it yet.
+/// Pushes two elements, and injects `fault` after the leader has popped one for a client whose node
+/// does not know that yet. Returns the number of elements left.
 fn left_of_two(seed: u64, fault: Fault) -> Frame {
     let mut sim = Sim::new(seed, 3);
     let leader = sim.leader().unwrap();
@@ -210,10 +210,10 @@ fn a_push_reaches_a_waiting_client_with_its_own_commit_wherever_both_are() {
     }
 }
 
-/// The link is given up only after five election timeouts.
+/// The connection to an unresponsive node is closed only after five election timeouts.
 #[test]
 fn a_client_whose_node_is_silent_is_passed_over_and_keeps_its_age() {
-    // In the last case it hears nothing, but its requests for votes arrive.
+    // In the last case the client's node receives nothing, but its vote requests arrive.
     for (hears, is_heard) in [(false, false), (true, false), (false, true)] {
         let mut sim = Sim::new(6, 3);
         let leader = sim.leader().unwrap();
@@ -234,7 +234,7 @@ fn a_client_whose_node_is_silent_is_passed_over_and_keeps_its_age() {
             |name: &str| Frame::Array(vec![Frame::Bulk("q".into()), Frame::Bulk(name.into())]);
         assert_eq!(sim.ask(leader, &["RPUSH", "q", "pushed"]).0, Frame::Int(1));
         assert_eq!(sim.answers(second).remove(0).0, job("pushed"));
-        // These attempts are not in the entry of the write.
+        // After a RENAME, the blocked clients' pops are not in the same log entry as the write.
         sim.ask_all(leader, &[&["RPUSH", "other", "renamed"], &["RENAME", "other", "q"]]);
         assert_eq!(sim.answers(third).remove(0).0, job("renamed"));
         sim.world.wire().heal_all();

@@ -24,10 +24,10 @@ use quorate_sim::world::{Chance, Kill, Pause};
 
 use crate::sim::Sim;
 
-/// The number of shards of the tests that have some.
+/// The number of shards in the sharded variants of the tests.
 const SHARDS: u16 = 2;
 
-/// What a run has found wrong.
+/// The result of a run, with a description of the failure.
 type Verdict = Result<(), String>;
 
 pub(crate) fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict {
@@ -38,13 +38,13 @@ pub(crate) fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict)
     let given = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
     let first = given("QUORATE_TEST_SEED").unwrap_or(0);
     for seed in first..first + given("QUORATE_TEST_SEEDS").unwrap_or(count) {
-        // Before the run, which may panic.
+        // Print the command before the run, which may panic.
         eprintln!("QUORATE_TEST_SEED={seed} cargo xtask test --test scenarios {name}");
         play(seed).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
     }
 }
 
-/// True if one of the `seeds` finds `bug`. That seed must pass without it.
+/// Returns true if one of `seeds` exposes `bug`, and asserts that this seed passes without the bug.
 #[cfg(feature = "planted-bugs")]
 pub(crate) fn finds(
     bug: quorate_consensus::planted::Planted,
@@ -62,7 +62,8 @@ pub(crate) fn finds(
     true
 }
 
-/// One of three nodes, mostly the leader, has a fault for a while. `spared` has none but a cut.
+/// Injects a temporary fault on one of three nodes, usually the leader. The only fault that can
+/// affect `spared` is a partition.
 fn strike(sim: &mut Sim, chance: &mut Chance, spared: Option<u64>) {
     let leader = sim.leader().filter(|_| !chance.one_in(4));
     let victim = leader.unwrap_or_else(|| chance.within(1..4));
@@ -99,6 +100,6 @@ fn recover(sim: &mut Sim) {
     }
     sim.group = chosen;
     sim.until_shards_follow();
-    // Links that were cut take a moment more.
+    // Connections over links that were cut need a moment longer to recover.
     sim.run_for(Duration::from_secs(2));
 }

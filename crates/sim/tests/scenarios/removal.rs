@@ -9,7 +9,7 @@ use quorate_sim::world::Kill;
 
 use crate::sim::{LONG, Sim, ok};
 
-/// An operator asks node `through` to remove node `number`, and gets the answer that it is done.
+/// Asks node `through` to remove node `number`, and asserts that the removal is acknowledged.
 #[track_caller]
 fn remove(sim: &mut Sim, through: u64, number: u64) {
     let (addr, name) = (format!("n{through}:{OPERATOR_PORT}"), format!("n{number}"));
@@ -38,8 +38,8 @@ fn a_removal_is_answered_when_who_stays_knows_it_for_good() {
     }
 }
 
-/// Seed 101573: the other members were still waiting before they connected to it again, and its own
-/// connections stayed open.
+/// Seed 101573: the other members were still waiting to reconnect to the removed member, and its
+/// own connections stayed open.
 #[test]
 fn a_removed_member_whose_farewell_found_no_link_stops_all_the_same() {
     for (seed, since_start_ms) in [(1, 30), (2, 60), (3, 100), (4, 150)] {
@@ -56,8 +56,8 @@ fn a_removed_member_whose_farewell_found_no_link_stops_all_the_same() {
     }
 }
 
-/// Seed 100722: the only answer that it ever got was "a node called n3 has been a member before",
-/// and it went on asking.
+/// Seed 100722: the removed member only ever got the reply "a node called n3 has been a member
+/// before", and kept asking to rejoin.
 #[test]
 fn a_member_that_lost_its_log_and_was_removed_meanwhile_stops() {
     let mut sim = Sim::new(1, 3);
@@ -86,8 +86,8 @@ fn a_member_that_lost_its_log_and_was_removed_meanwhile_stops() {
     sim.until("who was removed stops", |sim| !is_up(sim, goes));
 }
 
-/// Seed 162 of profile `members`: wherever it connected, the only answer was "this is node 7, not
-/// 4", and it went on.
+/// Seed 162 of profile `members`: every address that the removed member tried replied "this is node
+/// 7, not 4", and the member kept running.
 #[test]
 fn a_removed_member_whose_peers_were_all_replaced_at_their_addresses_stops() {
     let mut sim = Sim::new(1, 3);
@@ -112,8 +112,8 @@ fn a_removed_member_whose_peers_were_all_replaced_at_their_addresses_stops() {
     sim.until("who was removed stops", |sim| !is_up(sim, 3));
 }
 
-/// Seed 1347: it was told of its removal and stopped. Then it started again, when the node that had
-/// told it had been replaced, too.
+/// Seed 1347: a member learned of its removal and stopped. It then restarted after the node that
+/// had notified it was replaced too.
 #[test]
 fn a_removed_member_does_not_start_again_though_nobody_is_left_to_tell_it() {
     let mut sim = Sim::new(1, 3);
@@ -130,8 +130,9 @@ fn a_removed_member_does_not_start_again_though_nobody_is_left_to_tell_it() {
     assert!(!is_up(&sim, 3), "it was removed, and goes on");
 }
 
-/// All members that it knows have gone themselves, and the present ones do not know it. It asked
-/// them where it could be found, was told that its name is used up, and went on.
+/// All members that the removed member knew have been removed too, and the current members do not
+/// know it. It contacted them at its join addresses, was told that its name had already been used,
+/// and kept running.
 #[test]
 fn a_removed_member_that_knows_nobody_any_more_is_told_where_it_was_told_to_look() {
     let mut sim = Sim::with_spares(1, 3, 2);
@@ -160,8 +161,9 @@ fn a_removed_member_that_knows_nobody_any_more_is_told_where_it_was_told_to_look
     sim.until("who was removed stops", |sim| !is_up(sim, 3));
 }
 
-/// After a snapshot, the first leader thought that all remaining members knew of the removal. So it
-/// told the removed one, and was then lost for good, with the only commit index that there was.
+/// After a snapshot, the first leader assumed that all remaining members knew of the removal. It
+/// notified the removed member, and was then lost permanently with the only up-to-date commit
+/// index.
 #[test]
 fn a_removal_known_from_a_snapshot_tells_nobody_before_who_stays_knows_it() {
     for seed in 1..=4 {
@@ -186,7 +188,7 @@ fn a_removal_known_from_a_snapshot_tells_nobody_before_who_stays_knows_it() {
             sim.cut_both_ways(one, two);
         }
         let at = sim.status(first).applied;
-        // An entry that no other node will have. It makes the log larger than the data.
+        // Append an entry that no other node receives, which makes the log larger than the data.
         drop(sim.begin(first, &[&["SET", "k", &"v".repeat(100_000)]]));
         sim.until("a snapshot has the removal in it", |sim| sim.status(first).snapshot_index >= at);
         sim.stop(first, Kill::Process);
@@ -201,8 +203,8 @@ fn a_removal_known_from_a_snapshot_tells_nobody_before_who_stays_knows_it() {
     }
 }
 
-/// A member that has started with a snapshot can't know whether the others know of a removal, so
-/// its leader makes sure of it again. The first member can ask nobody else.
+/// A member that started from a snapshot cannot know whether the others know of a removal, so its
+/// leader confirms the removal again. The first member has no other node to ask.
 #[test]
 fn a_member_that_has_started_behind_a_snapshot_tells_a_removed_one_so() {
     let mut sim = Sim::with(1, 3, |_| (), |_, config| config.snapshot_log_bytes = 1, |_| ());

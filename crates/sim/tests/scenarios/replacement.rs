@@ -29,7 +29,7 @@ enum Layout {
 
 const LAYOUTS: [Layout; 3] = [Layout::Unsharded, Layout::Sharded, Layout::Placed];
 
-/// n1, n2 and n3 vote, and n4 is a spare.
+/// Creates a cluster in which n1, n2 and n3 are voters and n4 is a spare.
 fn with_a_spare(layout: Layout) -> Sim {
     let shards = if layout == Layout::Unsharded { 0 } else { 2 };
     let look = move |spec: &mut NodeSpec| (spec.shards, spec.may_grow) = (shards, true);

@@ -13,10 +13,10 @@ use quorate_engine::{
     Reader, View,
 };
 
-/// When the record of this key is read, its last byte is wrong.
+/// The key whose record is read with a corrupted last byte.
 const KEY: &[u8] = b"precious";
 
-/// The number of the node whose memory is wrong at the moment; 0: none.
+/// The number of the node whose reads are currently corrupted, or 0 for none.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rot(Arc<AtomicU64>);
 
@@ -30,7 +30,7 @@ impl Rot {
     }
 }
 
-/// Creates a node's engines, with data that can change.
+/// An engine factory whose engines can return corrupted data.
 pub(crate) struct Rotting {
     inner: Arc<dyn EngineFactory>,
     number: u64,
@@ -75,7 +75,7 @@ impl EngineFactory for Rotting {
     }
 }
 
-/// An engine, or a view of one.
+/// Wraps an engine or a view of one, and corrupts its reads.
 struct Shelf<T> {
     inner: T,
     number: u64,

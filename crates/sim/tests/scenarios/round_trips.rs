@@ -15,10 +15,10 @@ use crate::queues::Connection;
 use crate::sim::{Answer, Sim, is_not_applied, ok};
 
 const ROUND_TRIP: Duration = Duration::from_millis(40);
-/// What disks and the client's own way may add, in round trips.
+/// The allowance for disk latency and the client's own connection, in round trips.
 const SLACK: f64 = 0.3;
 
-/// Three distant members: the leader, and a follower.
+/// Creates three members with a high latency between them. Also returns the leader and a follower.
 fn apart(engine: EngineKind) -> (Sim, [u64; 2]) {
     let mut sim = Sim::with(1, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
     for one in 1..=3 {
@@ -30,7 +30,8 @@ fn apart(engine: EngineKind) -> (Sim, [u64; 2]) {
     (sim, [leader, leader % 3 + 1])
 }
 
-/// The median of five times, in round trips. A client's own connection is slow now and then.
+/// Returns the median of five measurements in round trips, because a client's own connection is
+/// occasionally slow.
 fn round_trips(mut once: impl FnMut() -> Duration) -> f64 {
     let mut times = [(); 5].map(|()| once());
     times.sort_unstable();
@@ -142,8 +143,8 @@ fn views_do_not_fill_a_small_memory_with_the_values_that_a_pipeline_replaces() {
     }
 }
 
-/// The reply of a client that `waits` at node `at`, the time from the start of `lines` at the same
-/// node until then, and their replies.
+/// Blocks a client with `waits` on node `at`, and then sends `lines` to the same node. Returns the
+/// blocked client's reply with its delay since `lines` were sent, and the replies to `lines`.
 fn serve(sim: &mut Sim, at: u64, waits: &str, lines: &[&str]) -> (Answer, Vec<Frame>) {
     const PAUSE: Duration = Duration::from_millis(700);
     let waiting = sim.begin(at, &[&waits.split(' ').collect::<Vec<_>>()]);
@@ -214,8 +215,8 @@ fn a_push_that_fails_or_is_taken_back_leaves_the_client_waiting() {
     }
 }
 
-/// Which of the clients that send `waits`, one after the other, get an element when `lines` come
-/// with a `pause` after each.
+/// Blocks one client per command in `waits`, in order, and then sends `lines` with a `pause` after
+/// each. Returns which clients were served.
 fn served<const N: usize>(
     sim: &mut Sim,
     waits: [&str; N],
@@ -286,7 +287,7 @@ fn clients_are_served_by_age_when_one_takes_several_elements_or_those_of_another
     }
 }
 
-/// The elements that are left of two, which are pushed for one client in entries of their own.
+/// Pushes two elements in separate log entries for one blocked client, and returns how many remain.
 fn left_of_two_pushes() -> Frame {
     let (mut sim, [leader, _]) = apart(EngineKind::Memory);
     let waiting = sim.begin(leader, &[&["BLPOP", "q", "0"]]);
@@ -325,7 +326,7 @@ fn read_in_a_minority_of_five() -> Frame {
     let [follower, others @ ..] = [0, 1, 2, 3].map(|nth| (leader + nth) % 5 + 1);
     assert_eq!(sim.ask(follower, &["SET", "k", "old"]).0, ok());
     for slow in [leader, follower] {
-        // So the old leader does not step down before the read.
+        // Slow the clocks so that the old leader does not step down before the read.
         sim.world.set_clock_rate(sim.host(slow), -950_000);
         others.iter().for_each(|other| sim.cut_both_ways(slow, *other));
     }
@@ -344,8 +345,8 @@ fn a_leader_and_a_follower_that_are_no_quorum_answer_no_read() {
     assert!(read == bulk("new") || is_not_applied(&read), "{read:?}");
 }
 
-/// Reads `k` at a distant follower after `new` was acknowledged, while the answer for an earlier
-/// read is on its way there.
+/// Reads `k` on a distant follower after `new` was acknowledged, while the leader's response for an
+/// earlier read is still in flight.
 fn read_behind_another(seed: u64) -> Frame {
     let mut sim = Sim::new(seed, 3);
     let leader = sim.leader().unwrap();

@@ -22,26 +22,26 @@ use crate::sim::{Sim, ok};
 const IDLE_SECONDS: u64 = 10;
 const COMMANDS: u64 = 1_000;
 
-/// Writes to connections, their bytes, and polls of tasks.
+/// The numbers of socket writes, bytes written, and task polls.
 type Counts = [u64; 3];
 
 #[derive(Debug)]
 struct Costs {
-    /// Per second: the mean of the machines without a vote in the root, and the root's leader.
-    /// Polls are the mean of all machines in both.
+    /// The mean cost per second of the nodes that do not vote in the root group. `of_leader` is
+    /// that of the root group's leader. In both, polls are the mean of all nodes.
     idle: Counts,
     of_leader: Counts,
-    /// Of all machines together, for a thousand commands.
+    /// The total cost of a thousand `SET` commands, across all nodes.
     set: Counts,
     get: Counts,
 }
 
-/// So many machines with two members each.
+/// Creates a cluster of `machines` nodes with two shard replicas each.
 fn of_size(machines: u64) -> Sim {
     let shards = u16::try_from(machines * 2 / 3).unwrap();
     let look = move |spec: &mut NodeSpec| spec.shards = shards;
     let mut sim = in_zones(1, machines - 3, look, |_, config| {
-        // As in `quorate serve`, and alike on all machines.
+        // Use the settings of `quorate serve`, identically on all nodes.
         (config.scrub_every, config.io_threads) = (Duration::from_hours(24), 0);
         (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 64 << 20);
     });
@@ -55,13 +55,13 @@ fn of_size(machines: u64) -> Sim {
     assert!(matches!(order(&mut sim, "BALANCE"), Frame::Array(_)));
     sim.run_for(Duration::from_secs(5));
     sim.until_shards_follow();
-    // The links of the moves close.
+    // Wait for the connections that the moves used to close.
     sim.run_for(Duration::from_secs(5));
     sim.world.forget_steps();
     sim
 }
 
-/// What each machine does during `work`. The polls are those of all.
+/// Returns the counts of each node during `work`. The poll count is the total of all nodes.
 fn count(sim: &mut Sim, work: impl FnOnce(&mut Sim)) -> Vec<Counts> {
     let counts = |sim: &Sim| {
         let (wire, polls) = (sim.world.wire(), sim.world.all_polls());
@@ -79,8 +79,8 @@ fn sum(all: &[Counts]) -> Counts {
     [of(0), of(1), all[0][2]]
 }
 
-/// Sends commands one after the other to a machine that has no member of their shard. Returns what
-/// they cost beyond `idle`, which the whole cluster does in [`IDLE_SECONDS`].
+/// Sends commands sequentially to a node without a replica of their shard. Returns their cost in
+/// excess of `idle`, which is the whole cluster's idle cost in [`IDLE_SECONDS`].
 fn cost_of(sim: &mut Sim, name: &'static str, idle: Counts) -> Counts {
     let layout = sim.cluster.watch().layout().unwrap();
     let (key, voters) = (tags_of(&layout.map).remove(0), ShardId::FIRST.pick(&layout.placement));
@@ -138,7 +138,8 @@ fn costs(machines: u64) -> Costs {
 fn an_idle_machine_and_a_command_cost_no_more_in_a_larger_cluster() {
     let is_all = std::env::var_os("QUORATE_TEST_ALL").is_some();
     let (small, sizes) = (costs(6), if is_all { &[12, 30][..] } else { &[12] });
-    // Machines differ in how many shards they lead, and messages share writes by chance.
+    // Allow 20% more, because nodes lead different numbers of shards and messages randomly share
+    // writes.
     let is_like = |large: u64, small: u64| large <= small + small / 5;
     for large in sizes.iter().copied().map(costs) {
         let pairs =

@@ -15,16 +15,16 @@ use quorate_sim::world::Kill;
 
 use crate::sim::{Answer, Sim, is_not_applied, ok};
 
-/// How long a trial takes on another thread.
+/// How long a script's speculative execution takes on a worker thread.
 const TAKES: Duration = Duration::from_secs(4);
 const SOON: Duration = Duration::from_millis(500);
 
 const COUNT: &str =
     "local n = redis.call('INCR', KEYS[1]) redis.call('SET', KEYS[1] .. n, ARGV[1]) return n";
-/// Reads the time so often that it is found to take long.
+/// A script that loops long enough for its repeated clock checks to classify it as slow.
 const COUNT_SLOWLY: &str = "for i = 1, 3000000 do end return redis.call('INCR', KEYS[1])";
 
-/// A clock on which computing takes time: each reading of it costs some.
+/// A clock that advances with each reading, so that computation takes simulated time.
 struct Busy(Arc<dyn Clock>, AtomicU64);
 
 impl Clock for Busy {
@@ -43,7 +43,7 @@ impl Clock for Busy {
     }
 }
 
-/// Makes the thread for trials slow.
+/// Slows down the worker thread that executes scripts speculatively.
 struct SlowTasks(Env);
 
 impl Tasks for SlowTasks {
@@ -100,7 +100,8 @@ fn scripts_that_lose_their_leader_are_applied_once_and_all_members_agree() {
         for other in others {
             sim.cut_both_ways(leader, other);
         }
-        // They have missed a heartbeat, so what they send now is not why.
+        // Wait until the followers have missed a heartbeat, so that their commands are not the
+        // cause.
         sim.run_for(Duration::from_millis(150));
         let begin = |sim: &mut Sim, number: u64| {
             let counter = format!("of {number}");
@@ -178,7 +179,7 @@ fn a_large_library_is_compiled_on_the_lane_once_for_each_leader() {
     until_equal(&mut sim);
 }
 
-/// Replaces a function that is too long for the loop, and calls it twice after each change.
+/// Replaces a function that is too slow for the event loop, and calls it twice after each change.
 fn kept_vms_run_the_present_code() -> bool {
     let mut sim = Sim::new(1, 3);
     sim.until("one leads", |sim| sim.leader().is_some());
@@ -214,7 +215,7 @@ fn the_rest_of_a_batch_does_not_run_after_its_member_has_heard_that_the_batch_wa
     let mut sim = Sim::new(1, 3);
     let follower = sim.leader().unwrap() % 3 + 1;
     sim.ask(follower, &["RPUSH", "list", "a"]);
-    // Its reply ends the entry, and no segment of the log holds it.
+    // The script's reply ends the entry, and is larger than any log segment.
     let large = ["EVAL", "redis.call('DEL', 'none') return string.rep('x', 2000000)", "0"];
     let replies = sim.ask_all(follower, &[&large, &["LPOP", "list"]]);
     assert!(replies.iter().all(|(reply, _)| is_not_applied(reply)), "{replies:?}");

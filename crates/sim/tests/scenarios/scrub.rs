@@ -14,8 +14,7 @@ use crate::sim::{Sim, ok};
 
 const EVERY: Duration = Duration::from_secs(4);
 
-/// Three nodes that check their data often. The memory of the second one becomes wrong when the
-/// flag is set.
+/// Creates three nodes that scrub often, and a switch that corrupts the data of one node.
 fn sim() -> (Sim, Rot) {
     let rot = Rot::default();
     let seen = rot.clone();

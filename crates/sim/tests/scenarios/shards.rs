@@ -15,7 +15,7 @@ use crate::sim::{Sim, ok};
 
 const SHARD: ShardId = ShardId::FIRST;
 
-/// Three machines and a host for a fourth, with one shard. n1 leads both groups.
+/// Creates three nodes with one shard, and a host for a fourth. n1 leads both Raft groups.
 fn with_a_shard() -> Sim {
     let mut sim = in_zones(1, 1, |spec| spec.shards = 1, |_, _| ());
     for group in [SHARD, ShardId::ROOT] {
@@ -32,7 +32,7 @@ fn cut_off(sim: &Sim, group: ShardId, number: u64) {
     }
 }
 
-/// Lets time pass under the checks.
+/// Runs the simulation for `seconds`, and runs the shard checks meanwhile.
 pub(crate) fn watch_for(sim: &mut Sim, seconds: u64) {
     for _ in 0..10 * seconds {
         sim.run_for(Duration::from_millis(100));
@@ -40,14 +40,14 @@ pub(crate) fn watch_for(sim: &mut Sim, seconds: u64) {
     }
 }
 
-/// The properties that are broken now, or have been.
+/// Returns the properties that are or have been violated.
 pub(crate) fn broken(sim: &Sim) -> Vec<&'static str> {
     let all = [sim.cluster.watch().violations(), sim.cluster.watch().differences()].concat();
     all.iter().map(|violation| violation.property).collect()
 }
 
-/// n3 is one of the shard's two voters when it is to be removed. n2 leads the root, and its member
-/// of the shard has never heard of that vote.
+/// Removes n3 while it is one of the shard's two voters. n2 leads the root group, and its replica
+/// of the shard does not know that n3 votes.
 fn remove_through_a_stale_shard() -> Sim {
     let mut sim = with_a_shard();
     for words in ["DEMOTE n2", "DEMOTE n3"] {
@@ -84,7 +84,7 @@ fn no_machine_is_removed_for_the_word_of_a_member_that_is_cut_off() {
     assert_eq!(sim.ask(2, &["SET", "k", "v"]).0, ok());
 }
 
-/// n4 joins while the root on n1, which leads the shard, hears nothing.
+/// Adds n4 while n1, which leads the shard, is cut off from the root group.
 fn join_beside_a_stale_root() -> Sim {
     let mut sim = with_a_shard();
     assert_eq!(order(&mut sim, "TRANSFER n2"), ok());
@@ -117,7 +117,8 @@ fn a_new_machine_does_not_wait_for_a_dead_one_before_it_joins_a_shard() {
     assert!(has_four(&sim), "{:?}", members(&sim));
 }
 
-/// The only machine that knows that a client waits for a change dies before the shard has it.
+/// Changes a user through a node that dies before the shard has the change. No other node knows
+/// that the change is pending.
 fn change_a_user_and_die() -> Sim {
     let mut sim = with_a_shard();
     cut_off(&sim, SHARD, 3);
@@ -161,7 +162,7 @@ fn a_machine_that_has_just_given_a_lead_away_gets_none_in_return_until_it_has_st
         })
     };
     let [first, _, last] = leaders(&mut sim, 10);
-    // A machine does the same when it shuts down.
+    // A node also transfers leadership when it shuts down.
     let to = Some(format!("n{first}"));
     let mut asked = sim.node(last).administer(AdminRequest::Transfer { to });
     assert!(asked.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());

@@ -22,7 +22,7 @@ use quorate_sim::resp::{Frame, Reader, encode_request};
 use quorate_sim::world::{Ending, HostId, Recording, SimTime, World};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// A time limit for everything that must happen in the end.
+/// The time limit for anything that must happen eventually.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
 /// A reply, and how long it took.
@@ -31,7 +31,7 @@ pub(crate) type Answer = (Frame, Duration);
 type Nodes = Rc<RefCell<BTreeMap<u64, Node>>>;
 type Book = Rc<RefCell<Vec<(Frame, SimTime)>>>;
 
-/// Commands without an answer yet.
+/// A handle to commands that were sent, which collects their replies.
 pub(crate) struct Asked {
     book: Book,
     count: usize,
@@ -39,7 +39,7 @@ pub(crate) struct Asked {
 }
 
 impl Asked {
-    /// Only so many of the commands are answered.
+    /// Expects only `count` replies.
     pub(crate) fn only(self, count: usize) -> Self {
         Self { count, ..self }
     }
@@ -48,33 +48,35 @@ impl Asked {
         self.book.borrow().len() >= self.count
     }
 
-    /// The replies that have come.
+    /// Returns the replies received so far.
     pub(crate) fn so_far(&self) -> Vec<Frame> {
         self.book.borrow().iter().map(|(frame, _)| frame.clone()).collect()
     }
 }
 
-/// A world with a cluster and a client. It has shards if `look` gives them to its nodes.
+/// A simulated cluster with a client. It is sharded if the `look` callback sets the nodes' shard
+/// count.
 pub(crate) struct Sim {
     pub(crate) world: World,
     pub(crate) cluster: Cluster,
     nodes: Nodes,
     client: HostId,
     shards: Rc<Cell<u16>>,
-    /// With shards: the Raft group that [`Sim::node`], [`Sim::leader`] and the statuses are about.
+    /// In a sharded cluster, the Raft group that [`Sim::node`], [`Sim::leader`] and the statuses
+    /// refer to.
     pub(crate) group: ShardId,
     /// Captures the nodes' logs if the test is traced.
     _logs: Option<tracing::subscriber::DefaultGuard>,
 }
 
 impl Sim {
-    /// `nodes` nodes, which all have a vote and serve clients.
+    /// Starts `nodes` nodes, and waits until all of them are voters.
     pub(crate) fn new(seed: u64, nodes: u64) -> Self {
         Self::with(seed, nodes, |_| (), |_, _| (), |_| ())
     }
 
-    /// The same with another environment or other settings; `started` is called for each node that
-    /// starts.
+    /// Like `new`, but `look` can change each node's environment and `adjust` its configuration.
+    /// `started` is called for each node that starts.
     pub(crate) fn with(
         seed: u64,
         count: u64,
@@ -103,7 +105,7 @@ impl Sim {
         )
     }
 
-    /// The same for three nodes, each of which is given to `started` when it starts.
+    /// Like `with` for three nodes, but also passes each started node to `started`.
     pub(crate) fn with_nodes(
         seed: u64,
         look: impl Fn(&mut NodeSpec) + 'static,
@@ -133,19 +135,20 @@ impl Sim {
         self.until_shards_follow();
     }
 
-    /// The number of shards; 0: none.
+    /// Returns the number of shards, or 0 if the cluster is not sharded.
     pub(crate) fn shards(&self) -> u16 {
         self.shards.get()
     }
 
-    /// Chooses the group that has `key`.
+    /// Selects the Raft group that owns `key`.
     pub(crate) fn look_at(&mut self, key: &str) {
         if self.shards() > 0 {
             self.group = ShardMap::even(self.shards()).shard_of(slot(key.as_bytes()));
         }
     }
 
-    /// Lets time pass until the shards, if any, follow the root. No check may have found anything.
+    /// Runs until any shards match the root group's configuration, and asserts that no check has
+    /// failed.
     #[track_caller]
     pub(crate) fn until_shards_follow(&mut self) {
         let (watch, limit) = (self.cluster.watch(), self.world.now() + following::WITHIN);
@@ -158,7 +161,7 @@ impl Sim {
         assert!(self.shards() == 0 || watch.violations().is_empty(), "{:#?}", watch.violations());
     }
 
-    /// The same, but no node is started.
+    /// Like `with`, but starts no node.
     pub(crate) fn unstarted(
         seed: u64,
         count: u64,
@@ -221,7 +224,7 @@ impl Sim {
         self.node(number).status()
     }
 
-    /// The leader, if exactly one node leads. This is the number of its host, not of the member.
+    /// Returns the leader's host number (not its node ID), if exactly one node leads.
     pub(crate) fn leader(&self) -> Option<u64> {
         let nodes = self.members();
         let mut leading = nodes.iter().filter(|(_, node)| node.status().role == Role::Leader);
@@ -281,19 +284,19 @@ impl Sim {
         self.answers(asked)
     }
 
-    /// The same with a client of its own; the answers are read later.
+    /// Sends `commands` to node `number` from a new client, without waiting for the replies.
     pub(crate) fn begin(&mut self, number: u64, commands: &[&[&str]]) -> Asked {
         let addr = self.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
         self.begin_anywhere(&addr, commands)
     }
 
-    /// The same at any address.
+    /// Like `begin`, but sends to `addr`.
     pub(crate) fn begin_anywhere(&mut self, addr: &str, commands: &[&[&str]]) -> Asked {
         let client = self.world.add_host("another client");
         self.begin_at(client, addr, commands)
     }
 
-    /// The same with a pause after each command; does not wait for anything.
+    /// Like `begin`, but pauses after each command.
     pub(crate) fn begin_in_parts(
         &mut self,
         number: u64,
@@ -352,7 +355,7 @@ impl Sim {
         book.take().into_iter().map(|(frame, at)| (frame, at - began)).collect()
     }
 
-    /// Starts a backup at node `number`, and ends it at once. Returns its index.
+    /// Starts a backup on node `number` and drops it immediately. Returns the backup's log index.
     pub(crate) fn back_up(&mut self, number: u64) -> Result<u64, Error> {
         let mut backing = self.node(number).back_up(Consistency::Linearizable);
         let limit = self.world.now() + LONG;
@@ -366,7 +369,7 @@ impl Sim {
         }
     }
 
-    /// Starts a client that writes one value of `key` after the other to node `number`.
+    /// Starts a client that repeatedly sets `key` through node `number`.
     pub(crate) fn write_on(&mut self, number: u64, key: &str) {
         let addr = self.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
         let client = self.world.add_host("a writing client");
@@ -398,7 +401,7 @@ impl Sim {
         });
     }
 
-    /// The same at a node's usual address.
+    /// Like `ask_at`, but sends to the client address of node `number`.
     #[track_caller]
     pub(crate) fn ask_all(&mut self, number: u64, commands: &[&[&str]]) -> Vec<Answer> {
         let addr = self.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
@@ -430,7 +433,8 @@ async fn hear(stream: &mut Box<dyn Stream>, mut told: impl FnMut(Frame)) {
     }
 }
 
-/// True for an error whose first word says that nothing was changed and nothing will be.
+/// Returns true for an error code which guarantees that the command has not taken effect and never
+/// will.
 pub(crate) fn is_not_applied(frame: &Frame) -> bool {
     let words = ["TRYAGAIN", "CLUSTERDOWN"];
     matches!(frame, Frame::Error(text) if words.iter().any(|word| text.starts_with(word)))

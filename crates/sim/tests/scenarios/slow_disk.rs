@@ -9,7 +9,7 @@ use quorate_sim::world::Kill;
 
 use crate::sim::{Asked, LONG, Sim, ok};
 
-/// Jobs on lanes take this many times as long as usual.
+/// The factor by which jobs on worker threads are slowed down.
 const SLOW: u32 = 4_000;
 
 fn keep_writing(sim: &mut Sim, through: u64, rounds: u32) {
@@ -154,7 +154,7 @@ fn leadership_does_not_circulate_if_the_disk_of_every_leader_degrades() {
     assert!((1..=3).contains(&elections), "{elections}");
 }
 
-/// A start begins with a small segment, and the next one is still being made.
+/// After a start, the log begins with a small segment while the next one is still being created.
 #[test]
 fn a_large_write_right_behind_a_start_waits_for_a_segment_that_takes_it() {
     for seed in 1..4 {

@@ -7,8 +7,8 @@ use quorate_sim::world::{HostId, Kill};
 
 use crate::sim::{Sim, ok};
 
-/// Two of three members run, and one of them needs a snapshot from the leader. `harm` is called for
-/// each snapshot file of the leader.
+/// Makes one of three members need a snapshot from the leader, and checks that it catches up after
+/// `harm` is called for each of the leader's snapshot files.
 fn one_needs_a_snapshot(harm: impl Fn(&Sim, HostId, &std::path::Path)) {
     let adjust = |_: &NodeSpec, config: &mut Config| config.entries_kept = 8;
     let mut sim = Sim::with(1, 3, |_| (), adjust, |_| ());
@@ -21,7 +21,7 @@ fn one_needs_a_snapshot(harm: impl Fn(&Sim, HostId, &std::path::Path)) {
         assert_eq!(sim.ask(leader, &["SET", "k", &value]).0, ok());
     }
     sim.until("the log is cut after what the other has", |sim| sim.status(leader).log_first > had);
-    // Nothing is left that would cause another snapshot by itself.
+    // Wait until nothing remains that would trigger another snapshot automatically.
     sim.run_for(std::time::Duration::from_secs(1));
     let host = sim.host(leader);
     let is_snapshot = |path: &std::path::PathBuf| path.to_string_lossy().contains("/snapshots/");
@@ -37,8 +37,8 @@ fn one_needs_a_snapshot(harm: impl Fn(&Sim, HostId, &std::path::Path)) {
     assert_eq!(sim.leader(), Some(leader));
 }
 
-/// The leader would send it for ever, and the member that needs it would refuse it for ever. In
-/// seed 113 of the campaign, two of three members needed it, so the cluster was down.
+/// The leader sent a corrupt snapshot forever, and the receiver rejected it forever. In seed 113 of
+/// the campaign, two of three members needed the snapshot, so the cluster was down.
 #[test]
 fn a_leader_whose_snapshot_is_damaged_makes_another_one_when_it_is_refused() {
     one_needs_a_snapshot(|sim, host, path| {

@@ -11,7 +11,7 @@ use crate::sim::{Sim, ok};
 
 const HEARTBEAT: Duration = Duration::from_millis(90);
 
-/// One client at the leader, which pauses after each reply.
+/// Sends `count` writes to the leader from one client, which pauses after each reply.
 fn write_alone(sim: &mut Sim, leader: u64, count: u64) {
     for _ in 0..count {
         assert_eq!(sim.ask(leader, &["SET", "k", "v"]).0, ok());
@@ -19,7 +19,7 @@ fn write_alone(sim: &mut Sim, leader: u64, count: u64) {
     }
 }
 
-/// Three members after some writes: the leader, and the followers.
+/// Creates three members and sends some writes. Also returns the leader and the followers.
 fn busy(seed: u64) -> (Sim, u64, [u64; 2]) {
     let mut sim = Sim::new(seed, 3);
     sim.run_for(Duration::from_secs(3));
@@ -30,13 +30,15 @@ fn busy(seed: u64) -> (Sim, u64, [u64; 2]) {
 
 #[test]
 fn a_lone_write_takes_two_syncs_and_the_third_copy_follows_with_the_heartbeat() {
-    // A slow sync of the prompt follower causes additional syncs, so the count varies by seed.
+    // A slow sync on the follower that receives entries first causes additional syncs, so the count
+    // varies by seed.
     let syncs = [1, 2, 3, 4, 5].map(syncs_of_200_lone_writes);
     eprintln!("syncs with the seeds 1 to 5: {syncs:?}");
     assert!(syncs.iter().sum::<u64>() <= 5 * 470);
 }
 
-/// Also checks that both followers have applied the last write after one heartbeat.
+/// Counts the syncs of 200 sequential writes. Also checks that both followers have applied the last
+/// write after one heartbeat.
 fn syncs_of_200_lone_writes(seed: u64) -> u64 {
     let (mut sim, leader, followers) = busy(seed);
     let syncs = |sim: &Sim| sim.statuses().iter().map(|status| status.fsyncs).sum::<u64>();
@@ -56,10 +58,11 @@ fn syncs_of_200_lone_writes(seed: u64) -> u64 {
     count
 }
 
-/// The median time of a write for which the prompt follower has just stopped.
+/// Returns the median latency of a write when the follower that receives entries first has just
+/// stopped.
 fn write_without_the_prompt_follower() -> Duration {
     let (mut sim, leader, followers) = busy(2);
-    // After a pause of one, the other is the prompt one.
+    // After one follower was paused, the other one receives entries first.
     let times = followers.iter().cycle().take(11).map(|follower| {
         sim.world.pause(sim.host(*follower), 2 * HEARTBEAT, Pause::Process);
         let (reply, took) = sim.ask(leader, &["SET", "k", "v"]);
@@ -88,7 +91,7 @@ fn wait_and_a_change_of_users_do_not_wait_for_a_heartbeat() {
         [&[&["SET", "k", "v"], &["WAIT", "2", "0"]], &[&["ACL", "SETUSER", "someone", "on"]]];
     for commands in pipelines {
         let mut times = [0, 1, 2, 3, 4, 5, 6].map(|nth| {
-            // Until no follower counts as one with clients.
+            // Wait until the leader no longer treats any follower as having clients.
             sim.run_for(Duration::from_millis(1200 + 13 * nth));
             write_alone(&mut sim, leader, 3);
             let asked = sim.begin(leader, commands);
@@ -99,7 +102,7 @@ fn wait_and_a_change_of_users_do_not_wait_for_a_heartbeat() {
     }
 }
 
-/// True if the leader stays, and answers a read, while all disks hang for seconds.
+/// Returns true if the leader keeps its term and serves a read while all disks hang for seconds.
 fn reads_go_on_while_all_disks_hang(seed: u64) -> bool {
     let (sim, leader, _) = busy(seed);
     reads_go_on_while_disks_hang(sim, leader)

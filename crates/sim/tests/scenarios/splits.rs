@@ -28,14 +28,14 @@ const KEYS: usize = 40;
 const MOVES: &str = "k0";
 const STAYS: &str = "k2";
 const TICK: Duration = Duration::from_millis(30);
-/// Much less than an fsync or a round trip.
+/// A polling interval that is much shorter than an fsync or a round trip.
 const MOMENT: Duration = Duration::from_micros(100);
 
 fn keys() -> impl Iterator<Item = String> {
     (0..KEYS).map(|number| format!("k{number}"))
 }
 
-/// Machines with 0 or 1 shards, and keys in two databases.
+/// Creates nodes with 0 or 1 shards, and with keys in two databases.
 fn with_keys(seed: u64, machines: u64, engine: EngineKind, shards: u16) -> Sim {
     let mut sim = Sim::with(
         seed,
@@ -68,7 +68,7 @@ pub(crate) fn wait<T>(sim: &mut Sim, work: impl Future<Output = T>) -> T {
     }
 }
 
-/// As [`Sim::until`], but it stops right at the moment.
+/// Like [`Sim::until`], but polls often enough to stop right when `done` becomes true.
 #[track_caller]
 pub(crate) fn right_when(sim: &mut Sim, what: &str, done: impl Fn(&Sim) -> bool) {
     let limit = sim.world.now() + LONG;
@@ -130,7 +130,8 @@ fn ask(sim: &mut Sim, group: ShardId, words: &[&str]) -> Answer {
     answer(sim, session)
 }
 
-/// Lets all that runs come to rest with so many shards, and checks that each key is in its own.
+/// Waits until the running nodes have `shards` shards and no split in progress, and checks that
+/// each key is in the correct shard.
 #[track_caller]
 fn comes_to_rest_with(sim: &mut Sim, shards: u16) {
     let groups = || (0..=shards).map(ShardId);
@@ -164,7 +165,7 @@ fn comes_to_rest_with(sim: &mut Sim, shards: u16) {
     assert!(sim.cluster.watch().violations().is_empty(), "{:#?}", sim.cluster.watch().violations());
 }
 
-/// Awaits the split of `parent`, and returns how long nobody has served the child's slots.
+/// Waits for the split of `parent`, and returns how long the child's slots were unavailable.
 fn time_unserved(sim: &mut Sim, parent: ShardId) -> Duration {
     right_when(sim, "SPLIT", |sim| is_made(sim, parent));
     let (made, children) = (sim.world.now(), members(sim, ShardId(parent.0 + 1)));
@@ -175,7 +176,7 @@ fn time_unserved(sim: &mut Sim, parent: ShardId) -> Duration {
 
 #[test]
 fn a_child_elects_its_leader_at_once_although_a_learner_gets_its_snapshot_late() {
-    // Only in a few of these could the learner fork before it has heard the others' clocks.
+    // Only a few of these seeds let the learner fork before it has the other nodes' clock readings.
     for seed in 0..48_u32 {
         let mut sim = with_keys(seed.into(), 3, EngineKind::Memory, 0);
         plan(&mut sim, ROOT);
@@ -309,7 +310,7 @@ fn a_plan_is_cancelled_and_the_next_one_has_the_same_child() {
         sim.until("two learners", |sim| learners(sim).count() == 2);
         sim.run_for(Duration::from_secs(1));
         assert!(!is_made(&sim, parent), "a learner is missing");
-        // It still has its learner of this plan when it hears of the next.
+        // n2 still has its learner for this plan when it learns of the next plan.
         sim.stop(2, Kill::Power);
         sim.start(3);
         sim.run_for(Duration::from_secs(3));

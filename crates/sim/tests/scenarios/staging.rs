@@ -13,7 +13,8 @@ use crate::sim::{Asked, Sim, is_not_applied, ok};
 const COUNT: i64 = 9000;
 const STORE: &[&str] = &["SUNIONSTORE", "to", "s"];
 
-/// A cluster with a large set, where plans and long entries take long; its leader and a follower.
+/// Creates a cluster with a large set, in which staging and long entries are slow. Also returns the
+/// leader and a follower.
 fn filled(engine: EngineKind) -> (Sim, u64, u64) {
     let (mut sim, leader, follower) = slow_sim(engine, &["staging", "long-entries"]);
     fill(&mut sim, leader);
@@ -38,7 +39,7 @@ fn frames(sim: &mut Sim, asked: Asked) -> Vec<Frame> {
     sim.answers(asked).into_iter().map(|answer| answer.0).collect()
 }
 
-/// Lets time pass until `count` entries were applied after the plan.
+/// Runs until `count` entries have been applied after the staged write was planned.
 fn until_pieces(sim: &mut Sim, number: u64, count: u64) {
     sim.run_for(TAKES);
     let (before, limit) = (sim.status(number).applied, sim.world.now() + TAKES);

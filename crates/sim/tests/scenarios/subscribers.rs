@@ -12,7 +12,7 @@ use crate::sim::{Asked, Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Three voters with one shard, and hosts for `more` machines.
+/// Creates three voters with one shard and keyspace events, and hosts for `more` nodes.
 fn with_events(more: u64) -> Sim {
     let mut sim = in_zones(1, more, |spec| spec.shards = 1, |_, _| ());
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).0, ok());
@@ -66,7 +66,7 @@ fn a_subscriber_hears_each_event_once_while_its_machines_member_is_cut_off_and_c
     assert_eq!(heard(&asked), keys[3..], "from another machine");
     sim.world.wire().heal_all();
     write(&mut sim, &mut keys, 60);
-    // Only the links of the root are cut, on which another machine would send the events.
+    // Cut only the root group's links, on which another node would send the events.
     for other in [1, 2] {
         sim.world.wire().cut_for(Some(0), sim.host(other), sim.host(3));
     }
@@ -85,7 +85,7 @@ fn a_member_that_catches_up_replays_no_events_to_a_new_subscriber() {
     assert_eq!(heard(&asked), keys[40..]);
 }
 
-/// Three voters and so many learners, with one shard.
+/// Creates three voters and `learners` learners, with one shard.
 fn with_learners(learners: u64) -> Sim {
     let mut sim = in_zones(
         1,
@@ -108,7 +108,7 @@ fn an_idle_machine_without_a_vote_sends_no_more_among_many_than_among_few() {
         sim.run_for(14 * SECOND);
         sim.world.wire().writes_of(sim.host(4)) - before
     });
-    // Between two learners, a report often takes the place of a beat, or shares its write.
+    // Between two learners, a health report often replaces a keepalive or shares its socket write.
     assert!(many <= few + few / 5, "{few} writes with 2 learners, {many} with 6");
 }
 
@@ -122,7 +122,7 @@ fn machines_without_a_vote_soon_notice_each_others_silent_death_and_return() {
     sim.start(5);
     sim.until("it is back", is_alive);
     sim.run_for(10 * SECOND);
-    // This is too short for the leader to miss it.
+    // This restart is too short for the leader to notice.
     sim.stop(5, Kill::Power);
     sim.start(5);
     sim.run_for(3 * SECOND);

@@ -10,8 +10,8 @@ use quorate_sim::world::Kill;
 
 use crate::sim::{Sim, ok};
 
-/// Seed 23 of profile `members`: the voter led, had nobody to transfer leadership to, and stayed
-/// for ever, while the operator was told that all was well.
+/// Seed 23 of profile `members`: the only voter was the leader, had no node to transfer leadership
+/// to, and stayed forever, although the operator was told that the replacement had succeeded.
 #[test]
 fn the_only_voter_is_replaced_like_any_other() {
     let waits = |spec: &NodeSpec, config: &mut Config| {
@@ -38,15 +38,15 @@ fn the_only_voter_is_replaced_like_any_other() {
     assert_eq!(sim.ask(2, &["SET", "k", "w"]).0, ok());
 }
 
-/// Seed 158: it was elected before it knew that it had lost its vote. When it learnt that, it went
-/// on leading without one, and nothing was ever committed again.
+/// Seed 158: a node was elected before it knew of its demotion. After learning of it, the node
+/// remained leader without a vote, and nothing was ever committed again.
 #[test]
 fn a_leader_that_learns_that_it_has_no_vote_any_more_hands_over() {
     for seed in 1..=8 {
         let mut sim = Sim::new(seed, 2);
         let keeps = sim.leader().unwrap();
         let loses = keeps % 2 + 1;
-        // It gets the entry that takes away its vote, but nobody learns that it has it.
+        // The follower receives the entry that demotes it, but its acknowledgement is lost.
         sim.world.wire().cut(sim.host(loses), sim.host(keeps));
         let addr = format!("n{keeps}:{OPERATOR_PORT}");
         sim.say_at(&addr, &["DEMOTE", &format!("n{loses}")]);
@@ -66,9 +66,9 @@ fn a_leader_that_learns_that_it_has_no_vote_any_more_hands_over() {
     }
 }
 
-/// The replaced member stopped when the leader had *applied* the end of the joint configuration. No
-/// other member had written that, and the leader's commit index was not on any disk. When the
-/// remaining members lost power, they needed the vote of the stopped one, for ever.
+/// The replaced member stopped as soon as the leader had *applied* the end of the joint
+/// configuration. No other member had stored that, and the leader's commit index was not on any
+/// disk. When the remaining members lost power, they waited forever for the stopped member's vote.
 #[test]
 fn who_was_replaced_stops_when_those_who_stay_know_it_for_good() {
     for seed in 1..=12 {

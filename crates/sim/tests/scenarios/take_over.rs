@@ -20,8 +20,7 @@ use crate::sim::{Sim, ok};
 const SECOND: Duration = Duration::from_secs(1);
 const OLD: [u64; 3] = [1, 2, 3];
 
-/// The first `voters` nodes vote, and the next `learners` nodes, in another zone, don't. All have
-/// the key `k`.
+/// Creates `voters` voters, and `learners` learners in another zone. All nodes have the key `k`.
 fn regions(
     seed: u64,
     [voters, learners]: [u64; 2],
@@ -30,7 +29,7 @@ fn regions(
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         config.learner = spec.number > voters;
         config.zone = if config.learner { "far" } else { "near" }.to_owned();
-        // A machine that was emptied joins the new cluster.
+        // A node whose disk was wiped joins the new cluster.
         if spec.name.contains('.') {
             (config.learner, config.entrance) = (true, JoinMode::Join(vec!["n4:7000".to_owned()]));
         }
@@ -45,7 +44,7 @@ fn regions(
         sim.start(number);
         sim.until("it is a member", |sim| members(sim).len() as u64 == number);
     }
-    // The zones get into the log first. Only a later entry takes their commit to the disk.
+    // The zones are logged first, and their commit index reaches the disk only with a later entry.
     sim.run_for(2 * SECOND);
     assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
     sim.run_for(2 * SECOND);
@@ -56,7 +55,7 @@ fn stop_all(sim: &mut Sim, numbers: &[u64]) {
     numbers.iter().for_each(|number| sim.stop(*number, Kill::Power));
 }
 
-/// Makes a cluster of node `number`, with the settings that it had, and waits until it leads.
+/// Recovers node `number` as a new cluster with its previous settings, and waits until it leads.
 pub(crate) fn promote(sim: &mut Sim, number: u64, takes_over: bool) {
     sim.stop(number, Kill::Process);
     let (host, is_done) = (sim.host(number), Rc::new(Cell::new(false)));
@@ -104,7 +103,8 @@ fn an_old_region_that_starts_again_accepts_no_write_and_never_starts_after_that(
         stop_all(&mut sim, &old);
         promote(&mut sim, new, true);
         assert_serves(&mut sim, new);
-        // The regions are far apart: the old members could elect a leader before any word arrives.
+        // The regions are far apart, so the old members could elect a leader before they learn of
+        // the takeover.
         sim.world.pause(sim.host(new), 3 * SECOND / 2, Pause::Process);
         old.iter().for_each(|number| sim.start(*number));
         sim.run_for(SECOND / 10);

@@ -9,17 +9,18 @@ use quorate_sim::resp::Frame;
 
 use crate::sim::{Sim, ok};
 
-/// A turn that serves one client may have an entry's budget and its own, and overdraw them a
-/// little.
+/// The work limit for an event loop iteration that serves one client. The iteration may use an
+/// entry's budget and its own, and slightly exceed them.
 const EXCESS_MAX: u64 = 32 * 1024;
-/// One command on a large collection exceeds that. So do `REPEATED` commands on a medium one or on
-/// the long string, of which each is within the budget of a command.
+/// The size of a collection on which a single command exceeds `EXCESS_MAX`. So do `REPEATED`
+/// commands on a medium collection or on the long string, although each is within a command's
+/// budget.
 const LARGE: usize = 40_000;
 const MEDIUM: usize = 2_500;
 const REPEATED: usize = 20;
 const LAST_BYTE: &str = "4194303";
 
-/// A call of each command that costs as much as it can. `$` marks the keys of [`Data`].
+/// The most expensive call of each command. `$` marks the keys of [`Data`].
 const CALLS: &str = "
     GET $b; SET $b x NX GET; SETNX $b x; SETEX $b 99 x; PSETEX $b 99999 x; GETSET $b x; GETDEL $b
     GETEX $b EX 9999; MGET $b $b; MSET $b x; MSETNX $b x; APPEND $b x; STRLEN $b
@@ -93,10 +94,10 @@ const CALLS: &str = "
     VKV.TXN IF $v PREFIX MOD > 0 THEN PUT t 1 THEN RANGE $v PREFIX KEYSONLY; VKV.COMPACT 2
     VKV.LEASE TTL 40000 KEYS; VKV.DEL $v PREFIX; VKV.IMPORT ABORT";
 
-/// What stands for `LOOP`: many calls of which each is short.
+/// The script that replaces the placeholder `LOOP`. It makes many short calls.
 const LOOP: &str = "for i = 1, 60 do redis.call('SSCAN', KEYS[1], 0, 'COUNT', 2000) end";
 
-/// What stands for `LIBRARY`: very many functions, and `loop`.
+/// Returns the library that replaces the placeholder `LIBRARY`: very many functions, and `loop`.
 fn library() -> String {
     format!(
         "#!lua name=many
@@ -169,7 +170,7 @@ impl Data {
         self.0.ask_all(1, &commands).into_iter().map(|(frame, _)| frame).collect()
     }
 
-    /// Executes commands whose replies are too large for this client.
+    /// Executes commands with replies disabled, because the replies are too large for this client.
     fn send_unheard(&mut self, commands: Vec<Words>) {
         let all = [vec![words("CLIENT REPLY OFF")], commands, vec![words("CLIENT REPLY ON")]];
         let all = [all.concat(), vec![words("SET t 2")]].concat();
@@ -177,7 +178,7 @@ impl Data {
         assert_eq!(self.0.answers(asked.only(2))[1].0, ok());
     }
 
-    /// Makes the key of this `kind` again, if an earlier call has taken much of it.
+    /// Recreates the key of this `kind` if an earlier call has removed much of it.
     fn restore(&mut self, kind: char, size: usize) {
         let key = format!("{kind}{size}");
         if kind == 'v' {
@@ -222,7 +223,7 @@ impl Data {
         assert!(self.send(&checks).iter().all(is_whole), "{key}");
     }
 
-    /// The same for the versioned keys that begin with `prefix`. Their lease is `size`.
+    /// Recreates the versioned keys that begin with `prefix`, using `size` as their lease ID.
     fn restore_versioned(&mut self, prefix: &str, size: usize) {
         let check = [words(&format!("VKV.RANGE {prefix}/ PREFIX COUNTONLY"))];
         let count = Frame::Int(size.try_into().unwrap());
@@ -238,7 +239,8 @@ impl Data {
         assert!(is_whole(self.send(&check)), "{prefix}");
     }
 
-    /// The most excess of a turn while `call` is executed in this `way`.
+    /// Returns the most excess work in any event loop iteration while `call` is executed in this
+    /// `way`.
     fn excess(&mut self, call: &str, way: Way) -> u64 {
         let size = if matches!(way, Way::RepeatedInTransaction | Way::InAPipeline) {
             MEDIUM
@@ -307,7 +309,8 @@ fn no_command_holds_the_loop(engine: EngineKind, ways: &[Way]) {
     let mut held = Vec::new();
     let is_long = std::env::var_os("QUORATE_TEST_ALL").is_some();
     for (number, call) in calls().enumerate() {
-        // The short form sends each call in a third of the ways, and its neighbours in the others.
+        // The short test sends each call in a third of the ways, and adjacent calls cover the
+        // others.
         let is_chosen = |(at, _): &(usize, _)| is_long || (number + at).is_multiple_of(3);
         for (_, &way) in ways.iter().enumerate().filter(is_chosen) {
             let excess = data.excess(call, way);
@@ -350,7 +353,8 @@ fn entries_and_scripts_without_a_budget_are_found() {
     assert!(violations.iter().any(|violation| violation.property == "turns"), "{violations:?}");
 }
 
-/// The most excess of a turn for each kind of pub/sub's work, beside many subscriptions.
+/// Returns the most excess work in an event loop iteration for each kind of pub/sub operation, with
+/// many subscriptions.
 fn excess_of_messages() -> Vec<u64> {
     let mut sim = Sim::new(1, 3);
     let names = |form: &str| Vec::from_iter((0..LARGE).map(|n| form.replace('#', &n.to_string())));

@@ -15,7 +15,7 @@ use crate::sim::{Sim, ok};
 
 const ROUNDS: u64 = 4;
 
-/// Writes as `user`, as long as it is allowed.
+/// Writes as `user` for as long as that user can authenticate.
 async fn write(env: Env, addr: String, user: String, written: Rc<Cell<u64>>) {
     let mut connection = Connection::open(&env, &addr).await;
     while connection.ask(&["AUTH", &user, "pw"]).await.is_some_and(|reply| reply == ok()) {
@@ -27,7 +27,7 @@ async fn write(env: Env, addr: String, user: String, written: Rc<Cell<u64>>) {
     }
 }
 
-/// What was written, with a fence after each user that was deleted.
+/// Returns the list that the users have written, with a marker after each user's deletion.
 fn play(seed: u64, engine: EngineKind, shards: u16) -> Vec<String> {
     let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());
     for round in 0..ROUNDS {
@@ -46,7 +46,8 @@ fn play(seed: u64, engine: EngineKind, shards: u16) -> Vec<String> {
             });
         }
         sim.until("they write", |_| written.get() > 20);
-        // Commands wait on the node that is cut off, checked under the rights that it knows.
+        // Commands wait on the partitioned node, which has checked them against its outdated
+        // permissions.
         let lonely = round % 3 + 1;
         let others = [lonely % 3 + 1, (lonely + 1) % 3 + 1];
         others.iter().for_each(|other| sim.cut_both_ways(lonely, *other));

@@ -34,7 +34,7 @@ fn cluster(nodes: u64, engine: EngineKind, adjust: impl Fn(&mut Config) + 'stati
     sim
 }
 
-/// For much data, of which snapshots would take most of the test's time.
+/// Disables snapshots, which would take most of the time in tests with much data.
 fn without_snapshots(config: &mut Config) {
     (config.snapshot_log_bytes, config.segment_bytes) = (1 << 40, 16 << 20);
 }
@@ -120,7 +120,7 @@ impl Consumer {
         self.within(sim, LONG).expect("a notice")
     }
 
-    /// The next `count` events. Other notices that end nothing are skipped.
+    /// Returns the next `count` events, skipping `Created` and `NoLeader` notices.
     #[track_caller]
     pub(crate) fn events(&mut self, sim: &mut Sim, count: usize) -> Vec<Arc<Event>> {
         let mut all = Vec::new();
@@ -175,7 +175,8 @@ fn a_watcher_misses_nothing_when_its_node_installs_a_snapshot() {
         (0..700).for_each(|at| drop(sim.run(leader, &Put::new("k", format!("{at:0500}")))));
         if compacts {
             sim.run(leader, &Compact { revision: 600 });
-            // From a snapshot that is older than the compaction, the watcher would go on.
+            // Wait for a snapshot that includes the compaction, because an older one would let the
+            // watcher continue.
             let made = sim.status(leader).snapshots_made;
             while sim.status(leader).snapshots_made < made + 2 {
                 sim.run(leader, &Put::new("k", "v".repeat(500)));
@@ -261,11 +262,12 @@ fn a_stream_ends_with_its_rights_and_with_its_node() {
     assert!(matches!(other.next(&mut sim), Notice::Ended(Error::Stopped { .. })));
 }
 
-/// How long a lease of `ttl` seconds lives while `disturb` is done to the leader.
+/// Returns how long a lease of `ttl` seconds lives when `disturb` is applied to the leader.
 fn life_of_a_lease(ttl: i64, disturb: impl FnOnce(&mut Sim, u64)) -> Duration {
     let mut sim = cluster(3, EngineKind::Memory, |_| ());
     let (leader, follower) = (sim.leader().unwrap(), sim.a_follower());
-    // The clock loses the time that each step takes to commit, so no message may be late by chance.
+    // Use fixed latencies, because the lease clock loses the time that each of its steps takes to
+    // commit.
     for one in 1..=3 {
         sim.world.wire().set_distance(
             sim.host(one),
@@ -274,7 +276,7 @@ fn life_of_a_lease(ttl: i64, disturb: impl FnOnce(&mut Sim, u64)) -> Duration {
         );
     }
     let mut consumer = Consumer::of_all(&mut sim, follower);
-    // The clock already runs for another lease.
+    // Start the lease clock with another lease first.
     sim.run(follower, &LeaseGrant { ttl: 999, id: 0 });
     sim.run_for(Duration::from_millis(1480));
     let sent = sim.world.now();

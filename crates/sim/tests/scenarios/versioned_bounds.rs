@@ -50,7 +50,7 @@ fn a_full_store_evicts_no_versioned_key_and_lets_clients_free_its_memory() {
 #[test]
 fn a_client_that_waits_for_changes_passes_those_of_other_keys() {
     let mut sim = Sim::new(1, 3);
-    // More than one read looks at.
+    // Write more changes than a single read examines.
     send(&mut sim, 1, (0..1200).map(|n| format!("VKV.PUT other {n}")));
     let asked = sim.begin(2, &[&["VKV.CHANGES", "mine", "FROM", "2", "BLOCK", "0"]]);
     sim.run_for(Duration::from_millis(200));

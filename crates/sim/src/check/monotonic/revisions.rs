@@ -9,7 +9,7 @@ use crate::check::writers::Writers;
 use crate::history::{Command, History, Key, Operation, Reply, Value};
 use crate::shards::Order;
 
-/// The revisions at which the values of keys were written, as far as known, and by which operation.
+/// The revision at which each value of each key was written, as far as replies reveal it.
 #[derive(Default)]
 struct Revisions<'a> {
     of: BTreeMap<(&'a Key, &'a Value), u64>,
@@ -37,7 +37,7 @@ impl<'a> Revisions<'a> {
         revisions
     }
 
-    /// A revision that is in the past for everybody who has received `reply`.
+    /// Returns a revision that a client has observed by receiving `reply`.
     fn told(&self, command: &Command, reply: &Reply) -> Option<u64> {
         let of = |value: &Value| self.of.get(&(command.key(), value)).copied();
         match reply {

@@ -75,7 +75,7 @@ fn vote_that_does_not_come_back_is_found() {
     assert!(votes::check(&due, &members(&[("n2", false)])).is_some(), "no member");
     assert_eq!(votes::check(&due, &members(&[("n1", true)])), None, "and none that was demoted");
     assert_eq!(votes::check(&due, &members(&[])), None, "nobody was asked");
-    // There are more members than votes, so one member has none.
+    // There are more members than the maximum number of voters, so one member is a learner.
     let many: Vec<String> = (2..9).map(|number| format!("n{number}")).collect();
     let mut full: Vec<(&str, bool)> = many.iter().map(|name| (name.as_str(), true)).collect();
     full.push(("n1", false));

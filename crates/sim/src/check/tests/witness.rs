@@ -35,7 +35,7 @@ fn stale_read_of_a_revision_is_found() {
 
 #[test]
 fn register_of_which_no_revision_is_told_is_searched() {
-    // If only that protocol is used, no client gets any revision.
+    // If clients use only the Redis protocol, no reply contains a revision.
     let good = ["0 1 2 SET v.0 a -> OK", "0 3 4 SET v.0 b -> OK", "1 5 6 GET v.0 -> b"];
     broken(&good, &[]);
     broken(&[good[0], good[1], "1 5 6 GET v.0 -> a"], &["linearizable"]);
@@ -48,8 +48,8 @@ fn register_of_which_no_revision_is_told_is_searched() {
 
 #[test]
 fn real_time_across_keys_is_checked() {
-    // Each key alone is right. But the first read saw the second write, and the later read did not
-    // see the first one.
+    // Each key is consistent on its own. However, the first read saw the second write, and the
+    // later read missed the first write.
     let lines = [
         "0 1 20 PUT v.0 a -> @10",
         "1 2 20 PUT v.1 b -> @20",
@@ -103,7 +103,7 @@ fn removed_value_that_comes_back_is_found() {
 #[test]
 fn value_that_vanishes_is_found() {
     broken(&["0 1 2 PUT v.0 a -> @10", "1 3 4 READ v.0 -> nil"], &["linearizable"]);
-    // A removal that was called only afterwards explains nothing.
+    // A deletion that was called after the read returned cannot explain the missing value.
     let lines = ["0 1 2 PUT v.0 a -> @10", "1 3 4 READ v.0 -> nil", "1 5 6 REMOVE v.0 10 ? -"];
     broken(&lines, &["linearizable"]);
     let lines = ["0 1 2 PUT v.0 a -> @10", "1 3 9 REMOVE v.0 10 ? -", "1 4 5 READ v.0 -> nil"];
@@ -151,8 +151,8 @@ fn counter_is_its_own_witness() {
 
 #[test]
 fn agrees_with_the_search_on_histories_by_chance() {
-    // Three sessions write and read one register at the same time. The search needs no revisions.
-    // The witness gets those of a correct server, or in half of the runs those of a wrong one.
+    // Three sessions write and read one register concurrently. The search needs no revisions. The
+    // witness check gets revisions from a correct server, or in half of the runs from a faulty one.
     let (mut good, mut bad) = (0, 0);
     for seed in 0..4_000 {
         let (with, without) = random(seed);
@@ -160,7 +160,8 @@ fn agrees_with_the_search_on_histories_by_chance() {
         let witnessed = witness_check(&with);
         let searched = linearizable::check(&without).violations.is_empty();
         let told: Vec<String> = with.operations.iter().map(ToString::to_string).collect();
-        // The witness is stricter: replies name one order, but the search may accept another one.
+        // The witness check is stricter: revisions fix one order, but the search may accept
+        // another.
         assert!(searched || !witnessed, "seed {seed}: {told:#?}");
         assert!(witnessed || !is_right, "seed {seed}: {told:#?}");
         if searched { good += 1 } else { bad += 1 }
@@ -172,12 +173,11 @@ fn witness_check(history: &History) -> bool {
     crate::check::witness::check(history).violations.is_empty()
 }
 
-/// The same history twice: with revisions, and without them on a key that is searched.
+/// Generates a history twice: with revisions, and without them for the search-based check.
 fn random(seed: u64) -> ((History, bool), History) {
     let mut chance = Chance::new(seed, "witness");
     let wrong = chance.one_in(2);
-    // For each of three sessions, the moments when it calls, takes effect and gets its answer,
-    // again and again.
+    // Generate the call, effect and reply times of four operations for each of three sessions.
     let mut events: Vec<(u64, u8, u64)> = Vec::new();
     for session in 0..3 {
         let mut at = 0;
@@ -220,7 +220,7 @@ fn random(seed: u64) -> ((History, bool), History) {
                     states.push(Some((revision, written)));
                     *reply = Some(Reply::Revision(revision));
                 } else {
-                    // The wrong server sometimes answers with an old state.
+                    // The faulty server sometimes replies with a stale state.
                     let behind = if wrong && chance.one_in(3) { chance.index(3) } else { 0 };
                     let place = states.len() - 1 - behind.min(states.len() - 1);
                     *reply = Some(match &states[place] {

@@ -16,7 +16,7 @@ pub struct Incidents {
     /// Every interrupted pop may lose its elements: a node was unreachable for more than a minute,
     /// or the run cannot observe the nodes.
     pub affect_all: bool,
-    /// The address of each node whose process has ended, with the time of its last end.
+    /// Maps the address of each node whose process has exited to the time of its latest exit.
     pub deaths: BTreeMap<String, SimTime>,
     /// The address of each node that has installed a snapshot, with the time of its last one.
     pub installs: BTreeMap<String, SimTime>,

@@ -31,7 +31,7 @@ impl Case {
         (Self { ledger, container, incidents: Incidents::default() }, tokens)
     }
 
-    /// Sends all `requests` before the first one is answered. Each names its connection.
+    /// Sends all `requests` before replying to any. Each request specifies its connection.
     fn overlap(&mut self, requests: &[(&str, &[Effect], Answer)]) {
         let (first, at) = (self.ledger.records.len(), SimTime::from_ms(5));
         for (client, effects, _) in requests {

@@ -17,7 +17,7 @@ use crate::check::violation::Violation;
 #[derive(Debug, Default)]
 pub(super) struct Truth<'a> {
     changes: BTreeMap<i64, BTreeMap<&'a Bytes, &'a Event>>,
-    /// The same by key and revision.
+    /// The same events as in `changes`, indexed by key and then by revision.
     by_key: BTreeMap<&'a Bytes, BTreeMap<i64, &'a Event>>,
     /// Revisions that may have more changes than are known.
     unknown: BTreeSet<i64>,
@@ -52,7 +52,7 @@ impl<'a> Truth<'a> {
         self.by_key.entry(key).or_default().entry(revision).or_insert(event);
     }
 
-    /// By revision, then by key.
+    /// Returns the events in `revisions`, sorted by revision and then by key.
     pub(super) fn events(&self, revisions: RangeInclusive<i64>) -> impl Iterator<Item = &'a Event> {
         let within = self.changes.range(*revisions.start()..);
         let within = within.take_while(move |(revision, _)| revisions.contains(revision));

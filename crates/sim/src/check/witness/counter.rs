@@ -7,7 +7,7 @@ use super::{Place, Step, is_judged, sweep};
 use crate::check::violation::Violation;
 use crate::history::{Command, Key, Operation, Outcome, Reply};
 
-/// Judges one counter.
+/// Checks the linearizability of one counter.
 pub(super) fn check(key: &Key, operations: &[&Operation]) -> Vec<Violation> {
     let mut steps: Vec<Step<'_>> = Vec::new();
     let mut known: BTreeMap<u64, &Operation> = BTreeMap::new();
@@ -40,9 +40,9 @@ fn count(reply: &Reply) -> Option<u64> {
     }
 }
 
-/// For each increment without an answer, there must be an unknown one that was called before
-/// anybody saw its effect. Both are compared in order, the first with the first: if that fails,
-/// every other assignment fails, too.
+/// Checks that each count which no `INCR` returned is explained by an increment with an unknown
+/// outcome, called before any client saw that count. Counts and increments are paired in order: if
+/// that pairing fails, every other pairing fails too.
 fn by_itself(
     key: &Key,
     operations: &[&Operation],

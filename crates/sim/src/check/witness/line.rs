@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::check::violation::Violation;
 use crate::history::{Command, Condition, Key, Operation, Outcome, Reply, Value};
 
-/// One key's revisions.
+/// The operations on one key, and its values ordered by revision.
 #[derive(Debug, Default)]
 pub(super) struct Line<'a> {
     operations: Vec<&'a Operation>,
     values: BTreeMap<u64, &'a Value>,
     revisions: BTreeMap<&'a Value, u64>,
-    /// Revisions that a deletion has ended or may have ended, and when the first such deletion was
-    /// called.
+    /// Maps each revision that was or may have been deleted to the call time of the first such
+    /// deletion.
     ended: BTreeMap<u64, u64>,
-    /// Some write has no known place, and may be anywhere.
+    /// Whether some write has no known position, and may therefore be anywhere in the order.
     loose: bool,
 }
 
@@ -33,12 +33,12 @@ impl<'a> Line<'a> {
         self.revisions.get(value).copied()
     }
 
-    /// The next known revision; the largest number after the last.
+    /// Returns the next known revision after `revision`, or `u64::MAX` if there is none.
     pub(super) fn next(&self, revision: u64) -> u64 {
         self.values.range(revision + 1..).next().map_or(u64::MAX, |(next, _)| *next)
     }
 
-    /// The key's revision at `place`, if the key was not deleted since.
+    /// Returns the key's revision at position `place`, ignoring deletions.
     fn current(&self, place: u64) -> Option<u64> {
         self.values.range(..=place).next_back().map(|(revision, _)| *revision)
     }
@@ -47,8 +47,8 @@ impl<'a> Line<'a> {
         self.ended.get(&revision).is_some_and(|called| *called < returned)
     }
 
-    /// The first place from `floor` on at which the key may be absent, for a client that knew this
-    /// at `returned`.
+    /// Returns the first position from `floor` on at which the key may be absent, for an operation
+    /// that returned at `returned`.
     pub(super) fn first_absent(&self, floor: u64, returned: u64) -> Option<u64> {
         let Some(current) = self.current(floor) else { return Some(floor) };
         let mut later = self.values.range(current..).map(|(revision, _)| *revision);
@@ -56,7 +56,7 @@ impl<'a> Line<'a> {
         Some(gone.max(floor))
     }
 
-    /// The first place from `floor` on at which the key may exist.
+    /// Returns the first position from `floor` on at which the key may exist.
     pub(super) fn first_present(&self, floor: u64) -> Option<u64> {
         if self.loose || self.current(floor).is_some() {
             return Some(floor);
@@ -64,7 +64,7 @@ impl<'a> Line<'a> {
         Some(self.next(floor)).filter(|next| *next != u64::MAX)
     }
 
-    /// The first place from `floor` on at which the key may have another revision than `revision`.
+    /// Returns the first position from `floor` on at which the key may not be at `revision`.
     pub(super) fn first_other(&self, floor: u64, revision: u64) -> Option<u64> {
         let at_it = (revision..self.next(revision)).contains(&floor);
         if !at_it || self.loose || self.ended.contains_key(&revision) {
@@ -73,7 +73,7 @@ impl<'a> Line<'a> {
         Some(self.next(revision)).filter(|next| *next != u64::MAX)
     }
 
-    /// Puts the values in order, and checks what replies have said about them.
+    /// Orders the values by revision, and checks that the replies are consistent with that order.
     pub(super) fn settle(&mut self, key: &Key) -> Vec<Violation> {
         let mut violations = Vec::new();
         for operation in self.operations.clone() {

@@ -5,7 +5,7 @@ use super::{Session, queues};
 use crate::ledger::{Effect, Request, Shape};
 
 const VALUE_BYTES_MAX: u64 = 300_000;
-/// More arguments than an entry may have on the event loop.
+/// Enough arguments that the entry is applied on a worker thread instead of the event loop.
 const LONG_ARGUMENTS: usize = 8_300;
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {

@@ -8,7 +8,7 @@ use super::Session;
 use crate::ledger::{Answer, Container, Effect, Request, Shape};
 
 const PERMITS: usize = 2;
-/// How often a client sends a release that is refused.
+/// The maximum number of attempts for a release that is refused.
 const ATTEMPTS_MAX: usize = 4;
 
 async fn release(session: &mut Session, permits: &Container) {

@@ -43,15 +43,15 @@ pub(super) struct Session {
     clients: Clients,
     env: Env,
     since: Mono,
-    /// The client connects to the leader, as a Sentinel client does. Only the leader's own clients
-    /// meet the bugs of a leader that steps down.
+    /// Whether the client connects to the leader, as a Sentinel client does. Some bugs of a leader
+    /// that steps down affect only its own clients.
     seeks_leader: bool,
     connection: Option<(Connection, Route)>,
     reply_limit: Duration,
     /// The requests that were posted but not sent.
     unsent: Vec<Request>,
     pending: VecDeque<Pending>,
-    /// The outcome of the last request that was sent.
+    /// The outcome of the most recently sent request.
     last: Option<Answer>,
 }
 
@@ -105,7 +105,7 @@ impl Session {
         self.env.clock.sleep(Duration::from_millis(self.below(ms_max))).await;
     }
 
-    /// Counts a branch that was reached.
+    /// Counts a reached branch for the coverage report.
     pub(super) fn count(&self, branch: &str) {
         self.clients.now.count(branch);
     }

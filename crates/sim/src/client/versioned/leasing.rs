@@ -12,11 +12,12 @@ use crate::check::versioned::Hold;
 use crate::client::within;
 use crate::world::SimTime;
 
-/// A key with this prefix and a lease's id is deleted only when that lease ends.
+/// The prefix of keys that are named after a lease ID and are deleted only when that lease ends.
 const LEASED: &str = "lease/";
 
 impl Client {
-    /// Takes the response to a grant or renewal that was sent at `sent`; false if it has ended.
+    /// Records the response to a grant or renewal sent at `sent`. Returns false if the lease has
+    /// ended.
     fn promised(&self, id: i64, sent: SimTime, response: &LeaseResponse) -> bool {
         let Ok(seconds @ 1..) = u64::try_from(response.ttl) else {
             self.is_gone(id);
@@ -43,7 +44,7 @@ impl Client {
         self.promised(granted.id, sent, &granted).then_some(granted.id)
     }
 
-    /// False if the lease is gone.
+    /// Renews the lease. Returns false if the lease is known to have ended.
     async fn renew(&self, id: i64) -> bool {
         let sent = self.shared.now.get();
         match self.ask(&LeaseKeepAlive { id }).await {
@@ -55,7 +56,7 @@ impl Client {
     pub(super) async fn lease(self) {
         while self.goes_on_after(100..1500).await {
             let Some(id) = self.grant().await else { continue };
-            // Watchers see its end sooner than this client, if the put has worked.
+            // If the put succeeds, watchers observe the end of the lease before this client does.
             drop(self.ask(&Put { lease: id, ..Put::new(format!("{LEASED}{id}"), "") }).await);
             while self.below(3) > 0 && self.goes_on_after(0..1500).await && self.renew(id).await {}
             while self.goes_on_after(50..300).await {
@@ -79,7 +80,7 @@ impl Client {
                 {
                     break outcome.ok();
                 }
-                // Dropping the waiter gives its place up.
+                // Dropping the waiter removes it from the lock's queue.
                 if self.below(10) == 0 || !self.renew(lease).await {
                     break None;
                 }
@@ -106,7 +107,7 @@ impl Client {
             record.holds.get_mut(at).into_iter().for_each(|hold| hold.until = until);
             record.leases.entry(lease).or_default().is_revoked = is_revoked;
         });
-        // If this fails, the lease runs out.
+        // If this request fails, the lease expires instead.
         if is_revoked {
             drop(self.ask(&LeaseRevoke { id: lease }).await);
         } else {

@@ -12,7 +12,7 @@ use super::{Client, Versioned};
 use crate::check::versioned::Delivery;
 use crate::client::within;
 
-/// The watchers of one stream. Each starts at the revision that it needs next.
+/// The watchers of one stream, each with the revision at which it must resume.
 #[derive(Debug, Default)]
 pub(super) struct Cursors(BTreeMap<WatchId, WatchRequest>);
 
@@ -40,11 +40,11 @@ impl Cursors {
     }
 }
 
-/// Watchers that a node has taken over. They are free again when its process ends.
+/// The watchers that are open on a node. They are released when the node's process ends.
 struct Taken {
     cursors: Cursors,
     shared: Rc<Versioned>,
-    /// The highest revision that was known when they were created.
+    /// The highest known revision when the watchers were created.
     before: i64,
 }
 
@@ -80,7 +80,7 @@ impl Client {
     async fn listen(&self, stream: &mut dyn WatchStream, taken: &mut Taken) {
         loop {
             match self.below(200) {
-                // So long that the node keeps no page for it.
+                // Stall for so long that the node no longer keeps a page of events for this stream.
                 0 | 1 => drop(self.goes_on_after(2000..3500).await),
                 2..20 => drop(self.goes_on_after(0..100).await),
                 20..70 => stream.request_progress(),

@@ -12,9 +12,10 @@ use crate::fault::{FaultKind, Moment};
 use crate::growth::Growth;
 use crate::world::{HostId, SimTime};
 
-/// The time of a run grows with the number of its members. Beyond this, no more shards are ordered.
+/// The total number of replicas at which no more splits are planned, because run time grows with
+/// the number of replicas.
 const MEMBERS_MAX: usize = 18;
-/// About the time of two splits, and that in which a machine joins.
+/// Roughly the time that two splits take, or that a node needs to join.
 const SOON: Duration = Duration::from_millis(1_500);
 
 impl Drawing<'_> {
@@ -40,7 +41,7 @@ impl Drawing<'_> {
         self.shards = wanted;
     }
 
-    /// Mostly, a new machine comes first.
+    /// Plans a balance operation, after adding a node if a spare host is left.
     pub(super) fn balance(&mut self, at: SimTime) {
         self.members(at, HostId(0), FaultKind::AddNode);
         let after = self.chance.duration(SOON / 2..SOON * 2);
@@ -59,7 +60,8 @@ impl Drawing<'_> {
             7 => Strike::FailSync,
             8 => Strike::Deafen(hosts),
             9 => Strike::Cut(self.partition(FaultKind::Split, HostId(0))),
-            // Many machines would hardly ever all run.
+            // In a large cluster, make total power failures rare, or all nodes would hardly ever be
+            // up.
             _ if self.scene.growth != Growth::Drawn && !self.chance.one_in(8) => Strike::PowerOff,
             _ => Strike::PowerOffAll(hosts),
         };
@@ -73,7 +75,8 @@ impl Drawing<'_> {
         match self.scene.growth {
             Growth::Drawn if is_split => self.split(at, FaultKind::Grow),
             Growth::Drawn => self.balance(at),
-            // The run gives its own orders. This lets later faults aim at later shards.
+            // The run requests its own splits. Raise the count so that later faults can target new
+            // shards.
             Growth::To(waves) => {
                 self.shards = waves.last().map_or(0, |it| it.1).min(self.shards + 1);
             }

@@ -14,34 +14,33 @@ const MILLION: i128 = 1_000_000;
 pub(super) type TimerKey = (u64, u64);
 
 pub(super) struct HostClock {
-    /// The true time at the last change of the rate, and the host's elapsed time then.
+    /// The true time of the last rate change. `elapsed` is the host's elapsed time at that point.
     since: SimTime,
     elapsed: u64,
     pub(super) rates: Overlap<i64>,
     pub(super) frozen: bool,
-    /// When the present sleep began, and how long the host has slept before.
+    /// When the current suspension began. `slept` is the total duration of earlier suspensions.
     pub(super) asleep_since: Option<SimTime>,
     pub(super) slept: u64,
     pub(super) origin: u64,
     pub(super) wall_offset_ms: i64,
     /// Jumps that still have an effect.
     pub(super) jumps: Overlap<i64>,
-    /// Sorted by elapsed time.
+    /// The pending timers, sorted by their deadline in elapsed time.
     pub(super) timers: BTreeMap<TimerKey, Waker>,
     armed: Option<Place>,
 }
 
 impl HostClock {
-    /// How much too fast the clock is, in millionths. If several faults change this, the last one
-    /// counts.
+    /// Returns the clock's drift in parts per million. If several faults overlap, the latest
+    /// applies.
     fn rate_ppm(&self) -> i64 {
         self.rates.iter().next_back().unwrap_or(0)
     }
 
-    /// Sets the clock to the right time, as a good NTP server would; jumps that still have an
-    /// effect stay.
+    /// Corrects the wall clock, as NTP would, but keeps the jumps that are still in effect.
     pub(super) fn set_wall(&mut self, now: SimTime) {
-        // A sleep that is under way is added when it ends.
+        // Include a suspension in progress, which is added to `slept` only when it ends.
         let sleeping = self.asleep_since.map_or(0, |since| now.0.saturating_sub(since.0));
         let behind = i128::from(now.0) - i128::from(self.elapsed + self.slept + sleeping);
         let jumps: i64 = self.jumps.iter().sum();
@@ -73,7 +72,7 @@ impl HostClock {
         self.since = now;
     }
 
-    /// Makes sure that there is exactly one event, for the first timer.
+    /// Ensures that exactly one event is scheduled, for the earliest timer.
     pub(super) fn arm(&mut self, host: HostId, timeline: &mut Timeline) {
         let first = self.timers.first_key_value().map(|(key, _)| key.0).filter(|_| !self.frozen);
         let at = first.map(|elapsed| self.when(elapsed));
@@ -87,7 +86,7 @@ impl HostClock {
     }
 }
 
-/// All clocks.
+/// The clocks of all hosts.
 pub(crate) struct Clocks {
     chance: Chance,
     pub(super) sequence: u64,
@@ -116,8 +115,8 @@ impl Clocks {
         self.hosts.insert(host, clock);
     }
 
-    /// A process starts: its monotonic clock gets another origin. Returns timers, which must be
-    /// dropped without the lock.
+    /// Gives the monotonic clock a new origin for a starting process. Returns the wakers of the old
+    /// timers, which must be dropped after the lock is released.
     pub(crate) fn restart(&mut self, host: HostId, timeline: &mut Timeline) -> Vec<Waker> {
         let origin = self.chance.below(1 << 50);
         let Some(clock) = self.hosts.get_mut(&host) else { return Vec::new() };

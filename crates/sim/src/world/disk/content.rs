@@ -8,14 +8,14 @@ const PAGE: usize = 4096;
 
 type Page = [u8; PAGE];
 
-/// Bytes by offset; what was never written reads as zero.
+/// The contents of a sparse file. Bytes that were never written read as zero.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Content {
     pub(crate) len: u64,
     pages: BTreeMap<u64, Arc<Page>>,
 }
 
-/// The parts of pages that `len` bytes at `offset` touch: number, start within the page, length.
+/// Splits `len` bytes at `offset` into one span per page: page number, start in the page, length.
 fn spans(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize)> {
     let (mut at, mut left) = (offset, len);
     std::iter::from_fn(move || {
@@ -93,7 +93,7 @@ impl Content {
         self.pages.keys().map(|page| page * PAGE as u64).collect()
     }
 
-    /// Changes one bit; true when there is such a byte.
+    /// Flips one bit. Returns false if the byte does not exist.
     pub(crate) fn flip(&mut self, offset: u64, bit: u64) -> bool {
         if offset >= self.len {
             return false;

@@ -11,7 +11,7 @@ use crate::world::shared::Shared;
 #[derive(Clone, Debug)]
 pub struct DiskCopy(Copied);
 
-/// The disk of one host, seen from outside.
+/// A test's handle for inspecting one host's disk and injecting faults into it.
 #[derive(Clone, Copy)]
 pub struct DiskControl<'a> {
     shared: &'a Shared,
@@ -38,30 +38,31 @@ impl<'a> DiskControl<'a> {
         self.shared.event(Some(self.host), what);
     }
 
-    /// The number of calls so far.
+    /// Returns the number of disk operations so far.
     pub fn operations(self) -> u64 {
         self.with(|device| device.operations)
     }
 
-    /// How often a prepared fault has happened so far.
+    /// Returns how often the armed faults have triggered.
     pub fn struck(self) -> Struck {
         self.with(|device| device.struck.clone())
     }
 
-    /// Makes the power fail at the `ahead`-th call from now on (1 is the next one).
+    /// Makes the power fail at the `ahead`-th disk operation from now, where 1 is the next one.
     pub fn fail_power_after(self, ahead: u64) {
         self.note(format_args!("power is to fail in {ahead} disk operations"));
         self.with(|device| device.power_fails_at = Some(device.operations + ahead));
     }
 
-    /// Lets so many operations on `dir` and on what it has pass, and makes the next one fail.
+    /// Lets `passing` operations on `dir` and its contents succeed, and makes the next one fail.
     pub fn fail_in(self, dir: &Path, passing: u64, failure: Failure) {
         let prefix = dir.display().to_string();
         self.note(format_args!("{failure:?} after {passing} disk operations in {prefix}"));
         self.with(|device| device.aim = Some(Aim { prefix, passing, failure }));
     }
 
-    /// How many operations [`DiskControl::fail_in`] still lets pass; `None` once it has struck.
+    /// Returns how many more operations [`DiskControl::fail_in`] lets succeed, or `None` once its
+    /// fault has triggered.
     pub fn still_passing(self) -> Option<u64> {
         self.with(|device| Some(device.aim.as_ref()?.passing))
     }
@@ -90,8 +91,7 @@ impl<'a> DiskControl<'a> {
         self.with(|device| device.failing_syncs = count);
     }
 
-    /// Makes the next `count` writes fail. Any number of the first bytes may have been written
-    /// nevertheless.
+    /// Makes the next `count` writes fail. Each may still write any prefix of its bytes.
     pub fn fail_writes(self, count: u32) {
         self.note(format_args!("{count} writes are to fail"));
         self.with(|device| device.failing_writes = count);
@@ -103,8 +103,8 @@ impl<'a> DiskControl<'a> {
         self.with(|device| device.failing_reads = count);
     }
 
-    /// Makes the next `count` writes to files in `dir` go to a wrong place and report success: to
-    /// another place in the same file, or to another file in one of `targets`.
+    /// Misdirects the next `count` writes to files in `dir`, which still report success. Each lands
+    /// at another offset of the same file, or in another file in one of `targets`.
     pub fn stray_writes(self, count: u32, dir: &Path, targets: &[&Path]) {
         self.note(format_args!("{count} writes to {} are to land elsewhere", dir.display()));
         let targets = targets.iter().map(|it| it.to_path_buf()).collect();
@@ -116,7 +116,7 @@ impl<'a> DiskControl<'a> {
         DiskCopy(self.with(|device| device.copy()))
     }
 
-    /// Puts the copy in place of the present content. No process may run there.
+    /// Replaces the disk's contents with `copy`. No process may be running on the host.
     pub fn restore(self, copy: DiskCopy) {
         self.note(format_args!("the disk is as it was when it was copied"));
         self.with(|device| device.restore(copy.0));
@@ -128,8 +128,8 @@ impl<'a> DiskControl<'a> {
         self.with(Device::wipe);
     }
 
-    /// From now on, syncs do nothing but report success. Every test of durability needs this as a
-    /// control: on such a disk it must fail.
+    /// Makes syncs report success without persisting anything. Every durability test needs this as
+    /// a negative control, because it must fail on such a disk.
     pub fn lie_about_syncs(self) {
         self.with(|device| device.lies = true);
     }
@@ -149,7 +149,7 @@ impl<'a> DiskControl<'a> {
         });
     }
 
-    /// Makes jobs on lanes take `factor` times as long, or longer if they already do.
+    /// Makes jobs on worker threads take `factor` times as long, unless they are already slower.
     pub fn slow(self, factor: u32) {
         self.note(format_args!("disk {factor} times as slow"));
         self.with(|device| device.slow.begin(factor));
@@ -173,12 +173,12 @@ impl<'a> DiskControl<'a> {
         self.with(|device| device.slow.end(factor));
     }
 
-    /// The names in `dir`, if it exists. Those of directories end with a slash.
+    /// Returns the names in `dir`, if it exists. Directory names end with a slash.
     pub fn names_in(self, dir: &Path) -> Vec<String> {
         self.with(|device| device.names.list(dir).unwrap_or_default())
     }
 
-    /// Every file.
+    /// Returns the paths of all files.
     pub fn paths(self) -> Vec<PathBuf> {
         self.with(|device| device.names.files().map(|(path, _)| path.clone()).collect())
     }
@@ -193,17 +193,17 @@ impl<'a> DiskControl<'a> {
         offset
     }
 
-    /// Fills one sector of the data that were last synced in `dir` with zeros, chosen by the disk's
-    /// seed. Returns its file and offset. It is never the last sector of a write: the rest of that
-    /// write must show that there was more. If nothing is left of a write, nobody can notice that
-    /// it is missing, except those who were told about it.
+    /// Zeroes a random sector of the most recently synced data in `dir`, and returns its file and
+    /// offset. It is never the last sector of a write, because the remainder must reveal the loss.
+    /// If a whole write vanished, recovery could not detect that it is missing.
     pub fn lose_sector(self, dir: &Path) -> Option<(PathBuf, u64)> {
         let lost = self.with(|device| device.lose_sector(dir));
         self.note(format_args!("a sector is lost: {lost:?}"));
         lost
     }
 
-    /// Removes `dir` with all that it has, durably; true when it existed. No process may run there.
+    /// Durably removes `dir` and its contents. Returns true if it existed. No process may be
+    /// running on the host.
     pub fn vanish_dir(self, dir: &Path) -> bool {
         self.note(format_args!("{} vanishes", dir.display()));
         self.with(|device| device.names.vanish_dir(dir))

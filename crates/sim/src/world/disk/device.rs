@@ -17,22 +17,21 @@ const CAPACITY: u64 = 16 << 30;
 
 /// Misdirected writes change whole sectors.
 const SECTOR: u64 = 512;
-/// A file is written in pages of this many sectors.
+/// The number of sectors in one page of a file.
 const SECTORS_OF_PAGE: u64 = 8;
 
-/// A disk.
 pub(crate) struct Device {
     pub(crate) chance: Chance,
     pub(crate) names: Names,
     pub(crate) inodes: BTreeMap<InodeId, Inode>,
     next_inode: InodeId,
     pub(crate) locks: BTreeSet<PathBuf>,
-    /// The number of calls so far.
+    /// The number of disk operations so far.
     pub(crate) operations: u64,
     pub(crate) power_fails_at: Option<u64>,
-    /// The power has failed during a call, and the executor does not know it yet.
+    /// Whether the power failed during an operation and the executor has not handled that yet.
     pub(crate) failed: bool,
-    /// The free space that each fault leaves, and the total space that it leaves.
+    /// For each full-disk fault, the free space and the total capacity that it leaves.
     pub(crate) full: Overlap<(u64, u64)>,
     /// How many of the next syncs will fail.
     pub(crate) failing_syncs: u32,
@@ -42,17 +41,17 @@ pub(crate) struct Device {
     pub(crate) failing_reads: u32,
     pub(crate) stray: Option<Stray>,
     pub(crate) aim: Option<Aim>,
-    /// For each log, the last write to a file, if it went to a wrong place: its bytes and offset.
+    /// For each log, the last write if it was misdirected: its inode, bytes and intended offset.
     last_strays: BTreeMap<PathBuf, (InodeId, Vec<u8>, u64)>,
     pub(crate) slow: Overlap<u32>,
     /// The minimum duration of a job on a worker thread.
     pub(crate) latency: std::time::Duration,
     pub(crate) struck: Struck,
-    /// Syncs do nothing but report success.
+    /// Whether syncs report success without persisting anything.
     pub(crate) lies: bool,
 }
 
-/// How often prepared faults have happened.
+/// How often the armed disk faults have triggered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Struck {
     /// Syncs that failed.
@@ -61,35 +60,35 @@ pub struct Struck {
     pub writes: u64,
     /// Reads that failed.
     pub reads: u64,
-    /// Writes that went to a wrong place, by the directory of their file.
+    /// The number of misdirected writes, by the directory of the intended file.
     pub strays: BTreeMap<PathBuf, u64>,
 }
 
 /// How an operation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The power fails in it.
+    /// The power fails during the operation.
     Power,
-    /// It returns an error. A write may have written a part, and a sync may have lost data.
+    /// The operation returns an error. A write may be partial, and a sync may lose data.
     Error,
 }
 
 /// A failure that waits for an operation on certain paths.
 pub(crate) struct Aim {
-    /// How these paths begin.
+    /// The prefix of the targeted paths.
     pub(crate) prefix: String,
-    /// How many operations on them pass first.
+    /// The number of operations on these paths that succeed before the failure.
     pub(crate) passing: u64,
     pub(crate) failure: Failure,
 }
 
-/// Writes that will go to a wrong place.
+/// An armed fault that misdirects writes.
 pub(crate) struct Stray {
-    /// How many.
+    /// The number of writes still to misdirect.
     pub(crate) count: u32,
-    /// Writes to files in this directory.
+    /// The directory whose files' writes are misdirected.
     pub(crate) dir: PathBuf,
-    /// Directories in which they may end up, besides their own file.
+    /// The directories in which a misdirected write may land, in addition to its own file.
     pub(crate) targets: Vec<PathBuf>,
 }
 
@@ -142,7 +141,8 @@ impl Device {
         }
     }
 
-    /// Is called before each operation, with its line of the trace.
+    /// Triggers the armed failure if it targets this operation. Called before each operation with
+    /// the operation's trace line.
     pub(crate) fn strike_if_aimed_at(&mut self, what: fmt::Arguments<'_>) -> io::Result<()> {
         let Some(aim) = &mut self.aim else { return Ok(()) };
         let what = what.to_string();
@@ -207,7 +207,7 @@ impl Device {
         if self.failing_writes > 0 {
             self.failing_writes -= 1;
             self.struck.writes += 1;
-            // A part of it may have been written, as in a short write.
+            // A failed write may still have written a prefix, like a short write.
             let part = bytes.get(..self.chance.index(bytes.len() + 1)).unwrap_or_default();
             if !part.is_empty() && self.chance.one_in(2) {
                 self.inode(inode)?.write(part, offset);
@@ -236,8 +236,8 @@ impl Device {
         Err(io::ErrorKind::StorageFull.into())
     }
 
-    /// True when this write must go to a wrong place and there is one: a sector of another file, or
-    /// another sector of the same file, where something was written before.
+    /// Misdirects this write if a fault is armed and a target exists: a previously written sector
+    /// of this or another file. Returns true if the write was misdirected.
     fn strays(&mut self, inode: InodeId, bytes: &[u8], offset: u64) -> bool {
         let Some(stray) = &self.stray else { return false };
         let meant =
@@ -337,7 +337,7 @@ impl Device {
         self.locks.clear();
     }
 
-    /// Keeps, loses or tears each unsynced change. Afterwards the disk is as after the next boot.
+    /// Keeps, loses or tears each unsynced change, leaving the disk as the next boot would find it.
     pub(crate) fn lose_power(&mut self) -> Losses {
         let fate = Fate::draw(&mut self.chance);
         let names = self.names.lose_power(&mut self.chance, fate);
@@ -345,8 +345,8 @@ impl Device {
         for inode in self.inodes.values_mut() {
             writes += inode.lose_power(&mut self.chance, fate);
         }
-        // A log that lacks its last write as a whole looks as if that had never happened. No node
-        // can survive this, so the write is in its right place, too.
+        // A log that is missing its entire last write looks as if the write never happened. No node
+        // can detect that, so also apply a misdirected last write at its intended offset.
         for (inode, bytes, offset) in std::mem::take(&mut self.last_strays).into_values() {
             if let Some(file) = self.inodes.get_mut(&inode)
                 && offset + bytes.len() as u64 <= file.cached.len

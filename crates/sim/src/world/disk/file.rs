@@ -12,7 +12,7 @@ use crate::world::host::Life;
 use crate::world::rng::fold;
 use crate::world::shared::Shared;
 
-/// An open file. It stays valid when its name is removed, and ends with its process.
+/// An open file. It stays valid after being unlinked, and becomes unusable when its process ends.
 pub(crate) struct SimFile {
     pub(crate) shared: Arc<Shared>,
     pub(crate) life: Arc<Life>,

@@ -17,12 +17,12 @@ enum Change {
     Len(u64),
 }
 
-/// What may happen to changes that were not synced.
+/// What a power failure does to unsynced changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// The cache was written just before, so all are kept.
+    /// All changes are kept, as if the cache had just been flushed.
     Kept,
-    /// Nothing was written yet, so all are lost.
+    /// All changes are lost, as if nothing had been flushed yet.
     Lost,
     /// Each change is kept, lost or torn.
     Mixed,
@@ -38,7 +38,7 @@ impl Fate {
     }
 }
 
-/// A file.
+/// The cached and durable contents of one file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Inode {
     /// The content that readers see.
@@ -50,8 +50,7 @@ pub(crate) struct Inode {
     /// The last write that was synced: the number of the operation, the offset, and the number of
     /// bytes.
     pub(crate) last_synced: Option<(u64, u64, usize)>,
-    /// The shortest length since the last sync. If the file was shorter in between, its old pages
-    /// must not come back.
+    /// The file's minimum length since the last sync. Pages that were truncated must not reappear.
     cut_to: Option<u64>,
 }
 
@@ -77,8 +76,8 @@ impl Inode {
         }
         let writes = self.changes.iter().rev().find_map(|change| match change {
             Change::Write { offset, bytes } => {
-                // Some bytes were durable before, and were written again only because they share a
-                // block with new ones. They do not belong to this write.
+                // Exclude leading bytes that were already durable, and were rewritten only because
+                // they share a block with new bytes.
                 let mut before = vec![0; bytes.len()];
                 let known = self.durable.read(&mut before, *offset);
                 let same = bytes.iter().zip(before.iter().take(known)).take_while(|(a, b)| a == b);
@@ -95,15 +94,15 @@ impl Inode {
         self.changes.clear();
     }
 
-    /// As on Linux: whatever was really written, the pages now count as clean. Readers still see
-    /// them, and the next sync succeeds without writing them.
+    /// Models a failed sync on Linux: the pages are marked clean whether or not they were written.
+    /// Readers still see them, and the next sync succeeds without writing them.
     pub(crate) fn fail_sync(&mut self, chance: &mut Chance) {
         self.apply_by_chance(chance, Fate::Mixed);
         self.dirty.clear();
         self.cut_to = None;
     }
 
-    /// Returns how many changes were at risk.
+    /// Applies a power failure, and returns the number of unsynced changes that were at risk.
     pub(crate) fn lose_power(&mut self, chance: &mut Chance, fate: Fate) -> usize {
         let endangered = self.changes.len();
         self.apply_by_chance(chance, fate);
@@ -131,8 +130,8 @@ impl Inode {
         }
     }
 
-    /// Sectors or whole pages become durable in any order. Their borders are those of the device
-    /// and the cache, not those of the write.
+    /// Persists a random subset of a write's sectors or pages. Their boundaries are aligned to the
+    /// device, not to the write.
     fn write_sectors(&mut self, chance: &mut Chance, bytes: &[u8], offset: u64) {
         let unit = if chance.one_in(2) { SECTOR } else { PAGE };
         let (mut at, mut rest) = (offset, bytes);
@@ -152,7 +151,7 @@ impl Inode {
         let (_, from, len) = self.last_synced?;
         let mut bytes = vec![0; len];
         self.durable.read(&mut bytes, from);
-        // Zeros at the end, up to the end of a page, do not show that there was a write.
+        // Ignore trailing zero padding, which would not reveal that a write happened.
         let end = from + bytes.iter().rposition(|byte| *byte != 0)? as u64;
         let sector = SECTOR as u64;
         let (first, last) = (from.div_ceil(sector), end / sector);
@@ -180,8 +179,8 @@ impl Inode {
 mod tests {
     use super::*;
 
-    /// A recovery recognizes a torn write by whole missing sectors. No real disk loses the end of
-    /// one sector and the start of the next.
+    /// Recovery recognizes a torn write by whole missing sectors. No real disk loses the end of one
+    /// sector and the start of the next.
     #[test]
     fn what_a_torn_write_loses_are_whole_sectors_of_the_device() {
         let (offset, len) = (1_234_u64, 20_000);

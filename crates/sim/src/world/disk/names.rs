@@ -58,7 +58,8 @@ fn moved(path: &Path, from: &Path, to: &Path) -> PathBuf {
 }
 
 impl Change {
-    /// A change within a directory goes with that, or its file would outlive it.
+    /// Updates this change's paths after a directory rename. Otherwise its file could outlive the
+    /// directory.
     fn follow(&mut self, later: &Self) {
         let Self::RenameDir { from: old, to: new } = later else { return };
         match self {
@@ -80,7 +81,7 @@ impl Change {
     }
 }
 
-/// The names on a host.
+/// The cached and durable directory trees of one host, and the unsynced changes between them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names {
     now: Tree,
@@ -149,7 +150,7 @@ impl Names {
         self.durable.dirs.extend(dir.ancestors().map(Path::to_owned));
     }
 
-    /// It is durable at once, as a new directory is.
+    /// Removes an empty directory. Like its creation, the removal is immediately durable.
     pub(crate) fn remove_dir(&mut self, dir: &Path) -> io::Result<()> {
         if !self.list(dir)?.is_empty() {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
@@ -188,8 +189,8 @@ impl Names {
         Ok(())
     }
 
-    /// With a journal, the first changes up to some point survive. Without one, any of them may.
-    /// Returns how many were at risk.
+    /// Applies a power failure, and returns the number of changes at risk. With a journal, a prefix
+    /// of the unsynced changes survives. Without one, any subset may survive.
     pub(crate) fn lose_power(&mut self, chance: &mut Chance, fate: Fate) -> usize {
         let changes = std::mem::take(&mut self.changes);
         let in_order = chance.one_in(2).then(|| chance.index(changes.len() + 1));
@@ -213,7 +214,7 @@ impl Names {
         self.now.files.iter().map(|(path, inode)| (path, *inode))
     }
 
-    /// Removes `dir` with all that it has, as if it had never existed.
+    /// Removes `dir` and its contents as if they had never existed.
     pub(crate) fn vanish_dir(&mut self, dir: &Path) -> bool {
         let was_there = self.is_dir(dir);
         for tree in [&mut self.now, &mut self.durable] {

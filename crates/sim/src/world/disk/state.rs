@@ -36,7 +36,7 @@ impl Disks {
         self.hosts.get(&host).map_or(1, |device| device.slow.factor())
     }
 
-    /// True, once, when the power has failed during an operation.
+    /// Returns true once after the power of `host` has failed during a disk operation.
     pub(crate) fn take_power_failure(&mut self, host: HostId) -> bool {
         let device = self.hosts.get_mut(&host);
         device.is_some_and(|device| std::mem::take(&mut device.failed))

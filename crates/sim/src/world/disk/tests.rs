@@ -21,7 +21,7 @@ fn world(seed: u64) -> (World, HostId, Env) {
     (world, host, env)
 }
 
-/// An idle process, whose environment is used from outside.
+/// Starts an idle process, and returns its environment for direct use by the test.
 fn boot(world: &mut World, host: HostId) -> Env {
     world.start(host, |_| Box::pin(std::future::pending()));
     world.env(host).unwrap()

@@ -13,7 +13,7 @@ use super::stream::SimStream;
 use crate::world::host::Life;
 use crate::world::shared::Shared;
 
-/// The future of an attempt.
+/// The future of a connection attempt.
 pub(crate) struct SimConnecting {
     pub(crate) shared: Arc<Shared>,
     pub(crate) life: Arc<Life>,

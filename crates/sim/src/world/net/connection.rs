@@ -29,11 +29,12 @@ enum Packet {
     Fin,
 }
 
-/// Bytes on their way to an end.
+/// The bytes in flight to one end of a connection, and those that have arrived.
 #[derive(Default)]
 struct Inbox {
     under_way: VecDeque<(SimTime, Packet)>,
-    /// How many packets were sent here, and how many of them have arrived or will never arrive.
+    /// The number of packets sent to this end. `arrivals` counts those that have arrived or never
+    /// will.
     sent: u64,
     arrivals: u64,
     /// When the last packet will arrive. The next one can't arrive earlier.
@@ -48,7 +49,7 @@ struct Inbox {
     eof: bool,
     /// Bytes that count towards the sender's window.
     outstanding: usize,
-    /// Bytes that were read, but whose acknowledgement waits until the way back is healed.
+    /// The number of bytes that were read but cannot be acknowledged until the reverse link heals.
     withheld: usize,
 }
 
@@ -56,7 +57,7 @@ struct Inbox {
 pub(crate) struct End {
     pub(crate) host: HostId,
     pub(crate) addr: String,
-    /// The handle was dropped, or its process has ended.
+    /// Whether the handle was dropped or its process has ended.
     pub(crate) gone: bool,
     error: Option<io::ErrorKind>,
     fin_sent: bool,
@@ -92,7 +93,7 @@ impl End {
         turn.wake(&mut self.writer);
     }
 
-    /// No process uses this end any more.
+    /// Marks this end as abandoned by its process, and discards its unread bytes.
     pub(crate) fn vanish(&mut self, turn: &mut Turn) {
         self.gone = true;
         self.inbox.arrived = VecDeque::new();
@@ -108,11 +109,10 @@ impl End {
     }
 }
 
-/// Two ends.
 pub(crate) struct Connection {
     dialer: End,
     acceptor: End,
-    /// Follows what the dialler sends.
+    /// Parses the frames that the dialer sends.
     tap: Tap,
     label: Label,
 }
@@ -181,8 +181,7 @@ impl Wire {
         }
         if this.gone || this.error.is_some() {
             this.inbox.under_way.clear();
-            // A machine without power sends nothing. One with power answers that it does not know
-            // this connection.
+            // A host without power sends nothing. A powered host responds with a reset.
             if self.plugs.get(&this.host).is_some_and(|plug| plug.powered) {
                 let after = self.links.latency(this.host, other.host);
                 turn.later(after, WireEvent::Reset(id, side.other()));
@@ -304,7 +303,7 @@ impl Wire {
         Poll::Ready(Ok(len))
     }
 
-    /// `side` will send no more bytes.
+    /// Shuts down the sending direction of `side`.
     pub(crate) fn finish(&mut self, turn: &mut Turn, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (this, _) = connection.ends(side);
@@ -314,7 +313,7 @@ impl Wire {
         }
     }
 
-    /// The handle of `side` is dropped. As in a real kernel, unread bytes cause a reset.
+    /// Closes `side` when its handle is dropped. As in a real kernel, unread bytes cause a reset.
     pub(crate) fn close(&mut self, turn: &mut Turn, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (this, other) = connection.ends(side);
@@ -335,7 +334,8 @@ impl Wire {
         }
     }
 
-    /// Sends the bytes that the cut from `from` to `to` has held back, or breaks the connection.
+    /// Handles the healing of the link from `from` to `to`: each stalled connection either
+    /// retransmits its bytes or is reset.
     pub(crate) fn healed(&mut self, turn: &mut Turn, from: HostId, to: HostId) {
         for (id, connection) in &mut self.connections {
             if self.links.is_cut(from, to, connection.label) {

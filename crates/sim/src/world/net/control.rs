@@ -4,7 +4,7 @@ use super::labelled::Label;
 use crate::world::host::HostId;
 use crate::world::shared::Shared;
 
-/// The network, seen from outside.
+/// A test's handle for injecting network faults.
 #[derive(Clone, Copy)]
 pub struct WireControl<'a> {
     shared: &'a Shared,
@@ -26,7 +26,7 @@ impl<'a> WireControl<'a> {
         self.cut_for(None, from, to);
     }
 
-    /// The same, with `only` for the connections that have this label.
+    /// Like `cut`, but if `only` is set, affects only the connections with that label.
     pub fn cut_for(self, only: Option<Label>, from: HostId, to: HostId) {
         self.shared.turn(|wire, turn| {
             if wire.links.cut((from, to, only)) {
@@ -35,7 +35,7 @@ impl<'a> WireControl<'a> {
         });
     }
 
-    /// Ends one cut from `from` to `to`. The link works again when it was the last one.
+    /// Ends one cut from `from` to `to`. The link works again once all its cuts have ended.
     pub fn heal(self, from: HostId, to: HostId) {
         self.heal_for(None, from, to);
     }
@@ -63,13 +63,13 @@ impl<'a> WireControl<'a> {
         }
     }
 
-    /// True while nothing gets through that has no label.
+    /// Returns true if the link is cut for unlabelled connections.
     pub fn is_cut(self, from: HostId, to: HostId) -> bool {
         self.shared.turn(|wire, _| wire.links.is_cut(from, to, 0))
     }
 
-    /// Makes messages from `from` to `to` take `factor` times as long, or longer if they already
-    /// do.
+    /// Makes messages from `from` to `to` take `factor` times as long, unless they are already
+    /// slower.
     pub fn slow(self, from: HostId, to: HostId, factor: u32) {
         self.shared.turn(|wire, turn| {
             turn.tell(from, format!("{factor} times as slow to {to}"));
@@ -86,7 +86,8 @@ impl<'a> WireControl<'a> {
         });
     }
 
-    /// Lets each connection carry `rate` bytes a second from `from` to `to`; `None`: any number.
+    /// Limits each connection from `from` to `to` to `rate` bytes per second. `None` removes the
+    /// limit.
     pub fn set_rate(self, from: HostId, to: HostId, rate: Option<u64>) {
         self.shared.turn(|wire, turn| {
             turn.tell(from, format!("{rate:?} bytes a second to {to}"));
@@ -111,7 +112,7 @@ impl<'a> WireControl<'a> {
         });
     }
 
-    /// As [`WireControl::break_late`], as soon as there are bytes on their way that can be late.
+    /// Like [`WireControl::break_late`], but waits until there are bytes in flight to delay.
     pub fn break_late_when_sent(self, from: HostId, to: HostId, late: std::time::Duration) {
         self.shared.turn(|wire, _| wire.late.insert((from, to), late));
     }

@@ -20,7 +20,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// After this many attempts, which take 15 seconds, the dialler gets an error.
 const ATTEMPTS_MAX: u32 = 4;
 
-/// An attempt under way.
+/// A connection attempt in progress.
 pub(crate) struct Dial {
     pub(crate) from: HostId,
     to: HostId,
@@ -28,7 +28,7 @@ pub(crate) struct Dial {
     label: Label,
     attempts: u32,
     outcome: Option<Result<ConnectionId, io::ErrorKind>>,
-    /// The dialler has got the result.
+    /// Whether the result has reached the dialer.
     known: bool,
     pub(crate) waker: Option<Waker>,
 }
@@ -119,7 +119,7 @@ impl Wire {
         }
     }
 
-    /// The dialler no longer waits.
+    /// Cancels a connection attempt that the dialer has abandoned.
     pub(super) fn give_up(&mut self, turn: &mut Turn, id: DialId) {
         let Some(dial) = self.dials.remove(&id) else { return };
         turn.dropped.extend(dial.waker);

@@ -6,7 +6,7 @@ pub(crate) type ConnectionId = u64;
 /// The number of an attempt to connect.
 pub(crate) type DialId = u64;
 
-/// One of the two ends.
+/// One of the two ends of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     /// The end that connected.

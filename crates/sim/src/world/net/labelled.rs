@@ -7,10 +7,10 @@ use std::sync::Arc;
 use quorate_env::net::Connecting;
 use quorate_env::{Listener, Net};
 
-/// The label of a connection, which its dialler has chosen. Most have 0.
+/// A connection label, which the dialer chooses. Unlabelled connections have 0.
 pub type Label = u16;
 
-/// The network of a process, for a part of it whose connections get a label.
+/// Wraps a process's network so that the connections opened through it carry a label.
 pub struct Labelled(pub Arc<dyn Net>, pub Label);
 
 impl std::fmt::Debug for Labelled {
@@ -29,7 +29,7 @@ impl Net for Labelled {
     }
 }
 
-/// The address that was dialled, and the label.
+/// Splits a dialed address into the plain address and the label.
 pub(super) fn split(addr: &str) -> (&str, Label) {
     let labelled = addr.split_once('#').and_then(|(addr, label)| Some((addr, label.parse().ok()?)));
     labelled.unwrap_or((addr, 0))

@@ -9,10 +9,10 @@ use crate::world::host::HostId;
 use crate::world::overlap::Overlap;
 use crate::world::rng::Chance;
 
-/// One packet in this many is as late as a lost one that was sent again.
+/// One in this many packets is delayed as if it had been lost and retransmitted.
 const LATE_ONE_IN: u64 = 300;
 
-/// From where to where a link is cut, and for the connections with which label. `None`: for all.
+/// A cut link: its source, its target, and the label of the affected connections (`None` for all).
 pub(crate) type Cut = (HostId, HostId, Option<Label>);
 
 struct Pace {
@@ -28,7 +28,7 @@ struct Pace {
 pub(crate) struct Links {
     chance: Chance,
     paces: BTreeMap<(HostId, HostId), Pace>,
-    /// How many cuts each link has.
+    /// The number of overlapping cuts of each link.
     cuts: BTreeMap<Cut, u32>,
 }
 
@@ -38,7 +38,8 @@ impl Links {
         Self { chance, paces: BTreeMap::new(), cuts: BTreeMap::new() }
     }
 
-    /// Each link has its own speed, and so has each direction.
+    /// Returns the speed settings of a link. Each direction of each link has its own random
+    /// latency.
     fn pace(&mut self, from: HostId, to: HostId) -> &mut Pace {
         let chance = &mut self.chance;
         self.paces.entry((from, to)).or_insert_with(|| {
@@ -68,7 +69,7 @@ impl Links {
         self.pace(from, to).rate = rate;
     }
 
-    /// How long `bytes` keep a connection busy.
+    /// Returns the time that a connection needs to transmit `bytes` at the link's rate limit.
     pub(crate) fn busy_for(&mut self, from: HostId, to: HostId, bytes: usize) -> Duration {
         let rate = self.pace(from, to).rate;
         rate.map_or(Duration::ZERO, |rate| Duration::from_micros(bytes as u64 * 1_000_000 / rate))

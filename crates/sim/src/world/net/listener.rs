@@ -11,7 +11,6 @@ use super::stream::SimStream;
 use crate::world::host::Life;
 use crate::world::shared::Shared;
 
-/// A listener.
 pub(crate) struct SimListener {
     pub(crate) shared: Arc<Shared>,
     pub(crate) life: Arc<Life>,

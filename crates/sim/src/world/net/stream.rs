@@ -14,7 +14,6 @@ use crate::world::host::Life;
 use crate::world::lock::lock;
 use crate::world::shared::Shared;
 
-/// A byte stream.
 pub(crate) struct SimStream {
     shared: Arc<Shared>,
     life: Arc<Life>,

@@ -10,12 +10,12 @@ use std::collections::VecDeque;
 use quorate_env::mux::PEER_MAGIC;
 
 const HEADER: usize = 9;
-/// A longer message does not belong to a handshake.
+/// The maximum size of a handshake message. A larger message indicates another protocol.
 const MESSAGE_MAX: usize = 64 * 1024;
-/// The place of the purpose in HELLO, and that of a connection to a shard, which has no frames of
-/// members.
+/// The offset of the purpose field in HELLO, and its value for a node-to-shard connection, which
+/// carries no member frames.
 const FOR_A_SHARD: (usize, u8) = (5, 7);
-/// How many frames are remembered, and the largest size of each.
+/// The number of recent frames to keep for replay. `RECENT_BYTES` limits the size of each.
 const RECENT: usize = 12;
 const RECENT_BYTES: usize = 16 * 1024;
 
@@ -25,11 +25,11 @@ enum Stage {
     /// How many messages of the handshake are still missing.
     Handshake(u8),
     Frames,
-    /// The connection of a client, or of a machine to a shard.
+    /// A client or node-to-shard connection, which is not parsed.
     Foreign,
 }
 
-/// One direction of one connection.
+/// The parser state for one direction of one connection.
 #[derive(Debug)]
 pub(crate) struct Tap {
     stage: Stage,
@@ -75,7 +75,7 @@ impl Tap {
         names
     }
 
-    /// The length of the next part, if it has arrived.
+    /// Returns the length of the next magic, handshake message or frame, if it has fully arrived.
     fn next_len(&mut self) -> Option<usize> {
         let announced = || Some(u32::from_le_bytes(*self.buffer.first_chunk()?) as usize);
         let len = match self.stage {
@@ -100,15 +100,15 @@ impl Tap {
         }
     }
 
-    /// True after a complete frame: another one may follow here.
+    /// Returns true at a frame boundary, where another frame can be inserted.
     pub(crate) fn is_between_frames(&self) -> bool {
         self.stage == Stage::Frames && self.buffer.is_empty()
     }
 }
 
-/// True for Raft messages and for the node crate's own messages. Not for requests that it passes on
-/// for others: these are executed as often as they arrive, and only the transport makes sure that
-/// they arrive once.
+/// Returns true for frames that are safe to duplicate: Raft messages and the node crate's own
+/// messages. Forwarded requests are not, because they are executed each time they arrive and rely
+/// on the transport to deliver them once.
 fn may_repeat(frame: &[u8]) -> bool {
     match (frame.get(HEADER - 1), frame.get(HEADER)) {
         (Some(1), _) => true,

@@ -175,8 +175,8 @@ fn peers_of_a_dead_machine_hear_nothing_until_it_is_back() {
     assert_eq!(connect(&mut world, client, seconds(16)), Some(Some(ErrorKind::TimedOut)));
 }
 
-/// Whether a new process on `client` can connect, and the error if not; `None` when it takes
-/// longer.
+/// Connects from a new process on `client`. Returns `None` if that takes longer than `limit`, and
+/// otherwise the error, if any.
 fn connect(world: &mut World, client: HostId, limit: Duration) -> Option<Option<ErrorKind>> {
     let outcome = Rc::new(RefCell::new(None));
     let seen = Rc::clone(&outcome);

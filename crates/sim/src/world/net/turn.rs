@@ -8,7 +8,7 @@ use super::event::WireEvent;
 use crate::world::host::HostId;
 use crate::world::time::SimTime;
 
-/// Actions that follow from a change in the network. They are done once its lock is free.
+/// The actions that result from a network operation. They run after the network's lock is released.
 pub(crate) struct Turn {
     pub(super) now: SimTime,
     pub(super) later: Vec<(Duration, WireEvent)>,

@@ -33,15 +33,15 @@ pub(crate) struct Wire {
     pub(super) dials: BTreeMap<DialId, Dial>,
     pub(super) connections: BTreeMap<ConnectionId, Connection>,
     next_id: u64,
-    /// For each dialler and target, connections must break as soon as the dialler has sent
-    /// something, which then arrives with this delay.
+    /// The armed `break_late` faults by dialer and target. The connections break as soon as the
+    /// dialer sends bytes, which then arrive with this delay.
     pub(super) late: BTreeMap<(HostId, HostId), Duration>,
-    /// How often that has happened.
+    /// The number of `late` faults that have triggered.
     pub(super) late_breaks: u64,
     /// For each dialler, target and label, frames of a broken connection that will be sent again on
     /// the next one.
     pub(super) repeats: BTreeMap<(HostId, HostId, Label), Vec<u8>>,
-    /// How often that has happened.
+    /// The number of times that frames from `repeats` were resent.
     pub(super) repeated: u64,
     /// How often each host has written to a connection, and how many bytes.
     pub(super) writes: BTreeMap<HostId, (u64, u64)>,
@@ -108,8 +108,8 @@ impl Wire {
         if let Some(plug) = self.plugs.get_mut(&host) {
             plug.powered = true;
         }
-        // Another host may still have a connection to the previous process. It learns the truth
-        // when its next packet is answered.
+        // A peer may still have a connection to the previous process. It receives a reset in
+        // response to its next packet.
         for (id, connection) in &self.connections {
             for side in Side::BOTH {
                 let gone = connection.end(side).host == host && connection.end(side).gone;

@@ -15,7 +15,8 @@ use crate::healing::order;
 use crate::sim::Sim;
 use crate::splits::answer;
 
-/// The prefix `a:` and the databases 3 and 4 form namespace 2. The default namespace is whole.
+/// Creates a cluster in which the prefix `a:` and the databases 3 and 4 form namespace 2. The
+/// default namespace has a single shard.
 fn with_namespace(seed: u64) -> Sim {
     let mut sim = unsharded(seed, EngineKind::Memory);
     split_off(&mut sim, "0/a: 3/ 4/");

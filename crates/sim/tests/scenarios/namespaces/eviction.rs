@@ -77,7 +77,7 @@ fn a_queue_beside_a_full_cache_sees_no_error_while_the_root_and_then_shards_fork
 
 #[test]
 fn a_queue_displaces_the_cache_of_another_shard_while_a_full_node_is_down() {
-    // Under this policy, the queue's part does not depend on the age of the cache keys.
+    // Under this policy, the queue's share of memory does not depend on the age of the cache keys.
     let sim = &mut with_cache_list(2, "allkeys-random");
     write_many(sim, "c:{a}", VALUES_MAX);
     sim.run_for(2 * SECOND);

@@ -16,7 +16,7 @@ use crate::healing::order;
 use crate::memory::{LIMIT, is_oom};
 use crate::sim::Sim;
 
-/// Writes a value of which 16 take a MiB.
+/// Writes a value of about 1/16 MiB.
 const PRODUCE: &str = "SETRANGE KEY 65000 x";
 /// Writes the same value after a deletion, which permits the use of the workers' reserve.
 const WORK: &str = "EVAL redis.call('DEL',KEYS[1]);redis.call('SETRANGE',KEYS[1],65000,'x') 1 KEY";

@@ -27,7 +27,7 @@ use crate::queues::Connection;
 use crate::sim::{Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// What is free on a small disk.
+/// The free space on a small disk.
 const SMALL_DISK_BYTES: u64 = 8 << 20;
 
 const WRITES: [&[&str]; 10] = [
@@ -49,7 +49,7 @@ struct Archived {
 }
 
 impl Archived {
-    /// Three nodes that cut their logs often, after their first backup.
+    /// Starts three nodes that compact their logs often, and waits for their first backup.
     fn new(seed: u64) -> Self {
         let place = Place::default();
         let look = move |spec: &mut NodeSpec| {
@@ -86,7 +86,7 @@ impl Archived {
         let has_it = |it: &ArchiveStatus| {
             it.restorable.is_some_and(|(_, to)| to.index >= index) && it.end.unwrap().index >= index
         };
-        // After a gap it takes longer than `until` waits.
+        // Poll here, because archiving after a gap takes longer than `until` waits.
         for _ in 0..600 {
             if self.sim.statuses().iter().all(|it| has_it(of(it))) {
                 return index;
@@ -111,7 +111,7 @@ impl Archived {
     fn shrink_disks(&mut self) {
         (1..=3)
             .for_each(|number| self.sim.world.disk(self.sim.host(number)).fill(SMALL_DISK_BYTES));
-        // The largest recent measurement counts.
+        // Wait, because nodes use the largest recent measurement of their disk.
         self.sim.run_for(45 * SECOND);
     }
 
@@ -125,7 +125,8 @@ impl Archived {
             .map(|cluster| cluster.root)
     }
 
-    /// The state at `target` must be one that the cluster has had.
+    /// Restores the state at `target`, and checks that its digest matches the cluster's at that
+    /// index.
     fn checked(&self, target: Target) -> Result<Built, String> {
         let built =
             self.state_at(target, &mut Vec::new()).map_err(|it| format!("{target:?}: {it}"))?;
@@ -156,7 +157,7 @@ impl Archived {
         ensure(is_true, || format!("the status has {from:?} to {to:?}, the place {spans:?}"))
     }
 
-    /// No restore may get past entries that are gone.
+    /// Checks that a restore cannot skip over entries whose archive file is missing.
     fn check_missing_file(&self, chance: &mut Chance) -> Verdict {
         let cluster = self.cluster();
         let runs =
@@ -173,7 +174,7 @@ impl Archived {
             Err(ArchiveError::Unreachable(text)) => {
                 ensure(text.contains("nearest possible"), || text)
             }
-            // A backup may be of that very entry.
+            // The restore may succeed only if a backup was taken at exactly that entry.
             other => ensure(built.entries == 0, || format!("without entry {index}: {other:?}")),
         }
     }
@@ -207,7 +208,8 @@ fn restart_all(sim: &mut Sim) {
     (1..=3).for_each(|number| sim.start(number));
 }
 
-/// In one seed of four, the destination is down for longer than the logs can wait.
+/// Runs one seed. In one of four seeds, the backup location is down for longer than the nodes can
+/// retain their logs.
 fn play(seed: u64) -> Verdict {
     let (mut chance, mut it) = (Chance::new(seed, "archive"), Archived::new(seed));
     let (is_over, overflows) = (Rc::new(Cell::new(false)), seed % 4 == 3);
@@ -256,7 +258,8 @@ fn a_member_that_missed_the_first_upload_leaves_no_gap() {
     play(20_270_109).unwrap();
 }
 
-/// The old cluster has given revisions up to the end of its archive, not only up to the target.
+/// Checks that a restored cluster's revisions start above the end of the archive. The old cluster
+/// has issued revisions up to that end, not only up to the restore target.
 fn jump(seed: u64) -> Verdict {
     let mut it = Archived::new(seed);
     let (target, last, mut backup) = (it.archive_a_write(), it.archive_a_write(), Vec::new());

@@ -11,7 +11,7 @@ use super::{SHARDS, Verdict, check_seeds, ensure, recover, strike};
 use crate::memory::{is_oom, limited_with_shards};
 use crate::sim::is_not_applied;
 
-/// Sends a pipeline through a follower, and strikes while it is under way.
+/// Sends a pipeline through a follower, and injects a fault while the pipeline is in progress.
 fn play(seed: u64, shards: u16) -> Verdict {
     let mut chance = Chance::new(seed, "batches");
     let (mut sim, _) = limited_with_shards(EngineKind::Memory, shards);
@@ -22,7 +22,7 @@ fn play(seed: u64, shards: u16) -> Verdict {
         let follower = (sim.leader().unwrap() + chance.below(2)) % 3 + 1;
         let names = Vec::from_iter((0..80).map(|nth| nth.to_string()));
         let commands = Vec::from_iter(names.iter().map(|name| match chance.below(4) {
-            // It never fits, so an entry ends before it.
+            // This write always exceeds the memory limit, so a log entry ends before it.
             0 => vec!["SETRANGE", large, "30000000", "x"],
             1 => vec!["LLEN", key],
             _ => vec!["RPUSH", key, name],
@@ -42,7 +42,8 @@ fn play(seed: u64, shards: u16) -> Verdict {
     Ok(())
 }
 
-/// `replies` end early if the node has closed the connection.
+/// Checks the replies against the final `list`. `replies` is shorter than `commands` if the node
+/// closed the connection.
 fn judge(commands: &[Vec<&str>], replies: &[Frame], list: &[Frame]) -> Verdict {
     let mut len = 0;
     for (nth, command) in commands.iter().enumerate() {
@@ -55,7 +56,7 @@ fn judge(commands: &[Vec<&str>], replies: &[Frame], list: &[Frame]) -> Verdict {
             (_, Some(reply)) if is_not_applied(reply) => !is_applied,
             (_, Some(Frame::Error(text))) => text.starts_with("UNKNOWN"),
             (name, Some(reply)) => {
-                // A write with an unknown outcome has no place in the order.
+                // A write with an unknown outcome has no known position in the order.
                 let is_sure = !replies[..nth].iter().any(is_unknown);
                 (name == "LLEN" || is_applied)
                     && (!is_sure || *reply == Frame::Int(len.try_into().unwrap()))

@@ -18,15 +18,16 @@ use crate::memory::{LIMIT, RESERVE, is_oom, limited};
 use crate::sim::{Asked, Sim};
 
 const ROUNDS: usize = 25;
-/// The longest that replies of megabytes take.
+/// The maximum time for a reply of several megabytes.
 const PATIENCE: Duration = Duration::from_secs(5);
 const LISTS: [Key; 4] = ["a", "b", "c", "d"];
 const STRINGS: [Key; 4] = ["s", "t", "u", "v"];
-/// A little below sizes that an allocator has, so the model's count is near the engine's.
+/// The sizes of large elements. They are just below allocator size classes, so that the model's
+/// byte count is close to the engine's.
 const LARGE: [u64; 3] = [250_000, 500_000, 1_000_000];
-/// By how much the two counts may differ.
+/// The allowed difference between the model's and the engine's byte counts.
 const SLACK: u64 = 800_000;
-/// Runs the commands in its arguments, each behind its number of words.
+/// Runs the commands in its arguments, each preceded by its number of words.
 const SCRIPT: &str = "local replies, at = {}, 1
     while ARGV[at] do
         replies[#replies + 1] = redis.call(unpack(ARGV, at + 1, at + ARGV[at]))
@@ -47,7 +48,7 @@ enum Form {
 struct Request(Form, Vec<Command>);
 
 impl Request {
-    /// What is sent for it. The last reply is that of the request.
+    /// Returns the commands to send. The last command's reply is the reply to the request.
     fn lines(&self) -> Vec<Vec<String>> {
         let line = |line: &str| Vec::from_iter(line.split(' ').map(String::from));
         let each = self.1.iter().map(Command::words);
@@ -71,24 +72,25 @@ struct Play {
     model: Model,
     /// The blocked clients without a reply yet, by their numbers in the model.
     blocked: BTreeMap<usize, Asked>,
-    /// How many elements and clients there have been.
+    /// The number of elements and clients created so far, which makes their names unique.
     names: usize,
-    /// The most bytes that the model has had in this round. What a write frees counts only from the
-    /// next entry on, and a whole list when housekeeping has removed it.
+    /// The model's peak size in this round. Memory that a write frees counts only from the next
+    /// entry on, and that of a whole list only after background cleanup has removed it.
     peak: u64,
-    /// The fewest.
+    /// The model's minimum size in this round.
     low: u64,
-    /// Where the reserve begins: at the limit, unless one entry may have gone from there to beyond
-    /// the ceiling.
+    /// The size at which the reserve begins. This is the memory limit, unless a single entry may
+    /// have taken the size from there to beyond the limit plus the reserve.
     reserve_from: u64,
-    /// One element in so many is large. With `None` none is, and the store stays far from its
-    /// limit.
+    /// One in this many elements is large. With `None`, no element is, and the store stays far
+    /// below its memory limit.
     large_in: Option<u64>,
-    /// A round has only some kinds of commands and requests. With all of them, nearly every entry
-    /// would get a trial.
+    /// The kinds of commands in this round. With all kinds, nearly every entry would be executed
+    /// speculatively first.
     kinds: Vec<u64>,
     forms: Vec<Form>,
-    /// Blocked moves lead to awaited keys, so with them few pushes go without a trial.
+    /// Whether clients block in moves. Moves write to keys that others wait for, so few pushes then
+    /// avoid speculative execution.
     has_moves: bool,
     /// A leader with the disk engine also counts deleted data, so it may refuse any growth.
     counts_files: bool,
@@ -111,7 +113,7 @@ impl Play {
         Element(format!("e{}", self.names), len)
     }
 
-    /// Mostly about the list `near`, so that the commands of a round meet.
+    /// Generates a command, usually on the list `near`, so that the commands of a round interact.
     fn command(&mut self, form: Form, near: Key) -> Command {
         let (from, to) = self.two_lists();
         let (key, other) = if self.chance.one_in(3) { (from, to) } else { (near, to) };
@@ -122,7 +124,7 @@ impl Play {
             }
             6 | 7 => Command::PushIfExists(key, self.element()),
             8 | 9 => Command::Move(other, key),
-            // Its error would end a script.
+            // A failing RENAME would abort a script.
             10 if form != Form::Script => Command::Rename(other, key),
             11 => Command::Copy(other, key),
             12 | 13 if self.large_in.is_some() => {
@@ -140,7 +142,7 @@ impl Play {
         Request(form, (0..count).map(|_| self.command(form, near)).collect())
     }
 
-    /// A client begins to wait, after all others.
+    /// Starts a blocking command on a new client, which waits behind all other blocked clients.
     fn block(&mut self, kinds: Range<u64>) -> Verdict {
         let (from, to) = self.two_lists();
         let wait = match self.chance.within(kinds) {
@@ -159,7 +161,7 @@ impl Play {
     }
 
     fn round(&mut self) -> Verdict {
-        // So many moves in a row that the entry of their push has no space for all of them.
+        // Block so many chained moves that they do not all fit into the log entry of their push.
         if self.has_moves && self.chance.one_in(5) {
             let deletions = LISTS.map(|key| Request(Form::Alone, vec![Command::Delete(key)]));
             self.send(&deletions)?;
@@ -193,7 +195,8 @@ impl Play {
         })
     }
 
-    /// Takes the model through `requests`, and the clients that each of them serves.
+    /// Applies `requests` to the model and checks their replies, and those of the blocked clients
+    /// that each request unblocks.
     fn judge(&mut self, requests: &[Request], replies: &[Frame]) -> Verdict {
         self.sim.run_for(Duration::from_millis(60));
         let mut requests = requests.iter().zip(replies);
@@ -205,7 +208,8 @@ impl Play {
                 let reply = self.reply_to(number);
                 if reply.as_ref().is_some_and(is_oom) {
                     self.judge_refusal(used, self.model.written - written, false)?;
-                    // From here on, other writes take turns with the clients.
+                    // From here on, other writes interleave with the blocked clients, so reload the
+                    // model.
                     return self.read_the_model();
                 }
                 let reply = reply.as_ref().map(plain);
@@ -253,7 +257,8 @@ impl Play {
         ensure(self.model.used() <= most, || format!("leaves {} bytes", self.model.used()))
     }
 
-    /// What fits alone must not be refused, whatever was sent with it.
+    /// Checks that an OOM error is justified. A request that fits on its own must not be refused,
+    /// regardless of what was sent with it.
     fn judge_refusal(&self, used: u64, written: u64, needs_free_space: bool) -> Verdict {
         let fits = used + self.model.dropped + written + SLACK < LIMIT + RESERVE
             && (self.peak + SLACK < LIMIT || !needs_free_space);
@@ -299,7 +304,7 @@ fn play(seed: u64) -> Verdict {
     let mut chance = Chance::new(seed, "lists");
     let counts_files = seed % 8 >= 6;
     let (mut sim, _) = limited(if counts_files { EngineKind::Disk } else { EngineKind::Memory });
-    // No late messages between members, so a ticket is handed in before the next round.
+    // Use fixed latencies, so that a blocked client is registered before the next round.
     for one in 1..=3 {
         sim.world.wire().set_distance(
             sim.host(one),

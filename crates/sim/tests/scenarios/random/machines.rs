@@ -16,16 +16,17 @@ use crate::healing::{TICK, in_zones, members, order, slowly};
 use crate::sim::{Sim, ok};
 
 const HOSTS: u64 = 8;
-/// Several elections with split votes.
+/// The maximum time without a leader, which allows for several elections with split votes.
 const LEADERLESS_MAX: Duration = Duration::from_secs(20);
 
 struct Fleet {
     sim: Sim,
     chance: Chance,
     replace_after: Duration,
-    /// The hosts whose machines run.
+    /// The hosts whose nodes are running.
     running: Vec<u64>,
-    /// A voter whose name comes back has lost its data, and so its vote until it has caught up.
+    /// The minimum expected number of voters. A voter whose name is reused has lost its data, and
+    /// cannot vote until it has caught up.
     voters_min: usize,
     led_at: SimTime,
     leader: u64,
@@ -66,7 +67,7 @@ impl Fleet {
         members(&self.sim)
     }
 
-    /// Lets time pass, and looks as often as the leader can change the members.
+    /// Runs for `time`, and checks the voters as often as the leader can change the membership.
     fn watch_for(&mut self, time: Duration) -> Verdict {
         let until = self.sim.world.now() + time;
         self.sim.world.forget_steps();
@@ -106,7 +107,7 @@ impl Fleet {
         self.running.push(number);
     }
 
-    /// Waits until three running machines vote, and all others are spares.
+    /// Waits until three running nodes are voters, and all others are spares.
     fn heal(&mut self) -> Verdict {
         for _ in 0..40 {
             self.watch_for(self.replace_after / 4)?;
@@ -136,7 +137,7 @@ impl Fleet {
         self.heal()
     }
 
-    /// In the end the policy takes at most a few steps, with pauses; then nothing moves any more.
+    /// Checks that the member policy takes at most a few more steps, and then changes nothing.
     fn rest(&mut self) -> Verdict {
         let places = |sim: &Sim| {
             let votes = BTreeMap::from_iter(members(sim).into_iter().map(|it| (it.id, it.voter)));
@@ -154,7 +155,7 @@ impl Fleet {
     }
 }
 
-/// Replaces machines for `time`, and checks that all acknowledged keys are left.
+/// Replaces nodes for `time`, and checks that all acknowledged keys still exist.
 fn play(seed: u64, shards: u16, replace_after: Duration, time: Duration) -> Result<Fleet, String> {
     let mut fleet = Fleet::new(seed, shards, replace_after);
     if seed % 4 < 2 {

@@ -64,7 +64,7 @@ impl Command {
         line.split(' ').map(String::from).collect()
     }
 
-    /// A full store refuses it.
+    /// Returns true if a store at its memory limit refuses this command.
     pub(super) fn needs_free_space(&self) -> bool {
         matches!(self, Self::Push(..) | Self::PushIfExists(..) | Self::Copy(..) | Self::Fill(..))
     }
@@ -100,9 +100,9 @@ impl Wait {
 pub(super) struct Model {
     pub(super) lists: BTreeMap<Key, VecDeque<Element>>,
     pub(super) strings: BTreeMap<Key, u64>,
-    /// By their numbers, so the oldest is first.
+    /// The blocked clients by number, so the oldest is first.
     pub(super) waiting: BTreeMap<usize, Wait>,
-    /// All bytes that were ever written, also those that were only moved.
+    /// The total bytes written, including those that were only moved.
     pub(super) written: u64,
     /// The bytes of lists that were deleted or replaced as a whole.
     pub(super) dropped: u64,

@@ -90,7 +90,8 @@ fn draw_plan(chance: &mut Chance) -> Vec<Namespace> {
     plan
 }
 
-/// Returns an application for each whole namespace, and for each shard of a spread namespace.
+/// Returns an application for each single-shard namespace, and for each shard of a spread
+/// namespace.
 fn applications(plan: &[Namespace]) -> Vec<Application> {
     let mut all = Vec::new();
     for namespace in (0..plan.len()).map(Some).chain([None]) {

@@ -21,20 +21,20 @@ use crate::sim::{Sim, ok};
 const TRANSFER: &str =
     "redis.call('DECRBY', KEYS[1], ARGV[1]) redis.call('INCRBY', KEYS[2], ARGV[1])
     return redis.call('GET', KEYS[1]) + redis.call('GET', KEYS[2])";
-/// Writes a key of two fields that may be evicted, so that about thirty fill the store.
+/// Writes an evictable hash with two fields. About thirty such keys fill the store.
 const CACHE: &str = "redis.call('HSET', KEYS[1], 'a', string.rep('v', 250000), 'b', 'v')
     return redis.call('EXPIRE', KEYS[1], 9000)";
 
 #[derive(Debug, Default)]
 struct Book {
     wrong: Vec<String>,
-    /// How often each kind of client has checked its promise.
+    /// How often each kind of client has checked its guarantee.
     checked: BTreeMap<&'static str, u64>,
     names: u64,
-    /// The acknowledged entries of the stream, and those that a consumer has got.
+    /// The acknowledged stream entries. `delivered` holds those that a consumer has received.
     added: BTreeSet<String>,
     delivered: BTreeSet<String>,
-    /// The acknowledged keys of the cache, and those that were found missing later.
+    /// The acknowledged cache keys. `evicted` holds those that were later found missing.
     cached: Vec<String>,
     evicted: BTreeSet<String>,
     /// The two keys of the transfers.
@@ -60,7 +60,7 @@ fn items(frame: &Frame) -> &[Frame] {
 }
 
 impl Client {
-    /// `None` after any failure. The client then begins again with a new connection.
+    /// Sends a command. Returns `None` after any failure, and the client then reconnects.
     async fn ask(&mut self, words: &[&str]) -> Option<Frame> {
         self.connection.ask(words).await.filter(|reply| !matches!(reply, Frame::Error(_)))
     }
@@ -194,7 +194,7 @@ fn play(seed: u64, shards: u16) -> Verdict {
         start_client(&mut sim, node, kind, Rc::clone(&book));
     }
     for round in 0..5 {
-        // The leader of each group has its turn.
+        // Target the leader of each Raft group in turn.
         sim.group = ShardId(round % (shards + 1));
         sim.run_for(chance.duration(Duration::from_millis(600)..Duration::from_millis(1500)));
         let applied = sim.statuses().iter().map(|it| it.applied).max().unwrap();

@@ -21,16 +21,16 @@ use crate::sim::{Sim, ok};
 const SECOND: Duration = Duration::from_secs(1);
 const LIMIT: u64 = 16 << 20;
 const VALUE_BYTES: usize = 64 << 10;
-/// So many values would take all of [`LIMIT`].
+/// The number of values that would use all of [`LIMIT`].
 const FULL: usize = 256;
-/// With so many, a tenth of it is still free, as the manual asks.
+/// The number of values that still leaves a tenth of the memory free, as the manual recommends.
 const ROOMY: usize = FULL * 85 / 100;
-/// No cache that had to evict is left with fewer. A split may leave half of that.
+/// The minimum number of values that remain after eviction. A split may leave half as many.
 const KEPT_MIN: usize = FULL * 2 / 3;
 const LASTING_MAX: usize = FULL * 5 / 8;
-/// They outnumber the values, and take next to nothing.
+/// The number of small keys, which outnumber the values but use almost no memory.
 const SMALL_KEYS: usize = 3_000;
-/// Between two writes. A faster writer may have to wait until other shards have evicted.
+/// The pause between two writes. A faster writer may have to wait until other shards have evicted.
 const PAUSE: Duration = Duration::from_millis(10);
 const TAGS: usize = 6;
 const STEPS: usize = 24;
@@ -40,13 +40,13 @@ struct Cache {
     chance: Chance,
     shards: u16,
     machines: u64,
-    /// The machine that is down or cut off.
+    /// The node that is down or partitioned.
     away: Option<u64>,
-    /// With a `volatile` policy.
+    /// Whether the eviction policy is a `volatile` one, which spares keys without a TTL.
     spares_lasting: bool,
-    /// The keys that were there after the last step, and those written since.
+    /// The keys that existed after the last step, and those written since.
     keys: BTreeSet<String>,
-    /// Those of them without a TTL.
+    /// The subset of `keys` without a TTL.
     lasting: BTreeSet<String>,
     written: usize,
 }
@@ -89,14 +89,14 @@ impl Cache {
         self.keys.iter().filter(|key| key.starts_with(&tag)).take(count).cloned().collect()
     }
 
-    /// A machine that clients can use.
+    /// Picks a node that is neither down nor partitioned.
     fn some_machine(&mut self) -> u64 {
         let near = Vec::from_iter((1..=self.machines).filter(|it| self.away != Some(*it)));
         near[self.chance.index(near.len())]
     }
 
-    /// Writes to one hash tag, one key at a time. In a full cache, one write may be refused: a late
-    /// report can keep the other shards from making room in time.
+    /// Writes keys with one hash tag, one at a time. A full cache may refuse one write, because a
+    /// late memory report can keep the other shards from evicting in time.
     fn write(&mut self) -> Verdict {
         let (tag, count) = (self.chance.index(TAGS), 1 + self.chance.index(FULL * 3 / 4));
         let (number, value) = (self.some_machine(), "x".repeat(VALUE_BYTES));
@@ -123,7 +123,7 @@ impl Cache {
         Ok(())
     }
 
-    /// Sends `command` with some keys of one hash tag, at most `count`, and returns those.
+    /// Sends `command` for up to `count` keys of one hash tag, and returns those keys.
     fn change(&mut self, command: &str, count: usize) -> Vec<String> {
         let (mut keys, number) = (self.some_keys(), self.some_machine());
         keys.truncate(count);
@@ -133,10 +133,10 @@ impl Cache {
         keys
     }
 
-    /// Writes keys without a TTL again. That needs no room, so none may be refused.
+    /// Overwrites keys without a TTL. That needs no additional memory, so no write may be refused.
     fn overwrite(&mut self) -> Verdict {
         let (number, value) = (self.some_machine(), "y".repeat(VALUE_BYTES));
-        // Any other policy may evict them meanwhile.
+        // Any policy that is not `volatile` may evict these keys meanwhile.
         let keys = self.lasting.iter().filter(|_| self.spares_lasting);
         keys.cycle().take(FULL / 2).try_for_each(|key| {
             self.sim.run_for(PAUSE);
@@ -161,7 +161,8 @@ impl Cache {
         }
     }
 
-    /// The data change while a machine is down or cut off. Its members come back one by one.
+    /// Changes the data while a node is down or partitioned, and then reconnects its replicas one
+    /// by one.
     fn miss_writes(&mut self) -> Verdict {
         let (victim, mut groups) = (self.some_machine(), Vec::from_iter(0..=self.shards));
         self.away = Some(victim);
@@ -169,7 +170,7 @@ impl Cache {
         if self.chance.one_in(2) {
             self.sim.stop(victim, Kill::Power);
         }
-        // For 30 seconds the machine counts with what it held.
+        // A missing node's last reported memory usage counts for 30 seconds.
         self.sim.run_for(35 * SECOND);
         if !self.chance.one_in(4) {
             self.flush();
@@ -185,7 +186,8 @@ impl Cache {
         Ok(())
     }
 
-    /// Returns what it has done, and how many copies of the keys that may have needed.
+    /// Performs a random step. Returns its name, and how many copies of the keys it may have
+    /// needed.
     fn step(&mut self) -> Result<(&'static str, usize), String> {
         match self.chance.below(20) {
             0 => {
@@ -204,7 +206,7 @@ impl Cache {
                 for key in self.change("EXPIRE KEY 99999", FULL) {
                     self.lasting.remove(&key);
                 }
-                // For ten seconds they may still count as keys without a TTL.
+                // The keys may still count as keys without a TTL for ten seconds.
                 self.sim.run_for(10 * SECOND);
                 Ok(("EXPIRE", 1))
             }
@@ -227,7 +229,7 @@ impl Cache {
                 Ok(("a restart of all", 1))
             }
             8 | 9 => self.miss_writes().map(|()| ("writes that a machine misses", 1)),
-            // A split that has no room for its copy may evict, or refuse writes.
+            // A split without enough memory for its copy may evict keys or refuse writes.
             10 | 11 if self.lasting.len() < FULL / 8 => {
                 let answer = order(&mut self.sim, &format!("GROW {}", self.shards + 1));
                 self.shards += u16::from(answer == ok());
@@ -245,7 +247,7 @@ impl Cache {
         }
     }
 
-    /// Looks at what is left after a step that had `copies` of the keys.
+    /// Checks which keys remain after a step that needed `copies` copies of the keys.
     fn check(&mut self, copies: usize) -> Verdict {
         self.sim.run_for(SECOND);
         comes_to_rest_with(&mut self.sim, self.shards);

@@ -23,14 +23,14 @@ use tokio::sync::mpsc;
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) files: BTreeMap<String, Vec<u8>>,
-    /// While it is there, some calls fail, before or after their effect.
+    /// If set, some calls fail, either before or after they take effect.
     pub(crate) faults: Option<Chance>,
     pub(crate) is_down: bool,
-    /// The nodes whose errands hang.
+    /// The nodes whose archive requests hang.
     pub(crate) hanging: Vec<u64>,
     /// Makes the leader back up, although there is no gap.
     pub(crate) wants_backup: bool,
-    /// Every gap that a status has shown.
+    /// Every archive gap that a node's status has reported.
     pub(crate) reported: Vec<Gap>,
 }
 
@@ -67,7 +67,8 @@ impl Place {
         env.tasks.spawn(Box::pin(self.clone().back_up_for(spec.clone(), node.clone())));
     }
 
-    /// Carries out the errands of node `number`, some of them late, or with a late answer.
+    /// Serves the archive requests of node `number`, and randomly delays some requests or
+    /// responses.
     async fn store_for(self, number: u64, env: Env, mut errands: mpsc::Receiver<Errand>) {
         let hang = || env.clock.sleep(Duration::from_millis(env.rng.below(15_000)));
         while let Some(mut errand) = errands.recv().await {
@@ -77,7 +78,8 @@ impl Place {
             while self.contents().hanging.contains(&number) {
                 env.clock.sleep(Duration::from_millis(100)).await;
             }
-            // The simulator has one thread, so the call must find all pieces there.
+            // The simulator has one thread, so all chunks must be buffered before the blocking
+            // call.
             if let Errand::Store { pieces, .. } = &mut errand {
                 let (sender, all) = mpsc::channel(1 << 16);
                 while let Some(piece) = pieces.recv().await {
@@ -106,7 +108,7 @@ impl Place {
                 || archive.gap.is_some()
                 || self.contents().wants_backup;
             if is_due && (status.role == Role::Leader || archive.shard_of_gap.is_some()) {
-                // If it fails, it is still due.
+                // Ignore failures, because a failed backup stays due and is retried.
                 self.back_up(&spec, &*api, &node, backup.version, backup.history)
                     .await
                     .unwrap_or_default();

@@ -200,7 +200,8 @@ impl Client {
         commands
     }
 
-    /// Sends all `operations` before reading any reply. The checker demands their order.
+    /// Sends all `operations` before reading any reply. The checker requires them to take effect in
+    /// this order.
     async fn pipeline(&mut self, operations: Vec<Vec<Command>>) {
         let mut pending = Vec::new();
         for commands in operations {

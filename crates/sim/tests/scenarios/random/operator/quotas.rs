@@ -44,8 +44,8 @@ pub(super) fn change(fleet: &mut Fleet, chance: &mut Chance) {
     fleet.send_words(chance, &["QUOTA", size, &prefix]);
 }
 
-/// After a large write, a namespace rejects the next write exactly if the layout limits that
-/// namespace to less. Runs without any quota are skipped.
+/// Checks that, after a large write, a namespace rejects the next write if and only if its quota is
+/// smaller than that write. Runs without any quota are skipped.
 pub(super) fn are_enforced(fleet: &mut Fleet) -> Verdict {
     let layout = fleet.sim.cluster.watch().layout().unwrap_or_default();
     if layout.quotas.is_empty() {
