@@ -26,7 +26,7 @@ impl Host for Counter {
 }
 
 const NOTHING: &str = "return 1";
-/// As rate limiters have it.
+/// A typical rate limiter script.
 const LIMITER: &str = "
 local current = redis.call('INCRBY', KEYS[1], ARGV[2])
 if tonumber(current) == tonumber(ARGV[2]) then
@@ -47,7 +47,7 @@ const HUNDRED: &str = "for i = 1, 100 do redis.call('HSET', KEYS[1], i, ARGV[1])
     reason = "a benchmark measures and prints"
 )]
 fn measure(name: &str, rounds: u32, mut run: impl FnMut() -> Result<Reply, Halt>) {
-    // The fastest of some batches: others may use the machine, too.
+    // Take the fastest of several batches, because other processes may use the machine too.
     let batch = || {
         let begin = Instant::now();
         for _ in 0..rounds {

@@ -7,7 +7,7 @@ use mlua::{Lua, Table, Value};
 use crate::failure::Raised;
 use crate::run::Run;
 
-/// The library.
+/// Creates the `bit` library table.
 pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     let one = |name: &'static str, operation: fn(u32) -> u32| {
@@ -64,7 +64,7 @@ fn bits(lua: &Lua, args: &[Value], position: usize, name: &str) -> mlua::Result<
     Ok(number.round_ties_even().rem_euclid(RANGE) as u32)
 }
 
-/// Lua's numbers are signed.
+/// Reinterprets `bits` as signed, because LuaBitOp returns signed 32-bit results.
 fn signed(bits: u32) -> i32 {
     bits.cast_signed()
 }

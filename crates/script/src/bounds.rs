@@ -7,13 +7,14 @@ use memchr::memmem;
 
 /// Names up to this length add little to a function's bytecode.
 const SHORT_NAME_BYTES: usize = 64;
-/// What the compiler allocates at least for each upvalue of a function.
+/// The minimum number of bytes that the compiler allocates for each upvalue of a function.
 const UPVALUE_BYTES: usize = 12;
 
-/// No string constant of `text` is longer. A name or a quoted string ends with its line, unless
-/// that ends with a backslash. A long string ends at `]]`.
+/// Returns an upper bound for the length of any string constant in `text`. A name or a quoted
+/// string ends with its line, unless the line ends with a backslash. A long string ends at `]]`.
 pub(crate) fn constant_bytes(text: &[u8]) -> usize {
-    // Few scripts have long strings with a level, which end elsewhere.
+    // Long strings with a level, such as `[=[`, end elsewhere. They are rare, so use the whole
+    // length.
     if memmem::find(text, b"[=").is_some() {
         return text.len();
     }
@@ -32,8 +33,9 @@ pub(crate) fn constant_bytes(text: &[u8]) -> usize {
     longest
 }
 
-/// About the most bytes of the bytecode of `text`, for which the compiler has `allocated` so many.
-/// The VM holds the name of an upvalue once, but bytecode repeats it for each nested function.
+/// Returns an approximate upper bound for the bytecode size of `text`, given the bytes that the
+/// compiler has `allocated`. The VM stores an upvalue's name once, but bytecode repeats it for each
+/// nested function.
 pub(crate) fn bytecode_bytes(text: &[u8], allocated: usize) -> usize {
     let words = text.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_');
     let mut seen = BTreeSet::new();

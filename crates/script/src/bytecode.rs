@@ -8,10 +8,10 @@
 //! variable then follows directly from the instructions. Code that the analysis does not understand
 //! is treated as stateful, which makes calls slower but never incorrect.
 
-/// What the bytecode of a library tells.
+/// The results of analyzing a library's bytecode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Findings {
-    /// No function can change what the top level has made.
+    /// Whether no function can modify the values that the top-level code has created.
     pub(crate) is_stateless: bool,
     /// The length of the longest string constant.
     pub(crate) constant_bytes: usize,
@@ -26,7 +26,7 @@ pub(crate) fn examine(dump: &[u8]) -> Findings {
     examined.unwrap_or(Findings { is_stateless: false, constant_bytes: dump.len() })
 }
 
-/// The numbers of Lua's `lopcodes.h`.
+/// The opcodes, as numbered in Lua's `lopcodes.h`.
 const MOVE: u32 = 0;
 const LOADK: u32 = 1;
 const LOADBOOL: u32 = 2;
@@ -50,7 +50,7 @@ const CLOSURE: u32 = 36;
 /// Operands below this number name a register, and all others a constant.
 const REGISTERS: usize = 256;
 
-/// `B (9 bits) | C (9) | A (8) | operation (6)`.
+/// A Lua instruction, with the layout `B (9 bits) | C (9) | A (8) | operation (6)`.
 #[derive(Clone, Copy, Debug)]
 struct Instruction(u32);
 
@@ -76,7 +76,8 @@ impl Instruction {
         (self.0 >> 14) as usize
     }
 
-    /// True if it replaces the table in `register` with one of its fields, or with its length.
+    /// Returns true if this instruction replaces the table in `register` with one of its fields, or
+    /// with its length.
     fn looks_into(self, register: usize) -> bool {
         matches!(self.operation(), GETTABLE | LEN) && self.a() == register && self.b() == register
     }
@@ -85,9 +86,9 @@ impl Instruction {
 /// The strongest use that a function, or a function nested in it, makes of an upvalue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
-    /// It reads fields of the value, or does nothing.
+    /// The function at most reads fields of the value.
     LooksInto,
-    /// It takes the value, and may do anything with it.
+    /// The function obtains the value itself, and may do anything with it.
     Takes,
     Assigns,
 }
@@ -133,13 +134,14 @@ enum Held {
     Constant,
     /// The table `redis`.
     Redis,
-    /// A field of it. Its functions call nothing that they are given.
+    /// A field of the table `redis`. Those functions never call a function that is passed to them.
     OfRedis,
     /// The table with this number.
     Table(usize),
 }
 
-/// Follows the top level. `None`: it does something that the check does not understand.
+/// Simulates the top-level code to decide whether the library is stateless. Returns `None` if the
+/// code does something that the analysis does not understand.
 fn is_stateless(top: &Prototype) -> Option<bool> {
     let mut registers = [Held::Constant; REGISTERS];
     let mut captured = [None; REGISTERS];
@@ -158,7 +160,7 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
             GETTABLE => match held(now.b()) {
                 Held::Table(table) => (!*is_nested.get(table)?).then_some(Held::Constant)?,
                 Held::Redis => Held::OfRedis,
-                // Through a string, this may be any function for strings, such as `gmatch`.
+                // Indexing a string may yield any string function, such as `gmatch`.
                 Held::OfRedis | Held::Constant => Held::Constant,
             },
             NEWTABLE => {
@@ -238,7 +240,7 @@ impl<'a> Dump<'a> {
         self.take(bytes).map(<[u8]>::len)
     }
 
-    /// Reads a count, and so many items.
+    /// Reads a count, followed by that many items.
     fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         (0..self.number(Self::INT_BYTES)?).map(|_| item(self)).collect()
     }
@@ -251,7 +253,7 @@ impl<'a> Dump<'a> {
         let code = self.list(|dump| u32::try_from(dump.number(4)?).ok().map(Instruction))?;
         self.list(Self::constant)?;
         let inner = self.list(|dump| dump.prototype()?.uses())?;
-        // For error messages: lines, local variables, names of upvalues.
+        // Skip the debug information: line numbers, local variables and upvalue names.
         self.list(|dump| dump.take(Self::INT_BYTES).map(drop))?;
         self.list(|dump| dump.string().and_then(|_| dump.take(2 * Self::INT_BYTES)).map(drop))?;
         self.list(|dump| dump.string().map(drop))?;

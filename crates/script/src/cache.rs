@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-/// The most entries in a cache. Applications have some dozens of scripts.
+/// The maximum number of cache entries. Applications typically have a few dozen scripts.
 const ENTRIES_MAX: usize = 500;
-/// The most memory for the keys and code in a cache, however high the memory limit of scripts is.
+/// The maximum size of a cache's keys and code, regardless of the memory limit for scripts.
 pub(crate) const BYTES_MAX: usize = 16 * 1024 * 1024;
 
 struct Entry<T> {

@@ -14,13 +14,14 @@ use crate::host::{Host, LogLevel};
 use crate::meter::{COPIED_BYTES_PER_STEP, End, Request, VALUE_STEPS, unlimited};
 use crate::run::Run;
 
-/// Space for the arguments of several calls: one allocation instead of one for each argument.
+/// The size of the buffer that the arguments of several calls share, which avoids one allocation
+/// per argument.
 const BUFFER_BYTES: usize = 2048;
 /// A larger buffer is not kept, because it would not count against any later script's memory limit.
 const KEPT_BYTES_MAX: usize = 32 * 1024;
-/// Most calls have fewer arguments.
+/// The initial capacity of the argument list, which suffices for most calls.
 const USUAL_ARGS: usize = 16;
-/// The longest text of a number.
+/// The maximum length of a formatted number.
 const NUMBER_BYTES_MAX: usize = 32;
 
 /// The cost of a call to the host, without the command itself.
@@ -34,7 +35,7 @@ fn request(value: Option<&Value>) -> Option<Request> {
         .find(|it| it.marker() == *marker)
 }
 
-/// About how much memory a reply takes in Lua.
+/// Estimates the memory that a reply uses as a Lua value.
 fn weight(reply: &Reply) -> usize {
     let of_all = |items: &[Reply]| items.iter().map(weight).sum();
     VALUE_BYTES
@@ -55,7 +56,7 @@ pub(crate) struct HostBridge<'a, H> {
     words: RefCell<Words>,
 }
 
-/// Memory for the arguments of calls. It is used again when the host has let go of them.
+/// The buffers for command arguments, which are reused once the host has released them.
 struct Words {
     buffer: BytesMut,
     args: Vec<Bytes>,
@@ -130,7 +131,8 @@ impl<'a, H: Host> HostBridge<'a, H> {
         error_table(lua, &line)
     }
 
-    /// Gives the host the arguments of a command, or says why Redis would refuse them.
+    /// Converts `values` to command arguments and passes them to `work` along with the host, or
+    /// returns the error with which Redis would refuse them.
     fn with_words<T>(
         &self,
         lua: &Lua,
@@ -179,7 +181,7 @@ impl<'a, H: Host> HostBridge<'a, H> {
     }
 }
 
-/// The arguments of a command, and the most bytes that they take.
+/// Returns the arguments of a command, and an upper bound for their total size.
 fn words_of(values: &MultiValue) -> Result<(Vec<Word>, usize), &'static str> {
     if values.is_empty() {
         return Err("ERR Please specify at least one argument for this redis lib call");

@@ -10,10 +10,10 @@ use crate::failure::{Raised, TOO_LARGE};
 use crate::meter::{COPIED_BYTES_PER_STEP, Meter, TABLE_STEPS, VALUE_STEPS};
 use crate::run::Run;
 
-/// About the memory of a value in a table of Lua, without the bytes of a string.
+/// The approximate size of a value in a Lua table, excluding the bytes of a string.
 pub(crate) const VALUE_BYTES: usize = 64;
 
-/// Bytes on their way into a table.
+/// Bytes that are converted to a Lua string, which is charged to the meter.
 pub(crate) struct LuaBytes<'a, B> {
     pub(crate) bytes: B,
     pub(crate) meter: &'a Meter,
@@ -25,7 +25,7 @@ impl<B: AsRef<[u8]>> IntoLua for LuaBytes<'_, B> {
     }
 }
 
-/// A reply as the script gets to see it.
+/// A command reply that is converted to a Lua value.
 pub(crate) struct LuaReply<'a> {
     pub(crate) reply: &'a Reply,
     pub(crate) resp3: bool,
@@ -129,14 +129,14 @@ struct Conversion<'a> {
     lua: &'a Lua,
     run: &'a Run,
     fields: &'a Fields,
-    /// The estimated size of the reply in an entry, and in memory. Small tables that contain each
-    /// other repeatedly make a large reply.
+    /// The estimated size of the reply in a log entry. `memory_bytes` is its size in memory. Small
+    /// tables that contain each other repeatedly can produce a large reply.
     bytes: usize,
     memory_bytes: usize,
 }
 
 impl Conversion<'_> {
-    /// Counts a part of the reply before it is made.
+    /// Checks the limits and charges for a part of the reply before that part is allocated.
     fn add(&mut self, bytes: usize, memory_bytes: usize) -> mlua::Result<()> {
         self.bytes += bytes;
         self.memory_bytes += memory_bytes;
@@ -153,10 +153,10 @@ impl Conversion<'_> {
         Ok(Bytes::copy_from_slice(&bytes))
     }
 
-    /// Status and error replies are lines.
+    /// Converts the text of a status or error reply, which must be a single line.
     fn line(&mut self, text: &LuaString) -> mlua::Result<String> {
         let bytes = text.as_bytes();
-        // An invalid byte becomes three, and the line is copied once more.
+        // An invalid UTF-8 byte expands to three bytes, and the line is then copied once more.
         self.add(bytes.len(), 6 * bytes.len())?;
         Ok(String::from_utf8_lossy(&bytes).replace(['\r', '\n'], " "))
     }
@@ -190,12 +190,12 @@ impl Conversion<'_> {
                 Ok(value) => items.push(self.reply(&value, nesting)?),
             }
         }
-        // A list with a hole can be much shorter than Lua says.
+        // A list with a hole can be much shorter than the length that Lua reports.
         items.shrink_to_fit();
         Ok(Reply::Array(items))
     }
 
-    /// Converts a table with one of the marking fields.
+    /// Converts a table that has one of the special `Fields`. Returns `None` for a plain list.
     fn marked(&mut self, table: &Table, nesting: usize) -> mlua::Result<Option<Reply>> {
         let [err, ok, double, big_number, verbatim, map, set] = &self.fields.0;
         let get = |name: &LuaString| table.raw_get::<Value>(name).unwrap_or(Value::Nil);

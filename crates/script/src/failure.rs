@@ -9,24 +9,25 @@ use std::fmt;
 
 use mlua::{Error, Lua, Value};
 
-/// The name of our own Lua code. Errors never name it as their place.
+/// The chunk name of the sandbox's own Lua code, which errors never report as their location.
 pub(crate) const SANDBOX_NAME: &str = "=sandbox";
 
-/// Lua's own words for a failed allocation.
+/// Lua's error message for a failed allocation.
 pub(crate) const NO_MEMORY: &str = "not enough memory";
 
-/// The other limits that Redis does not have.
+/// The error messages for the other limits that Redis does not have.
 pub(crate) const TOO_LARGE: &str = "the reply of the script is too large";
 pub(crate) const TOO_MANY: &str = "stack overflow (too many values at once)";
 
-/// Errors and log lines are cut here: they are copied outside of the script's memory.
+/// The length at which errors and log lines are truncated, because their copies do not count
+/// towards the script's memory limit.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
-/// Frames that are searched for the place of an error. Every tail call counts as a frame, and an
-/// endless loop makes millions.
+/// The maximum number of stack frames to search for an error's location. Every tail call counts as
+/// a frame, and an endless loop creates millions.
 const FRAMES_MAX: usize = 64;
 
-/// The part of an error or a log line that is kept.
+/// Truncates an error or log line to `LINE_BYTES_MAX`.
 pub(crate) fn cut(line: &[u8]) -> &[u8] {
     line.get(..LINE_BYTES_MAX).unwrap_or(line)
 }
@@ -34,9 +35,9 @@ pub(crate) fn cut(line: &[u8]) -> &[u8] {
 /// An error that a function written in Rust raises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Raised {
-    /// A table with this text in its field `err`: word and message, as from `redis.call`.
+    /// A table whose `err` field holds this error code and message, as `redis.call` raises it.
     Reply(Vec<u8>),
-    /// A text, as Lua's own functions raise it.
+    /// A plain string, as Lua's own functions raise it.
     Text(Vec<u8>),
     /// The host has ended the script.
     Halted,
@@ -58,14 +59,14 @@ impl Raised {
         Self::Text(NO_MEMORY.into())
     }
 
-    /// A text with the place in the script in front of it, like `luaL_error`.
+    /// Creates an error message prefixed with the current script location, like `luaL_error`.
     pub(crate) fn text(lua: &Lua, message: impl AsRef<[u8]>) -> Error {
         let mut text = place(lua).unwrap_or_default().into_bytes();
         text.extend_from_slice(cut(message.as_ref()));
         Self::Text(text).into()
     }
 
-    /// An argument that a function can't take, like `luaL_argerror`.
+    /// Creates the error for an invalid argument, like `luaL_argerror`.
     pub(crate) fn argument(lua: &Lua, position: usize, function: &str, why: &str) -> Error {
         Self::text(lua, format!("bad argument #{position} to '{function}' ({why})"))
     }
@@ -77,12 +78,12 @@ impl From<Raised> for Error {
     }
 }
 
-/// The error inside of a value that a script has caught.
+/// Extracts the underlying error from an `mlua::Error` that a script has caught.
 pub(crate) fn raised(error: &Error) -> Raised {
     if let Some(raised) = error.downcast_ref::<Raised>() {
         return raised.clone();
     }
-    // An error of mlua: an argument of the wrong type, or a function without its VM.
+    // mlua itself raised the error, for an argument of the wrong type or a function without its VM.
     let cause = match error {
         Error::CallbackError { cause, .. } => cause,
         other => other,
@@ -90,13 +91,13 @@ pub(crate) fn raised(error: &Error) -> Raised {
     match cause {
         Error::MemoryError(_) => Raised::no_memory(),
         Error::StackError | Error::BindError => Raised::Text(TOO_MANY.into()),
-        // Without the traceback that mlua appends.
+        // Drop the traceback that mlua appends.
         Error::RuntimeError(text) => Raised::Text(text.lines().next().unwrap_or_default().into()),
         other => Raised::Text(other.to_string().into()),
     }
 }
 
-/// The text that Redis makes of a raised value.
+/// Formats a raised Lua value as Redis does.
 pub(crate) fn describe(value: &Value) -> Vec<u8> {
     match value {
         Value::Error(error) => match raised(error) {
@@ -126,8 +127,7 @@ fn without_own_place(text: &[u8]) -> &[u8] {
     message().unwrap_or(text)
 }
 
-/// The place from which the running function was called, if a script has called it:
-/// `user_script:3: `.
+/// Returns the script location that called the running function, such as `user_script:3: `.
 fn place(lua: &Lua) -> Option<String> {
     (1..FRAMES_MAX).find_map(|level| {
         let frame = lua.inspect_stack(level, |frame| {
@@ -140,8 +140,8 @@ fn place(lua: &Lua) -> Option<String> {
     })?
 }
 
-/// The place of an error in the script: `@user_script:3`. The error handler calls this, one frame
-/// above the function that raised it.
+/// Returns the script location of an error, such as `@user_script:3`. The error handler calls this
+/// one frame above the function that raised the error.
 pub(crate) fn origin(lua: &Lua) -> Option<String> {
     let mut natives = 0;
     for level in 1..FRAMES_MAX {
@@ -152,7 +152,7 @@ pub(crate) fn origin(lua: &Lua) -> Option<String> {
             let name = String::from_utf8_lossy(cut(name.as_bytes())).into_owned();
             (name, frame.current_line(), source.what == "C")
         })?;
-        // After `return string.gsub(..)`, Lua has forgotten who called.
+        // After a tail call such as `return string.gsub(..)`, Lua does not know the caller.
         if source == SANDBOX_NAME || source == "=(tail call)" {
             continue;
         }
@@ -167,7 +167,7 @@ pub(crate) fn origin(lua: &Lua) -> Option<String> {
     None
 }
 
-/// An argument that must be a number, without its fraction.
+/// Converts an argument to a number, truncating any fraction.
 pub(crate) fn number(
     lua: &Lua,
     given: &Value,

@@ -4,32 +4,32 @@
 use bytes::Bytes;
 use quorate_api::{Reply, ReplyError};
 
-/// Carries out what a script asks for.
+/// Executes the commands of a script, and decides whether the script may continue.
 pub trait Host {
-    /// Carries out a command. An error that is a result is a [`Reply::Error`]; the script may catch
-    /// it.
+    /// Executes a command. A command error is returned as a [`Reply::Error`], which the script may
+    /// catch.
     ///
     /// `Err` ends the script: nothing catches it, not even `pcall`.
     ///
     /// The arguments share one buffer. Copy an argument to keep it for long.
     fn call(&mut self, args: &[Bytes]) -> Result<Reply, Halt>;
 
-    /// `redis.acl_check_cmd`: whether the user may execute this command, which exists.
+    /// Returns whether the user may execute this known command, for `redis.acl_check_cmd`.
     fn may(&self, _args: &[Bytes]) -> bool {
         true
     }
 
-    /// Whether the script may go on. Each call stands for the same amount of work, some tens of
-    /// microseconds, so the host can count calls instead of reading a clock. What the host does in
-    /// [`Host::call`] is not part of it.
+    /// Decides whether the script may continue. Each call represents the same amount of work, a few
+    /// tens of microseconds, so the host can count calls instead of reading a clock. The host's own
+    /// work in [`Host::call`] is not included.
     fn go_on(&mut self) -> Result<(), Halt>;
 
-    /// Decides the numbers of `math.random`, unless the script calls `math.randomseed`.
+    /// Returns the seed for `math.random`, which applies unless the script calls `math.randomseed`.
     ///
-    /// Must: differ between runs of scripts. Counting up is enough.
+    /// Must: differ between script executions. A counter suffices.
     fn seed(&self) -> u64;
 
-    /// `redis.log`.
+    /// Writes a message from `redis.log`.
     fn log(&mut self, level: LogLevel, message: &[u8]);
 }
 
@@ -55,17 +55,17 @@ impl<H: Host + ?Sized> Host for &mut H {
     }
 }
 
-/// Why a script was stopped. Nothing that it has done may take effect. A reason of the host is
-/// returned unchanged.
+/// Why a script was stopped. None of its writes may take effect. A reason that the host has given
+/// is returned unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {
-    /// A client asked to kill it.
+    /// A client asked to kill the script.
     Killed,
-    /// It takes too long for this thread.
+    /// The script runs too long for the current thread.
     TooLong,
-    /// It needs data that are only on the disk.
+    /// The script needs data that is only on disk.
     Cold,
-    /// The state can't be read or written.
+    /// The storage engine failed to read or write the state.
     Engine(String),
     /// The script hit a limit that Redis does not have, such as the memory limit, so its author did
     /// not expect it to stop there. Holds the error for the client.

@@ -21,22 +21,23 @@ use crate::run::Run;
 use crate::sandbox::{self, Sandbox};
 use crate::{bounds, sha1_hex, shebang};
 
-/// Starting and ending a script, and finding it in the cache.
+/// The cost of starting and finishing a script, including its cache lookup.
 const START_STEPS: usize = 2000;
 const COMPARED_BYTES_PER_STEP: usize = 8;
 
 /// The limits of a script.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The memory of a script: its data, the arguments of its calls and its reply. Compiled scripts
-    /// that are kept take up to a quarter of it, and libraries up to an eighth.
+    /// The memory limit for a script's data, its calls' arguments and its reply. Cached compiled
+    /// scripts use up to a quarter of this amount, and cached libraries up to an eighth.
     pub memory_bytes: usize,
-    /// The most for the kept scripts, and for the libraries, however much memory a script has.
+    /// An additional limit for the script cache and for the library cache, independent of
+    /// `memory_bytes`.
     pub kept_bytes: usize,
 }
 
 impl Limits {
-    /// The limits for scripts of this much memory.
+    /// Creates limits with the specified script memory and the default cache size.
     pub const fn of_memory(memory_bytes: usize) -> Self {
         Self { memory_bytes, kept_bytes: crate::cache::BYTES_MAX }
     }
@@ -66,11 +67,11 @@ struct Vm {
     run: Rc<Run>,
 }
 
-/// A script or a library in a VM.
+/// A compiled script or library that a VM has cached.
 struct Kept {
-    /// Its chunk, or the table of a library's callbacks if they keep no state.
+    /// The compiled chunk, or the table of callbacks if this is a stateless library.
     value: RegistryKey,
-    /// None of its strings or tables is much larger.
+    /// An approximate upper bound for the size of any of its strings or tables.
     largest_bytes: usize,
 }
 
@@ -94,7 +95,7 @@ impl Interpreter {
         interpreter
     }
 
-    /// Changes the limits for the scripts to come. It costs nothing if they stay the same.
+    /// Changes the limits for later scripts. This is cheap if the limits are unchanged.
     pub fn set_limits(&mut self, limits: Limits) {
         let kept_before = std::mem::replace(&mut self.limits, limits).kept_bytes;
         let Vm { lua, scripts, libraries, run, .. } = &mut self.vm;
@@ -110,7 +111,7 @@ impl Interpreter {
         }
     }
 
-    /// The memory that the VM has now.
+    /// Returns the VM's current memory usage.
     pub fn memory_bytes(&self) -> usize {
         self.vm.lua.used_memory()
     }
@@ -143,7 +144,7 @@ impl Interpreter {
     ///
     /// # Panics
     ///
-    /// The process is out of memory.
+    /// If the process is out of memory.
     pub fn session<H: Host, T>(&mut self, work: impl FnOnce(&mut Session<'_, H>) -> T) -> T {
         let (lua, run) = (self.vm.lua.clone(), Rc::clone(&self.vm.run));
         let bridge = HostBridge::new(&run);
@@ -152,7 +153,7 @@ impl Interpreter {
             run.meter.host.replace(Some(call.clone()));
             let result = work(&mut Session { interpreter: self, host: &bridge.host, call });
             run.meter.host.replace(None);
-            // A session without scripts leaves garbage, too.
+            // Run the collector, because even a session without scripts leaves garbage.
             run.meter.charge(&lua, 0)?;
             Ok(result)
         });
@@ -180,12 +181,12 @@ impl<H: Host> Session<'_, H> {
         self.interpreter.check(body)
     }
 
-    /// As [`Interpreter::check`], but the host can halt the compilation. Also gives the host back.
+    /// Like [`Interpreter::check`], but the host can halt the compilation. Also returns the host.
     pub fn compile(&mut self, body: &[u8], host: H) -> (Result<Result<(), ReplyError>, Halt>, H) {
         self.hosted(body, host, |vm, _| vm.script(body).map(drop))
     }
 
-    /// As [`Interpreter::run`]; also gives the host back.
+    /// Like [`Interpreter::run`], but also returns the host.
     pub fn run(
         &mut self,
         body: &[u8],
@@ -246,7 +247,7 @@ impl Vm {
         Ok(Self { lua, sandbox, fields, scripts, libraries, run })
     }
 
-    /// Does `work` for the script `body`, and cleans up.
+    /// Runs `work` for the script `body` under the meter, and cleans up afterwards.
     fn metered<T>(
         &mut self,
         body: &[u8],
@@ -276,7 +277,7 @@ impl Vm {
         }
     }
 
-    /// The compiled script.
+    /// Returns the compiled script from the cache, or compiles and caches it.
     fn script(&mut self, body: &[u8]) -> Result<Function, Failed> {
         let (lua, meter) = (&self.lua, &self.run.meter);
         meter.charge(lua, START_STEPS + body.len() / COMPARED_BYTES_PER_STEP)?;
@@ -287,10 +288,12 @@ impl Vm {
         let (_, text) = shebang::split(body).map_err(Failed::Reply)?;
         let before = meter.allocated_bytes.get();
         let script = self.compile(text, "@user_script", "Error compiling script (new function)")?;
-        // The text was copied twice, as a whole and in pieces, and is garbage now.
+        // Exclude the two copies of the text, one whole and one in pieces, which are garbage by
+        // now.
         let allocated = meter.allocated_bytes.get().wrapping_sub(before);
         let code_bytes = allocated.saturating_sub(2 * body.len());
-        // With the size of the whole text, each instruction would be charged as hundreds.
+        // Bound the largest value by the longest constant. With the size of the whole text as the
+        // bound, each instruction would be charged as hundreds.
         meter.largest_bytes.set(bounds::constant_bytes(text));
         let value = lua.create_registry_value(&script)?;
         let kept = Kept { value, largest_bytes: meter.largest_bytes.get() };
@@ -319,7 +322,8 @@ impl Vm {
         }
     }
 
-    /// Enters the sandbox under the limit of memory. The result is that of a `pcall`.
+    /// Calls `enter` under the memory limit, and resets the sandbox if that fails. Returns a status
+    /// and a value, like `pcall`.
     fn sandboxed(
         &self,
         enter: impl FnOnce() -> mlua::Result<(bool, Value)>,
@@ -330,7 +334,7 @@ impl Vm {
         })
     }
 
-    /// The reply of a script or a function, which `start` runs. Errors have its `name`.
+    /// Runs a script or function through `start`, and returns its reply. Errors mention its `name`.
     fn execute(
         &self,
         name: impl FnOnce() -> String,
@@ -350,7 +354,7 @@ impl Vm {
         Err(self.error(line, &place.unwrap_or_default()))
     }
 
-    /// The error for the client.
+    /// Builds the client's error from the message `line` and the script location `place`.
     fn error(&self, mut line: Vec<u8>, place: &str) -> Failed {
         let limits = [NO_MEMORY, TOO_LARGE, TOO_MANY];
         let is_exceeded = limits.iter().any(|limit| line.ends_with(limit.as_bytes()));

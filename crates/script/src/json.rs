@@ -26,7 +26,7 @@ pub(crate) struct Cjson {
 
 type Method = fn(&Lua, &Cjson, &[Value]) -> mlua::Result<Variadic<Value>>;
 
-/// The library, with settings of its own.
+/// Creates a `cjson` library table that uses the settings in `cjson`.
 pub(crate) fn library(lua: &Lua, cjson: &Cjson) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     let add =
@@ -63,7 +63,7 @@ pub(crate) fn library(lua: &Lua, cjson: &Cjson) -> mlua::Result<Table> {
     Ok(library)
 }
 
-/// The functions that get and set the settings.
+/// Adds the functions that get and set the settings.
 fn settings(add: &dyn Fn(&str, Method) -> mlua::Result<()>) -> mlua::Result<()> {
     add("encode_sparse_array", sparse)?;
     add("encode_max_depth", |lua, cjson, args| {
@@ -173,7 +173,7 @@ fn integer(
     Ok(Some(number as u32))
 }
 
-/// A setting that is a word or a boolean. Without an argument it keeps its value.
+/// Parses a setting that is one of `words` or a boolean. Returns `was` if there is no argument.
 fn choice(
     lua: &Lua,
     args: &[Value],

@@ -39,7 +39,7 @@ pub use interpreter::{Callee, CompiledLibraries, Interpreter, Limits, Session};
 pub use meter::QUESTION_STEPS;
 pub use shebang::{Flags, flags};
 
-/// The name of a script: the SHA-1 of its text, as `EVALSHA` takes it.
+/// Returns the hexadecimal SHA-1 of a script's text, which identifies the script in `EVALSHA`.
 pub fn sha1_hex(body: &[u8]) -> [u8; 40] {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let hash = sha1_smol::Sha1::from(body).digest().bytes();

@@ -22,8 +22,8 @@ use crate::shebang::{Flags, refusal};
 /// The limit for the first line, which is copied and split before any work is charged.
 const FIRST_LINE_BYTES_MAX: usize = 4 * FUNCTION_NAME_BYTES_MAX;
 
-/// The name of the library, and the text for Lua. The text keeps the first newline, so that line
-/// numbers stay right.
+/// Splits `code` into the library's name and its Lua source. The source keeps the first newline, so
+/// that line numbers stay correct.
 pub(crate) fn split(code: &[u8]) -> Result<(Bytes, &[u8]), ReplyError> {
     let refuse = |text: &str| refusal(text.to_owned());
     let code = code.strip_prefix(b"#!").ok_or_else(|| refuse("Missing library metadata"))?;
@@ -51,7 +51,8 @@ pub(crate) fn split(code: &[u8]) -> Result<(Bytes, &[u8]), ReplyError> {
     Ok((name.into(), text))
 }
 
-/// A word without the quotes around its end, as in `name="a"`. `None` if they are not closed there.
+/// Removes the quotes from a word such as `name="a"`. Returns `None` unless the closing quote ends
+/// the word.
 fn unquoted(word: &str) -> Option<String> {
     let Some(quote) = word.chars().find(|letter| matches!(letter, '"' | '\'')) else {
         return Some(word.to_owned());
@@ -75,10 +76,10 @@ fn check_name(name: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// What the library that is being loaded has registered so far.
+/// The functions that the library being loaded has registered so far.
 #[derive(Default)]
 pub(crate) struct Registered {
-    /// By their names in lower case.
+    /// The functions, keyed by lowercase name.
     functions: BTreeMap<Vec<u8>, Definition>,
     bytes: usize,
 }
@@ -150,7 +151,8 @@ fn note(
     };
     let mut registered = run.registered.borrow_mut();
     let Some(registered) = registered.as_mut() else { return Ok(()) };
-    // These copies lie outside of the VM, and one string can describe any number of functions.
+    // Limit these copies separately: they are outside the VM, and one string can be the description
+    // of any number of functions.
     registered.bytes += definition.bytes();
     if registered.bytes > LIBRARIES_BYTES_MAX {
         return Err(error(&functions::too_large()));

@@ -15,7 +15,7 @@ use mlua::{Function, LightUserData, Lua, LuaString};
 use crate::failure::Raised;
 use crate::host::Halt;
 
-/// The work for which one call of `Host::go_on` stands, in steps of about a nanosecond.
+/// The work between two calls of `Host::go_on`, in steps of about one nanosecond.
 pub const QUESTION_STEPS: usize = 32 * 1024;
 
 /// Instructions between two charges. The number is small, because four instructions can double a
@@ -30,20 +30,21 @@ const LARGEST_BYTES_PER_STEP: usize = 256;
 /// the host.
 const LARGEST_STEPS_MAX: usize = 4 * QUESTION_STEPS;
 
-/// A call of a function that is written in Rust.
+/// The cost of calling a function that is implemented in Rust.
 pub(crate) const CALL_STEPS: usize = 300;
-/// A value that passes between Lua and Rust.
+/// The cost of passing one value between Lua and Rust.
 pub(crate) const VALUE_STEPS: usize = 80;
-/// Iterating a table, besides its values. An emptied table keeps its capacity, which is unknown.
+/// The cost of iterating a table, excluding its values. An emptied table keeps its capacity, which
+/// is unknown.
 pub(crate) const TABLE_STEPS: usize = 3000;
 /// Bytes that are copied or allocated in one step.
 pub(crate) const COPIED_BYTES_PER_STEP: usize = 2;
 
-/// The collector makes one step for so many allocated bytes, as in Lua.
+/// The number of allocated bytes per garbage collector step, as in Lua.
 const COLLECTOR_BYTES: usize = 1024;
 const COLLECTOR_STEPS: usize = 2000;
 
-/// Garbage that a script may leave to later ones.
+/// The amount of garbage that a script may leave for later scripts to collect.
 const GARBAGE_BYTES_MAX: usize = 512 * 1024;
 
 /// Asking the host is a Lua call, which fails when Lua's stacks are full. After this many failures
@@ -75,16 +76,16 @@ pub(crate) enum End {
 
 #[derive(Default)]
 pub(crate) struct Meter {
-    /// The function that leads to the host.
+    /// The Lua function that forwards requests to the host.
     pub(crate) host: RefCell<Option<Function>>,
     pub(crate) end: RefCell<Option<End>>,
     pub(crate) limit_bytes: Cell<usize>,
-    /// Work for which the host was not asked yet. It passes to the next script, so that many short
-    /// scripts count as a long one does.
+    /// The work done since the host was last asked to continue. It carries over to the next script,
+    /// so that many short scripts count like one long script.
     steps: Cell<usize>,
-    /// The work after which the script is ended, if there is such a limit.
+    /// The remaining work until the script is ended, if there is such a limit.
     pub(crate) steps_left: Cell<Option<usize>>,
-    /// Attempts to ask that have failed in a row.
+    /// The number of consecutive failed attempts to ask the host.
     unasked: Cell<u32>,
     /// The VM's memory at the last charge.
     used_bytes: Cell<usize>,
@@ -93,16 +94,17 @@ pub(crate) struct Meter {
     peak_bytes: Cell<usize>,
     /// The VM's memory at the end of the garbage collector's last cycle.
     live_bytes: Cell<usize>,
-    /// The sum of all growth.
+    /// The total number of bytes that the VM has allocated.
     pub(crate) allocated_bytes: Cell<usize>,
-    /// No string or table of the script is much larger.
+    /// An approximate upper bound for the size of any string or table of the script.
     pub(crate) largest_bytes: Cell<usize>,
-    /// While the collector is in a cycle: the bytes for which it has not made steps yet.
+    /// During a garbage collection cycle, the allocated bytes for which no collector steps have run
+    /// yet.
     owed_bytes: Cell<Option<usize>>,
 }
 
 impl Meter {
-    /// Starts a script with a text of this length, which bounds its constants.
+    /// Resets the meter for a script of `text_bytes`, which bounds the size of its constants.
     pub(crate) fn begin(&self, lua: &Lua, text_bytes: usize) {
         self.end.replace(None);
         self.unasked.set(0);
@@ -111,8 +113,8 @@ impl Meter {
         self.peak_bytes.set(0);
     }
 
-    /// Frees the memory of a script that has used much. The time for that is in proportion to what
-    /// the script was charged.
+    /// Collects garbage after a script that has used much memory. This takes time in proportion to
+    /// what the script was charged.
     pub(crate) fn finish(&self, lua: &Lua) {
         let (first, peak) = (self.first_bytes.get(), self.peak_bytes.get().max(lua.used_memory()));
         if peak > first + GARBAGE_BYTES_MAX.max(first / 2).min(self.limit_bytes.get() / 8) {
@@ -120,7 +122,8 @@ impl Meter {
         }
     }
 
-    /// Frees all that can be freed. Lua only halves its buffers and stacks in each cycle.
+    /// Frees as much memory as possible. This takes several cycles, because Lua only halves its
+    /// buffers and stacks in each.
     pub(crate) fn shrink(&self, lua: &Lua) {
         let mut before = lua.used_memory();
         while lua.gc_collect().is_ok() && lua.used_memory() < before - before / 8 {
@@ -132,7 +135,7 @@ impl Meter {
         self.owed_bytes.set(None);
     }
 
-    /// Ends the script for a reason of the host, and returns the error that unwinds it.
+    /// Ends the script with the host's reason `halt`, and returns the error that unwinds it.
     pub(crate) fn halt(&self, halt: Halt) -> mlua::Error {
         self.end.replace(Some(End::Halted(halt)));
         Raised::Halted.into()
@@ -165,7 +168,7 @@ impl Meter {
         self.keep_up(lua, used, grown)
     }
 
-    /// Fails unless the script has memory for `bytes` more, inside of the VM or beside it.
+    /// Fails unless the script's memory limit allows `bytes` more, inside or outside the VM.
     pub(crate) fn make_space(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
         let limit = self.limit_bytes.get();
         let fits = || lua.used_memory().saturating_add(bytes) <= limit;
@@ -206,7 +209,7 @@ impl Meter {
         Ok(())
     }
 
-    /// Collects all garbage. A cycle that is under way misses the newest garbage, so a second cycle
+    /// Collects all garbage. A cycle in progress misses the newest garbage, so a second cycle
     /// follows it.
     pub(crate) fn collect(&self, lua: &Lua) -> mlua::Result<()> {
         self.charge(lua, 0)?;
@@ -238,7 +241,7 @@ impl Meter {
 
     /// Returns whether the cycle can continue.
     fn collector_step(&self, lua: &Lua) -> mlua::Result<bool> {
-        // The collector allocates when it makes a table smaller.
+        // Lift the limit, because the collector allocates when it shrinks a table.
         let stepped = unlimited(lua, || lua.gc_step());
         lua.gc_stop();
         self.used_bytes.set(lua.used_memory());
@@ -251,7 +254,8 @@ impl Meter {
         Ok(matches!(stepped, Ok(false)))
     }
 
-    /// Asks the host once for every [`QUESTION_STEPS`].
+    /// Adds `steps` of work, and asks the host for permission to continue once per
+    /// [`QUESTION_STEPS`].
     fn work(&self, lua: &Lua, steps: usize) -> mlua::Result<()> {
         let steps = self.steps.get().saturating_add(steps);
         if steps < QUESTION_STEPS {
@@ -270,7 +274,7 @@ impl Meter {
             self.steps.set(steps % QUESTION_STEPS);
             self.unasked.set(0);
         } else {
-            // The failure is not raised: an error of the hook destroys the running function's
+            // Do not raise the failure: an error in the hook destroys the running function's
             // variables, so no script may catch one.
             self.steps.set(steps.saturating_add(QUESTION_STEPS));
             self.unasked.set(self.unasked.get() + 1);
@@ -282,8 +286,8 @@ impl Meter {
     }
 }
 
-/// Does `work` without the VM's own limit. Without one, mlua needs no protection against failed
-/// allocations, which is faster. `work` must check what it allocates with [`Meter::make_space`].
+/// Runs `work` without the VM's memory limit. This is faster, because mlua then needs no protection
+/// against failed allocations. `work` must check its allocations with [`Meter::make_space`].
 pub(crate) fn unlimited<T>(lua: &Lua, work: impl FnOnce() -> mlua::Result<T>) -> mlua::Result<T> {
     limited(lua, 0, work)
 }

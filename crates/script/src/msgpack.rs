@@ -11,7 +11,7 @@ use crate::meter::{Meter, TABLE_STEPS, VALUE_STEPS, unlimited};
 use crate::pack::RESULTS_MAX;
 use crate::run::Run;
 
-/// The longest number, and more than the longest header.
+/// The size of the longest encoded number, which also exceeds the longest header.
 const HEAD_BYTES_MAX: usize = 9;
 /// The deepest nesting that is packed. Deeper tables become nil, so that cycles end.
 const PACK_DEPTH_MAX: usize = 16;
@@ -23,7 +23,7 @@ const SHORT_BYTES: usize = 16 * 1024;
 /// doubled.
 const UNPACKED_BYTES_PER_BYTE: usize = 256;
 
-/// The library.
+/// Creates the `cmsgpack` library table.
 pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     library.set("pack", run.function(lua, pack)?)?;
@@ -244,7 +244,8 @@ impl<'a> Reader<'a> {
         Ok(self.take(bytes)?.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)))
     }
 
-    /// The next value. If the worst case of a short input fits, no allocation needs a check.
+    /// Unpacks the next top-level value. If a short input fits even in the worst case, its
+    /// allocations need no checks.
     fn outermost(&mut self) -> mlua::Result<Value> {
         let (lua, bytes) = (self.lua, self.rest.len());
         let most = lua.used_memory() + bytes * UNPACKED_BYTES_PER_BYTE;
@@ -302,8 +303,8 @@ impl<'a> Reader<'a> {
         self.meter.string(self.lua, self.take(length)?).map(Value::String)
     }
 
-    /// Takes the next value if it is a short text, as most keys are. mlua puts a `str` into a table
-    /// without making a handle for it.
+    /// Consumes the next value if it is a short string, as most keys are. mlua inserts a `str` into
+    /// a table without creating a handle for it.
     fn short_text(&mut self) -> Option<&'a str> {
         let (tag @ 0xA0..=0xBF, rest) = self.rest.split_first()? else { return None };
         let (text, rest) = rest.split_at_checked(usize::from(tag & 31))?;

@@ -27,7 +27,7 @@ pub(crate) fn general(number: f64, precision: usize) -> String {
     }
 }
 
-/// The number at the beginning of `text`, and how many bytes it has, as `strtod` finds it.
+/// Parses the number at the start of `text` as `strtod` does. Returns the number and its length.
 pub(crate) fn leading(text: &[u8]) -> Option<(f64, usize)> {
     let signed = usize::from(matches!(text.first(), Some(b'+' | b'-')));
     let negative = text.first() == Some(&b'-');
@@ -73,7 +73,8 @@ fn decimal(text: &[u8]) -> Option<(f64, usize)> {
     Some((number, length))
 }
 
-/// `0x1F`, also with a fraction; the digits that a double can't hold are lost.
+/// Parses a hexadecimal number such as `0x1F`, with an optional fraction. Digits beyond a double's
+/// precision are lost.
 fn hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
     let rest = text.strip_prefix(b"0x").or_else(|| text.strip_prefix(b"0X"))?;
     let mut number = 0.0;

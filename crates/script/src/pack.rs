@@ -10,7 +10,7 @@ use crate::failure::Raised;
 use crate::meter::{Meter, VALUE_STEPS};
 use crate::run::Run;
 
-/// The library.
+/// Creates the `struct` library table.
 pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     library.set("pack", run.function(lua, pack)?)?;
@@ -19,7 +19,7 @@ pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     Ok(library)
 }
 
-/// The largest whole number, in bytes.
+/// The maximum size of an integer, in bytes.
 const INTEGER_BYTES_MAX: usize = 32;
 
 /// One item of a format.
@@ -37,7 +37,7 @@ enum Item {
     Line,
 }
 
-/// A format as it is read, and the options that it has set so far.
+/// A parser for a format string, with the options that the format has set so far.
 struct Format<'a> {
     lua: &'a Lua,
     meter: &'a Meter,
@@ -52,7 +52,7 @@ impl<'a> Format<'a> {
         Self { lua, meter: &run.meter, function, rest, big_endian: false, alignment: 1 }
     }
 
-    /// The digits next in the format.
+    /// Parses the next digits of the format, or returns `otherwise` if there are none.
     fn number(&mut self, otherwise: usize) -> mlua::Result<usize> {
         let count = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let (digits, rest) = self.rest.split_at_checked(count).unwrap_or_default();
@@ -201,7 +201,7 @@ fn pack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<LuaString> {
     run.meter.string(lua, &out)
 }
 
-/// As C turns a double into a whole number of 64 bits.
+/// Converts a double to a 64-bit integer as C does.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -269,7 +269,7 @@ fn unpack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<Variadic<Value>>
     Ok(values.into())
 }
 
-/// Values that one call returns: Lua's stack holds 8000.
+/// The maximum number of values that one call returns. Lua's stack holds 8000.
 pub(crate) const RESULTS_MAX: usize = 7000;
 
 /// Reads a little endian integer. Only the low 8 bytes count.

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 /// The deepest recursion, as in later versions of Lua. Each level uses the thread's stack.
 const DEPTH_MAX: usize = 200;
-/// As in Lua.
+/// The maximum number of captures, as in Lua.
 const CAPTURES_MAX: usize = 32;
 /// Steps are reported in batches of at least this many. A match with fewer steps goes unreported,
 /// since it costs no more than the call itself.
@@ -32,7 +32,7 @@ impl<E> From<&'static str> for Failure<E> {
 enum Capture {
     Open(usize),
     Closed(usize, usize),
-    /// `()`: the place itself.
+    /// The position capture `()`.
     Position(usize),
 }
 
@@ -43,14 +43,14 @@ pub(crate) enum CaptureValue {
     Position(usize),
 }
 
-/// One text, one pattern.
+/// The state of matching one pattern against one text.
 pub(crate) struct Matcher<'a, E> {
     text: &'a [u8],
     pattern: &'a [u8],
     captures: Vec<Capture>,
     depth: usize,
     steps: usize,
-    /// Hears of the steps, and may stop the matching.
+    /// A callback that receives the number of steps taken, and may stop the match.
     go_on: &'a mut dyn FnMut(usize) -> Result<(), E>,
 }
 
@@ -110,7 +110,8 @@ impl<'a, E> Matcher<'a, E> {
         self.pattern.get(place).copied()
     }
 
-    /// The end of a match of the pattern from `p` on, beginning at `s`.
+    /// Matches the pattern from offset `p` against the text from offset `s`, and returns the
+    /// match's end.
     fn matches(&mut self, s: usize, p: usize) -> Outcome<Option<usize>, E> {
         if self.depth >= DEPTH_MAX {
             return Err("pattern too complex".into());
@@ -240,7 +241,7 @@ impl<'a, E> Matcher<'a, E> {
         }
     }
 
-    /// `%bxy`: from an x to its y.
+    /// Matches `%bxy`: the text from an `x` to its balancing `y`.
     fn balance(&mut self, s: usize, p: usize) -> Outcome<Option<usize>, E> {
         let (Some(open), Some(close)) = (self.at(p), self.at(p + 1)) else {
             return Err("unbalanced pattern".into());
@@ -303,7 +304,7 @@ impl<'a, E> Matcher<'a, E> {
         }
     }
 
-    /// Whether the character at `s` fits what is between `p` and `end`.
+    /// Returns whether the character at `s` matches the pattern item between `p` and `end`.
     fn single(&self, s: usize, p: usize, end: usize) -> bool {
         let Some(byte) = self.text.get(s).copied() else { return false };
         match (self.at(p), self.at(p + 1)) {
@@ -315,7 +316,7 @@ impl<'a, E> Matcher<'a, E> {
         }
     }
 
-    /// Whether the set between the brackets at `p` and `end` has `byte`.
+    /// Returns whether the set between the brackets at `p` and `end` contains `byte`.
     fn in_set(&self, byte: u8, mut p: usize, end: usize) -> bool {
         let inside = self.at(p + 1) != Some(b'^');
         if !inside {

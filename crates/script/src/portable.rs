@@ -16,11 +16,12 @@ use quorate_api::functions::Library;
 
 use crate::{CompiledLibraries, Halt, Host, Interpreter, Limits, LogLevel, library};
 
-/// The top level may run for so many rounds of instructions, which is more than Quorate allows.
+/// The maximum number of instruction rounds for top-level code, which is more than Quorate allows.
 const ROUNDS_MAX: u32 = 1000;
 const ROUND_INSTRUCTIONS: u32 = 1_000_000;
 
-/// Runs a top level with only the names that it has in Redis or Valkey; returns why it fails.
+/// A Lua script that runs a library's top-level code with only the globals that Redis or Valkey
+/// provides, and returns the reason if it fails.
 const LOADER: &str = r#"
 local text, is_valkey, major, minor, patch, may_log = ...
 local function unknown(_, name)
@@ -42,7 +43,7 @@ if not fine then return (tostring(why):gsub("^loader:%d+: ", "")) end
 if not has_functions then return "it registers no function there" end
 "#;
 
-/// A release of another server, by its first two numbers.
+/// A Redis or Valkey release, identified by its major and minor version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "their names")]
 pub enum Server {
@@ -76,7 +77,7 @@ impl Server {
     fn run_top_level(self, mut text: &[u8]) -> mlua::Result<Option<String>> {
         let (is_valkey, major, minor, patch) = match self {
             Self::Redis(major, minor) => (false, major, minor, 0),
-            // Every Valkey gives libraries this as the version of Redis.
+            // Every Valkey release reports this Redis version to libraries.
             Self::Valkey(..) => (true, 7, 2, 4),
         };
         if self >= Self::Valkey(9, 0) {
@@ -98,7 +99,7 @@ impl Server {
     }
 }
 
-/// What FUNCTION LOAD makes of `code` in Quorate.
+/// Loads `code` as Quorate's FUNCTION LOAD would, and returns the library.
 ///
 /// # Errors
 /// The text of its refusal.
@@ -112,7 +113,7 @@ pub fn load(code: &[u8]) -> Result<Library, String> {
     }
 }
 
-/// The host of a top level, which can call no command.
+/// The host for a library's top-level code, which cannot call commands.
 struct NoStore;
 
 impl Host for NoStore {

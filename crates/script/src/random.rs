@@ -1,12 +1,14 @@
 //! Generates the numbers for `math.random` with the `lrand48` algorithm, so that a seed produces
 //! the same sequence on every platform.
 
-/// Starts anew with every script, so that no script decides the numbers of the next one.
+/// The generator state. It is reseeded for every script, so that no script influences the numbers
+/// of the next one.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Random(u64);
 
 impl Random {
-    /// Seeds that are close to each other give unrelated numbers.
+    /// Creates a generator from a scrambled `seed`, so that similar seeds produce unrelated
+    /// numbers.
     pub(crate) fn mixed(seed: u64) -> Self {
         let mix = |bits: u64| (bits ^ bits >> 31).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         Self(mix(mix(mix(!seed))) >> 16)

@@ -17,7 +17,7 @@ pub(crate) struct Run {
     pub(crate) meter: Meter,
     pub(crate) resp3: Cell<bool>,
     pub(crate) random: Cell<Random>,
-    /// The error that ended it, and where.
+    /// The error that ended the script, and its location.
     pub(crate) failure: RefCell<Option<(Vec<u8>, Option<String>)>>,
     pub(crate) json: Rc<Cell<Settings>>,
     /// The functions registered so far. `Some` only during FUNCTION LOAD.
@@ -33,8 +33,8 @@ impl Run {
         self.failure.replace(None);
     }
 
-    /// A function for scripts. Each call is charged, because Lua's hook does not run inside of it;
-    /// `function` must charge what it does in loops.
+    /// Wraps `function` for use by scripts. Each call is charged, because Lua's hook does not run
+    /// in native code. `function` must charge for the work in its own loops.
     pub(crate) fn function<R: IntoLuaMulti>(
         self: &Rc<Self>,
         lua: &Lua,

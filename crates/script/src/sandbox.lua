@@ -1,5 +1,6 @@
--- What a script sees, and how it is kept from leaving anything for the next one. Runs once per VM; `native` has what is
--- written in Rust. Scripts get no hold of the tables below: they see them through locked ones.
+-- Defines the globals that a script sees, and prevents a script from leaving state for the next
+-- one. Runs once per VM. `native` holds the functions implemented in Rust. Scripts never get the
+-- tables below, only read-only proxies.
 local native, clock = ...
 local error, next, rawget, rawset, select, type = error, next, rawget, rawset, select, type
 local getmetatable, setmetatable, load, tonumber, tostring = getmetatable, setmetatable, load, tonumber, tostring
@@ -10,12 +11,13 @@ local byte, find, match, sub = string.byte, string.find, string.match, string.su
 local trade, plain, raised, charge, collect = native.trade, native.plain, native.raised, native.charge, native.collect
 local advance, substitute = native.gmatch, native.gsub
 
--- Lua's hook does not run inside of its C functions. So a loop over more values than this is written in Lua, or charged
--- before it runs; meter.rs has the unit.
+-- Lua's hook does not run inside C functions. A loop over more than FEW values is therefore written
+-- in Lua, or charged before it runs. meter.rs defines the unit of work.
 local FEW = 64
 local BYTE_STEPS, VALUE_STEPS, COROUTINE_STEPS = 16, 10, 1000
 
--- Locked tables. A metatable guards only against new fields, so a locked table is empty, and shows another one's fields.
+-- Read-only (locked) tables. `__newindex` guards only against new fields, so a locked table is an
+-- empty proxy for another table's fields.
 local contents = {}
 
 local function refuse()
@@ -36,7 +38,7 @@ local function expect(value, what, position, name)
   if type(value) ~= what then wrong(value, what, position, name) end
 end
 
--- Lua's functions take a text for a number, and a number for a text.
+-- Lua's functions accept a string where they expect a number, and vice versa.
 local function integer(value, position, name)
   return (modf(tonumber(value) or wrong(value, "number", position, name)))
 end
@@ -92,7 +94,7 @@ function globals.getmetatable(value)
   return getmetatable(value)
 end
 
--- Settings of the collector would outlive the script.
+-- Ignore options that configure the collector, because they would outlive the script.
 function globals.collectgarbage(what)
   if what == "count" then return collectgarbage(what) end
   if what == nil or what == "collect" then collect() end
@@ -112,7 +114,8 @@ function globals.unpack(t, ...)
   return unpack(t, ...)
 end
 
--- The compiler gets the text in pieces, so that it can be halted. Lua trusts compiled chunks, so none is taken.
+-- The compiler receives the text in pieces, so that it can be halted. Lua does not verify binary
+-- chunks, so they are rejected.
 local function compile(text, name)
   if byte(text) == 27 then return nil, "attempt to load a binary chunk" end
   local from = 1
@@ -244,7 +247,8 @@ function table.insert(t, ...)
   local position, value = ...
   position = integer(position, 2, "insert")
   if position >= 1 and position <= #t and #t - position <= FEW then return insert(t, position, value) end
-  -- Lua moves every place from the end down to the position. Far below 1 that takes minutes.
+  -- Lua shifts every element from the end down to the position, which takes minutes for a position
+  -- far below 1.
   if position >= -1000 then
     for at = #t, position, -1 do rawset(t, at + 1, rawget(t, at)) end
   end
@@ -309,8 +313,8 @@ function table.foreachi(t, f)
   end
 end
 
--- Patterns are matched in Rust, where they can be stopped. Functions are called from here, so that their errors stay
--- what they are.
+-- Patterns are matched in Rust, where matching can be halted. Replacement functions are called from
+-- Lua, so that their errors propagate unchanged.
 function string.gmatch(text, pattern)
   text, pattern = text_of(text, 1, "gmatch"), text_of(pattern, 2, "gmatch")
   local from = 1
@@ -371,8 +375,9 @@ local redis = {
   sha1hex = native.sha1hex, setresp = native.setresp, acl_check_cmd = native.acl_check_cmd,
 }
 
--- `trade` is the one way to the host, and works only while a script runs; `redis.call` is `trade` itself, so that the
--- line of the call is known after `return redis.call(..)`, too.
+-- `trade` is the only function that calls the host, and works only while a script runs.
+-- `redis.call` is `trade` itself, so that the line of the call is known even after a tail call such
+-- as `return redis.call(..)`.
 local QUIETLY, LOG = native.QUIETLY, native.LOG
 
 function redis.pcall(...)
@@ -442,7 +447,7 @@ for name, library in next, native.libraries do
   globals[name] = lock(library)
 end
 
--- Valkey's name for it.
+-- `server` is Valkey's name for `redis`.
 globals.server = globals.redis
 
 setmetatable(globals, { __index = unknown })
@@ -463,15 +468,17 @@ local function run(script, keys, args, call)
   return fine, result
 end
 
--- The top level of a library sees other globals, as in Redis. It has no clock, chance or data, so it makes the same
--- functions whenever it runs. `view.callbacks` has those that it has registered so far.
+-- A library's top-level code sees different globals, as in Redis. It has no clock, random numbers
+-- or data, so it creates the same functions whenever it runs. `view.callbacks` holds the functions
+-- that it has registered so far.
 local view, check, is_load = getmetatable(seen), native.register, false
 
 local function register(...)
   local callbacks, name, callback = view.callbacks, ...
   if not callbacks then fail("redis.register_function can only be called on FUNCTION LOAD command") end
   if type(name) == "table" then name, callback = name.function_name, name.callback end
-  -- FUNCTION LOAD has checked the arguments, so later only unusual ones need the slow way.
+  -- FUNCTION LOAD has checked the arguments, so later runs need the slow check only for unusual
+  -- arguments.
   if is_load or type(name) ~= "string" or not callback then name, callback = check(...) end
   callbacks[name] = callback
 end

@@ -13,20 +13,20 @@ use crate::meter::Request;
 use crate::run::Run;
 use crate::{bits, json, library, msgpack, pack, text};
 
-/// Raising and catching an error. mlua writes a traceback for each of ours.
+/// The cost of raising and catching an error. mlua builds a traceback for each error from Rust.
 const ERROR_STEPS: usize = 10_000;
-/// A byte that SHA-1 takes in.
+/// The cost of hashing one byte with SHA-1.
 pub(crate) const DIGEST_STEPS: usize = 3;
 
 /// What `sandbox.lua` returns.
 pub(crate) struct Sandbox {
-    /// `(script, keys, args, way to the host) -> (fine, result)`.
+    /// Runs a script: `(script, keys, args, host function) -> (success, result)`.
     pub(crate) start: Function,
-    /// `(text, name) -> (script, error)`.
+    /// Compiles a script: `(text, name) -> (script, error)`.
     pub(crate) compile: Function,
-    /// `(chunk of a library, way to the host, is it FUNCTION LOAD) -> (fine, callbacks by name)`.
+    /// Loads a library: `(chunk, host, is FUNCTION LOAD) -> (success, callbacks by name)`.
     pub(crate) load: Function,
-    /// As `start`, for one of those callbacks.
+    /// Like `start`, but runs one of a library's callbacks.
     pub(crate) call: Function,
     globals: Table,
     /// The metatable of the globals that scripts see.
@@ -149,7 +149,7 @@ fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
         }
     };
     native.set("raised", lua.create_function(raised)?)?;
-    // For the end of the script: its reply, with the place.
+    // For an uncaught error: records its message and location for the reply.
     let at = Rc::clone(run);
     let report = move |lua: &Lua, value: Value| {
         if at.meter.unless_ended().is_ok() {

@@ -7,15 +7,15 @@ use quorate_api::{ErrorCode, ReplyError};
 pub struct Flags(u8);
 
 impl Flags {
-    /// It does not write, and may run wherever reads may.
+    /// The script does not write, and may run wherever reads may.
     pub const NO_WRITES: Self = Self(1);
-    /// It may run when memory is short, and then write.
+    /// The script may run and write even when the memory limit is reached.
     pub const ALLOW_OOM: Self = Self(1 << 1);
-    /// It may read a replica that has lost its leader.
+    /// The script may read from a replica that has lost its leader.
     pub const ALLOW_STALE: Self = Self(1 << 2);
-    /// It does not run in a cluster.
+    /// The script must not run in a cluster.
     pub const NO_CLUSTER: Self = Self(1 << 3);
-    /// Its keys may be in several slots.
+    /// The script's keys may be in several slots.
     pub const ALLOW_CROSS_SLOT_KEYS: Self = Self(1 << 4);
     /// The script has no `#!` line, like scripts from before Redis 7. Each command is checked when
     /// it is called.
@@ -34,19 +34,19 @@ impl Flags {
         self.0 & flags.0 == flags.0
     }
 
-    /// The flags with these names, which commas separate. Unknown ones are left out.
+    /// Parses a comma-separated list of flag names, ignoring unknown names.
     pub fn of_names(names: &[u8]) -> Self {
         let names = names.split(|byte| *byte == b',');
         names.fold(Self::default(), |flags, name| flags.and(name).unwrap_or(flags))
     }
 
-    /// These and the flag `name`; `None` if there is no such flag.
+    /// Adds the flag `name` to these flags. Returns `None` if there is no such flag.
     pub(crate) fn and(self, name: &[u8]) -> Option<Self> {
         let found = Self::NAMES.iter().find(|(known, _)| known.as_bytes() == name);
         found.map(|(_, flag)| Self(self.0 | flag.0))
     }
 
-    /// Their names, in the order of Redis.
+    /// Returns the names of the flags that are set, in the order that Redis uses.
     pub(crate) fn names(self) -> impl Iterator<Item = &'static str> {
         Self::NAMES.into_iter().filter(move |(_, flag)| self.has(*flag)).map(|(name, _)| name)
     }
@@ -57,8 +57,8 @@ pub fn flags(body: &[u8]) -> Result<Flags, ReplyError> {
     split(body).map(|(flags, _)| flags)
 }
 
-/// The flags, and the text for Lua. The text keeps the first newline, so that line numbers stay
-/// right.
+/// Splits a script into its flags and its Lua source. The source keeps the first newline, so that
+/// line numbers stay correct.
 pub(crate) fn split(body: &[u8]) -> Result<(Flags, &[u8]), ReplyError> {
     if !body.starts_with(b"#!") {
         return Ok((Flags::COMPATIBLE, body));

@@ -13,9 +13,9 @@ use crate::number::general;
 use crate::pattern::{CaptureValue, Failure, Matcher};
 use crate::run::Run;
 
-/// The meter's steps for a step of the matcher.
+/// The cost of one step of the pattern matcher, in the meter's steps.
 const MATCHER_STEPS: usize = 5;
-/// The values that Lua's stack holds.
+/// The maximum number of results that fit on Lua's stack.
 const RESULTS_MAX: usize = 7997;
 
 /// Adds the functions to `string` and `table`, and the helpers from which `sandbox.lua` builds

@@ -21,7 +21,7 @@ fn run(machine: &mut Interpreter, script: &str) -> String {
     }
 }
 
-/// The most memory that this process has had.
+/// Returns the peak resident memory of this process.
 fn peak_bytes() -> usize {
     #[allow(clippy::disallowed_methods, reason = "a test looks at its own process")]
     let status = std::fs::read_to_string("/proc/self/status").unwrap();

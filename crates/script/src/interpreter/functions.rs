@@ -29,7 +29,7 @@ use crate::sandbox::DIGEST_STEPS;
 use crate::sha1_hex;
 use crate::shebang::refusal;
 
-/// The work that the top level of a library may take. Redis gives it half a second.
+/// The maximum work for a library's top-level code. Redis allows half a second.
 const LOAD_STEPS_MAX: usize = 500_000_000;
 /// The cost of loading or dumping one byte of bytecode. That work can't be halted, so it is charged
 /// in advance.
@@ -41,8 +41,9 @@ struct Compiled {
     findings: Findings,
 }
 
-/// The compiled libraries that the VMs of a node share, by the SHA-1 of their code. A large library
-/// takes too long to compile on the loop, so the loop takes what a lane has compiled.
+/// The compiled libraries that the VMs of a node share, keyed by the SHA-1 of their code. A large
+/// library takes too long to compile on the event loop, so a worker thread compiles it for the
+/// loop.
 #[derive(Clone, Default)]
 pub struct CompiledLibraries(Arc<Mutex<Cache<Arc<Compiled>>>>);
 
@@ -61,17 +62,17 @@ impl fmt::Debug for CompiledLibraries {
 /// A function to call.
 #[derive(Clone, Copy, Debug)]
 pub struct Callee<'a> {
-    /// Its name, as it was registered.
+    /// The name under which the function was registered.
     pub name: &'a [u8],
     /// The SHA-1 of its library's code.
     pub sha: &'a [u8],
-    /// Where that library may be found compiled.
+    /// The shared cache that may contain the compiled library.
     pub compiled: &'a CompiledLibraries,
 }
 
 impl<H: Host> Session<'_, H> {
-    /// Runs the top level of a library to learn its functions, and gives the host back. The host
-    /// gets no commands. Errors have the same text as in Redis.
+    /// Runs a library's top-level code to discover its functions, and also returns the host. No
+    /// commands reach the host. Errors have the same text as in Redis.
     pub fn load(
         &mut self,
         code: &Bytes,
@@ -144,7 +145,7 @@ impl Vm {
         ran.map(|_| registered.into_functions())
     }
 
-    /// The callbacks of a library by their names, as they are right after loading.
+    /// Returns a library's callbacks by name, in the state that they have right after loading.
     fn callbacks(
         &mut self,
         callee: Callee<'_>,
@@ -183,7 +184,7 @@ impl Vm {
         }
     }
 
-    /// The library `sha`, which is compiled now unless a VM of this node has done that.
+    /// Returns the compiled library `sha`, and compiles it unless a VM of this node already has.
     fn compiled(
         &self,
         sha: &[u8],

@@ -173,8 +173,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The value that begins with `token`. The lists and objects around the next token are kept in
-    /// a list, not on the thread's stack.
+    /// Parses the value that begins with `token`. Enclosing arrays and objects are kept on the
+    /// heap, so that deep nesting cannot overflow the thread's stack.
     fn value(&mut self, mut token: (Token, usize)) -> mlua::Result<Value> {
         let mut around: Vec<Open> = Vec::new();
         loop {
@@ -245,7 +245,7 @@ impl<'a> Parser<'a> {
         Err(Raised::text(self.lua, text))
     }
 
-    /// The name of a field, and the colon after it.
+    /// Parses an object key and the colon after it.
     fn key(&mut self, token: (Token, usize)) -> mlua::Result<LuaString> {
         let (Token::String(name), _) = token else {
             return Err(self.unexpected("object key string", &token));
@@ -257,7 +257,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// A list or an object that has not ended, and where its next value goes.
+/// An unfinished array or object, and the key of its next value.
 struct Open {
     table: Table,
     key: Value,

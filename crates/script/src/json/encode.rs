@@ -10,9 +10,9 @@ use crate::meter::{TABLE_STEPS, VALUE_STEPS};
 use crate::number::general;
 use crate::run::Run;
 
-/// More than a number with its quotes, or an escape, and the punctuation around it.
+/// An upper bound for a quoted number or an escape sequence, including the punctuation around it.
 const TOKEN_BYTES_MAX: usize = 64;
-/// Finding the digits of a number with a fraction.
+/// The cost of formatting a number with a fraction.
 const FRACTION_STEPS: usize = 500;
 
 pub(super) fn encode(lua: &Lua, cjson: &Cjson, value: &Value) -> mlua::Result<Vec<u8>> {
@@ -43,7 +43,8 @@ impl Text<'_> {
         Raised::text(self.lua, format!("Cannot serialise {kind}: {why}"))
     }
 
-    /// The lists and objects around the next value are kept in a list, not on the thread's stack.
+    /// Encodes `value`. Enclosing arrays and objects are kept on the heap, so that deep nesting
+    /// cannot overflow the thread's stack.
     fn whole(&mut self, next: &Function, mut value: Value) -> mlua::Result<()> {
         let mut around: Vec<Open> = Vec::new();
         loop {
@@ -222,7 +223,7 @@ impl Text<'_> {
     }
 }
 
-/// A table that has not ended.
+/// A table whose encoding is in progress.
 enum Open {
     List {
         table: Table,

@@ -1,6 +1,7 @@
 //! Defines the `cjson` settings, which a script can change for the duration of its own execution.
 
-/// The deepest nesting, whatever a script sets. All enclosing tables are held at once.
+/// The maximum nesting depth, regardless of a script's settings, because all enclosing tables are
+/// held at once.
 pub(super) const DEPTH_MAX: u32 = 1000;
 
 /// The settings that a script may change, for its own run only.

@@ -29,7 +29,7 @@ impl Node {
         self.try_load(text).unwrap().unwrap()
     }
 
-    /// Calls `f`. The library's code is on a disk.
+    /// Calls the function `f`. Fetching the library's code fails as if the code were only on disk.
     fn try_call(&mut self, library: &Library) -> Result<Reply, Halt> {
         let callee = Callee { name: b"f", sha: &library.sha, compiled: &self.compiled };
         let code = || Err(Halt::Cold);
@@ -40,7 +40,7 @@ impl Node {
         show(&self.try_call(library).unwrap())
     }
 
-    /// The work of many calls after the first, in questions to the host.
+    /// Returns the work of 1000 calls after a first one, as the number of `Host::go_on` calls.
     fn work(&mut self, mut call: impl FnMut(&mut Self)) -> usize {
         call(self);
         let before = self.keys.asked;
@@ -107,7 +107,7 @@ fn a_top_level_that_never_ends_is_ended_and_leaves_the_vm_as_it_was() {
     assert_eq!(error.message, "Error registering functions: ERR FUNCTION LOAD timeout");
     assert!(node.keys.asked * QUESTION_STEPS < 600_000_000);
     assert_eq!(node.call(&library), "\"table\"");
-    // The host may stop it at any instruction.
+    // The host may halt the top-level code at any instruction.
     for (patience, padding) in (0..3).flat_map(|patience| (0..25).map(move |n| (patience, n))) {
         node.keys.patience = Some(patience);
         let text = format!("{} {ENDLESS}", "do local n = 1 end ".repeat(padding));

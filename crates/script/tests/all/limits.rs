@@ -12,7 +12,7 @@ fn run(machine: &mut Interpreter, script: &str, host: &mut Keys) -> Result<Strin
     }
 }
 
-/// Ways to catch an error and go on.
+/// Scripts that try to catch an error and continue.
 const CATCHING: [&str; 4] = [
     "pcall(ACT) return 1",
     "xpcall(ACT, function() return 1 end) return 1",
@@ -71,7 +71,8 @@ fn a_script_that_stays_where_the_stacks_are_full_is_ended() {
         "local function f(...) while true do select(1, ...) end end f(1, 2, 3, unpack({}, 1, 7995))"
             .to_owned(),
     ];
-    // One of these depths is the last that Lua allows, for calls through C and for others.
+    // These depths include the maximum that Lua allows, both for calls through C and for plain
+    // calls.
     let endless = "if n == 0 then while true do end end";
     scripts.extend((190..200).map(|depth| {
         format!("local function f(n) {endless} pcall(f, n - 1) while true do end end f({depth})")
@@ -89,7 +90,8 @@ fn a_script_that_stays_where_the_stacks_are_full_is_ended() {
     }
 }
 
-/// Each of these takes many milliseconds, in so few instructions that these alone ask a few times.
+/// Each script takes many milliseconds, but has so few instructions that counting only those would
+/// rarely ask the host.
 #[test]
 fn the_host_is_asked_in_proportion_to_the_work() {
     let text = "local s = string.rep('x', 1e5)";
@@ -261,7 +263,7 @@ fn depth_is_an_error() {
 #[test]
 fn thousands_of_arguments_reach_the_host() {
     let mut machine = Interpreter::new(Limits::default());
-    // The scripts that are kept take no memory from the arguments.
+    // Fill the script cache, which must not use up the stack space for arguments.
     for number in 0..500 {
         machine.check(format!("return {number}").as_bytes()).unwrap();
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use quorate_api::{Reply, ReplyError};
 use tempfile::TempDir;
 
-/// The few keys that `support::Keys` has.
+/// The commands that create the same keys as `support::Keys` has.
 const SETUP: [&str; 5] = [
     "SET text hello",
     "RPUSH list a b",
@@ -20,7 +20,7 @@ const SETUP: [&str; 5] = [
     "ZADD zset 1.5 member",
 ];
 
-/// Dropping it stops the server and removes its files.
+/// A running redis-server. Dropping this value stops the server and removes its files.
 pub(crate) struct Redis {
     child: Child,
     stream: BufReader<UnixStream>,
@@ -70,7 +70,7 @@ fn connect(socket: &Path) -> UnixStream {
 
 impl Drop for Redis {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The server may already have exited.
         drop(self.child.kill());
         drop(self.child.wait());
     }

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use quorate_api::{Reply, double};
 use quorate_script::{Halt, Host, LogLevel};
 
-/// Answers as a redis-server does that has a few keys.
+/// A mock host that replies like a redis-server with a few keys.
 #[derive(Default)]
 pub(crate) struct Keys {
-    /// What was logged.
+    /// The messages from `redis.log`.
     pub(crate) logged: Vec<(LogLevel, Vec<u8>)>,
-    /// How many checks the script passes before it is halted.
+    /// The number of `go_on` calls that succeed before the script is halted.
     pub(crate) patience: Option<usize>,
-    /// How many it has passed.
+    /// The number of `go_on` calls so far.
     pub(crate) asked: usize,
     pub(crate) seed: u64,
 }
@@ -68,7 +68,7 @@ impl Host for Keys {
     }
 }
 
-/// A reply as a line. The name of the script, which says nothing to a reader, is `SHA`.
+/// Formats a reply as one line, replacing the script's hash with `SHA`.
 pub(crate) fn show(reply: &Reply) -> String {
     let list = |items: &[Reply]| items.iter().map(show).collect::<Vec<_>>().join(", ");
     match reply {
