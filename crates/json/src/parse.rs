@@ -34,7 +34,8 @@ pub fn parse(text: &[u8], bytes_max: usize, budget: &mut Budget) -> Result<Docum
 
 struct Parser<'a> {
     scanner: Scanner<'a>,
-    /// Also bounds the recursion, because it refuses to open too many containers.
+    /// The output encoder. It also bounds the recursion, because it refuses to open too many
+    /// containers.
     encoder: Encoder,
     budget: &'a mut Budget,
 }
@@ -79,7 +80,7 @@ impl Parser<'_> {
         self.remove_duplicates(&object)
     }
 
-    /// Encodes the object that was just closed again if it contains duplicate names.
+    /// Re-encodes the object that was just closed if it contains duplicate names.
     fn remove_duplicates(&mut self, object: &Container) -> Result<(), Error> {
         let view = self.encoder.view(object);
         let members = view.as_object().expect("an object was encoded");
