@@ -103,7 +103,7 @@ impl<'a> Collector<'a> {
             && if worst.direction == Direction::Ascending { order.is_le() } else { order.is_ge() }
     }
 
-    /// Forgets all documents that have been offered.
+    /// Discards all documents that have been offered.
     pub fn clear(&mut self) {
         self.heap.clear();
         self.bytes = 0;
@@ -178,7 +178,8 @@ impl<'a> Collector<'a> {
         };
         let mut entries = self.heap.into_vec();
         let best_score = match self.search.query.knn {
-            // Which other documents were scored depends on the order in which they were offered.
+            // With KNN, use only the retained rows: which other documents were scored depends on
+            // the order in which they were offered.
             Some(_) => entries.iter().filter_map(|entry| entry.row.score).fold(0.0, f64::max),
             None => self.best_score,
         };

@@ -25,11 +25,14 @@ pub const WORD_BYTES_MAX: usize = 128;
 pub const TAG_BYTES_MAX: usize = 4096;
 /// A posting contains only this many bytes of a tag, which keeps record keys short.
 pub const TERM_BYTES_MAX: usize = 128;
-/// The distinct tags and numbers of a document, which bound the postings that one write changes.
+/// The maximum number of distinct tags and numbers of a document, which bounds the postings that
+/// one write changes.
 pub const TERMS_MAX: usize = 4096;
-/// A document with more words, not counting stop words, is a candidate of every search for a word.
+/// The maximum number of indexed words, excluding stop words. A document with more is a candidate
+/// of every search for a word.
 pub const INDEXED_WORDS_MAX: usize = 4096;
-/// A document with a larger text is also a candidate of every search for a word.
+/// The maximum size of a document's indexed text. A document with more text is a candidate of every
+/// search for a word.
 pub const INDEXED_TEXT_BYTES_MAX: usize = 256 * 1024;
 /// An error message quotes at most this many bytes of a client's text.
 pub const QUOTED_BYTES_MAX: usize = 64;

@@ -6,7 +6,8 @@ use crate::words::Words;
 use crate::work::STEM_STEPS;
 use crate::{Error, Field, FieldKind, Work};
 
-/// A shorter prefix, suffix or infix matches nothing, as with the default MINPREFIX of Redis.
+/// The minimum length of a prefix, suffix or infix. A shorter one matches nothing, as with the
+/// default MINPREFIX of Redis.
 pub(crate) const AFFIX_BYTES_MIN: usize = 2;
 /// Comparisons process this many bytes in one step of work.
 const STEP_BYTES: usize = 16;
@@ -14,9 +15,9 @@ const STEP_BYTES: usize = 16;
 /// How often a pattern occurs in a field.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Occurrences {
-    /// The occurrences as the query spells them.
+    /// The number of occurrences that match the query's spelling exactly.
     pub(crate) exact: usize,
-    /// The other words that have the stem of the query's word.
+    /// The number of other words that share the stem of the query's word.
     pub(crate) inflected: usize,
 }
 

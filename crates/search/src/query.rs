@@ -20,7 +20,7 @@ pub(crate) type Parameters<'a> = BTreeMap<&'a [u8], &'a [u8]>;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Dialect {
-    /// The default of Redis. The parser refuses the constructs that dialect 2 changed.
+    /// Dialect 1, the default of Redis. The parser refuses the constructs that dialect 2 changed.
     #[default]
     One,
     Two,

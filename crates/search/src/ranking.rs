@@ -12,9 +12,9 @@ use crate::{Definition, Document, Error, Field, FieldKind, Search, Work, is_inde
 const SATURATION: f64 = 1.2;
 /// BM25's `b`, which sets how much the length of a document lowers its score.
 const LENGTH_EFFECT: f64 = 0.75;
-/// Another form of the query's word counts as this fraction of an occurrence.
+/// The fraction of an occurrence that an inflected form of the query's word counts as.
 const INFLECTED_WEIGHT: f64 = 0.5;
-/// A larger text does not count in the statistics.
+/// The maximum size of a text that the statistics count.
 const COUNTED_BYTES_MAX: usize = 1024 * 1024;
 /// The divisor of `BM25STD.TANH`, which is the default of Redis.
 const TANH_FACTOR: f64 = 4.0;
@@ -53,7 +53,7 @@ impl Scorer {
     }
 }
 
-/// The facts about an index on which the scores of one search depend. They cover valid documents.
+/// The index statistics on which the scores of one search depend. They cover only valid documents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
     /// The number of documents.

@@ -83,7 +83,7 @@ impl Probe {
         Some(Self { options: query.options, norm, even, odd })
     }
 
-    /// Returns a number that the exact distance to the sketched vector is not less than.
+    /// Returns a lower bound for the exact distance to the sketched vector.
     pub(crate) fn distance_min(&self, sketch: &[u8]) -> f64 {
         let Some((norm, pairs)) = sketch.as_chunks().0.split_first() else {
             return f64::NEG_INFINITY;

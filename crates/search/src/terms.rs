@@ -121,7 +121,8 @@ pub struct WordTerms {
 }
 
 impl WordTerms {
-    /// Returns the only term of a text that is too large, which every search for a word reads.
+    /// Returns the single placeholder term for a text that is too large to index. Every search for
+    /// a word also reads this term's postings.
     pub fn oversized() -> Self {
         Self { terms: vec![word_term(b"", b"")], length: None }
     }

@@ -11,7 +11,7 @@ use rust_stemmers::{Algorithm, Stemmer};
 use crate::folding::fold_word;
 use crate::limits::WORD_BYTES_MAX;
 
-/// Redis does not stem shorter words of a document. It stems query words of any length.
+/// The minimum length of a document's word that Redis stems. It stems query words of any length.
 pub(crate) const STEMMED_BYTES_MIN: usize = 4;
 
 const ENGLISH_STOP_WORDS: &str = "a an and are as at be but by for if in into is it no not of on \

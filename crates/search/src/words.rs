@@ -7,13 +7,14 @@ use crate::limits::{INDEXED_TEXT_BYTES_MAX, INDEXED_WORDS_MAX};
 use crate::work::{VISIT_STEPS, WORD_STEPS};
 use crate::{Definition, Document, Error, Field, Work, text};
 
-/// A larger cache is emptied. A schema can declare one large value under a thousand names.
+/// The size above which the cache of tokenized fields is cleared. A schema can declare one large
+/// value under a thousand names.
 const CACHED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The normalized words of one field, without stop words.
 #[derive(Debug, Default)]
 pub(crate) struct Words {
-    /// Each word follows a byte with its length. An empty word ends each value of the field.
+    /// The words, each preceded by a length byte. An empty word ends each value of the field.
     bytes: Vec<u8>,
     /// The number of words in `bytes`, including the empty words.
     pub(crate) count: usize,

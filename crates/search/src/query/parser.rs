@@ -130,7 +130,8 @@ impl<'a, 'q> Parser<'a, 'q> {
         let mut bar_count = 0;
         let mut has_modifier = false;
         loop {
-            // Programs join the words of a sentence with bars, and some words are only punctuation.
+            // Skip empty alternatives: programs join the words of a sentence with `|`, and some of
+            // those words are only punctuation.
             if !self.scanner.at_group_end() && self.scanner.peek() != Some(b'|') {
                 has_modifier |= self.scanner.peek() == Some(b'@');
                 operands.extend(self.operand()?);

@@ -42,7 +42,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Also skips the punctuation of prose that has a meaning only inside of a clause.
+    /// Like `peek`, but also skips prose punctuation that is meaningful only inside a clause.
     pub(super) fn skip_punctuation(&mut self) {
         while matches!(self.peek(), Some(b'!' | b'\'' | b';' | b'+')) {
             let mut ahead = *self;

@@ -61,7 +61,7 @@ impl<'a> Parser<'a, '_> {
                 parts.extend(self.part_of_word()?);
             }
         }
-        // A search as you type can end at the apostrophe.
+        // A search-as-you-type query can end at the apostrophe.
         self.scanner.accept_adjacent("'*");
         Ok(combine(parts, Clause::And))
     }
@@ -135,7 +135,8 @@ impl<'a> Parser<'a, '_> {
             self.count_item()?;
             words.push(unescape(word));
         }
-        // Documents lose their stop words. Redis keeps those of a phrase, which then never matches.
+        // Remove stop words, because documents are indexed without them. Redis keeps them in a
+        // phrase, which then never matches.
         words.retain(|word| !self.definition.stop_words.contains(word));
         self.text_clause(TextPattern::Phrase(words))
     }
