@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tree_is_sound() {
+    fn clap_accepts_the_command_tree() {
         for purpose in [Use::Parse, Use::Complete, Use::Read] {
             tree(purpose).debug_assert();
         }
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_of_two_words_takes_words_at_their_places() {
+    fn a_nested_command_accepts_positional_arguments() {
         let invocation =
             parsed(&["quorate", "member", "replace", "n3", "h:1", "--addr", "a:1"]).unwrap();
         assert_eq!(invocation.table.name, "member replace");
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_of_redis_is_answered_with_ours() {
+    fn a_redis_flag_gets_a_hint_with_the_equivalent_flag() {
         for (args, advice) in [
             (&["serve", "--port", "6379"][..], "use --listen, with HOST:PORT"),
             (&["serve", "--bootstrap", "true", "--bind=::1"], "use --listen"),
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn help_and_version_are_words_too() {
+    fn help_and_version_also_work_as_subcommands() {
         for (args, kind) in [
             (&["quorate", "help"][..], ErrorKind::DisplayHelp),
             (&["quorate", "help", "serve"], ErrorKind::DisplayHelp),

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_offered_is_explained_and_a_default_is_among_it() {
+    fn completion_values_are_documented_and_include_the_default() {
         for flag in COMMANDS.iter().flat_map(|table| table.flags()) {
             if let Offer::OneOf(words) | Offer::Also(words) = flag.offer {
                 assert!(words.iter().all(|word| flag.help.contains(word)), "{}", flag.name);

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_is_said_only_where_nothing_was() {
+    fn a_json_error_is_written_only_if_there_was_no_output() {
         let mut said = Said::new(Vec::new());
         said.fail("down").unwrap();
         let value: Value = serde_json::from_slice(&said.inner).unwrap();

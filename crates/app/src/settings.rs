@@ -572,7 +572,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_offers_what_is_taken_and_all_of_it() {
+    fn completions_offer_exactly_the_accepted_values() {
         for flag in SERVE.flags() {
             let words = match flag.offer {
                 Offer::OneOf(words) => {
@@ -607,7 +607,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_be_there_is_asked_for() {
+    fn missing_required_settings_are_reported() {
         let nothing = Layers::new(SERVE, vec![Layer::of_defaults(SERVE)]);
         let text = Settings::check(&nothing).unwrap_err().to_string();
         assert!(text.starts_with("--id is missing"), "{text}");

@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_node_that_waits_it_says_for_what_and_judges_no_cluster() {
+    fn a_waiting_node_reports_the_reason_and_skips_cluster_checks() {
         let waits_for = "2 of 3 nodes found: n1, n4".to_owned();
         let report = Report { id: "n4".to_owned(), waits_for, ..Report::default() };
         let findings = cluster(&report, &[]);
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_healthy_cluster_is_well() {
+    fn a_healthy_cluster_has_no_problems() {
         let report = report();
         assert_eq!(states(&cluster(&report, &[met(&report, 0), met(&report, 20)])), []);
     }
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_found_with_what_to_do() {
+    fn problems_are_reported_with_advice() {
         let mut report = report();
         report.members[2].alive = false;
         report.fsync_p99_us = 60_000;
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_of_a_later_version_is_wrong_and_is_shown_once() {
+    fn an_alarm_from_a_later_version_is_reported_once_as_a_problem() {
         let alarms = Report::parse(&format!("{TEXT}\nalarm_new_kind:it is so\nadvice_new_kind:do"));
         let report = Report { alarms: alarms.unwrap().alarms, ..report() };
         let findings = cluster(&report, &[met(&report, 0), met(&report, 0)]);
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_measured_and_what_was_written_is_gone() {
+    fn measuring_a_disk_leaves_no_file_behind() {
         let dir = tempfile::tempdir().unwrap();
         let findings = disk(dir.path());
         assert!(findings[0].found.contains("p99"), "{findings:?}");

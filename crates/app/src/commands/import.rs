@@ -346,7 +346,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_databases_become_one_and_none_becomes_two() {
+    fn the_database_mapping_must_be_one_to_one() {
         assert_eq!(databases("0:1, 1:0,2,20:3,2"), Ok([(0, 1), (1, 0), (2, 2), (20, 3)].into()));
         for wrong in ["", "db0", "0:", "-1", "16", "0:16", "0:1,1", "0:1,0:2", "0:1:2"] {
             assert!(databases(wrong).is_err(), "{wrong}");

@@ -557,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_risked_or_who_is_meant_never_comes_from_the_environment() {
+    fn risky_flags_and_member_names_are_never_read_from_the_environment() {
         let member = |table: &&&CommandTable| table.name.starts_with("member ");
         let tables: Vec<_> = crate::flags::COMMANDS.iter().filter(member).collect();
         assert_eq!(tables.len(), 8);
@@ -591,7 +591,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_member_is_pointed_out_with_the_command_that_replaces_it() {
+    fn an_unreachable_member_is_reported_with_the_command_to_replace_it() {
         let mut view = view();
         let said = remedies(&view).join("\n");
         assert!(said.starts_with("n3 can't be reached"), "{said}");
@@ -603,7 +603,7 @@ mod tests {
     }
 
     #[test]
-    fn several_silent_members_get_one_advice() {
+    fn several_unreachable_members_share_one_hint() {
         let mut view = view();
         view.members.extend([4, 5].map(|node| member(node, false, 60_000)));
         let said = remedies(&view).join("\n");
@@ -634,7 +634,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_shows_what_is_to_become_of_it() {
+    fn a_learner_shows_its_intended_role() {
         let mut view = view();
         view.members[1].voter = false;
         view.members[1].replaces = Some(3);

@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_and_what_is_lost_is_said_first() {
+    fn the_preview_starts_with_the_data_that_is_kept_and_lost() {
         let text = lines(&survivor(), 1_000_000 + 300_000).join("\n");
         for words in [
             "whose other members are n2 (h:2)",

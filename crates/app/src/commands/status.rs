@@ -293,7 +293,7 @@ mod tests {
     use crate::commands::status::reports::TEXT;
 
     #[test]
-    fn a_leader_shows_how_far_everyone_is() {
+    fn a_leader_shows_the_lag_of_each_member() {
         let view = View::of(Report::parse(TEXT).unwrap());
         assert_eq!(
             view.lines(),
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_follower_does_not_know_is_a_dash() {
+    fn values_unknown_to_a_follower_are_shown_as_a_dash() {
         let text = TEXT
             .replace("raft_role:leader", "raft_role:follower")
             .replace("matched=88,lag=2", "matched=0,lag=0");

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn every_member_has_a_line_and_trouble_one_of_its_own() {
+    fn each_member_and_each_problem_gets_a_line() {
         let lines = look().lines().join("\n");
         for words in [
             "leader n1",
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_get_one_line_for_each_look() {
+    fn json_output_has_one_line_per_poll() {
         let json = look().json();
         assert_eq!(json["members"][1]["lag"], 11);
         assert_eq!(json["members"][2]["trouble"], "refused");

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_count_keeps_the_old_losses_apart_and_finds_new_ones() {
+    fn a_counter_reset_separates_old_losses_from_new_ones() {
         let mut ledger = Ledger::new(5000);
         let kept = write(&mut ledger, Outcome::Acknowledged);
         write(&mut ledger, Outcome::Acknowledged);

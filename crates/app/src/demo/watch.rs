@@ -136,7 +136,7 @@ mod tests {
     use quorate_client::report::Member;
 
     #[test]
-    fn who_joins_and_leaves_is_told_once() {
+    fn each_join_and_removal_is_reported_once() {
         let member = |id: &str, voter| Member {
             id: id.to_owned(),
             addr: format!("{id}:1"),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn only_changes_are_told() {
+    fn only_changes_are_reported() {
         let follower = NodeState::As("follower".to_owned());
         let leader = NodeState::As("leader".to_owned());
         let report = Report { term: 5, ..Report::default() };

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ages_are_told_in_the_unit_that_fits() {
+    fn ages_are_shown_in_a_suitable_unit() {
         for (seconds, expected) in
             [(5, "5 s ago"), (3_600, "60 min ago"), (7_200, "2 h ago"), (864_000, "10 days ago")]
         {

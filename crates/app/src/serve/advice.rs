@@ -36,7 +36,7 @@ mod tests {
     use crate::flags::SERVE;
 
     #[test]
-    fn what_a_flag_fixes_names_it() {
+    fn a_startup_error_names_the_flag_that_fixes_it() {
         let dir = || "d".to_owned();
         let (found, asked) = ("n1".to_owned(), "n2".to_owned());
         let source = || std::io::Error::other("x");

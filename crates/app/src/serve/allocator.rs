@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn huge_pages_are_asked_for_where_the_system_wants_to_be_asked() {
+    fn huge_pages_are_requested_only_under_the_madvise_policy() {
         assert_eq!(added(0, ON_REQUEST, ""), ",narenas:1,thp:always");
         for policy in ["[always] madvise never\n", "always madvise [never]\n"] {
             assert_eq!(added(0, policy, ""), ",narenas:1", "{policy}");
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_options_of_the_user_count_and_the_process_starts_again_only_once() {
+    fn user_options_take_precedence_and_the_process_restarts_only_once() {
         assert_eq!(added(0, ON_REQUEST, "thp:never"), ",narenas:1,thp:always,thp:never");
         let first = options(0, ON_REQUEST, OsStr::new("thp:never")).unwrap();
         assert_eq!(options(0, ON_REQUEST, &first), None);

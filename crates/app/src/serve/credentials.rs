@@ -32,7 +32,7 @@ mod tests {
     use crate::flags::SERVE;
 
     #[test]
-    fn a_secret_that_is_there_is_a_setting_and_others_stay_unset() {
+    fn only_existing_credential_files_become_settings() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("quorate_password");
         std::fs::write(&file, "s3cret").unwrap();

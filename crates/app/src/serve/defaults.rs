@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_called_as_its_host() {
+    fn a_node_is_named_after_its_host() {
         for (host, id) in [
             ("quorate-0", "quorate-0"),
             ("kv1.example.com", "kv1.example.com"),

@@ -301,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_in_names_do_not_make_other_points() {
+    fn failpoint_names_ignore_numbers_in_file_names() {
         for (name, point) in [
             ("000000000000001f.log", "#.log"),
             ("snapshot-1-00000000000000000012", "snapshot-#-#"),
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_point_is_refused() {
+    fn an_invalid_failpoint_is_rejected() {
         assert!(parse("log/#.log write half").is_err());
         assert!(parse("log/#.log write half@x").is_err());
         assert_eq!(parse("a b c@3").unwrap(), ("a b c".to_owned(), 3));

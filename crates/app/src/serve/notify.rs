@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_and_an_abstract_name_are_told_alike() {
+    fn path_and_abstract_sockets_both_receive_the_notification() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("notify");
         let name = format!("quorate-test-{}", std::process::id());

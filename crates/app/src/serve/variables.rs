@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelt_variable_is_told_with_what_was_meant() {
+    fn a_misspelt_variable_is_reported_with_a_suggestion() {
         let names = [
             "QUORATE_PASSWORD",
             "QUORATE_MAXMEMORY",

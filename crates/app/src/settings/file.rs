@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_of_redis_is_answered_with_ours() {
+    fn a_redis_setting_gets_a_hint_with_the_equivalent_setting() {
         assert!(refusal("port = 6379").ends_with("use listen, with HOST:PORT"));
         assert!(refusal("password = 'x'").contains("use password-file"));
     }

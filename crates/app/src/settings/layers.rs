@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_layer_that_says_something_wins() {
+    fn the_first_layer_with_a_value_wins() {
         let layers = Layers::new(
             SERVE,
             vec![

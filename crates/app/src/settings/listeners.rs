@@ -175,7 +175,7 @@ mod tests {
     const OPEN: Guards = Guards { password: false, cluster_secret: false, insecure: true };
 
     #[test]
-    fn one_listener_on_loopback_takes_all() {
+    fn one_loopback_listener_accepts_all_protocols() {
         let addresses = check(&[], Guards::default()).unwrap();
         assert_eq!(addresses.listeners.len(), 1);
         assert_eq!(addresses.listeners[0].addr, "127.0.0.1:7400");
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn listen_takes_what_has_no_listener_of_its_own() {
+    fn listen_accepts_the_protocols_without_a_dedicated_listener() {
         let addresses = check(&[("peer-listen", "127.0.0.1:7500")], Guards::default()).unwrap();
         let expected = [
             Listen::only("127.0.0.1:7400", [Protocol::Resp, Protocol::Http]),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_must_prove_something() {
+    fn non_loopback_listeners_require_authentication() {
         let open = [("listen", "10.0.0.1:7400")];
         let text = refusal(&open);
         assert!(text.starts_with("--listen is 10.0.0.1:7400: clients and peers"), "{text}");
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn everywhere_is_no_address_to_connect_to() {
+    fn a_wildcard_address_cannot_be_advertised() {
         let text = check(&[("listen", "0.0.0.0:7400")], OPEN).unwrap_err().to_string();
         assert!(text.contains("--advertise"), "{text}");
         let flags = [("listen", "0.0.0.0:7400"), ("advertise", "node1")];

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_shell_would_replace_is_refused() {
+    fn a_path_that_needs_shell_expansion_is_rejected() {
         for text in ["~bob/q", "$DATA/q", "${DATA}", "/data/$(POD_NAME)", "$HOMES/q", "~/$DATA"] {
             let why = meant(text, Some("/home/a"), |_| false).unwrap_err();
             assert!(why.contains("write the path in full"), "{text}: {why}");
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn places_on_other_machines_are_told_from_paths_with_a_colon() {
+    fn remote_locations_are_distinguished_from_paths_with_a_colon() {
         let remote = "nas:/srv backup@nas:/srv nas: remote:bucket arn:aws:s3:::bucket s3:/b \
                       10.0.0.15:9000/b [::1]:/srv C:\\b \\\\nas\\share b.s3.amazonaws.com/q";
         remote.split(' ').for_each(|text| assert!(looks_remote(text), "{text}"));
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_is_really_called_so_is_meant() {
+    fn an_existing_path_is_not_expanded() {
         for text in ["~/q", "$HOME/q", "$DATA"] {
             assert_eq!(meant(text, Some("/home/a"), |path| path == text).as_deref(), Ok(text));
         }

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fetching_slows_down_ahead_of_the_writer_and_stands_still_only_at_its_limit() {
+    fn a_download_slows_ahead_of_the_writer_and_pauses_only_at_the_limit() {
         assert_eq!(pause(AHEAD_BYTES, READ_BYTES), Some(Duration::ZERO));
         assert_eq!(pause(AHEAD_BYTES + 1, READ_BYTES), Some(Duration::from_secs(2)));
         assert_eq!(pause(AHEAD_BYTES_MAX, READ_BYTES), None);

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn range_and_pattern_have_the_same_keys() {
+    fn range_and_pattern_select_the_same_keys() {
         let prefix = Selection::of_key(b"a*[".to_vec(), true);
         assert!(glob::matches(&prefix.pattern, b"a*[x") && !glob::matches(&prefix.pattern, b"ab["));
         let range = |pattern: &str| Selection::of_pattern(pattern.into()).range;

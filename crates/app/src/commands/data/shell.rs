@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_with_passwords_are_known_even_if_they_are_mistyped() {
+    fn lines_with_passwords_are_detected_even_if_mistyped() {
         for line in ["auth pw", "AUTH \"pw", " acl setuser me >pw", "hello 3 AUTH me pw"] {
             assert!(has_password(line), "{line}");
         }

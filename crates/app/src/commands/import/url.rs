@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_meant_is_refused_without_a_piece_of_its_password() {
+    fn an_invalid_url_is_rejected_without_revealing_its_password() {
         for (text, why) in [
             ("redis://:secret%@h", "%25"),
             ("http://:secret@h", "redis://"),

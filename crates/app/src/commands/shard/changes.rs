@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_says_what_is_under_way_and_nothing_else() {
+    fn the_summary_lists_only_changes_in_progress() {
         let slots = vec!["0-16383".to_owned()];
         let mut changes = Changes { slots, wanted_shards: 1, ..Changes::default() };
         assert_eq!(line(&changes), "");

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_balance_knows_the_moves_that_were_not_made() {
+    fn a_balance_counts_the_moves_that_did_not_complete() {
         let to = |name: Option<&str>| Move { to: name.map(str::to_owned), ..Move::default() };
         let planned = [Some("a"), Some("b"), None].map(to);
         let listed = |names: [&str; 2]| {
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_become_orders_and_wrong_ones_none() {
+    fn valid_commands_become_operations_and_invalid_ones_fail() {
         let split = |slots: &str| Some(Order::Split(slots.parse().unwrap()));
         assert_eq!(ordered("grow 8 --force"), Some(Order::Grow { shards: 8, force: true }));
         assert_eq!(ordered("split --slots 9,1-3"), split("1-3,9"));

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_goes_on_from_where_it_was_at_the_new_speed() {
+    fn the_clock_continues_without_a_jump_after_a_speed_change() {
         let mut speed = Speed::new(1);
         let before = speed.at(Instant::now());
         speed.change(10);

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_passes_a_cut_and_the_connection_breaks_when_it_heals() {
+    fn a_partition_drops_data_and_resets_the_connection_when_it_heals() {
         Executor::new().unwrap().run(async {
             let (orders, mut dialler, mut acceptor) = connection().await;
             dialler.write_all(b"before").await.unwrap();

@@ -12,7 +12,7 @@ fn advice(args: &[&str]) -> Advice {
 }
 
 #[test]
-fn a_command_gets_the_flags_that_it_takes_and_lacks() {
+fn a_suggested_command_gets_its_missing_connection_flags() {
     let given = ["doctor", "--config", "it's.toml", "--addr=[::1]:1", "--tls", "--data-dir", "d"];
     let (advice, config) = (advice(&given), r"--config 'it'\''s.toml'");
     for (text, expected) in [
@@ -38,7 +38,7 @@ fn flags_are_inserted_before_a_double_dash() {
 }
 
 #[test]
-fn a_bucket_is_reached_in_the_same_way_and_the_flags_of_a_node_are_not_passed_on() {
+fn s3_flags_are_passed_on_but_serve_flags_are_not() {
     let backup = advice(&["backup", "create", "s3://b/f", "--addr", "h:1", "--s3-region", "r"]);
     let verify = backup.completed("`quorate backup verify s3://b/f`");
     assert_eq!(verify, "`quorate backup verify s3://b/f --s3-region r`");
